@@ -35,7 +35,11 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 		return Result{}, status.New(status.TopicExists, "topic %s exists", c.Name.Short())
 	}
 	scope, ok := s.namespace(c.Name)
-	if !ok {
+	switch {
+	case ok:
+	case c.AnyNamespace:
+		scope = Namespace{strings.Clone(c.Name.Tenant), strings.Clone(c.Name.Namespace)}
+	default:
 		return Result{}, status.New(status.NotSupported,
 			"there is no namespace %s/%s, and this version cannot create one", c.Name.Tenant, c.Name.Namespace)
 	}

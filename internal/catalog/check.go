@@ -87,9 +87,6 @@ func (s *State) checkTopics(used *usedIDs) error {
 		if i > 0 && s.ordered[i-1].Name.Compare(t.Name) >= 0 {
 			return fmt.Errorf("topic %s is out of order", t.Name)
 		}
-		if _, ok := s.namespace(t.Name); !ok {
-			return fmt.Errorf("topic %s has no namespace", t.Name)
-		}
 		if err := t.check(); err != nil {
 			return fmt.Errorf("topic %s: %w", t.Name, err)
 		}

@@ -98,7 +98,6 @@ func TestCheckFindsEachBreach(t *testing.T) {
 		"index by id":                func(s *State) { delete(s.byID, identity(1)) },
 		"index by name":              func(s *State) { s.byName[split(s).Name] = orders(s) },
 		"order of topics":            func(s *State) { s.ordered[0], s.ordered[1] = s.ordered[1], s.ordered[0] },
-		"topic without namespace":    func(s *State) { rename(s, Name{"acme", "eu", "orders"}) },
 		"topic of odd name":          func(s *State) { rename(s, Name{"default", "default", "a b"}) },
 		"topic without id":           func(s *State) { reidentify(s, ident.TopicID{}) },
 		"topic type":                 func(s *State) { orders(s).Type = 4 },

@@ -11,7 +11,7 @@ import (
 )
 
 // CommandVersion is the newest version of commands that this code knows.
-const CommandVersion = 6
+const CommandVersion = 7
 
 // releasedVersion is what all nodes know, whatever their level. What it can say is written
 // in it, so that nodes of two levels understand each other.
@@ -92,6 +92,9 @@ func since(c Command) uint32 {
 	first, slots := uint32(1), 0
 	switch c := c.(type) {
 	case CreateTopic:
+		if c.AnyNamespace {
+			return 7
+		}
 		if first, slots = sinceSettings(c.Settings), len(c.Replicas); c.OwnEpochs {
 			first = max(first, 6)
 		}
@@ -141,7 +144,7 @@ func commandToPB(c Command) (*pb.Command, error) {
 		m.Command = &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{
 			Id: idBytes(c.ID), Name: nameToPB(c.Name), Type: pb.TopicType(c.Type), Settings: settingsToPB(c.Settings),
 			CreatedUs: int64(c.Created), Owner: ownerToPB(c.Owner), Deletions: c.Deletions, Replicas: storesToPB(c.Replicas),
-			OwnEpochs: c.OwnEpochs,
+			OwnEpochs: c.OwnEpochs, AnyNamespace: c.AnyNamespace,
 		}}
 	case AlterTopic:
 		if err := c.Settings.Check(); err != nil {
@@ -226,7 +229,7 @@ func commandFromPB(m *pb.Command) (Command, error) {
 		c = CreateTopic{
 			ID: d.id(m2.Id), Name: nameFromPB(m2.Name), Type: TopicType(m2.Type), Settings: settingsFromPB(m2.Settings),
 			Created: ident.Timestamp(m2.CreatedUs), Owner: d.owner(m2.Owner), Deletions: m2.Deletions,
-			Replicas: d.stores(m2.Replicas), OwnEpochs: m2.OwnEpochs,
+			Replicas: d.stores(m2.Replicas), OwnEpochs: m2.OwnEpochs, AnyNamespace: m2.AnyNamespace,
 		}
 	case *pb.Command_AlterTopic:
 		m2 := m.AlterTopic

@@ -25,7 +25,7 @@ func commands() []Command {
 	return []Command{
 		CreateTopic{
 			ID: identity(1), Name: orders, Type: Log, Settings: settings, Created: 1_700_000_000_000_000,
-			Owner: process1, Deletions: 5, Replicas: slots, OwnEpochs: true,
+			Owner: process1, Deletions: 5, Replicas: slots, OwnEpochs: true, AnyNamespace: true,
 		},
 		AlterTopic{Topic: identity(1), Version: 6, Token: identity(0xee), Settings: settings},
 		DeleteTopic{Topic: identity(1), Deleted: 1_700_000_000_000_001},
@@ -120,7 +120,7 @@ func TestCommandBytesAreRefused(t *testing.T) {
 		code status.Code
 	}{
 		{"nothing", nil, "without a version", status.DataCorrupt},
-		{"newer", bytesOf(newer), "catalog command of version 7, this program knows version 6", status.DataNewer},
+		{"newer", bytesOf(newer), "catalog command of version 8, this program knows version 7", status.DataNewer},
 		{"no version", bytesOf(noVersion), "without a version", status.DataCorrupt},
 		{"no kind", bytesOf(noKind), "no kind", status.DataCorrupt},
 		{"unknown kind", withField99(bytesOf(noKind)), "no kind", status.DataCorrupt},

@@ -62,6 +62,9 @@ type CreateTopic struct {
 	// somebody keeps of another topic, a version of a key, means nothing in this one.
 	// Otherwise they begin with 1.
 	OwnEpochs bool
+	// AnyNamespace: the name may have any tenant and namespace, not only the default ones. The
+	// catalog does not know tenants: the proposer checks that this one exists.
+	AnyNamespace bool
 }
 
 // AlterTopic gives a topic other settings, all of them. It compares Version.

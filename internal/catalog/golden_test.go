@@ -71,7 +71,7 @@ func golden(t *testing.T, name string, lines []string) [][]byte {
 // What the versions before this one wrote is read for ever: version 1 had no
 // split and no merge, version 2 no sessions, version 3 no slots and no nodes,
 // version 4 no choice of zones, version 5 no window for duplicates
-// and no epochs of a topic's own.
+// and no epochs of a topic's own, version 6 no other namespace than the default.
 func TestEarlierCommandsAreRead(t *testing.T) {
 	for version := uint32(1); version < CommandVersion; version++ {
 		var then []Command
@@ -90,6 +90,13 @@ func TestEarlierCommandsAreRead(t *testing.T) {
 
 // asOf is the command as an earlier version could say it.
 func asOf(version uint32, c Command) Command {
+	if create, ok := c.(CreateTopic); ok {
+		create.AnyNamespace = false
+		c = create
+	}
+	if version >= 6 {
+		return c
+	}
 	slots := func(s []ident.StoreID) []ident.StoreID {
 		if version < 4 {
 			return nil

@@ -77,3 +77,21 @@ func TestOnlyWhatIsNewIsWrittenInANewVersion(t *testing.T) {
 		t.Error("a snapshot of version 5 with another window is taken")
 	}
 }
+
+func TestATopicOfAnotherNamespaceNeedsVersion7(t *testing.T) {
+	s := New()
+	create := createOrders(identity(1))
+	create.Name, create.AnyNamespace = Name{"acme", "eu", "orders"}, true
+	equal(t, since(create), uint32(7))
+	decoded, err := UnmarshalCommand(encode(t, create))
+	if err != nil {
+		t.Fatal(err)
+	}
+	equal(t, apply(t, s, decoded).Topic.Name, create.Name)
+	if _, err := load(slices.Collect(s.Snapshot())); err != nil {
+		t.Error(err)
+	}
+	if _, err := load(slices.Collect(s.snapshot(6))); err == nil {
+		t.Error("a snapshot of version 6 with another namespace is taken")
+	}
+}

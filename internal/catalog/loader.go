@@ -223,6 +223,8 @@ func (l *Loader) addTopic(t *Topic) error {
 	}
 	if scope, ok := l.state.namespace(t.Name); ok {
 		t.Name.Tenant, t.Name.Namespace = scope.Tenant, scope.Namespace
+	} else if l.version < 7 {
+		return fmt.Errorf("topic %s has no namespace", t.Name)
 	}
 	if t.Sessions > 0 && l.version < 3 {
 		return fmt.Errorf("topic %s has sessions, which version %d has not", t.Name, l.version)

@@ -68,11 +68,14 @@ func (n Name) String() string { return n.Tenant + "/" + n.Namespace + "/" + n.To
 // Short is the name as people write it: without tenant and namespace if both
 // are the default.
 func (n Name) Short() string {
-	if n.Tenant == DefaultTenant && n.Namespace == DefaultNamespace {
+	if n.InDefault() {
 		return n.Topic
 	}
 	return n.String()
 }
+
+// InDefault says whether both the tenant and the namespace are the default.
+func (n Name) InDefault() bool { return n.Tenant == DefaultTenant && n.Namespace == DefaultNamespace }
 
 // IsInternal says whether the name is one of the broker's own.
 func (n Name) IsInternal() bool {

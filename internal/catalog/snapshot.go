@@ -10,7 +10,7 @@ import (
 )
 
 // SnapshotVersion is the newest version of snapshots that this code knows.
-const SnapshotVersion = 6
+const SnapshotVersion = 7
 
 // MaxChunk bounds a chunk of a snapshot.
 const MaxChunk = 256 << 10
@@ -26,6 +26,9 @@ func (s *State) Snapshot() iter.Seq[[]byte] { return s.snapshot(s.since()) }
 func (s *State) since() uint32 {
 	version := uint32(releasedVersion)
 	for _, t := range s.ordered {
+		if _, listed := s.namespace(t.Name); !listed {
+			return 7
+		}
 		version = max(version, sinceSettings(t.Settings))
 		if slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.ByLoad }) {
 			version = 6

@@ -964,7 +964,9 @@ type CreateTopic struct {
 	// empty. None stands for the owner's store alone.
 	Replicas [][]byte `protobuf:"bytes,8,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// From version 6 on: no other topic has its epochs. Without, they begin with 1.
-	OwnEpochs     bool `protobuf:"varint,9,opt,name=own_epochs,json=ownEpochs,proto3" json:"own_epochs,omitempty"`
+	OwnEpochs bool `protobuf:"varint,9,opt,name=own_epochs,json=ownEpochs,proto3" json:"own_epochs,omitempty"`
+	// From version 7 on: the name may have any tenant and namespace. Without, only the default ones.
+	AnyNamespace  bool `protobuf:"varint,10,opt,name=any_namespace,json=anyNamespace,proto3" json:"any_namespace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1058,6 +1060,13 @@ func (x *CreateTopic) GetReplicas() [][]byte {
 func (x *CreateTopic) GetOwnEpochs() bool {
 	if x != nil {
 		return x.OwnEpochs
+	}
+	return false
+}
+
+func (x *CreateTopic) GetAnyNamespace() bool {
+	if x != nil {
+		return x.AnyNamespace
 	}
 	return false
 }
@@ -3497,7 +3506,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x06access\x18\a \x01(\fR\x06access\">\n" +
 	"\x0eSnapshotFooter\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\x04R\x05items\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xd9\x02\n" +
+	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xfe\x02\n" +
 	"\vCreateTopic\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12*\n" +
 	"\x04name\x18\x02 \x01(\v2\x16.quire.catalog.v1.NameR\x04name\x12/\n" +
@@ -3509,7 +3518,9 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\tdeletions\x18\a \x01(\x04R\tdeletions\x12\x1a\n" +
 	"\breplicas\x18\b \x03(\fR\breplicas\x12\x1d\n" +
 	"\n" +
-	"own_epochs\x18\t \x01(\bR\townEpochs\"\x8a\x01\n" +
+	"own_epochs\x18\t \x01(\bR\townEpochs\x12#\n" +
+	"\rany_namespace\x18\n" +
+	" \x01(\bR\fanyNamespace\"\x8a\x01\n" +
 	"\n" +
 	"AlterTopic\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x18\n" +

@@ -844,6 +844,16 @@ func (m *CreateTopic) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.AnyNamespace {
+		i--
+		if m.AnyNamespace {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x50
+	}
 	if m.OwnEpochs {
 		i--
 		if m.OwnEpochs {
@@ -3501,6 +3511,9 @@ func (m *CreateTopic) SizeVT() (n int) {
 		}
 	}
 	if m.OwnEpochs {
+		n += 2
+	}
+	if m.AnyNamespace {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -6317,6 +6330,26 @@ func (m *CreateTopic) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.OwnEpochs = bool(v != 0)
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AnyNamespace", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.AnyNamespace = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
