@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 )
 
 // Code names an outcome. Codes are stable: scripts and clients rely on them.
@@ -26,6 +27,7 @@ const (
 	InvalidName        Code = "invalid_name"
 	TopicNotFound      Code = "topic_not_found"
 	TopicExists        Code = "topic_exists"
+	TenantNotFound     Code = "tenant_not_found"
 	WrongTopicType     Code = "wrong_topic_type"
 	NoKeyIndex         Code = "no_key_index"
 	KeyNotFound        Code = "key_not_found"
@@ -48,6 +50,7 @@ const (
 	DataReadOnly       Code = "data_read_only"
 	SlowConsumer       Code = "slow_consumer"
 	LimitReached       Code = "limit_reached"
+	Quota              Code = "quota"
 	ConditionFailed    Code = "condition_failed"
 	SumOverflow        Code = "sum_overflow"
 	ReaderNotFound     Code = "reader_not_found"
@@ -113,6 +116,7 @@ var table = []Row{
 	{InvalidName, false, No, 2, "the name is not allowed", "use 1 to 249 of a-z A-Z 0-9 . _ - that are not . or .. and do not begin with _quire"},
 	{TopicNotFound, false, No, 3, "there is no such topic", "create it, or look for the right name with `quire topic list`"},
 	{TopicExists, false, No, 4, "a topic of this name exists", "choose another name, or use the one that is there"},
+	{TenantNotFound, false, No, 3, "there is no such tenant", "create it with `quire tenant create`, or look for the right name with `quire tenant list`"},
 	{WrongTopicType, false, No, 1, "the topic is of another type", "use a topic of the type that the operation needs"},
 	{NoKeyIndex, false, No, 1, "the topic does not find its keys", "create a topic with --key-index, and write to that one"},
 	{KeyNotFound, false, No, 3, "the key has no value", "put one, or look for the right key with `quire cache scan`"},
@@ -136,6 +140,7 @@ var table = []Row{
 	{DataReadOnly, false, No, 1, "the data directory cannot be written", "give the broker write access, or use another directory"},
 	{SlowConsumer, true, No, 1, "the subscriber was too slow and asked to be disconnected then", "subscribe again from the last cursor"},
 	{LimitReached, true, No, 5, "a limit is reached", "wait, close what is not needed, or raise the limit that the message names"},
+	{Quota, true, No, 5, "a quota of the tenant or the identity is used up", "do what the message says, or ask an administrator for a higher quota"},
 	{ConditionFailed, false, No, 4, "the condition does not hold", "read the present state and decide again"},
 	{SumOverflow, false, No, 4, "the sum would not fit into 64 bits", "add less; nothing was changed"},
 	{ReaderNotFound, false, No, 3, "the topic has no such group or queue", "look for the right name with `quire group list` or `quire queue list`; the first consumer makes one"},
@@ -178,6 +183,8 @@ type Error struct {
 	Message string
 	// Err is the cause, if one is known on this side of the wire.
 	Err error
+	// RetryAfter is how long to wait before the next try, with the code quota. It is 0 if waiting does not help.
+	RetryAfter time.Duration
 }
 
 // New makes an error of a code with a formatted message. A %w verb keeps its
@@ -218,4 +225,13 @@ func CodeOf(err error) Code {
 		return e.Code
 	}
 	return Internal
+}
+
+// RetryAfterOf is the RetryAfter of the first Error in err's chain, and 0 if there is none.
+func RetryAfterOf(err error) time.Duration {
+	var e *Error
+	if errors.As(err, &e) {
+		return e.RetryAfter
+	}
+	return 0
 }

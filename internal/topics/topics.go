@@ -132,7 +132,7 @@ func (b *Base) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType
 	}
 	cmd := catalog.CreateTopic{
 		ID: ident.NewIncarnation(), Name: n, Type: typ, Settings: parsed, Created: b.clock.Timestamp(), Owner: b.owner,
-		OwnEpochs: b.Level() >= 2,
+		OwnEpochs: b.Level() >= 2, AnyNamespace: !n.InDefault() && b.Level() >= 3,
 	}
 	cmd.Replicas = b.place(&catalog.Topic{ID: cmd.ID, Type: typ, Settings: parsed}, 0, binary.LittleEndian.Uint64(cmd.ID[:]), 0)
 	topics := 0

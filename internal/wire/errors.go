@@ -3,7 +3,9 @@ package wire
 import (
 	"context"
 	"errors"
+	"math"
 	"strings"
+	"time"
 
 	"github.com/quirelog/quire/internal/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -23,7 +25,7 @@ func ErrorMessage(err error) *quirev1.Error {
 	}
 	// Other languages refuse strings that are not UTF-8, and a text may quote
 	// bytes that a client sent.
-	return &quirev1.Error{Code: string(e.Code), Message: strings.ToValidUTF8(text, "\uFFFD")}
+	return &quirev1.Error{Code: string(e.Code), Message: strings.ToValidUTF8(text, "\uFFFD"), RetryAfterMs: uint64(e.RetryAfter.Milliseconds())}
 }
 
 func asStatus(err error) *status.Error {
@@ -50,5 +52,5 @@ func StatusError(m *quirev1.Error) *status.Error {
 	if text == "" {
 		text = status.Lookup(code).What
 	}
-	return &status.Error{Code: code, Message: text}
+	return &status.Error{Code: code, Message: text, RetryAfter: time.Duration(min(m.GetRetryAfterMs(), math.MaxUint32)) * time.Millisecond}
 }

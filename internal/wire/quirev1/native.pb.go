@@ -254,6 +254,13 @@ const (
 	AccessRequest_ACTION_LIST   AccessRequest_Action = 3
 	// Say whether a name may do something to a topic, and why.
 	AccessRequest_ACTION_EXPLAIN AccessRequest_Action = 4
+	// The others are of level 3. Change the quota of an identity.
+	AccessRequest_ACTION_SET_QUOTA AccessRequest_Action = 5
+	// With these the name is that of a tenant.
+	AccessRequest_ACTION_CREATE_TENANT    AccessRequest_Action = 6
+	AccessRequest_ACTION_SET_TENANT_QUOTA AccessRequest_Action = 7
+	AccessRequest_ACTION_DELETE_TENANT    AccessRequest_Action = 8
+	AccessRequest_ACTION_LIST_TENANTS     AccessRequest_Action = 9
 )
 
 // Enum value maps for AccessRequest_Action.
@@ -264,13 +271,23 @@ var (
 		2: "ACTION_REVOKE",
 		3: "ACTION_LIST",
 		4: "ACTION_EXPLAIN",
+		5: "ACTION_SET_QUOTA",
+		6: "ACTION_CREATE_TENANT",
+		7: "ACTION_SET_TENANT_QUOTA",
+		8: "ACTION_DELETE_TENANT",
+		9: "ACTION_LIST_TENANTS",
 	}
 	AccessRequest_Action_value = map[string]int32{
-		"ACTION_UNSPECIFIED": 0,
-		"ACTION_CREATE":      1,
-		"ACTION_REVOKE":      2,
-		"ACTION_LIST":        3,
-		"ACTION_EXPLAIN":     4,
+		"ACTION_UNSPECIFIED":      0,
+		"ACTION_CREATE":           1,
+		"ACTION_REVOKE":           2,
+		"ACTION_LIST":             3,
+		"ACTION_EXPLAIN":          4,
+		"ACTION_SET_QUOTA":        5,
+		"ACTION_CREATE_TENANT":    6,
+		"ACTION_SET_TENANT_QUOTA": 7,
+		"ACTION_DELETE_TENANT":    8,
+		"ACTION_LIST_TENANTS":     9,
 	}
 )
 
@@ -354,7 +371,7 @@ func (x WriteKeyRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WriteKeyRequest_Change.Descriptor instead.
 func (WriteKeyRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{60, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{61, 0}
 }
 
 type SettleRequest_Verdict int32
@@ -413,7 +430,7 @@ func (x SettleRequest_Verdict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SettleRequest_Verdict.Descriptor instead.
 func (SettleRequest_Verdict) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{72, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{73, 0}
 }
 
 // HelloRequest is the first frame of a connection, from the client.
@@ -751,7 +768,9 @@ type Error struct {
 	Cuts []uint64 `protobuf:"fixed64,3,rep,packed,name=cuts,proto3" json:"cuts,omitempty"`
 	// With partial_duplicate: the sequences of the batch that need not be sent
 	// again.
-	Appended      []uint64 `protobuf:"varint,4,rep,packed,name=appended,proto3" json:"appended,omitempty"`
+	Appended []uint64 `protobuf:"varint,4,rep,packed,name=appended,proto3" json:"appended,omitempty"`
+	// With quota: when to try again; 0 if waiting does not help.
+	RetryAfterMs  uint64 `protobuf:"varint,5,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -812,6 +831,13 @@ func (x *Error) GetAppended() []uint64 {
 		return x.Appended
 	}
 	return nil
+}
+
+func (x *Error) GetRetryAfterMs() uint64 {
+	if x != nil {
+		return x.RetryAfterMs
+	}
+	return 0
 }
 
 // TopicSettings are the settings of a topic by their names, as text.
@@ -2297,7 +2323,11 @@ type AccessRequest struct {
 	Right string `protobuf:"bytes,8,opt,name=right,proto3" json:"right,omitempty"`
 	Topic string `protobuf:"bytes,9,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Somebody else says who this is, such as the authority of a certificate: there is no token.
-	External      bool `protobuf:"varint,10,opt,name=external,proto3" json:"external,omitempty"`
+	External bool `protobuf:"varint,10,opt,name=external,proto3" json:"external,omitempty"`
+	// Level 3: the tenant of a new identity; empty is the default one.
+	Tenant string `protobuf:"bytes,11,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Level 3: the limits that change, by name; 0 removes one.
+	Quota         map[string]uint64 `protobuf:"bytes,12,rep,name=quota,proto3" json:"quota,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2402,6 +2432,20 @@ func (x *AccessRequest) GetExternal() bool {
 	return false
 }
 
+func (x *AccessRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *AccessRequest) GetQuota() map[string]uint64 {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
 type AccessResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// NAME.TOKEN of a new token, which is told only once.
@@ -2412,7 +2456,8 @@ type AccessResponse struct {
 	Allowed    bool        `protobuf:"varint,4,opt,name=allowed,proto3" json:"allowed,omitempty"`
 	Why        string      `protobuf:"bytes,5,opt,name=why,proto3" json:"why,omitempty"`
 	// The broker asks its clients who they are.
-	Asked         bool `protobuf:"varint,6,opt,name=asked,proto3" json:"asked,omitempty"`
+	Asked         bool      `protobuf:"varint,6,opt,name=asked,proto3" json:"asked,omitempty"`
+	Tenants       []*Tenant `protobuf:"bytes,7,rep,name=tenants,proto3" json:"tenants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2489,22 +2534,102 @@ func (x *AccessResponse) GetAsked() bool {
 	return false
 }
 
+func (x *AccessResponse) GetTenants() []*Tenant {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+// Tenant has topics and identities that no other tenant sees.
+type Tenant struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Quota  map[string]uint64      `protobuf:"bytes,2,rep,name=quota,proto3" json:"quota,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Topics uint64                 `protobuf:"varint,3,opt,name=topics,proto3" json:"topics,omitempty"`
+	// Of one copy of its topics.
+	StoredBytes   uint64 `protobuf:"varint,4,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Tenant) Reset() {
+	*x = Tenant{}
+	mi := &file_quire_v1_native_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Tenant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Tenant) ProtoMessage() {}
+
+func (x *Tenant) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Tenant.ProtoReflect.Descriptor instead.
+func (*Tenant) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *Tenant) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Tenant) GetQuota() map[string]uint64 {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
+func (x *Tenant) GetTopics() uint64 {
+	if x != nil {
+		return x.Topics
+	}
+	return 0
+}
+
+func (x *Tenant) GetStoredBytes() uint64 {
+	if x != nil {
+		return x.StoredBytes
+	}
+	return 0
+}
+
 // Identity is somebody who may do something, or a role.
 type Identity struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Role          bool                   `protobuf:"varint,2,opt,name=role,proto3" json:"role,omitempty"`
-	Allow         []string               `protobuf:"bytes,3,rep,name=allow,proto3" json:"allow,omitempty"`
-	Roles         []string               `protobuf:"bytes,4,rep,name=roles,proto3" json:"roles,omitempty"`
-	Tokens        []*Token               `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`
-	External      bool                   `protobuf:"varint,6,opt,name=external,proto3" json:"external,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Role     bool                   `protobuf:"varint,2,opt,name=role,proto3" json:"role,omitempty"`
+	Allow    []string               `protobuf:"bytes,3,rep,name=allow,proto3" json:"allow,omitempty"`
+	Roles    []string               `protobuf:"bytes,4,rep,name=roles,proto3" json:"roles,omitempty"`
+	Tokens   []*Token               `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	External bool                   `protobuf:"varint,6,opt,name=external,proto3" json:"external,omitempty"`
+	// Empty for the default one.
+	Tenant        string            `protobuf:"bytes,7,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Quota         map[string]uint64 `protobuf:"bytes,8,rep,name=quota,proto3" json:"quota,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_quire_v1_native_proto_msgTypes[35]
+	mi := &file_quire_v1_native_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2516,7 +2641,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[35]
+	mi := &file_quire_v1_native_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2529,7 +2654,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{35}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Identity) GetName() string {
@@ -2574,6 +2699,20 @@ func (x *Identity) GetExternal() bool {
 	return false
 }
 
+func (x *Identity) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *Identity) GetQuota() map[string]uint64 {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
 type Token struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Id        string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2588,7 +2727,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_quire_v1_native_proto_msgTypes[36]
+	mi := &file_quire_v1_native_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2600,7 +2739,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[36]
+	mi := &file_quire_v1_native_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2613,7 +2752,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{36}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Token) GetId() string {
@@ -2658,7 +2797,7 @@ type BackupCatalogRequest struct {
 
 func (x *BackupCatalogRequest) Reset() {
 	*x = BackupCatalogRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[37]
+	mi := &file_quire_v1_native_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2670,7 +2809,7 @@ func (x *BackupCatalogRequest) String() string {
 func (*BackupCatalogRequest) ProtoMessage() {}
 
 func (x *BackupCatalogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[37]
+	mi := &file_quire_v1_native_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2683,7 +2822,7 @@ func (x *BackupCatalogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCatalogRequest.ProtoReflect.Descriptor instead.
 func (*BackupCatalogRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{37}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BackupCatalogRequest) GetTopic() string {
@@ -2715,7 +2854,7 @@ type BackupCatalogResponse struct {
 
 func (x *BackupCatalogResponse) Reset() {
 	*x = BackupCatalogResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[38]
+	mi := &file_quire_v1_native_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2727,7 +2866,7 @@ func (x *BackupCatalogResponse) String() string {
 func (*BackupCatalogResponse) ProtoMessage() {}
 
 func (x *BackupCatalogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[38]
+	mi := &file_quire_v1_native_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2740,7 +2879,7 @@ func (x *BackupCatalogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCatalogResponse.ProtoReflect.Descriptor instead.
 func (*BackupCatalogResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{38}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BackupCatalogResponse) GetChunks() [][]byte {
@@ -2781,7 +2920,7 @@ type BackupRecordsRequest struct {
 
 func (x *BackupRecordsRequest) Reset() {
 	*x = BackupRecordsRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[39]
+	mi := &file_quire_v1_native_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2793,7 +2932,7 @@ func (x *BackupRecordsRequest) String() string {
 func (*BackupRecordsRequest) ProtoMessage() {}
 
 func (x *BackupRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[39]
+	mi := &file_quire_v1_native_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2806,7 +2945,7 @@ func (x *BackupRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecordsRequest.ProtoReflect.Descriptor instead.
 func (*BackupRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{39}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *BackupRecordsRequest) GetTopic() []byte {
@@ -2859,7 +2998,7 @@ type BackupRecordsResponse struct {
 
 func (x *BackupRecordsResponse) Reset() {
 	*x = BackupRecordsResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[40]
+	mi := &file_quire_v1_native_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2871,7 +3010,7 @@ func (x *BackupRecordsResponse) String() string {
 func (*BackupRecordsResponse) ProtoMessage() {}
 
 func (x *BackupRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[40]
+	mi := &file_quire_v1_native_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2884,7 +3023,7 @@ func (x *BackupRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecordsResponse.ProtoReflect.Descriptor instead.
 func (*BackupRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{40}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BackupRecordsResponse) GetGone() bool {
@@ -2924,7 +3063,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[41]
+	mi := &file_quire_v1_native_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2936,7 +3075,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[41]
+	mi := &file_quire_v1_native_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2949,7 +3088,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{41}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{42}
 }
 
 type ClusterStatusResponse struct {
@@ -2976,7 +3115,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[42]
+	mi := &file_quire_v1_native_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2988,7 +3127,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[42]
+	mi := &file_quire_v1_native_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3001,7 +3140,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{42}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ClusterStatusResponse) GetCluster() string {
@@ -3099,7 +3238,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_v1_native_proto_msgTypes[43]
+	mi := &file_quire_v1_native_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3111,7 +3250,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[43]
+	mi := &file_quire_v1_native_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3124,7 +3263,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{43}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Node) GetName() string {
@@ -3265,7 +3404,7 @@ type TopicHealth struct {
 
 func (x *TopicHealth) Reset() {
 	*x = TopicHealth{}
-	mi := &file_quire_v1_native_proto_msgTypes[44]
+	mi := &file_quire_v1_native_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3277,7 +3416,7 @@ func (x *TopicHealth) String() string {
 func (*TopicHealth) ProtoMessage() {}
 
 func (x *TopicHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[44]
+	mi := &file_quire_v1_native_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3290,7 +3429,7 @@ func (x *TopicHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicHealth.ProtoReflect.Descriptor instead.
 func (*TopicHealth) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{44}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TopicHealth) GetTopic() string {
@@ -3387,7 +3526,7 @@ type ProduceRequest struct {
 
 func (x *ProduceRequest) Reset() {
 	*x = ProduceRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[45]
+	mi := &file_quire_v1_native_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3399,7 +3538,7 @@ func (x *ProduceRequest) String() string {
 func (*ProduceRequest) ProtoMessage() {}
 
 func (x *ProduceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[45]
+	mi := &file_quire_v1_native_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3412,7 +3551,7 @@ func (x *ProduceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceRequest.ProtoReflect.Descriptor instead.
 func (*ProduceRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{45}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ProduceRequest) GetTopic() string {
@@ -3464,7 +3603,7 @@ type ProduceResponse struct {
 
 func (x *ProduceResponse) Reset() {
 	*x = ProduceResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[46]
+	mi := &file_quire_v1_native_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3476,7 +3615,7 @@ func (x *ProduceResponse) String() string {
 func (*ProduceResponse) ProtoMessage() {}
 
 func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[46]
+	mi := &file_quire_v1_native_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3489,7 +3628,7 @@ func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceResponse.ProtoReflect.Descriptor instead.
 func (*ProduceResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{46}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ProduceResponse) GetAppendTimeUs() int64 {
@@ -3538,7 +3677,7 @@ type OpenProducerRequest struct {
 
 func (x *OpenProducerRequest) Reset() {
 	*x = OpenProducerRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[47]
+	mi := &file_quire_v1_native_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3550,7 +3689,7 @@ func (x *OpenProducerRequest) String() string {
 func (*OpenProducerRequest) ProtoMessage() {}
 
 func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[47]
+	mi := &file_quire_v1_native_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3563,7 +3702,7 @@ func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerRequest.ProtoReflect.Descriptor instead.
 func (*OpenProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{47}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *OpenProducerRequest) GetTopic() string {
@@ -3591,7 +3730,7 @@ type OpenProducerResponse struct {
 
 func (x *OpenProducerResponse) Reset() {
 	*x = OpenProducerResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[48]
+	mi := &file_quire_v1_native_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3603,7 +3742,7 @@ func (x *OpenProducerResponse) String() string {
 func (*OpenProducerResponse) ProtoMessage() {}
 
 func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[48]
+	mi := &file_quire_v1_native_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3616,7 +3755,7 @@ func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerResponse.ProtoReflect.Descriptor instead.
 func (*OpenProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{48}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *OpenProducerResponse) GetProducer() []byte {
@@ -3646,7 +3785,7 @@ type CloseProducerRequest struct {
 
 func (x *CloseProducerRequest) Reset() {
 	*x = CloseProducerRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[49]
+	mi := &file_quire_v1_native_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3658,7 +3797,7 @@ func (x *CloseProducerRequest) String() string {
 func (*CloseProducerRequest) ProtoMessage() {}
 
 func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[49]
+	mi := &file_quire_v1_native_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3671,7 +3810,7 @@ func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerRequest.ProtoReflect.Descriptor instead.
 func (*CloseProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{49}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CloseProducerRequest) GetTopic() string {
@@ -3703,7 +3842,7 @@ type CloseProducerResponse struct {
 
 func (x *CloseProducerResponse) Reset() {
 	*x = CloseProducerResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[50]
+	mi := &file_quire_v1_native_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3715,7 +3854,7 @@ func (x *CloseProducerResponse) String() string {
 func (*CloseProducerResponse) ProtoMessage() {}
 
 func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[50]
+	mi := &file_quire_v1_native_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3728,7 +3867,7 @@ func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerResponse.ProtoReflect.Descriptor instead.
 func (*CloseProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{50}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{51}
 }
 
 // Start says where a reading begins.
@@ -3747,7 +3886,7 @@ type Start struct {
 
 func (x *Start) Reset() {
 	*x = Start{}
-	mi := &file_quire_v1_native_proto_msgTypes[51]
+	mi := &file_quire_v1_native_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3759,7 +3898,7 @@ func (x *Start) String() string {
 func (*Start) ProtoMessage() {}
 
 func (x *Start) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[51]
+	mi := &file_quire_v1_native_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3772,7 +3911,7 @@ func (x *Start) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Start.ProtoReflect.Descriptor instead.
 func (*Start) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{51}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Start) GetAt() isStart_At {
@@ -3860,7 +3999,7 @@ type Filter struct {
 
 func (x *Filter) Reset() {
 	*x = Filter{}
-	mi := &file_quire_v1_native_proto_msgTypes[52]
+	mi := &file_quire_v1_native_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3872,7 +4011,7 @@ func (x *Filter) String() string {
 func (*Filter) ProtoMessage() {}
 
 func (x *Filter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[52]
+	mi := &file_quire_v1_native_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3885,7 +4024,7 @@ func (x *Filter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filter.ProtoReflect.Descriptor instead.
 func (*Filter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{52}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Filter) GetBy() isFilter_By {
@@ -3943,7 +4082,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[53]
+	mi := &file_quire_v1_native_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3955,7 +4094,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[53]
+	mi := &file_quire_v1_native_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3968,7 +4107,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{53}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *FetchRequest) GetTopic() string {
@@ -4028,7 +4167,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_quire_v1_native_proto_msgTypes[54]
+	mi := &file_quire_v1_native_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4040,7 +4179,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[54]
+	mi := &file_quire_v1_native_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4053,7 +4192,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{54}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Delivery) GetSlices() []*Slice {
@@ -4105,7 +4244,7 @@ type Slice struct {
 
 func (x *Slice) Reset() {
 	*x = Slice{}
-	mi := &file_quire_v1_native_proto_msgTypes[55]
+	mi := &file_quire_v1_native_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4117,7 +4256,7 @@ func (x *Slice) String() string {
 func (*Slice) ProtoMessage() {}
 
 func (x *Slice) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[55]
+	mi := &file_quire_v1_native_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4130,7 +4269,7 @@ func (x *Slice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slice.ProtoReflect.Descriptor instead.
 func (*Slice) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{55}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Slice) GetSize() uint32 {
@@ -4175,7 +4314,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_quire_v1_native_proto_msgTypes[56]
+	mi := &file_quire_v1_native_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4187,7 +4326,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[56]
+	mi := &file_quire_v1_native_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4200,7 +4339,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{56}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Gap) GetReason() GapReason {
@@ -4239,7 +4378,7 @@ type SubscribeRequest struct {
 
 func (x *SubscribeRequest) Reset() {
 	*x = SubscribeRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[57]
+	mi := &file_quire_v1_native_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4251,7 +4390,7 @@ func (x *SubscribeRequest) String() string {
 func (*SubscribeRequest) ProtoMessage() {}
 
 func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[57]
+	mi := &file_quire_v1_native_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4264,7 +4403,7 @@ func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
 func (*SubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{57}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SubscribeRequest) GetTopic() string {
@@ -4320,7 +4459,7 @@ type Credit struct {
 
 func (x *Credit) Reset() {
 	*x = Credit{}
-	mi := &file_quire_v1_native_proto_msgTypes[58]
+	mi := &file_quire_v1_native_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4332,7 +4471,7 @@ func (x *Credit) String() string {
 func (*Credit) ProtoMessage() {}
 
 func (x *Credit) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[58]
+	mi := &file_quire_v1_native_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4345,7 +4484,7 @@ func (x *Credit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credit.ProtoReflect.Descriptor instead.
 func (*Credit) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{58}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Credit) GetRecords() uint64 {
@@ -4371,7 +4510,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_quire_v1_native_proto_msgTypes[59]
+	mi := &file_quire_v1_native_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4383,7 +4522,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[59]
+	mi := &file_quire_v1_native_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4396,7 +4535,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{59}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{60}
 }
 
 // WriteKeyRequest changes one key of a cache or a counter. The value of a put is the
@@ -4424,7 +4563,7 @@ type WriteKeyRequest struct {
 
 func (x *WriteKeyRequest) Reset() {
 	*x = WriteKeyRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[60]
+	mi := &file_quire_v1_native_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4436,7 +4575,7 @@ func (x *WriteKeyRequest) String() string {
 func (*WriteKeyRequest) ProtoMessage() {}
 
 func (x *WriteKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[60]
+	mi := &file_quire_v1_native_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4449,7 +4588,7 @@ func (x *WriteKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteKeyRequest.ProtoReflect.Descriptor instead.
 func (*WriteKeyRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{60}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WriteKeyRequest) GetTopic() string {
@@ -4530,7 +4669,7 @@ type WriteNumber struct {
 
 func (x *WriteNumber) Reset() {
 	*x = WriteNumber{}
-	mi := &file_quire_v1_native_proto_msgTypes[61]
+	mi := &file_quire_v1_native_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4542,7 +4681,7 @@ func (x *WriteNumber) String() string {
 func (*WriteNumber) ProtoMessage() {}
 
 func (x *WriteNumber) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[61]
+	mi := &file_quire_v1_native_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4555,7 +4694,7 @@ func (x *WriteNumber) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteNumber.ProtoReflect.Descriptor instead.
 func (*WriteNumber) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{61}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *WriteNumber) GetProducer() []byte {
@@ -4597,7 +4736,7 @@ type WriteKeyResponse struct {
 
 func (x *WriteKeyResponse) Reset() {
 	*x = WriteKeyResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[62]
+	mi := &file_quire_v1_native_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4609,7 +4748,7 @@ func (x *WriteKeyResponse) String() string {
 func (*WriteKeyResponse) ProtoMessage() {}
 
 func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[62]
+	mi := &file_quire_v1_native_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4622,7 +4761,7 @@ func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteKeyResponse.ProtoReflect.Descriptor instead.
 func (*WriteKeyResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{62}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WriteKeyResponse) GetVersion() string {
@@ -4655,7 +4794,7 @@ type ReadKeyRequest struct {
 
 func (x *ReadKeyRequest) Reset() {
 	*x = ReadKeyRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[63]
+	mi := &file_quire_v1_native_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4667,7 +4806,7 @@ func (x *ReadKeyRequest) String() string {
 func (*ReadKeyRequest) ProtoMessage() {}
 
 func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[63]
+	mi := &file_quire_v1_native_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4680,7 +4819,7 @@ func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyRequest.ProtoReflect.Descriptor instead.
 func (*ReadKeyRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{63}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ReadKeyRequest) GetTopic() string {
@@ -4733,7 +4872,7 @@ type ReadKeyResponse struct {
 
 func (x *ReadKeyResponse) Reset() {
 	*x = ReadKeyResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[64]
+	mi := &file_quire_v1_native_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4745,7 +4884,7 @@ func (x *ReadKeyResponse) String() string {
 func (*ReadKeyResponse) ProtoMessage() {}
 
 func (x *ReadKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[64]
+	mi := &file_quire_v1_native_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4758,7 +4897,7 @@ func (x *ReadKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyResponse.ProtoReflect.Descriptor instead.
 func (*ReadKeyResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{64}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ReadKeyResponse) GetFound() bool {
@@ -4813,7 +4952,7 @@ type ScanKeysRequest struct {
 
 func (x *ScanKeysRequest) Reset() {
 	*x = ScanKeysRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[65]
+	mi := &file_quire_v1_native_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4825,7 +4964,7 @@ func (x *ScanKeysRequest) String() string {
 func (*ScanKeysRequest) ProtoMessage() {}
 
 func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[65]
+	mi := &file_quire_v1_native_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4838,7 +4977,7 @@ func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysRequest.ProtoReflect.Descriptor instead.
 func (*ScanKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{65}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ScanKeysRequest) GetTopic() string {
@@ -4888,7 +5027,7 @@ type ScanKeysResponse struct {
 
 func (x *ScanKeysResponse) Reset() {
 	*x = ScanKeysResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[66]
+	mi := &file_quire_v1_native_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4900,7 +5039,7 @@ func (x *ScanKeysResponse) String() string {
 func (*ScanKeysResponse) ProtoMessage() {}
 
 func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[66]
+	mi := &file_quire_v1_native_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4913,7 +5052,7 @@ func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysResponse.ProtoReflect.Descriptor instead.
 func (*ScanKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{66}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ScanKeysResponse) GetItems() []*KeyValue {
@@ -4945,7 +5084,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_quire_v1_native_proto_msgTypes[67]
+	mi := &file_quire_v1_native_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4957,7 +5096,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[67]
+	mi := &file_quire_v1_native_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4970,7 +5109,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{67}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -5026,7 +5165,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_quire_v1_native_proto_msgTypes[68]
+	mi := &file_quire_v1_native_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5038,7 +5177,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[68]
+	mi := &file_quire_v1_native_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5051,7 +5190,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{68}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Header) GetKey() string {
@@ -5090,7 +5229,7 @@ type QueueRecord struct {
 
 func (x *QueueRecord) Reset() {
 	*x = QueueRecord{}
-	mi := &file_quire_v1_native_proto_msgTypes[69]
+	mi := &file_quire_v1_native_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5102,7 +5241,7 @@ func (x *QueueRecord) String() string {
 func (*QueueRecord) ProtoMessage() {}
 
 func (x *QueueRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[69]
+	mi := &file_quire_v1_native_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5115,7 +5254,7 @@ func (x *QueueRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord.ProtoReflect.Descriptor instead.
 func (*QueueRecord) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{69}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *QueueRecord) GetReceipt() string {
@@ -5191,7 +5330,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[70]
+	mi := &file_quire_v1_native_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5203,7 +5342,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[70]
+	mi := &file_quire_v1_native_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5216,7 +5355,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{70}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ClaimRequest) GetTopic() string {
@@ -5263,7 +5402,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[71]
+	mi := &file_quire_v1_native_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5275,7 +5414,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[71]
+	mi := &file_quire_v1_native_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5288,7 +5427,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{71}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ClaimResponse) GetRecords() []*QueueRecord {
@@ -5318,7 +5457,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[72]
+	mi := &file_quire_v1_native_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5330,7 +5469,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[72]
+	mi := &file_quire_v1_native_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5343,7 +5482,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{72}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SettleRequest) GetTopic() string {
@@ -5406,7 +5545,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[73]
+	mi := &file_quire_v1_native_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5418,7 +5557,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[73]
+	mi := &file_quire_v1_native_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5431,7 +5570,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{73}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SettleResponse) GetRefused() []uint32 {
@@ -5451,7 +5590,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_quire_v1_native_proto_msgTypes[74]
+	mi := &file_quire_v1_native_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5463,7 +5602,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[74]
+	mi := &file_quire_v1_native_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5476,7 +5615,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{74}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *QueueSettings) GetValues() map[string]string {
@@ -5496,7 +5635,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[75]
+	mi := &file_quire_v1_native_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5508,7 +5647,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[75]
+	mi := &file_quire_v1_native_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5521,7 +5660,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{75}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *DescribeQueueRequest) GetTopic() string {
@@ -5559,7 +5698,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[76]
+	mi := &file_quire_v1_native_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5571,7 +5710,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[76]
+	mi := &file_quire_v1_native_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5584,7 +5723,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{76}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *DescribeQueueResponse) GetSettings() *QueueSettings {
@@ -5655,7 +5794,7 @@ type AlterQueueRequest struct {
 
 func (x *AlterQueueRequest) Reset() {
 	*x = AlterQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[77]
+	mi := &file_quire_v1_native_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5667,7 +5806,7 @@ func (x *AlterQueueRequest) String() string {
 func (*AlterQueueRequest) ProtoMessage() {}
 
 func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[77]
+	mi := &file_quire_v1_native_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5680,7 +5819,7 @@ func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueRequest.ProtoReflect.Descriptor instead.
 func (*AlterQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{77}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *AlterQueueRequest) GetTopic() string {
@@ -5713,7 +5852,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[78]
+	mi := &file_quire_v1_native_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5725,7 +5864,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[78]
+	mi := &file_quire_v1_native_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5738,7 +5877,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{78}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -5763,7 +5902,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5775,7 +5914,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5788,7 +5927,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -5833,7 +5972,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5845,7 +5984,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5858,7 +5997,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -5901,7 +6040,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5913,7 +6052,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5926,7 +6065,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -5958,7 +6097,7 @@ type SettleDeadLettersRequest struct {
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5970,7 +6109,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5983,7 +6122,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -6024,7 +6163,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6036,7 +6175,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6049,7 +6188,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -6089,7 +6228,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6101,7 +6240,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6114,7 +6253,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -6223,7 +6362,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6235,7 +6374,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6248,7 +6387,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -6285,7 +6424,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6297,7 +6436,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6310,7 +6449,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -6344,7 +6483,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6356,7 +6495,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6369,7 +6508,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -6396,7 +6535,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6408,7 +6547,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6421,7 +6560,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -6450,7 +6589,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6462,7 +6601,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6475,7 +6614,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -6511,7 +6650,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6523,7 +6662,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6536,7 +6675,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -6566,7 +6705,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6578,7 +6717,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6591,7 +6730,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -6634,7 +6773,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6646,7 +6785,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6659,7 +6798,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -6692,7 +6831,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6704,7 +6843,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6717,7 +6856,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -6740,7 +6879,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6752,7 +6891,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6765,7 +6904,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -6797,7 +6936,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6809,7 +6948,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6822,7 +6961,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -6852,12 +6991,13 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x04self\x18\x02 \x01(\tR\x04self\x12\x16\n" +
 	"\x06others\x18\x03 \x03(\tR\x06others\"\r\n" +
 	"\vPingRequest\"\x0e\n" +
-	"\fPingResponse\"e\n" +
+	"\fPingResponse\"\x8b\x01\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
 	"\x04cuts\x18\x03 \x03(\x06R\x04cuts\x12\x1a\n" +
-	"\bappended\x18\x04 \x03(\x04R\bappended\"\x87\x01\n" +
+	"\bappended\x18\x04 \x03(\x04R\bappended\x12$\n" +
+	"\x0eretry_after_ms\x18\x05 \x01(\x04R\fretryAfterMs\"\x87\x01\n" +
 	"\rTopicSettings\x12;\n" +
 	"\x06values\x18\x01 \x03(\v2#.quire.v1.TopicSettings.ValuesEntryR\x06values\x1a9\n" +
 	"\vValuesEntry\x12\x10\n" +
@@ -6961,7 +7101,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\n" +
 	"PLAN_DRAIN\x10\x01\x12\x12\n" +
 	"\x0ePLAN_REBALANCE\x10\x02\"\x0e\n" +
-	"\fPlanResponse\"\x83\x03\n" +
+	"\fPlanResponse\"\x90\x05\n" +
 	"\rAccessRequest\x126\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1e.quire.v1.AccessRequest.ActionR\x06action\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -6973,13 +7113,24 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x05right\x18\b \x01(\tR\x05right\x12\x14\n" +
 	"\x05topic\x18\t \x01(\tR\x05topic\x12\x1a\n" +
 	"\bexternal\x18\n" +
-	" \x01(\bR\bexternal\"k\n" +
+	" \x01(\bR\bexternal\x12\x16\n" +
+	"\x06tenant\x18\v \x01(\tR\x06tenant\x128\n" +
+	"\x05quota\x18\f \x03(\v2\".quire.v1.AccessRequest.QuotaEntryR\x05quota\x1a8\n" +
+	"\n" +
+	"QuotaEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xeb\x01\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CREATE\x10\x01\x12\x11\n" +
 	"\rACTION_REVOKE\x10\x02\x12\x0f\n" +
 	"\vACTION_LIST\x10\x03\x12\x12\n" +
-	"\x0eACTION_EXPLAIN\x10\x04\"\xae\x01\n" +
+	"\x0eACTION_EXPLAIN\x10\x04\x12\x14\n" +
+	"\x10ACTION_SET_QUOTA\x10\x05\x12\x18\n" +
+	"\x14ACTION_CREATE_TENANT\x10\x06\x12\x1b\n" +
+	"\x17ACTION_SET_TENANT_QUOTA\x10\a\x12\x18\n" +
+	"\x14ACTION_DELETE_TENANT\x10\b\x12\x17\n" +
+	"\x13ACTION_LIST_TENANTS\x10\t\"\xda\x01\n" +
 	"\x0eAccessResponse\x12\x14\n" +
 	"\x05login\x18\x01 \x01(\tR\x05login\x12\x10\n" +
 	"\x03pin\x18\x02 \x01(\tR\x03pin\x122\n" +
@@ -6988,14 +7139,30 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"identities\x12\x18\n" +
 	"\aallowed\x18\x04 \x01(\bR\aallowed\x12\x10\n" +
 	"\x03why\x18\x05 \x01(\tR\x03why\x12\x14\n" +
-	"\x05asked\x18\x06 \x01(\bR\x05asked\"\xa3\x01\n" +
+	"\x05asked\x18\x06 \x01(\bR\x05asked\x12*\n" +
+	"\atenants\x18\a \x03(\v2\x10.quire.v1.TenantR\atenants\"\xc4\x01\n" +
+	"\x06Tenant\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
+	"\x05quota\x18\x02 \x03(\v2\x1b.quire.v1.Tenant.QuotaEntryR\x05quota\x12\x16\n" +
+	"\x06topics\x18\x03 \x01(\x04R\x06topics\x12!\n" +
+	"\fstored_bytes\x18\x04 \x01(\x04R\vstoredBytes\x1a8\n" +
+	"\n" +
+	"QuotaEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xaa\x02\n" +
 	"\bIdentity\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\bR\x04role\x12\x14\n" +
 	"\x05allow\x18\x03 \x03(\tR\x05allow\x12\x14\n" +
 	"\x05roles\x18\x04 \x03(\tR\x05roles\x12'\n" +
 	"\x06tokens\x18\x05 \x03(\v2\x0f.quire.v1.TokenR\x06tokens\x12\x1a\n" +
-	"\bexternal\x18\x06 \x01(\bR\bexternal\"n\n" +
+	"\bexternal\x18\x06 \x01(\bR\bexternal\x12\x16\n" +
+	"\x06tenant\x18\a \x01(\tR\x06tenant\x123\n" +
+	"\x05quota\x18\b \x03(\v2\x1d.quire.v1.Identity.QuotaEntryR\x05quota\x1a8\n" +
+	"\n" +
+	"QuotaEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"n\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
@@ -7364,7 +7531,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 99)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -7408,74 +7575,78 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*PlanResponse)(nil),              // 39: quire.v1.PlanResponse
 	(*AccessRequest)(nil),             // 40: quire.v1.AccessRequest
 	(*AccessResponse)(nil),            // 41: quire.v1.AccessResponse
-	(*Identity)(nil),                  // 42: quire.v1.Identity
-	(*Token)(nil),                     // 43: quire.v1.Token
-	(*BackupCatalogRequest)(nil),      // 44: quire.v1.BackupCatalogRequest
-	(*BackupCatalogResponse)(nil),     // 45: quire.v1.BackupCatalogResponse
-	(*BackupRecordsRequest)(nil),      // 46: quire.v1.BackupRecordsRequest
-	(*BackupRecordsResponse)(nil),     // 47: quire.v1.BackupRecordsResponse
-	(*ClusterStatusRequest)(nil),      // 48: quire.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),     // 49: quire.v1.ClusterStatusResponse
-	(*Node)(nil),                      // 50: quire.v1.Node
-	(*TopicHealth)(nil),               // 51: quire.v1.TopicHealth
-	(*ProduceRequest)(nil),            // 52: quire.v1.ProduceRequest
-	(*ProduceResponse)(nil),           // 53: quire.v1.ProduceResponse
-	(*OpenProducerRequest)(nil),       // 54: quire.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),      // 55: quire.v1.OpenProducerResponse
-	(*CloseProducerRequest)(nil),      // 56: quire.v1.CloseProducerRequest
-	(*CloseProducerResponse)(nil),     // 57: quire.v1.CloseProducerResponse
-	(*Start)(nil),                     // 58: quire.v1.Start
-	(*Filter)(nil),                    // 59: quire.v1.Filter
-	(*FetchRequest)(nil),              // 60: quire.v1.FetchRequest
-	(*Delivery)(nil),                  // 61: quire.v1.Delivery
-	(*Slice)(nil),                     // 62: quire.v1.Slice
-	(*Gap)(nil),                       // 63: quire.v1.Gap
-	(*SubscribeRequest)(nil),          // 64: quire.v1.SubscribeRequest
-	(*Credit)(nil),                    // 65: quire.v1.Credit
-	(*Cancel)(nil),                    // 66: quire.v1.Cancel
-	(*WriteKeyRequest)(nil),           // 67: quire.v1.WriteKeyRequest
-	(*WriteNumber)(nil),               // 68: quire.v1.WriteNumber
-	(*WriteKeyResponse)(nil),          // 69: quire.v1.WriteKeyResponse
-	(*ReadKeyRequest)(nil),            // 70: quire.v1.ReadKeyRequest
-	(*ReadKeyResponse)(nil),           // 71: quire.v1.ReadKeyResponse
-	(*ScanKeysRequest)(nil),           // 72: quire.v1.ScanKeysRequest
-	(*ScanKeysResponse)(nil),          // 73: quire.v1.ScanKeysResponse
-	(*KeyValue)(nil),                  // 74: quire.v1.KeyValue
-	(*Header)(nil),                    // 75: quire.v1.Header
-	(*QueueRecord)(nil),               // 76: quire.v1.QueueRecord
-	(*ClaimRequest)(nil),              // 77: quire.v1.ClaimRequest
-	(*ClaimResponse)(nil),             // 78: quire.v1.ClaimResponse
-	(*SettleRequest)(nil),             // 79: quire.v1.SettleRequest
-	(*SettleResponse)(nil),            // 80: quire.v1.SettleResponse
-	(*QueueSettings)(nil),             // 81: quire.v1.QueueSettings
-	(*DescribeQueueRequest)(nil),      // 82: quire.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),     // 83: quire.v1.DescribeQueueResponse
-	(*AlterQueueRequest)(nil),         // 84: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 85: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 86: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 87: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 88: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 89: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 90: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 91: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 92: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 93: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 94: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 95: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 96: quire.v1.DescribeGroupResponse
-	(*Lag)(nil),                       // 97: quire.v1.Lag
-	(*GroupMember)(nil),               // 98: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 99: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 100: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 101: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 102: quire.v1.DeleteReaderResponse
-	nil,                               // 103: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 104: quire.v1.Node.AttributesEntry
-	nil,                               // 105: quire.v1.QueueSettings.ValuesEntry
+	(*Tenant)(nil),                    // 42: quire.v1.Tenant
+	(*Identity)(nil),                  // 43: quire.v1.Identity
+	(*Token)(nil),                     // 44: quire.v1.Token
+	(*BackupCatalogRequest)(nil),      // 45: quire.v1.BackupCatalogRequest
+	(*BackupCatalogResponse)(nil),     // 46: quire.v1.BackupCatalogResponse
+	(*BackupRecordsRequest)(nil),      // 47: quire.v1.BackupRecordsRequest
+	(*BackupRecordsResponse)(nil),     // 48: quire.v1.BackupRecordsResponse
+	(*ClusterStatusRequest)(nil),      // 49: quire.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),     // 50: quire.v1.ClusterStatusResponse
+	(*Node)(nil),                      // 51: quire.v1.Node
+	(*TopicHealth)(nil),               // 52: quire.v1.TopicHealth
+	(*ProduceRequest)(nil),            // 53: quire.v1.ProduceRequest
+	(*ProduceResponse)(nil),           // 54: quire.v1.ProduceResponse
+	(*OpenProducerRequest)(nil),       // 55: quire.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),      // 56: quire.v1.OpenProducerResponse
+	(*CloseProducerRequest)(nil),      // 57: quire.v1.CloseProducerRequest
+	(*CloseProducerResponse)(nil),     // 58: quire.v1.CloseProducerResponse
+	(*Start)(nil),                     // 59: quire.v1.Start
+	(*Filter)(nil),                    // 60: quire.v1.Filter
+	(*FetchRequest)(nil),              // 61: quire.v1.FetchRequest
+	(*Delivery)(nil),                  // 62: quire.v1.Delivery
+	(*Slice)(nil),                     // 63: quire.v1.Slice
+	(*Gap)(nil),                       // 64: quire.v1.Gap
+	(*SubscribeRequest)(nil),          // 65: quire.v1.SubscribeRequest
+	(*Credit)(nil),                    // 66: quire.v1.Credit
+	(*Cancel)(nil),                    // 67: quire.v1.Cancel
+	(*WriteKeyRequest)(nil),           // 68: quire.v1.WriteKeyRequest
+	(*WriteNumber)(nil),               // 69: quire.v1.WriteNumber
+	(*WriteKeyResponse)(nil),          // 70: quire.v1.WriteKeyResponse
+	(*ReadKeyRequest)(nil),            // 71: quire.v1.ReadKeyRequest
+	(*ReadKeyResponse)(nil),           // 72: quire.v1.ReadKeyResponse
+	(*ScanKeysRequest)(nil),           // 73: quire.v1.ScanKeysRequest
+	(*ScanKeysResponse)(nil),          // 74: quire.v1.ScanKeysResponse
+	(*KeyValue)(nil),                  // 75: quire.v1.KeyValue
+	(*Header)(nil),                    // 76: quire.v1.Header
+	(*QueueRecord)(nil),               // 77: quire.v1.QueueRecord
+	(*ClaimRequest)(nil),              // 78: quire.v1.ClaimRequest
+	(*ClaimResponse)(nil),             // 79: quire.v1.ClaimResponse
+	(*SettleRequest)(nil),             // 80: quire.v1.SettleRequest
+	(*SettleResponse)(nil),            // 81: quire.v1.SettleResponse
+	(*QueueSettings)(nil),             // 82: quire.v1.QueueSettings
+	(*DescribeQueueRequest)(nil),      // 83: quire.v1.DescribeQueueRequest
+	(*DescribeQueueResponse)(nil),     // 84: quire.v1.DescribeQueueResponse
+	(*AlterQueueRequest)(nil),         // 85: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 86: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 87: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 88: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 89: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 90: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 91: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 92: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 93: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 94: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 95: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 96: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 97: quire.v1.DescribeGroupResponse
+	(*Lag)(nil),                       // 98: quire.v1.Lag
+	(*GroupMember)(nil),               // 99: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 100: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 101: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 102: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 103: quire.v1.DeleteReaderResponse
+	nil,                               // 104: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 105: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 106: quire.v1.Tenant.QuotaEntry
+	nil,                               // 107: quire.v1.Identity.QuotaEntry
+	nil,                               // 108: quire.v1.Node.AttributesEntry
+	nil,                               // 109: quire.v1.QueueSettings.ValuesEntry
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	9,   // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
-	103, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	104, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	13,  // 2: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	13,  // 3: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
 	14,  // 4: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
@@ -7488,43 +7659,47 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	14,  // 11: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	3,   // 12: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	4,   // 13: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	42,  // 14: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
-	43,  // 15: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	50,  // 16: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
-	51,  // 17: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
-	104, // 18: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
-	58,  // 19: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
-	59,  // 20: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
-	62,  // 21: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
-	63,  // 22: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
-	0,   // 23: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
-	58,  // 24: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
-	59,  // 25: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
-	1,   // 26: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
-	65,  // 27: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
-	5,   // 28: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
-	68,  // 29: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
-	2,   // 30: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
-	74,  // 31: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
-	75,  // 32: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
-	76,  // 33: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
-	6,   // 34: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	105, // 35: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
-	81,  // 36: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	81,  // 37: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	81,  // 38: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	76,  // 39: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	86,  // 40: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	58,  // 41: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	97,  // 42: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	98,  // 43: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	97,  // 44: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	58,  // 45: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	46,  // [46:46] is the sub-list for method output_type
-	46,  // [46:46] is the sub-list for method input_type
-	46,  // [46:46] is the sub-list for extension type_name
-	46,  // [46:46] is the sub-list for extension extendee
-	0,   // [0:46] is the sub-list for field type_name
+	105, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	43,  // 15: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
+	42,  // 16: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
+	106, // 17: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	44,  // 18: quire.v1.Identity.tokens:type_name -> quire.v1.Token
+	107, // 19: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	51,  // 20: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
+	52,  // 21: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
+	108, // 22: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	59,  // 23: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
+	60,  // 24: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
+	63,  // 25: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
+	64,  // 26: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
+	0,   // 27: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
+	59,  // 28: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
+	60,  // 29: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
+	1,   // 30: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
+	66,  // 31: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
+	5,   // 32: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
+	69,  // 33: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
+	2,   // 34: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
+	75,  // 35: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
+	76,  // 36: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
+	77,  // 37: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
+	6,   // 38: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
+	109, // 39: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	82,  // 40: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	82,  // 41: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	82,  // 42: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	77,  // 43: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	87,  // 44: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	59,  // 45: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	98,  // 46: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	99,  // 47: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	98,  // 48: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	59,  // 49: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	50,  // [50:50] is the sub-list for method output_type
+	50,  // [50:50] is the sub-list for method input_type
+	50,  // [50:50] is the sub-list for extension type_name
+	50,  // [50:50] is the sub-list for extension extendee
+	0,   // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -7534,26 +7709,26 @@ func file_quire_v1_native_proto_init() {
 	}
 	file_quire_v1_native_proto_msgTypes[15].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[21].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[51].OneofWrappers = []any{
+	file_quire_v1_native_proto_msgTypes[52].OneofWrappers = []any{
 		(*Start_Beginning)(nil),
 		(*Start_End)(nil),
 		(*Start_TimeUs)(nil),
 		(*Start_Cursor)(nil),
 	}
-	file_quire_v1_native_proto_msgTypes[52].OneofWrappers = []any{
+	file_quire_v1_native_proto_msgTypes[53].OneofWrappers = []any{
 		(*Filter_Key)(nil),
 		(*Filter_KeyPrefix)(nil),
 	}
-	file_quire_v1_native_proto_msgTypes[65].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[66].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[69].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[67].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[70].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   99,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,4 @@
+package access
+
+// TenantEntry begins the name under which the catalog keeps a tenant.
+const TenantEntry = "tenant/"

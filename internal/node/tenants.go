@@ -1,0 +1,54 @@
+package node
+
+import (
+	"context"
+	"slices"
+
+	"github.com/quirelog/quire/internal/access"
+	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/topics"
+	"github.com/quirelog/quire/status"
+)
+
+// CreateTopic creates a topic, see topics.Base. It is tenant_not_found unless the tenant exists.
+func (b *Broker) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error) {
+	if n, err := catalog.ParseName(name); err == nil && !n.InDefault() {
+		if err := b.checkTenant(ctx, n.Tenant); err != nil {
+			return topics.TopicInfo{}, err
+		}
+	}
+	return b.Base.CreateTopic(ctx, name, typ, settings)
+}
+
+func (b *Broker) checkTenant(ctx context.Context, tenant string) error {
+	if err := b.Needs(3, "a topic of another tenant or namespace"); err != nil || tenant == catalog.DefaultTenant {
+		return err
+	}
+	if err := b.SyncCatalog(ctx); err != nil {
+		return err
+	}
+	entries, _, _ := b.AccessEntries()
+	name := access.TenantEntry + tenant
+	if !slices.ContainsFunc(entries, func(e *catalog.Access) bool { return e.Name == name }) {
+		return status.New(status.TenantNotFound, "there is no tenant %q", tenant)
+	}
+	return nil
+}
+
+// SyncCatalog returns when this node knows all changes of the catalog that were made before the call.
+func (b *Broker) SyncCatalog(ctx context.Context) error { return b.control.Barrier(ctx) }
+
+// TopicsOf lists the topics of a tenant, in order, without the broker's own.
+func (b *Broker) TopicsOf(tenant string) (list []*catalog.Topic) {
+	b.control.View(func(s *catalog.State) {
+		for t := range s.After(catalog.Name{Tenant: tenant}) {
+			if t.Name.Tenant != tenant {
+				return
+			}
+			if !t.Name.IsInternal() {
+				list = append(list, t)
+			}
+		}
+	})
+	return list
+}
