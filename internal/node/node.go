@@ -66,6 +66,8 @@ type Config struct {
 	KeyIndexBytes int64
 	// BalanceInterval is how often it is looked at what is written to the ranges. Default 5 s.
 	BalanceInterval time.Duration
+	// BusyQueueRate is how many records a queue hands out in a second before several brokers serve it. Default 20,000.
+	BusyQueueRate int
 	// MaintenanceInterval is how often retention and ages are looked at. Default 1 s.
 	MaintenanceInterval time.Duration
 	// CompactRate bounds how much is read of the logs of caches and counters to compact them,

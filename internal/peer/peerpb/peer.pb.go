@@ -77,6 +77,72 @@ func (ReshapeRequest_Change) EnumDescriptor() ([]byte, []int) {
 	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{15, 0}
 }
 
+type QueuePartRequest_Kind int32
+
+const (
+	QueuePartRequest_KIND_UNSPECIFIED QueuePartRequest_Kind = 0
+	// Answer when a record can be claimed, or after some seconds.
+	QueuePartRequest_KIND_WAIT QueuePartRequest_Kind = 1
+	// Read the state of the first part, and take its settings or its deletion over.
+	QueuePartRequest_KIND_FOLLOW   QueuePartRequest_Kind = 2
+	QueuePartRequest_KIND_DESCRIBE QueuePartRequest_Kind = 3
+	// Fail if a record is open, so that the order cannot be changed.
+	QueuePartRequest_KIND_CHECK_EMPTY QueuePartRequest_Kind = 4
+	// Write the dead letters that wait, and count all.
+	QueuePartRequest_KIND_COUNT_DEAD QueuePartRequest_Kind = 5
+	// Make it durable that the records of dead_letters have left the queue.
+	QueuePartRequest_KIND_RELEASE_DEAD QueuePartRequest_Kind = 6
+)
+
+// Enum value maps for QueuePartRequest_Kind.
+var (
+	QueuePartRequest_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "KIND_WAIT",
+		2: "KIND_FOLLOW",
+		3: "KIND_DESCRIBE",
+		4: "KIND_CHECK_EMPTY",
+		5: "KIND_COUNT_DEAD",
+		6: "KIND_RELEASE_DEAD",
+	}
+	QueuePartRequest_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED":  0,
+		"KIND_WAIT":         1,
+		"KIND_FOLLOW":       2,
+		"KIND_DESCRIBE":     3,
+		"KIND_CHECK_EMPTY":  4,
+		"KIND_COUNT_DEAD":   5,
+		"KIND_RELEASE_DEAD": 6,
+	}
+)
+
+func (x QueuePartRequest_Kind) Enum() *QueuePartRequest_Kind {
+	p := new(QueuePartRequest_Kind)
+	*p = x
+	return p
+}
+
+func (x QueuePartRequest_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (QueuePartRequest_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_quire_peer_v1_peer_proto_enumTypes[1].Descriptor()
+}
+
+func (QueuePartRequest_Kind) Type() protoreflect.EnumType {
+	return &file_quire_peer_v1_peer_proto_enumTypes[1]
+}
+
+func (x QueuePartRequest_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use QueuePartRequest_Kind.Descriptor instead.
+func (QueuePartRequest_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{30, 0}
+}
+
 // ProduceRequest hands a batch to the primary of its range. The batch is the payload.
 type ProduceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2071,9 +2137,12 @@ func (x *Exception) GetEpoch() uint64 {
 // has asked another one. The answer is that of the client's request.
 type CoordinateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The type of the message in the native protocol.
-	Type          uint32 `protobuf:"varint,1,opt,name=type,proto3" json:"type,omitempty"`
-	Message       []byte `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// The type of the message in the native protocol, or 0 for a QueuePartRequest.
+	Type    uint32 `protobuf:"varint,1,opt,name=type,proto3" json:"type,omitempty"`
+	Message []byte `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// From level 3 on, for a queue that is cut: which part is asked, counted from 0, of how many.
+	Part          uint32 `protobuf:"varint,3,opt,name=part,proto3" json:"part,omitempty"`
+	Parts         uint32 `protobuf:"varint,4,opt,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2120,6 +2189,150 @@ func (x *CoordinateRequest) GetMessage() []byte {
 		return x.Message
 	}
 	return nil
+}
+
+func (x *CoordinateRequest) GetPart() uint32 {
+	if x != nil {
+		return x.Part
+	}
+	return 0
+}
+
+func (x *CoordinateRequest) GetParts() uint32 {
+	if x != nil {
+		return x.Parts
+	}
+	return 0
+}
+
+// QueuePartRequest is what only brokers ask a part of a queue. From level 3 on.
+type QueuePartRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	Kind          QueuePartRequest_Kind  `protobuf:"varint,3,opt,name=kind,proto3,enum=quire.peer.v1.QueuePartRequest_Kind" json:"kind,omitempty"`
+	DeadLetters   []string               `protobuf:"bytes,4,rep,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueuePartRequest) Reset() {
+	*x = QueuePartRequest{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueuePartRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueuePartRequest) ProtoMessage() {}
+
+func (x *QueuePartRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueuePartRequest.ProtoReflect.Descriptor instead.
+func (*QueuePartRequest) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *QueuePartRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *QueuePartRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *QueuePartRequest) GetKind() QueuePartRequest_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return QueuePartRequest_KIND_UNSPECIFIED
+}
+
+func (x *QueuePartRequest) GetDeadLetters() []string {
+	if x != nil {
+		return x.DeadLetters
+	}
+	return nil
+}
+
+type QueuePartResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A DescribeQueueResponse about the records before the cursor, and that cursor.
+	Description   []byte `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
+	Cursor        string `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Dead          uint64 `protobuf:"varint,3,opt,name=dead,proto3" json:"dead,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueuePartResponse) Reset() {
+	*x = QueuePartResponse{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueuePartResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueuePartResponse) ProtoMessage() {}
+
+func (x *QueuePartResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueuePartResponse.ProtoReflect.Descriptor instead.
+func (*QueuePartResponse) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *QueuePartResponse) GetDescription() []byte {
+	if x != nil {
+		return x.Description
+	}
+	return nil
+}
+
+func (x *QueuePartResponse) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *QueuePartResponse) GetDead() uint64 {
+	if x != nil {
+		return x.Dead
+	}
+	return 0
 }
 
 var File_quire_peer_v1_peer_proto protoreflect.FileDescriptor
@@ -2288,10 +2501,29 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x06except\x18\x02 \x03(\v2\x18.quire.peer.v1.ExceptionR\x06except\"7\n" +
 	"\tException\x12\x14\n" +
 	"\x05range\x18\x01 \x01(\x04R\x05range\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"A\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"k\n" +
 	"\x11CoordinateRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\rR\x04type\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\fR\amessageB7Z5github.com/quirelog/quire/internal/peer/peerpb;peerpbb\x06proto3"
+	"\amessage\x18\x02 \x01(\fR\amessage\x12\x12\n" +
+	"\x04part\x18\x03 \x01(\rR\x04part\x12\x14\n" +
+	"\x05parts\x18\x04 \x01(\rR\x05parts\"\xaf\x02\n" +
+	"\x10QueuePartRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x128\n" +
+	"\x04kind\x18\x03 \x01(\x0e2$.quire.peer.v1.QueuePartRequest.KindR\x04kind\x12!\n" +
+	"\fdead_letters\x18\x04 \x03(\tR\vdeadLetters\"\x91\x01\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
+	"\tKIND_WAIT\x10\x01\x12\x0f\n" +
+	"\vKIND_FOLLOW\x10\x02\x12\x11\n" +
+	"\rKIND_DESCRIBE\x10\x03\x12\x14\n" +
+	"\x10KIND_CHECK_EMPTY\x10\x04\x12\x13\n" +
+	"\x0fKIND_COUNT_DEAD\x10\x05\x12\x15\n" +
+	"\x11KIND_RELEASE_DEAD\x10\x06\"a\n" +
+	"\x11QueuePartResponse\x12 \n" +
+	"\vdescription\x18\x01 \x01(\fR\vdescription\x12\x16\n" +
+	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +
+	"\x04dead\x18\x03 \x01(\x04R\x04deadB7Z5github.com/quirelog/quire/internal/peer/peerpb;peerpbb\x06proto3"
 
 var (
 	file_quire_peer_v1_peer_proto_rawDescOnce sync.Once
@@ -2305,55 +2537,59 @@ func file_quire_peer_v1_peer_proto_rawDescGZIP() []byte {
 	return file_quire_peer_v1_peer_proto_rawDescData
 }
 
-var file_quire_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_quire_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(ReshapeRequest_Change)(0),   // 0: quire.peer.v1.ReshapeRequest.Change
-	(*ProduceRequest)(nil),       // 1: quire.peer.v1.ProduceRequest
-	(*ProduceResponse)(nil),      // 2: quire.peer.v1.ProduceResponse
-	(*WriteKeyRequest)(nil),      // 3: quire.peer.v1.WriteKeyRequest
-	(*WriteKeyResponse)(nil),     // 4: quire.peer.v1.WriteKeyResponse
-	(*ReadKeyRequest)(nil),       // 5: quire.peer.v1.ReadKeyRequest
-	(*KeyValue)(nil),             // 6: quire.peer.v1.KeyValue
-	(*ScanKeysRequest)(nil),      // 7: quire.peer.v1.ScanKeysRequest
-	(*ScanKeysResponse)(nil),     // 8: quire.peer.v1.ScanKeysResponse
-	(*ReachRequest)(nil),         // 9: quire.peer.v1.ReachRequest
-	(*ReachResponse)(nil),        // 10: quire.peer.v1.ReachResponse
-	(*ReadRequest)(nil),          // 11: quire.peer.v1.ReadRequest
-	(*SeekRequest)(nil),          // 12: quire.peer.v1.SeekRequest
-	(*SeekResponse)(nil),         // 13: quire.peer.v1.SeekResponse
-	(*CountRequest)(nil),         // 14: quire.peer.v1.CountRequest
-	(*CountResponse)(nil),        // 15: quire.peer.v1.CountResponse
-	(*ReshapeRequest)(nil),       // 16: quire.peer.v1.ReshapeRequest
-	(*CompactRequest)(nil),       // 17: quire.peer.v1.CompactRequest
-	(*CompactResponse)(nil),      // 18: quire.peer.v1.CompactResponse
-	(*TakeRequest)(nil),          // 19: quire.peer.v1.TakeRequest
-	(*CloseProducerRequest)(nil), // 20: quire.peer.v1.CloseProducerRequest
-	(*Done)(nil),                 // 21: quire.peer.v1.Done
-	(*ProposeRequest)(nil),       // 22: quire.peer.v1.ProposeRequest
-	(*Node)(nil),                 // 23: quire.peer.v1.Node
-	(*JoinRequest)(nil),          // 24: quire.peer.v1.JoinRequest
-	(*JoinResponse)(nil),         // 25: quire.peer.v1.JoinResponse
-	(*Presence)(nil),             // 26: quire.peer.v1.Presence
-	(*Renewal)(nil),              // 27: quire.peer.v1.Renewal
-	(*Grant)(nil),                // 28: quire.peer.v1.Grant
-	(*Exception)(nil),            // 29: quire.peer.v1.Exception
-	(*CoordinateRequest)(nil),    // 30: quire.peer.v1.CoordinateRequest
-	nil,                          // 31: quire.peer.v1.Node.AttributesEntry
+	(QueuePartRequest_Kind)(0),   // 1: quire.peer.v1.QueuePartRequest.Kind
+	(*ProduceRequest)(nil),       // 2: quire.peer.v1.ProduceRequest
+	(*ProduceResponse)(nil),      // 3: quire.peer.v1.ProduceResponse
+	(*WriteKeyRequest)(nil),      // 4: quire.peer.v1.WriteKeyRequest
+	(*WriteKeyResponse)(nil),     // 5: quire.peer.v1.WriteKeyResponse
+	(*ReadKeyRequest)(nil),       // 6: quire.peer.v1.ReadKeyRequest
+	(*KeyValue)(nil),             // 7: quire.peer.v1.KeyValue
+	(*ScanKeysRequest)(nil),      // 8: quire.peer.v1.ScanKeysRequest
+	(*ScanKeysResponse)(nil),     // 9: quire.peer.v1.ScanKeysResponse
+	(*ReachRequest)(nil),         // 10: quire.peer.v1.ReachRequest
+	(*ReachResponse)(nil),        // 11: quire.peer.v1.ReachResponse
+	(*ReadRequest)(nil),          // 12: quire.peer.v1.ReadRequest
+	(*SeekRequest)(nil),          // 13: quire.peer.v1.SeekRequest
+	(*SeekResponse)(nil),         // 14: quire.peer.v1.SeekResponse
+	(*CountRequest)(nil),         // 15: quire.peer.v1.CountRequest
+	(*CountResponse)(nil),        // 16: quire.peer.v1.CountResponse
+	(*ReshapeRequest)(nil),       // 17: quire.peer.v1.ReshapeRequest
+	(*CompactRequest)(nil),       // 18: quire.peer.v1.CompactRequest
+	(*CompactResponse)(nil),      // 19: quire.peer.v1.CompactResponse
+	(*TakeRequest)(nil),          // 20: quire.peer.v1.TakeRequest
+	(*CloseProducerRequest)(nil), // 21: quire.peer.v1.CloseProducerRequest
+	(*Done)(nil),                 // 22: quire.peer.v1.Done
+	(*ProposeRequest)(nil),       // 23: quire.peer.v1.ProposeRequest
+	(*Node)(nil),                 // 24: quire.peer.v1.Node
+	(*JoinRequest)(nil),          // 25: quire.peer.v1.JoinRequest
+	(*JoinResponse)(nil),         // 26: quire.peer.v1.JoinResponse
+	(*Presence)(nil),             // 27: quire.peer.v1.Presence
+	(*Renewal)(nil),              // 28: quire.peer.v1.Renewal
+	(*Grant)(nil),                // 29: quire.peer.v1.Grant
+	(*Exception)(nil),            // 30: quire.peer.v1.Exception
+	(*CoordinateRequest)(nil),    // 31: quire.peer.v1.CoordinateRequest
+	(*QueuePartRequest)(nil),     // 32: quire.peer.v1.QueuePartRequest
+	(*QueuePartResponse)(nil),    // 33: quire.peer.v1.QueuePartResponse
+	nil,                          // 34: quire.peer.v1.Node.AttributesEntry
 }
 var file_quire_peer_v1_peer_proto_depIdxs = []int32{
-	6,  // 0: quire.peer.v1.ScanKeysResponse.items:type_name -> quire.peer.v1.KeyValue
+	7,  // 0: quire.peer.v1.ScanKeysResponse.items:type_name -> quire.peer.v1.KeyValue
 	0,  // 1: quire.peer.v1.ReshapeRequest.change:type_name -> quire.peer.v1.ReshapeRequest.Change
-	31, // 2: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
-	23, // 3: quire.peer.v1.JoinRequest.node:type_name -> quire.peer.v1.Node
-	23, // 4: quire.peer.v1.JoinResponse.nodes:type_name -> quire.peer.v1.Node
-	29, // 5: quire.peer.v1.Renewal.dropped:type_name -> quire.peer.v1.Exception
-	29, // 6: quire.peer.v1.Grant.except:type_name -> quire.peer.v1.Exception
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	34, // 2: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
+	24, // 3: quire.peer.v1.JoinRequest.node:type_name -> quire.peer.v1.Node
+	24, // 4: quire.peer.v1.JoinResponse.nodes:type_name -> quire.peer.v1.Node
+	30, // 5: quire.peer.v1.Renewal.dropped:type_name -> quire.peer.v1.Exception
+	30, // 6: quire.peer.v1.Grant.except:type_name -> quire.peer.v1.Exception
+	1,  // 7: quire.peer.v1.QueuePartRequest.kind:type_name -> quire.peer.v1.QueuePartRequest.Kind
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_quire_peer_v1_peer_proto_init() }
@@ -2369,8 +2605,8 @@ func file_quire_peer_v1_peer_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_peer_v1_peer_proto_rawDesc), len(file_quire_peer_v1_peer_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   31,
+			NumEnums:      2,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

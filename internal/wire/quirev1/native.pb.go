@@ -5691,7 +5691,9 @@ type DescribeQueueResponse struct {
 	// Records that retention has taken before they were settled.
 	Missed uint64 `protobuf:"varint,7,opt,name=missed,proto3" json:"missed,omitempty"`
 	// So many records are open that no new ones are handed out until some are settled.
-	Full          bool `protobuf:"varint,8,opt,name=full,proto3" json:"full,omitempty"`
+	Full bool `protobuf:"varint,8,opt,name=full,proto3" json:"full,omitempty"`
+	// For operators: the node that serves each part of the queue. Empty without a cluster.
+	Brokers       []string `protobuf:"bytes,9,rep,name=brokers,proto3" json:"brokers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5780,6 +5782,13 @@ func (x *DescribeQueueResponse) GetFull() bool {
 		return x.Full
 	}
 	return false
+}
+
+func (x *DescribeQueueResponse) GetBrokers() []string {
+	if x != nil {
+		return x.Brokers
+	}
+	return nil
 }
 
 // AlterQueueRequest changes the settings that it names.
@@ -7409,7 +7418,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
 	"\x14DescribeQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
-	"\x05queue\x18\x02 \x01(\tR\x05queue\"\xf6\x01\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\"\x90\x02\n" +
 	"\x15DescribeQueueResponse\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\x04R\x05depth\x12\x1b\n" +
@@ -7418,7 +7427,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x04dead\x18\x05 \x01(\x04R\x04dead\x12\x1b\n" +
 	"\toldest_us\x18\x06 \x01(\x03R\boldestUs\x12\x16\n" +
 	"\x06missed\x18\a \x01(\x04R\x06missed\x12\x12\n" +
-	"\x04full\x18\b \x01(\bR\x04full\"t\n" +
+	"\x04full\x18\b \x01(\bR\x04full\x12\x18\n" +
+	"\abrokers\x18\t \x03(\tR\abrokers\"t\n" +
 	"\x11AlterQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x123\n" +
