@@ -18,7 +18,7 @@ import (
 // Bounds of what is scanned, so that few bytes do not become much memory.
 const (
 	// maxScannedMembers bounds the members of a Meta.
-	maxScannedMembers = 256
+	maxScannedMembers = 1024
 	// maxScannedEntries bounds the entries of one list, and of one frame.
 	maxScannedEntries = 1 << 18
 )

@@ -62,6 +62,8 @@ type Config struct {
 	// Random is required. Its first draws make the contexts of this host's reads
 	// unique, so two lives of a store must not have the same seed.
 	Random Random
+	// Parent says from which group one is forked, or 0. Default: none is.
+	Parent func(GroupID) GroupID
 
 	// HeartbeatTicks are between two heartbeats of a leader. Default 1.
 	HeartbeatTicks int
@@ -72,7 +74,7 @@ type Config struct {
 
 	// MaxGroups bounds the groups. Default 16384.
 	MaxGroups int
-	// MaxMembers bounds the voters and learners of a group. Default 16.
+	// MaxMembers bounds the voters and learners of a group. Default 1024, which is the most.
 	MaxMembers int
 	// MaxProposalBytes bounds the data of one proposal. Default 1 MiB.
 	MaxProposalBytes int
@@ -108,7 +110,7 @@ func (c *Config) fill() error {
 		{"heartbeat ticks", &c.HeartbeatTicks, 1},
 		{"election ticks", &c.ElectionTicks, 10},
 		{"groups", &c.MaxGroups, 16384},
-		{"members", &c.MaxMembers, 16},
+		{"members", &c.MaxMembers, maxScannedMembers},
 		{"proposal bytes", &c.MaxProposalBytes, 1 << 20},
 		{"proposals in flight", &c.MaxInflight, 1024},
 		{"proposal bytes in flight", &c.MaxInflightBytes, 8 << 20},
@@ -125,6 +127,9 @@ func (c *Config) fill() error {
 		if *d.value < 0 {
 			return fmt.Errorf("consensus: %s is %d, at least 1", d.name, *d.value)
 		}
+	}
+	if c.Parent == nil {
+		c.Parent = func(GroupID) GroupID { return 0 }
 	}
 	if c.Store.IsZero() || c.Random == nil {
 		return fmt.Errorf("consensus: a host needs a store and a random source")

@@ -4,6 +4,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/quirelog/quire/internal/ident"
 )
 
 // tick moves the time of the group on. Only a leader uses raft's own tick; see
@@ -22,6 +24,7 @@ func (g *group) tick() {
 	// still holds, and does nothing else. It is deprecated, and the only door to
 	// that clock which does not campaign by an unseeded source.
 	g.rn.TickQuiesced()
+	g.hurry()
 	if g.elapsed++; g.elapsed >= g.timeout {
 		g.rest()
 		g.campaign()
@@ -106,6 +109,24 @@ func (h *Host) HandOver(id GroupID) error {
 		g.yield()
 	}
 	return err
+}
+
+// Prefer hands the leadership to a voter, if that has all that is committed: proposals are refused until
+// it leads.
+func (h *Host) Prefer(id GroupID, store ident.StoreID) error {
+	g, err := h.leadingGroup(id)
+	if err != nil {
+		return err
+	}
+	to, _ := g.membership().Find(store)
+	ready := false
+	g.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		ready = ready || PeerID(id) == to && p.RecentActive && p.Match >= g.seen.Commit
+	})
+	if !ready {
+		return nil
+	}
+	return h.TransferLeader(id, to)
 }
 
 // TransferLeader hands the leadership to another voter. Until that one leads, or

@@ -23,7 +23,11 @@ type group struct {
 	roleChanged bool
 	elapsed     int // ticks without a leader
 	timeout     int // at which a campaign begins
+	eager       int // ticks in which it campaigns without waiting
 	jointTicks  int // as a leader with nothing to do but to leave a joint configuration
+
+	// What a forked group began with is yet to be handed to the disk, and to be durable.
+	unwritten, unstored bool
 
 	handed  uint64 // last index in Ready.Committed, or of a snapshot
 	applied uint64
@@ -205,7 +209,7 @@ func (g *group) pump() {
 }
 
 // asks says whether the driver is yet to be told that a snapshot is wanted.
-func (g *group) asks() bool { return g.log.wanted && g.wantedAge == 0 }
+func (g *group) asks() bool { return g.log.wanted && g.wantedAge == 0 && !g.withholds() }
 
 func (g *group) send(m raftpb.Message) {
 	if s, ok := g.storeOf(PeerID(m.To)); ok && s != g.h.cfg.Store {
@@ -221,6 +225,11 @@ func (g *group) append(m raftpb.Message) {
 		p.Snapshot = g.received
 		g.installed(p.Snapshot.Meta)
 	}
+	if g.unwritten {
+		if p.Forked, g.unwritten = true, false; raft.IsEmptyHardState(p.Hard) {
+			p.Hard = g.promised
+		}
+	}
 	if len(p.Entries) == 0 && raft.IsEmptyHardState(p.Hard) && p.Snapshot == nil && len(g.h.queue) == 0 && len(g.h.writes) == 0 {
 		// Nothing is on its way to the disk that the responses could wait for.
 		g.respond(m.Responses)
@@ -229,7 +238,7 @@ func (g *group) append(m raftpb.Message) {
 	// A term is a promise even if nothing waits for it now: what is said later in
 	// its name, without a write of its own, relies on it.
 	w := write{g: g, persist: p, responses: m.Responses}
-	w.sync = len(m.Responses) > 0 || len(p.Entries) > 0 || p.Snapshot != nil
+	w.sync = len(m.Responses) > 0 || len(p.Entries) > 0 || p.Snapshot != nil || p.Forked
 	if !raft.IsEmptyHardState(p.Hard) {
 		w.sync = w.sync || p.Hard.Term != g.promised.Term || p.Hard.Vote != g.promised.Vote
 		g.promised = p.Hard
@@ -259,6 +268,7 @@ func (g *group) stored(w write) {
 	if s := w.persist.Snapshot; s != nil && s.Meta.Index > g.log.base.Index { // not that of Found, which is there
 		g.log.restore(s.Meta)
 	}
+	g.unstored = g.unstored && !w.persist.Forked
 	g.log.append(w.persist.Entries)
 	if !raft.IsEmptyHardState(w.persist.Hard) {
 		g.log.hard = w.persist.Hard

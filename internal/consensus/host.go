@@ -98,7 +98,7 @@ func Founded(store ident.StoreID, voters []ident.StoreID) (State, error) {
 	// The log begins behind an entry that nobody has, so that a member that
 	// joins later is brought up by a snapshot, which tells it the members.
 	return State{
-		Self: self, Meta: Meta{Index: 1, Term: 1, Membership: m}, Hard: raftpb.HardState{Term: 1, Commit: 1},
+		Self: self, Meta: Meta{Index: beginning, Term: 1, Membership: m}, Hard: raftpb.HardState{Term: 1, Commit: beginning},
 	}, nil
 }
 
@@ -153,6 +153,8 @@ type State struct {
 	// Entries begin right behind Meta.Index. They are handed out again once they
 	// are known to be committed.
 	Entries []raftpb.Entry
+	// Forked: the group was forked, and is not on disk yet.
+	Forked bool
 }
 
 // Restore begins a group with what is on disk of it.
@@ -182,7 +184,7 @@ func (h *Host) add(id GroupID, s State) (*group, error) {
 	case len(h.groups) >= h.cfg.MaxGroups:
 		return nil, status.New(status.LimitReached, "this store hosts %d groups, its limit", len(h.groups))
 	}
-	g := &group{h: h, id: id, self: s.Self, tokens: map[Token]bool{}}
+	g := &group{h: h, id: id, self: s.Self, tokens: map[Token]bool{}, unwritten: s.Forked, unstored: s.Forked}
 	g.log = &entryLog{hard: s.Hard, state: s.Meta.Membership.State}
 	g.log.restore(s.Meta)
 	g.log.append(s.Entries)

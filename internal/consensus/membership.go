@@ -69,6 +69,16 @@ func (m Membership) StoreOf(id PeerID) (ident.StoreID, bool) {
 // Voter says whether a peer's vote counts in the configuration to come.
 func (m Membership) Voter(id PeerID) bool { return slices.Contains(m.State.Voters, uint64(id)) }
 
+// Voters are the stores of which Voter holds.
+func (m Membership) Voters() (stores []ident.StoreID) {
+	for _, r := range m.Members {
+		if m.Voter(r.ID) {
+			stores = append(stores, r.Store)
+		}
+	}
+	return stores
+}
+
 // Learner says whether a peer follows without a vote.
 func (m Membership) Learner(id PeerID) bool {
 	return slices.Contains(m.State.Learners, uint64(id)) || slices.Contains(m.State.LearnersNext, uint64(id))

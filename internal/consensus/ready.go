@@ -38,6 +38,8 @@ type Persist struct {
 	Group GroupID
 	// Self is the peer that this store is in the group.
 	Self PeerID
+	// Forked: the state machine as it is, which is what the group began with, is its first snapshot.
+	Forked bool
 	// Snapshot, unless nil, replaces the state machine and the whole log.
 	Snapshot *Snapshot
 	// Entries replace those of the same index and all after them.

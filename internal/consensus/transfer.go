@@ -117,7 +117,7 @@ func (h *Host) Durable(id GroupID, index uint64) (State, error) {
 		return State{}, invalid(id, "index %d, and the log has those from %d to %d", index, g.log.base.Index, g.log.last())
 	}
 	return State{
-		Self: g.self, Meta: Meta{Index: index, Term: term}, Hard: g.log.hard,
+		Self: g.self, Meta: Meta{Index: index, Term: term}, Hard: g.log.hard, Forked: g.unstored,
 		Entries: slices.Clip(g.log.entries[index-g.log.base.Index:]),
 	}, nil
 }
@@ -137,6 +137,10 @@ func (h *Host) OfferSnapshot(id GroupID, index uint64, data []byte) error {
 		return err
 	}
 	if !g.log.wanted {
+		return nil
+	}
+	if g.withholds() {
+		g.wantedAge = 0 // it asks again
 		return nil
 	}
 	g.log.snapshot, g.log.wanted, g.wantedAge = &Snapshot{Meta: m, Data: data}, false, 0
