@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 
-	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/status"
 )
 
@@ -43,7 +42,7 @@ func (c PutNode) apply(s *State) (Result, error) {
 		if holder.Store != c.Replaces {
 			return Result{}, status.New(status.NodeExists, "node %s exists, with store %v", holder.Name, holder.Store)
 		}
-		s.lose(holder)
+		s.lose(holder, false)
 	}
 	next := c.Node
 	next.Attrs, next.Joined, next.Draining, next.Written = maps.Clone(c.Node.Attrs), known.Joined, known.Draining, known.Written
@@ -61,10 +60,7 @@ func (c RemoveNode) apply(s *State) (Result, error) {
 	case n.Process != c.Process:
 		return Result{}, fmt.Errorf("%w: store %v has process %v, not %v", ErrConflict, c.Store, n.Process, c.Process)
 	}
-	s.lose(n)
-	if c.AcceptLoss {
-		s.goOnWithout(n)
-	}
+	s.lose(n, c.AcceptLoss)
 	return Result{}, nil
 }
 
@@ -84,7 +80,7 @@ func (c DrainNode) apply(s *State) (Result, error) {
 
 func (c Rebalance) apply(s *State) (Result, error) {
 	switch {
-	case c.Before > s.nextSegment:
+	case c.Before > s.nextSegment && !s.sharded():
 		return Result{}, fmt.Errorf("%w: there is no %v yet", ErrMalformed, c.Before)
 	case c.Before == s.rebalance:
 		return Result{Repeated: true}, nil
@@ -117,12 +113,4 @@ func (c PutNode) check() error {
 			ErrMalformed, quote(c.Node.Name), c.Node.Store, c.Node.Process, c.Before, c.Node.Lost)
 	}
 	return c.Node.check()
-}
-
-// lose gives a node up. Nobody waits any more for what its store was to delete.
-func (s *State) lose(n *Node) {
-	next := *n
-	next.Lost, next.Draining, next.Written = true, false, 0
-	s.putNode(&next)
-	maps.DeleteFunc(s.retired, func(r retiredCopy, _ ident.TopicID) bool { return r.store == n.Store })
 }

@@ -93,7 +93,7 @@ func (s *State) succeed(t *Topic, next *Range, seal Seal, slots []ident.StoreID)
 		ID: s.nextSegment, Epoch: next.Epoch, Replicas: slots,
 		Base: seal.End, UserBefore: open.UserBefore + seal.Users, Chain: seal.Digest,
 	}
-	s.nextSegment++
+	s.nextSegment = ownID(s, s.nextSegment+1)
 	t = t.with(next)
 	s.put(t)
 	return Result{Topic: t, Opened: *next.Open}
@@ -256,7 +256,7 @@ func (s *State) roomToRetire(n int) error {
 // nobody would ever confirm them.
 func (s *State) appendRetired(list []Retired, topic ident.TopicID, g *OpenSegment) []Retired {
 	for _, store := range g.Replicas {
-		if n, ok := s.Node(store); store.IsZero() || ok && n.Lost {
+		if store.IsZero() || s.lost(store) {
 			continue
 		}
 		list = append(list, Retired{Segment: g.ID, Topic: topic, Store: store})

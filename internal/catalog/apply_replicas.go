@@ -33,7 +33,7 @@ func (c AssignReplicas) apply(s *State) (Result, error) {
 	}
 	var retired []Retired
 	for _, store := range c.Before {
-		if n, known := s.Node(store); !store.IsZero() && !slices.Contains(c.After, store) && (!known || !n.Lost) {
+		if !store.IsZero() && !slices.Contains(c.After, store) && !s.lost(store) {
 			retired = append(retired, Retired{Segment: c.Segment, Topic: t.ID, Store: store})
 		}
 	}

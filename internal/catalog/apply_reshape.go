@@ -164,8 +164,8 @@ func (s *State) addChild(t *Topic, child Range, slots []ident.StoreID, parents .
 		child.LastTime = max(child.LastTime, p.LastTime)
 		p.Children = append(slices.Clip(p.Children), child.ID)
 	}
-	s.nextRange++
-	s.nextSegment++
+	s.nextRange = ownID(s, s.nextRange+1)
+	s.nextSegment = ownID(s, s.nextSegment+1)
 	s.homes[child.ID] = t.ID
 	t.Ranges = append(t.Ranges, &child)
 }

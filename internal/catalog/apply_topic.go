@@ -14,6 +14,9 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 	if err := c.check(); err != nil {
 		return Result{}, err
 	}
+	if !s.owns(c.Name.hash()) {
+		return Result{}, fmt.Errorf("%w: the name %s is not of vnode %d", ErrConflict, c.Name, s.vnode)
+	}
 	if t, ok := s.byID[c.ID]; ok {
 		if t.Name != c.Name {
 			return Result{}, fmt.Errorf("%w: topic %v is %s, not %s", ErrConflict, c.ID, t.Name, c.Name)
@@ -43,15 +46,15 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 		return Result{}, status.New(status.NotSupported,
 			"there is no namespace %s/%s, and this version cannot create one", c.Name.Tenant, c.Name.Namespace)
 	}
-	if s.Len() >= MaxTopics {
-		return Result{}, status.New(status.LimitReached, "there are %d topics, the most that a catalog holds", s.Len())
+	if s.Len() >= MaxVnodeTopics {
+		return Result{}, status.New(status.LimitReached, "there are %d topics, the most that a vnode holds", s.Len())
 	}
 
 	slots, err := slotsFor(c.Owner.Store, c.Replicas, nil)
 	if err != nil {
 		return Result{}, err
 	}
-	if err := s.checkSpread(c.Settings, func(n *Node) bool { return slices.Contains(slots, n.Store) }); err != nil {
+	if err := c.checkSpread(s); err != nil {
 		return Result{}, err
 	}
 
@@ -69,8 +72,8 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 		ID: c.ID, Name: Name{scope.Tenant, scope.Namespace, strings.Clone(c.Name.Topic)},
 		Type: c.Type, Settings: c.Settings, Version: 1, Created: c.Created, Ranges: []*Range{r},
 	}
-	s.nextRange++
-	s.nextSegment++
+	s.nextRange = ownID(s, s.nextRange+1)
+	s.nextSegment = ownID(s, s.nextSegment+1)
 	s.homes[r.ID] = t.ID
 	s.put(t)
 	return Result{Topic: t, Opened: *r.Open}, nil
@@ -118,11 +121,22 @@ func checkSettings(t TopicType, settings Settings) error {
 	return nil
 }
 
+func (c CreateTopic) checkSpread(s *State) error {
+	return s.checkSpread(c.Settings, func(n *Node) bool { return n.Store == c.Owner.Store || slices.Contains(c.Replicas, n.Store) })
+}
+
+func (c AlterTopic) checkSpread(s *State, t *Topic) error {
+	if c.Settings.spreadsAs(t.Settings) {
+		return nil
+	}
+	return s.checkSpread(c.Settings, func(*Node) bool { return true })
+}
+
 // checkSpread refuses a demand that some nodes cannot meet: those that have the segment, or
-// all. Later on the demand is kept by leaving out copies.
+// all. Later on the demand is kept by leaving out copies. Only the root knows the nodes, see Catalog.Admit.
 func (s *State) checkSpread(settings Settings, counts func(*Node) bool) error {
 	zones := Zones(s.nodes, settings.Spread, counts)
-	if settings.SpreadSoft || zones >= int(settings.SpreadMin) {
+	if s.vnode != Root || settings.SpreadSoft || zones >= int(settings.SpreadMin) {
 		return nil
 	}
 	return status.New(status.TooFewZones, "spread-min=%d asks for as many values of the attribute %s, and the nodes have %d",
@@ -149,10 +163,8 @@ func (c AlterTopic) apply(s *State) (Result, error) {
 	if c.Settings.KeyIndex != t.Settings.KeyIndex {
 		return Result{}, status.New(status.InvalidArgument, "the key-index of a topic is fixed when it is created")
 	}
-	if !c.Settings.spreadsAs(t.Settings) {
-		if err := s.checkSpread(c.Settings, func(*Node) bool { return true }); err != nil {
-			return Result{}, err
-		}
+	if err := c.checkSpread(s, t); err != nil {
+		return Result{}, err
 	}
 	next := *t
 	next.Settings, next.Token, next.Version = c.Settings, c.Token, t.Version+1

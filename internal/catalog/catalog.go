@@ -4,6 +4,8 @@
 // byte, on every node. It has no clock, no randomness, no goroutine and no
 // file; times and random identities come inside the commands.
 //
+// The catalog is sharded by the names of topics. A State is one shard, a Vnode, and a Catalog is all of them.
+//
 // A State is changed only by Apply. Every Command is a compare-and-set on what
 // its proposer read, so that one which comes late or twice does no harm (C2,
 // I18), and a command that is refused changes nothing. Nothing is ever deleted
@@ -18,10 +20,13 @@
 // FORMAT.md has the bytes of commands and snapshots.
 package catalog
 
+// MaxTopics bounds the topics of all vnodes together. Whoever proposes one looks at it.
+const MaxTopics = 1_000_000
+
 // Limits of one State.
 const (
-	// MaxTopics bounds the topics.
-	MaxTopics = 100_000
+	// MaxVnodeTopics is the number of topics from which none is created. An Excerpt may have more.
+	MaxVnodeTopics = 100_000
 	// MaxTombstones bounds the deleted topics that are remembered, the oldest
 	// are forgotten first.
 	MaxTombstones = 10_000

@@ -23,6 +23,9 @@ func (s *State) Check() error {
 		return fmt.Errorf("counters are out of bounds: range %d, segment %d, deletions %d",
 			s.nextRange, s.nextSegment, s.deletions)
 	}
+	if err := s.checkVnode(); err != nil {
+		return err
+	}
 	if err := s.checkNamespaces(); err != nil {
 		return err
 	}
@@ -77,8 +80,8 @@ func (s *State) checkNodes() error {
 }
 
 func (s *State) checkTopics(used *usedIDs) error {
-	if n := len(s.ordered); n != len(s.byID) || n != len(s.byName) || n > MaxTopics {
-		return fmt.Errorf("%d topics, %d names, %d ids, at most %d", n, len(s.byName), len(s.byID), MaxTopics)
+	if n := len(s.ordered); n != len(s.byID) || n != len(s.byName) || n > MaxVnodes*MaxVnodeTopics {
+		return fmt.Errorf("%d topics, %d names, %d ids, at most %d", n, len(s.byName), len(s.byID), MaxVnodes*MaxVnodeTopics)
 	}
 	for i, t := range s.ordered {
 		if s.byID[t.ID] != t || s.byName[t.Name] != t {
@@ -235,7 +238,7 @@ func (s *State) checkRetired(used *usedIDs) error {
 			}
 		}
 		last = r
-		if n, ok := s.Node(r.Store); ok && n.Lost {
+		if s.lost(r.Store) {
 			return fmt.Errorf("retired segment %v waits for the lost store %v", r.Segment, r.Store)
 		}
 		_, gone := s.gone[r.Topic]

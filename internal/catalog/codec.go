@@ -114,6 +114,8 @@ func since(c Command) uint32 {
 		first = 3
 	case FoundCluster, PutNode:
 		first = 4
+	case AddVnodes, SplitVnode, NoteLoss:
+		return 7
 	case AssignReplicas, RemoveNode, DrainNode, Rebalance, NoteWritten, PutAccess:
 		return 6
 	}
@@ -214,6 +216,12 @@ func commandToPB(c Command) (*pb.Command, error) {
 		m.Command = &pb.Command_PutNode{PutNode: &pb.PutNode{
 			Node: nodeToPB(&c.Node), Before: idBytes(c.Before), Replaces: idBytes(c.Replaces),
 		}}
+	case AddVnodes:
+		m.Command = &pb.Command_AddVnodes{AddVnodes: &pb.AddVnodes{Vnodes: numbers[uint32](c.Vnodes)}}
+	case SplitVnode:
+		m.Command = &pb.Command_SplitVnode{SplitVnode: &pb.SplitVnode{Child: uint32(c.Child)}}
+	case NoteLoss:
+		m.Command = &pb.Command_NoteLoss{NoteLoss: &pb.NoteLoss{Vnode: uint32(c.Vnode), Before: c.Before, Loss: lossToPB(c.Loss)}}
 	default:
 		return nil, fmt.Errorf("%w: a %T is no command", ErrMalformed, c)
 	}
@@ -299,6 +307,12 @@ func commandFromPB(m *pb.Command) (Command, error) {
 		c = FoundCluster{ID: d.id(m.FoundCluster.Id)}
 	case *pb.Command_PutNode:
 		c = PutNode{Node: *d.node(m.PutNode.Node), Before: d.id(m.PutNode.Before), Replaces: d.id(m.PutNode.Replaces)}
+	case *pb.Command_AddVnodes:
+		c = AddVnodes{Vnodes: numbers[Vnode](m.AddVnodes.Vnodes)}
+	case *pb.Command_SplitVnode:
+		c = SplitVnode{Child: Vnode(m.SplitVnode.Child)}
+	case *pb.Command_NoteLoss:
+		c = NoteLoss{Vnode: Vnode(m.NoteLoss.Vnode), Before: m.NoteLoss.Before, Loss: d.loss(m.NoteLoss.Loss)}
 	default:
 		return nil, errors.New("it has no kind that this version knows")
 	}

@@ -56,6 +56,9 @@ func commands() []Command {
 		Rebalance{Before: 9},
 		NoteWritten{Stores: []Written{{store1, 1000}}},
 		PutAccess{Entry: Access{Name: "identity/shop", Value: []byte("{}")}, Before: identity(7), Token: identity(8)},
+		AddVnodes{Vnodes: []Vnode{1, 3}},
+		SplitVnode{Child: 3},
+		NoteLoss{Vnode: 3, Before: 2, Loss: Loss{Store: store1, Process: identity(3), Accepted: true, Heir: store2}},
 	}
 }
 

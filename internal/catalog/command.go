@@ -37,6 +37,8 @@ type Result struct {
 	Opened OpenSegment
 	// Retired are the segments that the command retired.
 	Retired []Retired
+	// Child is the state of the vnode that a SplitVnode has made.
+	Child *State
 }
 
 // CreateTopic creates a topic with one range over the whole keyspace, granted
@@ -232,4 +234,24 @@ type PutNode struct {
 	// Replaces is the store of a node that is gone for ever and whose name this
 	// one takes over. That node becomes lost.
 	Replaces ident.StoreID
+}
+
+// AddVnodes enters vnodes into the root's table: their parents are to be split. It compares that each comes
+// of the next split of its parent. It is its own token.
+type AddVnodes struct {
+	Vnodes []Vnode
+}
+
+// SplitVnode has a vnode give half of its names to a child that the table has. It compares that this is its
+// next child, which is its token.
+type SplitVnode struct {
+	Child Vnode
+}
+
+// NoteLoss tells a vnode of a node that the root has given up. It compares Before, the number of losses that the
+// vnode knows of, which is its token.
+type NoteLoss struct {
+	Vnode  Vnode
+	Before uint32
+	Loss   Loss
 }

@@ -293,3 +293,19 @@ func tombstoneToPB(t Tombstone) *pb.Tombstone {
 func (d *decoder) tombstone(m *pb.Tombstone) Tombstone {
 	return Tombstone{ID: d.id(m.Id), Name: nameFromPB(m.Name), Deleted: ident.Timestamp(m.DeletedUs)}
 }
+
+func lossToPB(l Loss) *pb.Loss {
+	return &pb.Loss{Store: idBytes(l.Store), Process: idBytes(l.Process), Accepted: l.Accepted, Heir: idBytes(l.Heir)}
+}
+
+func (d *decoder) loss(m *pb.Loss) Loss {
+	return Loss{Store: d.id(m.GetStore()), Process: d.id(m.GetProcess()), Accepted: m.GetAccepted(), Heir: d.id(m.GetHeir())}
+}
+
+// numbers gives a list of numbers another type.
+func numbers[To, From ~uint32](from []From) (to []To) {
+	for _, n := range from {
+		to = append(to, To(n))
+	}
+	return to
+}

@@ -7,6 +7,22 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
+// Excerpt is all vnodes as one state with these topics, see State.Excerpt.
+func (c *Catalog) Excerpt(topics []*Topic) *State {
+	whole := *c.Root()
+	whole.depth, whole.table, whole.losses = 0, nil, nil
+	whole.tombstones, whole.gone = slices.Clone(whole.tombstones), maps.Clone(whole.gone)
+	for _, s := range c.seen[1:] {
+		whole.nextRange, whole.nextSegment = max(whole.nextRange, s.nextRange), max(whole.nextSegment, s.nextSegment)
+		for _, t := range s.tombstones {
+			if _, known := whole.gone[t.ID]; !known && s.owns(t.Name.hash()) {
+				whole.bury(t)
+			}
+		}
+	}
+	return whole.Excerpt(topics)
+}
+
 // Excerpt is the catalog with these topics in the place of its own, without what is retired, and without who may
 // do what: it leaves the cluster, and with that would the key of its authority. Topics
 // that it knows as deleted are left out. They may be as they were at another time: its counters

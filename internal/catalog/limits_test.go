@@ -36,14 +36,14 @@ func many(t testing.TB, topics int) *State {
 
 func TestTopicsAreBounded(t *testing.T) {
 	s := New()
-	for n := range MaxTopics {
+	for n := range MaxVnodeTopics {
 		c := createNumbered(n, 0)
 		s.put(&Topic{ID: c.ID, Name: c.Name})
 	}
-	if _, err := s.Apply(createNumbered(MaxTopics, 0)); status.CodeOf(err) != status.LimitReached {
+	if _, err := s.Apply(createNumbered(MaxVnodeTopics, 0)); status.CodeOf(err) != status.LimitReached {
 		t.Errorf("a topic more: %v", err)
 	}
-	for _, c := range []Command{DeleteTopic{Topic: numbered(0)}, createNumbered(MaxTopics, 1)} {
+	for _, c := range []Command{DeleteTopic{Topic: numbered(0)}, createNumbered(MaxVnodeTopics, 1)} {
 		if _, err := s.Apply(c); err != nil {
 			t.Errorf("%T: %v", c, err)
 		}

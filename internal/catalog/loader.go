@@ -127,6 +127,9 @@ func (l *Loader) addItem(item *pb.SnapshotItem) (*pb.SnapshotItem, error) {
 	case *pb.SnapshotItem_Header:
 		l.state.cluster, l.state.rebalance = d.id(m.Header.Cluster), ident.SegmentID(m.Header.Rebalance)
 		l.state.accessToken = d.id(m.Header.Access)
+		for _, loss := range m.Header.Losses {
+			l.state.losses = append(l.state.losses, d.loss(loss))
+		}
 		err = l.addHeader(m.Header)
 		again = l.state.headerItem(m.Header.Version)
 	case *pb.SnapshotItem_Namespace:
@@ -191,7 +194,8 @@ func (l *Loader) addHeader(h *pb.SnapshotHeader) error {
 	l.state.nextRange = ident.RangeID(h.NextRange)
 	l.state.nextSegment = ident.SegmentID(h.NextSegment)
 	l.state.deletions = h.Deletions
-	if l.version < 4 && len(h.Cluster) > 0 {
+	l.state.vnode, l.state.depth, l.state.table = Vnode(h.Vnode), int(h.Depth), numbers[Vnode](h.Table)
+	if l.version < 4 && len(h.Cluster) > 0 || l.version < 7 && l.state.sharded() {
 		return errUnknownFields
 	}
 	return nil

@@ -61,7 +61,7 @@ func BenchmarkLookup(b *testing.B) {
 func BenchmarkCreateTopic(b *testing.B) {
 	s, n := New(), 0
 	for b.Loop() {
-		if n == MaxTopics {
+		if n == MaxVnodeTopics {
 			s, n = New(), 0
 		}
 		if _, err := s.Apply(createNumbered(n, 0)); err != nil {

@@ -54,9 +54,6 @@ func (s *State) Node(store ident.StoreID) (*Node, bool) {
 // Rebalancing is the segment below which sealed ones are to be where new ones would be; 0 is none.
 func (s *State) Rebalancing() ident.SegmentID { return s.rebalance }
 
-// NextSegment is the id that no segment has had yet.
-func (s *State) NextSegment() ident.SegmentID { return s.nextSegment }
-
 // Zones counts the values that an attribute has among those nodes which count. A lost node
 // does not, nor one without the attribute: nobody knows where that stands.
 func Zones(nodes []*Node, attribute string, counts func(*Node) bool) int {

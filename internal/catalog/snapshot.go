@@ -24,6 +24,9 @@ func (s *State) Snapshot() iter.Seq[[]byte] { return s.snapshot(s.since()) }
 
 // since is the first version that can say the state, and at least the released one.
 func (s *State) since() uint32 {
+	if s.sharded() {
+		return 7
+	}
 	version := uint32(releasedVersion)
 	for _, t := range s.ordered {
 		if _, listed := s.namespace(t.Name); !listed {
@@ -44,6 +47,7 @@ func (s *State) snapshot(version uint32) iter.Seq[[]byte] {
 	// The topics, the nodes and the entries of access are immutable, and the slices that are not copied are
 	// only appended to or cut at the front.
 	view := &State{
+		vnode: s.vnode, depth: s.depth, table: s.table, losses: s.losses,
 		cluster: s.cluster, nodes: s.nodes, access: s.access, accessToken: s.accessToken, rebalance: s.rebalance, namespaces: s.namespaces, ordered: slices.Clone(s.ordered), tombstones: s.tombstones,
 		deletions: s.deletions, nextRange: s.nextRange, nextSegment: s.nextSegment,
 	}
@@ -121,10 +125,15 @@ func topicItems(t *Topic) iter.Seq[*pb.SnapshotItem] {
 }
 
 func (s *State) headerItem(version uint32) *pb.SnapshotItem {
-	return &pb.SnapshotItem{Item: &pb.SnapshotItem_Header{Header: &pb.SnapshotHeader{
+	h := &pb.SnapshotHeader{
 		Version: version, NextRange: uint64(s.nextRange), NextSegment: uint64(s.nextSegment),
 		Deletions: s.deletions, Cluster: idBytes(s.cluster), Rebalance: uint64(s.rebalance), Access: idBytes(s.accessToken),
-	}}}
+		Vnode: uint32(s.vnode), Depth: uint32(s.depth), Table: numbers[uint32](s.table),
+	}
+	for _, l := range s.losses {
+		h.Losses = append(h.Losses, lossToPB(l))
+	}
+	return &pb.SnapshotItem{Item: &pb.SnapshotItem_Header{Header: h}}
 }
 
 func namespaceItem(n Namespace) *pb.SnapshotItem {

@@ -9,8 +9,16 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// State is a catalog. See the package comment for who may touch it.
+// State is the catalog of one vnode. See the package comment for who may touch it.
 type State struct {
+	vnode Vnode
+	depth int
+	// losses are the nodes that are lost, in the order in which the root has said so. A root that has
+	// no other vnode keeps none.
+	losses []Loss
+
+	// Only the root has the table, the identity of the cluster, the nodes, the rebalance and the access.
+	table      Table
 	cluster    ident.Incarnation
 	namespaces []Namespace // in order
 	nodes      []*Node     // by store
@@ -79,17 +87,22 @@ func (s *State) Topic(id ident.TopicID) (*Topic, bool) {
 
 // TopicOf finds the topic that a range is of.
 func (s *State) TopicOf(id ident.RangeID) (*Topic, bool) {
-	return s.Topic(s.homes[id])
+	if topic, ok := s.homes[id]; ok {
+		return s.Topic(topic)
+	}
+	return nil, false
 }
 
 // After lists the topics whose names come after n, in name order; the zero
 // Name begins. The state must not be changed while it is listed.
-func (s *State) After(n Name) iter.Seq[*Topic] {
+func (s *State) After(n Name) iter.Seq[*Topic] { return slices.Values(s.after(n)) }
+
+func (s *State) after(n Name) []*Topic {
 	i, found := s.search(n)
 	if found {
 		i++
 	}
-	return slices.Values(s.ordered[i:])
+	return s.ordered[i:]
 }
 
 // Deleted finds what is remembered of a deleted topic.
@@ -159,6 +172,18 @@ func (s *State) remove(t *Topic) {
 	if i, found := s.search(t.Name); found {
 		s.ordered = slices.Delete(s.ordered, i, i+1)
 	}
+	s.unindex(t)
+}
+
+// index has t and its ranges found by their ids and its name, and unindex ends that.
+func (s *State) index(t *Topic) {
+	s.byID[t.ID], s.byName[t.Name] = t, t
+	for _, r := range t.Ranges {
+		s.homes[r.ID] = t.ID
+	}
+}
+
+func (s *State) unindex(t *Topic) {
 	delete(s.byID, t.ID)
 	delete(s.byName, t.Name)
 	for _, r := range t.Ranges {

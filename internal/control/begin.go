@@ -16,10 +16,10 @@ func Begin(store *segment.Store, clock func() time.Time, state *catalog.State) e
 	if len(logSegments(store)) > 0 {
 		return errors.New("the store has a catalog")
 	}
-	m := &machine{state: state}
+	s := &shards{catalog: catalog.NewCatalog(state)}
 	d, err := OpenDriver(store, Config{
 		Clock: clock, Groups: []consensus.GroupID{Root}, Voters: []ident.StoreID{store.Identity()},
-		Machine: func(consensus.GroupID) Machine { return m },
+		Machine: s.machine,
 	})
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ type Change struct {
 	Retired bool
 	// Nodes: something that belongs to no topic is another.
 	Nodes bool
-	// All: a snapshot has replaced the whole state.
+	// All: anything may be another, as after a snapshot.
 	All bool
 }
 
@@ -24,7 +24,13 @@ func changeBy(cmd catalog.Command, r catalog.Result) Change {
 	switch cmd := cmd.(type) {
 	case catalog.DeleteTopic:
 		c.Topic = cmd.Topic
-	case catalog.ConfirmRetired:
+	case catalog.ConfirmRetired, catalog.AddVnodes:
+	case catalog.SplitVnode:
+		c.Retired = true // some are the child's now
+	case catalog.RemoveNode:
+		c.Nodes, c.All = true, cmd.AcceptLoss
+	case catalog.NoteLoss:
+		c.All = cmd.Loss.Accepted
 	default:
 		if r.Topic != nil {
 			c.Topic = r.Topic.ID
@@ -32,10 +38,4 @@ func changeBy(cmd catalog.Command, r catalog.Result) Change {
 		c.Nodes = r.Topic == nil
 	}
 	return c
-}
-
-func (m *machine) tell(c Change) {
-	if m.changed != nil && c != (Change{}) {
-		m.changed(c)
-	}
 }

@@ -413,8 +413,8 @@ func (n *clusterNode) state(id consensus.GroupID) string {
 		return strings.Join(n.lines(id), "\n")
 	}
 	var b strings.Builder
-	n.catalog.View(func(s *catalog.State) {
-		for c := range s.Snapshot() {
+	n.catalog.View(func(s *catalog.Catalog) {
+		for c := range s.State(control.VnodeOf(id)).Snapshot() {
 			b.Write(c)
 		}
 	})
@@ -678,7 +678,7 @@ func TestTheCatalogIsEqualOnThreeStores(t *testing.T) {
 			n.crash()
 			c.must(t, c.settle())
 		}
-		c.nodes[0].catalog.View(func(s *catalog.State) {
+		c.nodes[0].catalog.ViewRoot(func(s *catalog.State) {
 			if err := s.Check(); err != nil || s.Len() != 80 {
 				t.Errorf("%d topics, %v", s.Len(), err)
 			}

@@ -25,26 +25,35 @@ func (c *Control) Propose(ctx context.Context, cmd catalog.Command) (catalog.Res
 	if err != nil {
 		return catalog.Result{}, err
 	}
-	ctx, cancel := c.bounded(ctx)
-	defer cancel()
-	answer, err := c.command(ctx, consensus.Token(ident.NewIncarnation()), b)
-	if err != nil {
+	var v catalog.Vnode
+	if c.View(func(all *catalog.Catalog) { v, err = all.Route(cmd), all.Admit(cmd) }); err != nil {
 		return catalog.Result{}, err
 	}
-	a := answer.(applied)
-	return a.result, a.err
+	for {
+		answer, err := c.Vnode(v).command(ctx, consensus.Token(ident.NewIncarnation()), b)
+		if err != nil {
+			return catalog.Result{}, err
+		}
+		a, asked := answer.(applied), v
+		if a.err != nil { // perhaps by a vnode that was split a moment before
+			c.View(func(all *catalog.Catalog) { v = all.Route(cmd) })
+		}
+		if v == asked {
+			return a.result, a.err
+		}
+	}
 }
 
 // Forwarded proposes what another member's Config.Forward has brought. Only a
 // leader takes it. Nil says that the command is committed; what the catalog
 // answered, the other one finds out by itself. The command is not to be changed
 // any more.
-func (c *Control) Forwarded(ctx context.Context, token consensus.Token, command []byte) error {
+func (v Vnode) Forwarded(ctx context.Context, token consensus.Token, command []byte) error {
 	// What cannot be read must not get into the log: it would stop every member.
 	if _, err := catalog.UnmarshalCommand(command); err != nil {
 		return status.New(status.InvalidArgument, "a forwarded command: %w", err)
 	}
-	_, err := c.driver.propose(ctx, Root, &proposal{token: token, data: command})
+	_, err := v.c.driver.propose(ctx, v.group(), &proposal{token: token, data: command})
 	if errors.Is(err, ErrRepeated) {
 		return nil
 	}
@@ -53,26 +62,28 @@ func (c *Control) Forwarded(ctx context.Context, token consensus.Token, command 
 
 // bounded gives a context without a deadline one, unless nobody else is to be
 // waited for.
-func (c *Control) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	s, _ := c.driver.board.see(Root)
+func (v Vnode) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	s, _ := v.c.driver.board.see(v.group())
 	if _, ok := ctx.Deadline(); ok || s.alone {
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, c.driver.cfg.Patience)
+	return context.WithTimeout(ctx, v.c.driver.cfg.Patience)
 }
 
 // command has a command applied. All tries have one token, so that it is applied
 // once, and one watch, which hears of the first of them that was.
-func (c *Control) command(ctx context.Context, token consensus.Token, b []byte) (any, error) {
-	w := c.driver.watch(Root, token)
+func (v Vnode) command(ctx context.Context, token consensus.Token, b []byte) (any, error) {
+	ctx, cancel := v.bounded(ctx)
+	defer cancel()
+	w := v.c.driver.watch(v.group(), token)
 	if w == nil {
 		return nil, errClosed
 	}
-	defer c.driver.unwatch(w)
+	defer v.c.driver.unwatch(w)
 	var last, doubt error // doubt is of a try that may have had its effect
 	for ctx.Err() == nil {
-		s, changed := c.driver.board.see(Root)
-		last = c.try(ctx, w, s.leader, b)
+		s, changed := v.c.driver.board.see(v.group())
+		last = v.try(ctx, w, s.leader, b)
 		switch {
 		case last == nil:
 			return w.wait(ctx)
@@ -86,7 +97,7 @@ func (c *Control) command(ctx context.Context, token consensus.Token, b []byte) 
 			return w.result(doubt)
 		case <-ctx.Done():
 		case <-changed:
-		case <-time.After(c.driver.cfg.Tick):
+		case <-time.After(v.c.driver.cfg.Tick):
 		}
 	}
 	if doubt != nil {
@@ -100,17 +111,17 @@ func perhaps(err error) bool { return status.Lookup(status.CodeOf(err)).Outcome 
 
 // try proposes a command once: at the leader if that is another store, or else
 // here, where a group that has no leader refuses it.
-func (c *Control) try(ctx context.Context, w *watch, leader ident.StoreID, b []byte) error {
-	if c.forward == nil || leader.IsZero() || leader == c.driver.cfg.Host.Store {
-		_, err := c.driver.propose(ctx, Root, &proposal{token: w.token, data: b})
+func (v Vnode) try(ctx context.Context, w *watch, leader ident.StoreID, b []byte) error {
+	if v.c.forward == nil || leader.IsZero() || leader == v.c.driver.cfg.Host.Store {
+		_, err := v.c.driver.propose(ctx, v.group(), &proposal{token: w.token, data: b})
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	answer := make(chan error, 1)
-	go func() { answer <- c.forward(ctx, leader, w.token, b) }()
+	go func() { answer <- v.c.forward(ctx, leader, v.Number, w.token, b) }()
 	for {
-		s, changed := c.driver.board.see(Root)
+		s, changed := v.c.driver.board.see(v.group())
 		if s.leader != leader {
 			cancel() // it may hang for ever
 			return <-answer

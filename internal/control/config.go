@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/consensus"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/segment"
@@ -30,12 +31,12 @@ type Config struct {
 	Admit func(consensus.Stranger) bool
 	// Transport carries frames to other stores. Nil drops them.
 	Transport Transport
-	// Forward carries a command to the leader of the catalog, which gives it to
+	// Forward carries a command to the leader of a vnode, which gives it to
 	// Control.Forwarded, and gives back what that said. An error of a code that says
 	// that nothing happened, such as status.Unavailable, must be true. It returns
 	// soon after ctx has ended, and does not change the command. Nil: a command waits
 	// until this store leads.
-	Forward func(ctx context.Context, leader ident.StoreID, token consensus.Token, command []byte) error
+	Forward func(ctx context.Context, leader ident.StoreID, v catalog.Vnode, token consensus.Token, command []byte) error
 	// Changed is told of each command that changed the catalog here, in order, after
 	// View has it, and before its proposer is answered. It is called from the driver's
 	// goroutine, which waits for it, and also before Open returns. Nil tells nobody.

@@ -63,7 +63,7 @@ func TestCommandsSurviveRestarts(t *testing.T) {
 		if status.CodeOf(err) != status.TopicExists {
 			t.Errorf("second topic of a name: %v", err)
 		}
-		c.View(func(s *catalog.State) {
+		c.ViewRoot(func(s *catalog.State) {
 			if s.Len() != 20*(restart+1) {
 				t.Errorf("after restart %d: %d topics", restart, s.Len())
 			}
@@ -93,7 +93,7 @@ func TestAFailedStoreLeavesTheOutcomeUnknown(t *testing.T) {
 	if !errors.As(err, &e) {
 		t.Fatalf("propose on a closed store: %v", err)
 	}
-	c.View(func(s *catalog.State) {
+	c.ViewRoot(func(s *catalog.State) {
 		if s.Len() != 0 {
 			t.Error("a command was applied that is not durable")
 		}

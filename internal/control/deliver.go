@@ -63,7 +63,11 @@ func (d *Driver) apply(c consensus.Committed) {
 		if e.Index <= p.meta.Index {
 			continue // a snapshot has it
 		}
-		if err := p.apply(e); err != nil {
+		fork, err := p.apply(e)
+		if fork != 0 {
+			err = d.fork(fork, e.Index)
+		}
+		if err != nil {
 			d.fail(fmt.Errorf("apply entry %d of %s: %w", e.Index, c.Group, err))
 			return
 		}
@@ -76,6 +80,21 @@ func (d *Driver) apply(c consensus.Committed) {
 		}
 	}
 	d.must(d.host.Applied(c.Group, p.meta.Index))
+}
+
+// fork begins the group that an entry has made, unless it is here already.
+func (d *Driver) fork(id consensus.GroupID, entry uint64) error {
+	s, forked, err := d.host.Fork(id, entry)
+	if !forked {
+		return err
+	}
+	if d.replicas[id] == nil {
+		d.add(newReplica(id, s.Self, d.cfg.Machine(id)))
+	}
+	p := d.replicas[id]
+	p.meta, p.shown = s.Meta, false
+	d.voidRoll()
+	return nil
 }
 
 // must stops the driver on what the host never says of what it is told rightly.
@@ -120,11 +139,13 @@ func (d *Driver) stranger(s consensus.Stranger) {
 	if d.cfg.Admit == nil || !d.cfg.Admit(s) {
 		return
 	}
-	if d.replicas[s.Group] != nil {
+	if p := d.replicas[s.Group]; p != nil {
+		if p.self >= s.Self {
+			return // it has become that since the message came
+		}
 		// A store is given another number only after it was removed.
 		d.must(d.host.Remove(s.Group))
 		d.drop(s.Group)
-		d.forget = append(d.forget, s.Group)
 	}
 	if err := d.host.Join(s.Group, s.Self); err != nil {
 		d.cfg.Log.Warn("cannot join a group", "group", s.Group, "err", err)

@@ -33,8 +33,6 @@ type Driver struct {
 	// waitingBatch is the last batch that has no record and waits for those before
 	// it.
 	waitingBatch uint64
-	// forget are groups whose removal the next record is to say.
-	forget []consensus.GroupID
 	// refused is why the log did not take a record, from then until the groups
 	// have begun anew.
 	refused error

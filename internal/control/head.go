@@ -3,10 +3,8 @@ package control
 import (
 	"errors"
 	"iter"
-	"slices"
 	"time"
 
-	"github.com/zeebo/xxh3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/quirelog/quire/internal/consensus"
@@ -65,19 +63,7 @@ func (h *head) group(id consensus.GroupID, self consensus.PeerID, m consensus.Me
 	if m.Index == 0 {
 		return // a member that has nothing yet
 	}
-	var sum xxh3.Hasher
-	total := 0
-	for b := range payload {
-		for c := range slices.Chunk(b, recordBytes) {
-			h.w.piece(id, c)
-		}
-		_, _ = sum.Write(b) // a hash takes everything
-		total += len(b)
-		if h.w.err != nil {
-			return
-		}
-	}
-	h.w.snapshot(id, m, uint64(total), sum.Sum64())
+	h.w.payload(id, m, payload)
 }
 
 // rest writes what a group's log has behind its snapshot.

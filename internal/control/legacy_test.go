@@ -77,7 +77,7 @@ func beforeRaft(t *testing.T, store *segment.Store, whole bool) {
 }
 
 func topics(c *Control) (n int) {
-	c.View(func(s *catalog.State) { n = s.Len() })
+	c.ViewRoot(func(s *catalog.State) { n = s.Len() })
 	return n
 }
 

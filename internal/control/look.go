@@ -1,15 +1,18 @@
 package control
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/consensus"
 	"github.com/quirelog/quire/internal/segment"
 	"github.com/quirelog/quire/status"
 )
 
-// Look reads the catalog of a store, with all commands that its log has, committed or not. It changes nothing.
+// Look reads the root of a store's catalog, with all commands that its log has, committed or not. It changes
+// nothing. It refuses a store that lacks a vnode.
 func Look(store *segment.Store) (*catalog.State, error) {
-	m := &machine{state: catalog.New()}
 	_, h, err := (&Driver{store: store}).newest()
 	if err != nil {
 		return nil, err
@@ -17,18 +20,30 @@ func Look(store *segment.Store) (*catalog.State, error) {
 	if h == nil || h.groups[Root] == nil {
 		return nil, status.New(status.InvalidArgument, "this data directory has no catalog")
 	}
-	g := h.groups[Root]
-	if g.Meta.Index > 0 {
-		if err := newReplica(Root, g.Self, m).restore(g.Meta, g.payload); err != nil {
+	s := &shards{catalog: catalog.NewCatalog(catalog.New())}
+	there := map[consensus.GroupID]bool{Root: true}
+	for _, id := range slices.Sorted(maps.Keys(h.groups)) { // parents first
+		g, m := h.groups[id], s.machine(id)
+		if there[id] = g.Meta.Index > 0; !there[id] {
+			continue
+		}
+		if err := newReplica(id, g.Self, m).restore(g.Meta, g.payload); err != nil {
 			return nil, err
 		}
-	}
-	for i := range g.Entries {
-		if command, ok := consensus.CommandOf(&g.Entries[i]); ok {
-			if _, err := m.Apply(command); err != nil {
-				return nil, err
+		for i := range g.Entries {
+			if command, ok := consensus.CommandOf(&g.Entries[i]); ok {
+				answer, err := m.Apply(command)
+				if err != nil {
+					return nil, err
+				}
+				there[answer.(applied).fork()] = true
 			}
 		}
 	}
-	return m.state, nil
+	for _, v := range s.catalog.Vnodes() {
+		if !there[GroupOf(v.Vnode())] {
+			return nil, status.New(status.InvalidArgument, "this data directory has not got vnode %d of the catalog: take that of another node", v.Vnode())
+		}
+	}
+	return s.catalog.Root(), nil
 }

@@ -3,6 +3,7 @@ package control
 import (
 	"iter"
 
+	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/consensus"
 	"github.com/quirelog/quire/internal/ident"
 )
@@ -24,6 +25,12 @@ type Machine interface {
 	Restore(chunks iter.Seq[[]byte]) error
 }
 
+// forker is an answer of a Machine that may have split its state: the other part is the Machine of a new group.
+type forker interface {
+	// fork is that group, or 0.
+	fork() consensus.GroupID
+}
+
 // Transport carries frames to other stores. A frame may be lost, repeated and
 // overtaken, but not changed.
 type Transport interface {
@@ -31,5 +38,19 @@ type Transport interface {
 	Send(to ident.StoreID, frame []byte)
 }
 
-// Root is the group that is there first: it holds the catalog.
+// Root is the group that is there first: that of the root vnode.
 const Root consensus.GroupID = 1
+
+// GroupOf is the group of a vnode.
+func GroupOf(v catalog.Vnode) consensus.GroupID { return Root + consensus.GroupID(v) }
+
+// VnodeOf is the vnode of a group.
+func VnodeOf(id consensus.GroupID) catalog.Vnode { return catalog.Vnode(id - Root) }
+
+// ParentGroup is consensus.Config.Parent for the groups of vnodes.
+func ParentGroup(id consensus.GroupID) consensus.GroupID {
+	if id == Root {
+		return 0
+	}
+	return GroupOf(VnodeOf(id).Parent())
+}

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/status"
 )
 
@@ -17,12 +18,17 @@ const memberSeed = "QUIRE_MEMBER_SEED"
 // Histories of three members that all take commands, while they crash, are cut off
 // and have full disks: what was acknowledged at one is there at any other after a
 // barrier, and what was refused never is.
-func TestHistoriesOfMembers(t *testing.T) {
+func TestHistoriesOfMembers(t *testing.T) { memberHistories(t, false) }
+
+// The same holds while vnodes are split, and all members end with the same vnodes.
+func TestHistoriesOfVnodes(t *testing.T) { memberHistories(t, true) }
+
+func memberHistories(t *testing.T, splits bool) {
 	first, last := seeds(t, memberSeed, 60)
 	met := newTally()
 	for seed := first; seed <= last; seed++ {
 		synctest.Test(t, func(t *testing.T) {
-			h := &memberHistory{cluster: newCluster(t, seed, met, 1, true), sure: map[string]bool{}}
+			h := &memberHistory{cluster: newCluster(t, seed, met, 1, true), sure: map[string]bool{}, splits: splits}
 			defer h.end()
 			err := h.run()
 			if err != nil {
@@ -40,8 +46,9 @@ func TestHistoriesOfMembers(t *testing.T) {
 
 type memberHistory struct {
 	*cluster
-	sure map[string]bool // and false for what was refused
-	errs []error
+	sure   map[string]bool // and false for what was refused
+	errs   []error
+	splits bool
 }
 
 func (h *memberHistory) run() error {
@@ -54,6 +61,11 @@ func (h *memberHistory) run() error {
 	}
 	if err := h.settle(); err != nil {
 		return err
+	}
+	if h.splits {
+		if err := h.settleVnodes(); err != nil {
+			return err
+		}
 	}
 	for name, sure := range h.sure {
 		if h.nodes[0].has(name) != sure {
@@ -90,6 +102,10 @@ func (h *memberHistory) burst() {
 			h.tell(ctx, name, &at, &other)
 		})
 	}
+	if h.splits {
+		at := up[h.rng.IntN(len(up))].catalog
+		wg.Go(func() { _ = grow(context.Background(), at, len(at.Vnodes())+1) }) // or somebody else ends it
+	}
 	if h.rng.IntN(3) == 0 {
 		<-time.After(time.Duration(h.rng.IntN(1000)) * time.Microsecond)
 		h.met.add("crash")
@@ -116,7 +132,7 @@ func (h *memberHistory) tell(ctx context.Context, name string, at, other *cluste
 	if err != nil {
 		return
 	}
-	if other.catalog.Barrier(ctx) != nil {
+	if other.catalog.BarrierOf(ctx, catalog.Name{Tenant: "default", Namespace: "default", Topic: name}) != nil {
 		h.met.add("no barrier")
 		return
 	}

@@ -20,7 +20,7 @@ import (
 
 // forward is a request to another node, over connections that break when one of
 // the two is cut off or gone.
-func (l *life) forward(ctx context.Context, leader ident.StoreID, token consensus.Token, command []byte) error {
+func (l *life) forward(ctx context.Context, leader ident.StoreID, v catalog.Vnode, token consensus.Token, command []byte) error {
 	to, target := l.c.reach(l, leader)
 	if target == nil {
 		return status.New(status.Unavailable, "no connection")
@@ -28,7 +28,7 @@ func (l *life) forward(ctx context.Context, leader ident.StoreID, token consensu
 	if f := l.c.onForward; f != nil {
 		f(to)
 	}
-	err := to.Forwarded(ctx, token, command)
+	err := to.Vnode(v).Forwarded(ctx, token, command)
 	if _, now := l.c.reach(l, leader); now != target {
 		return status.New(status.Unknown, "the connection broke")
 	}
@@ -59,7 +59,7 @@ func (n *clusterNode) create(ctx context.Context, topic string) error {
 
 // has says whether a topic is in the catalog of a node.
 func (n *clusterNode) has(topic string) (there bool) {
-	n.catalog.View(func(s *catalog.State) {
+	n.catalog.View(func(s *catalog.Catalog) {
 		_, there = s.Lookup(catalog.Name{Tenant: "default", Namespace: "default", Topic: topic})
 	})
 	return there
@@ -226,20 +226,20 @@ func TestOneStoreBecomesThree(t *testing.T) {
 		waiting := make(chan error, len(others))
 		for _, n := range others {
 			c.must(t, n.start(nil))
-			if _, ok := n.catalog.Leader(); ok || len(n.catalog.Membership().Members) != 0 {
+			if _, ok := n.catalog.Root().Leader(); ok || len(n.catalog.Root().Membership().Members) != 0 {
 				t.Error("a store that nobody took in knows of others")
 			}
 			go func() { waiting <- n.create(t.Context(), "by-"+n.id.String()[:8]) }()
-			c.must(t, first.catalog.ChangeMembers(t.Context(), consensus.Change{Learners: []ident.StoreID{n.id}}))
+			c.must(t, first.catalog.Root().ChangeMembers(t.Context(), consensus.Change{Learners: []ident.StoreID{n.id}}))
 			if err := <-waiting; err != nil || !n.has("before") {
 				t.Errorf("a command from before it was a member: %v, and it has what was there: %v", err, n.has("before"))
 			}
 		}
-		c.must(t, first.catalog.ChangeMembers(t.Context(), consensus.Change{Voters: []ident.StoreID{others[0].id, others[1].id}}))
+		c.must(t, first.catalog.Root().ChangeMembers(t.Context(), consensus.Change{Voters: []ident.StoreID{others[0].id, others[1].id}}))
 		c.must(t, first.create(t.Context(), "after"))
 		c.must(t, c.settle())
 		for _, n := range c.nodes {
-			if m := n.catalog.Membership(); len(m.State.Voters) != 3 || m.Joint() {
+			if m := n.catalog.Root().Membership(); len(m.State.Voters) != 3 || m.Joint() {
 				t.Errorf("%d vote", len(m.State.Voters))
 			}
 		}

@@ -3,8 +3,8 @@ package control
 import (
 	"errors"
 	"fmt"
+	"slices"
 
-	"github.com/zeebo/xxh3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/quirelog/quire/internal/consensus"
@@ -51,10 +51,6 @@ func (d *Driver) persist(r *consensus.Ready) {
 		last = append(last[:0], v...)
 		return nil
 	}
-	for _, id := range d.forget {
-		w.forget(id)
-	}
-	d.forget = nil
 	for _, p := range r.Persist {
 		d.write(&w, &p)
 	}
@@ -102,15 +98,15 @@ func (d *Driver) write(w *recordWriter, p *consensus.Persist) {
 	}
 	if !r.named {
 		r.named = true
+		// In one step, so that a group which was on disk is never missing there: it would be forked again.
+		w.forget(p.Group)
 		w.self(p.Group, p.Self)
 	}
+	if p.Forked {
+		w.payload(p.Group, r.meta, r.payload())
+	}
 	if s := p.Snapshot; s != nil {
-		for b := s.Data; len(b) > 0; {
-			n := min(len(b), pieceBytes)
-			w.piece(p.Group, b[:n])
-			b = b[n:]
-		}
-		w.snapshot(p.Group, s.Meta, uint64(len(s.Data)), xxh3.Hash(s.Data))
+		w.payload(p.Group, s.Meta, slices.Chunk(s.Data, pieceBytes))
 	}
 	w.entries(p.Group, p.Entries)
 	if h, ok := d.lazy[p.Group]; ok && raftIsEmpty(p.Hard) {

@@ -2,8 +2,12 @@ package control
 
 import (
 	"encoding/binary"
+	"iter"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/consensus"
 	"github.com/quirelog/quire/internal/varint"
@@ -116,6 +120,23 @@ func (w *recordWriter) snapshot(g consensus.GroupID, m consensus.Meta, total, su
 	w.b = consensus.AppendMeta(w.b, m)
 	w.b = binary.AppendUvarint(w.b, total)
 	w.b = binary.LittleEndian.AppendUint64(w.b, sum)
+}
+
+// payload writes a whole snapshot.
+func (w *recordWriter) payload(g consensus.GroupID, m consensus.Meta, pieces iter.Seq[[]byte]) {
+	var sum xxh3.Hasher
+	total := 0
+	for b := range pieces {
+		for c := range slices.Chunk(b, recordBytes) {
+			w.piece(g, c)
+		}
+		_, _ = sum.Write(b) // a hash takes everything
+		total += len(b)
+		if w.err != nil {
+			return
+		}
+	}
+	w.snapshot(g, m, uint64(total), sum.Sum64())
 }
 
 func (w *recordWriter) entries(g consensus.GroupID, es []raftpb.Entry) {

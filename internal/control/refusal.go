@@ -2,7 +2,6 @@ package control
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/quirelog/quire/internal/consensus"
 	"github.com/quirelog/quire/internal/ident"
@@ -33,9 +32,7 @@ func (d *Driver) beginAnew() {
 	for _, id := range d.order {
 		p := d.replicas[id]
 		d.refuse(p, why)
-		if !p.onDisk {
-			continue
-		}
+		p.named = p.onDisk
 		s, err := d.host.Durable(id, p.meta.Index)
 		d.must(err)
 		s.Meta = p.meta
@@ -45,12 +42,6 @@ func (d *Driver) beginAnew() {
 	}
 	if d.err != nil {
 		return
-	}
-	for _, id := range slices.Clone(d.order) {
-		if !d.replicas[id].onDisk {
-			d.drop(id) // it joined a moment ago, and will be asked again
-			d.forget = append(d.forget, id)
-		}
 	}
 	d.host, d.waitingBatch = host, 0
 	d.log.tail = d.log.seg.Tail() // behind what it took

@@ -74,20 +74,23 @@ func (p *replica) restore(m consensus.Meta, b []byte) error {
 	return nil
 }
 
-// apply carries out a committed entry, and answers those who wait for it.
-func (p *replica) apply(e consensus.Entry) error {
+// apply carries out a committed entry, and answers those who wait for it. It gives the
+// group that the entry forks, or 0.
+func (p *replica) apply(e consensus.Entry) (fork consensus.GroupID, err error) {
 	p.meta.Index, p.meta.Term = e.Index, e.Term
 	if e.Kind != consensus.Command {
-		return nil
+		return 0, nil
 	}
 	var answer any
 	refused := error(nil)
 	if p.tokens.seen[e.Token] {
 		refused = ErrRepeated
 	} else {
-		var err error
 		if answer, err = p.machine.Apply(e.Data); err != nil {
-			return err
+			return 0, err
+		}
+		if f, ok := answer.(forker); ok {
+			fork = f.fork()
 		}
 		p.tokens.add(e.Token)
 		p.watches.end(e.Token, answer, nil)
@@ -95,7 +98,7 @@ func (p *replica) apply(e consensus.Entry) error {
 	for _, w := range p.waiting[e.Token] {
 		w.answer, w.err = answer, refused
 	}
-	return nil
+	return fork, nil
 }
 
 // end answers all who wait for a token; nil leaves the answers as apply gave

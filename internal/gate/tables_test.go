@@ -100,6 +100,7 @@ func connectionTable() string {
 	row("requests in flight on a connection", fmt.Sprint(wire.MaxInFlight), "`"+string(status.LimitReached)+"`")
 	row("wait of a fetch", stream.MaxWait.String(), "it waits so long and no longer")
 	row("cursor", fmt.Sprintf("%d characters", lineage.MaxToken), "`"+string(status.CursorInvalid)+"`")
+	row("vnodes", fmt.Sprint(catalog.MaxVnodes), "`"+string(status.LimitReached)+"`")
 	row("topics", fmt.Sprint(catalog.MaxTopics), "`"+string(status.LimitReached)+"`")
 	row("ranges of a topic that take records", fmt.Sprint(catalog.MaxRanges), "`"+string(status.LimitReached)+"`")
 	row("ranges of a topic that are remembered without records", fmt.Sprint(catalog.MaxStubs),

@@ -168,7 +168,7 @@ func (c *Cluster) Attach(plane *control.Control, replicas *replica.Host) {
 		return
 	}
 	c.control, c.replicas = plane, replicas
-	plane.View(func(s *catalog.State) { c.Members.level.Store(int32(s.Level())) })
+	plane.ViewRoot(func(s *catalog.State) { c.Members.level.Store(int32(s.Level())) })
 	c.histories.learn(plane.Nodes())
 }
 
@@ -181,6 +181,7 @@ func (c *Cluster) Run() {
 	})
 	c.Go(c.enter)
 	c.Go(c.maintain)
+	c.Go(c.maintainVnodes)
 	c.Go(c.renew)
 }
 
@@ -240,12 +241,12 @@ func (c *Cluster) enter() {
 }
 
 func (c *Cluster) tryEnter(ctx context.Context) error {
-	if len(c.control.Membership().Members) == 0 {
+	if len(c.control.Root().Membership().Members) == 0 {
 		return c.join(ctx)
 	}
 	var known *catalog.Node
 	var id ident.Incarnation
-	c.control.View(func(s *catalog.State) {
+	c.control.ViewRoot(func(s *catalog.State) {
 		known, _ = s.Node(c.Owner.Store)
 		id = s.Cluster()
 	})
@@ -298,7 +299,7 @@ func (c *Cluster) awaitCatalog(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	for ctx.Err() == nil {
-		if len(c.control.Membership().Members) > 0 {
+		if len(c.control.Root().Membership().Members) > 0 {
 			return c.tryEnter(ctx)
 		}
 		tasks.Pause(ctx, 20*time.Millisecond)
@@ -309,7 +310,7 @@ func (c *Cluster) awaitCatalog(ctx context.Context) error {
 // Follow takes over what the catalog says of the nodes.
 func (c *Cluster) Follow() {
 	var id ident.Incarnation
-	c.control.View(func(s *catalog.State) {
+	c.control.ViewRoot(func(s *catalog.State) {
 		id = s.Cluster()
 		c.Members.level.Store(int32(s.Level()))
 	})
@@ -357,7 +358,7 @@ func (c *Cluster) maintain() {
 		if c.leavers.left(c.mesh.Silence) {
 			c.connect()
 		}
-		if leader, _ := c.control.Leader(); leader != c.Owner.Store {
+		if !c.control.Root().Leading() {
 			continue
 		}
 		if time.Since(noted) >= noteWritten && c.Members.Level() >= 2 {
@@ -369,8 +370,8 @@ func (c *Cluster) maintain() {
 			told = time.Now()
 			c.tellPresence(nodes)
 		}
-		if change, ok := reconcile.Voters(c.control.Membership(), c.members(), c.Members.Alive); ok {
-			c.change(change)
+		if change, ok := reconcile.Voters(c.control.Root().Membership(), c.members(), c.Members.Alive); ok {
+			c.change(c.control.Root(), change)
 		}
 	}
 }
@@ -383,16 +384,17 @@ func (c *Cluster) noteWritten() {
 	}
 }
 
-func (c *Cluster) change(change consensus.Change) {
+func (c *Cluster) change(v control.Vnode, change consensus.Change) {
 	ctx, cancel := context.WithTimeout(c.Context, 2*time.Second)
 	defer cancel()
-	err := c.control.ChangeMembers(ctx, change)
+	err := v.ChangeMembers(ctx, change)
 	if err != nil && status.CodeOf(err) != status.ConditionFailed {
-		c.Log.Warn("the members of the control plane are not changed yet", "err", err)
+		c.Log.Warn("the members of the control plane are not changed yet", "vnode", v.Number, "err", err)
 		return
 	}
 	if err == nil {
-		c.Log.Info("the members of the control plane change", "voters", len(change.Voters), "learners", len(change.Learners), "removed", len(change.Remove))
+		c.Log.Info("the members of the control plane change", "vnode", v.Number,
+			"voters", len(change.Voters), "learners", len(change.Learners), "removed", len(change.Remove))
 	}
 }
 

@@ -45,7 +45,7 @@ func knock(ctx context.Context, cfg peer.Config, addr string, q *peerpb.JoinRequ
 // started it so would take its records for replicated. Brokers that do not answer are not
 // waited for, since one that the others joined may have the same settings as they have.
 func (c *Cluster) compare(ctx context.Context, id ident.Incarnation) error {
-	if len(c.control.Membership().Members) > 1 || !c.id.Load().IsZero() && id.IsZero() {
+	if len(c.control.Root().Membership().Members) > 1 || !c.id.Load().IsZero() && id.IsZero() {
 		return nil // it has joined, or is about to
 	}
 	cfg := c.peerConfig()

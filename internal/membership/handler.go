@@ -114,7 +114,7 @@ func (c *Cluster) serve(from peer.Remote, m *peer.Message) (wire.Message, error)
 	if err := q.UnmarshalVT(m.Body); err != nil {
 		return nil, err
 	}
-	return &peerpb.Done{}, c.control.Forwarded(ctx, consensus.Token(ident.Incarnation(StoreOf(q.Token))), q.Command)
+	return &peerpb.Done{}, c.control.Vnode(catalog.Vnode(q.Vnode)).Forwarded(ctx, consensus.Token(ident.Incarnation(StoreOf(q.Token))), q.Command)
 }
 
 // admit takes a node into the cluster: the leader of the control plane does.
@@ -125,7 +125,7 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 	}
 	var known *catalog.Node
 	var holder *catalog.Node
-	c.control.View(func(s *catalog.State) {
+	c.control.ViewRoot(func(s *catalog.State) {
 		known, _ = s.Node(node.Store)
 		for _, n := range s.Nodes() {
 			if n.Name == node.Name && n.Store != node.Store && !n.Lost {
@@ -135,6 +135,9 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 	})
 	if known != nil && known.Lost {
 		return nil, known.LostError()
+	}
+	if len(c.control.Vnodes()) > 1 && node.Level() < catalog.VnodeLevel {
+		return nil, status.New(status.NotSupported, "node %s is of a version without vnodes, which this cluster has: upgrade it", node.Name)
 	}
 	put := catalog.PutNode{Node: node}
 	put.Node.Joined = c.Clock.Timestamp()
@@ -159,8 +162,8 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 }
 
 // forward carries a command to the leader.
-func (c *Cluster) forward(ctx context.Context, leader ident.StoreID, token consensus.Token, command []byte) error {
-	_, err := c.Call(ctx, leader, peer.Small, typePropose, &peerpb.ProposeRequest{Token: token[:], Command: command}, &peerpb.Done{})
+func (c *Cluster) forward(ctx context.Context, leader ident.StoreID, v catalog.Vnode, token consensus.Token, command []byte) error {
+	_, err := c.Call(ctx, leader, peer.Small, typePropose, &peerpb.ProposeRequest{Token: token[:], Command: command, Vnode: uint32(v)}, &peerpb.Done{})
 	return err
 }
 

@@ -12,7 +12,7 @@ import (
 // there may be another.
 func (b *Broker) AccessEntries() (entries []*catalog.Access, token ident.Incarnation, changed <-chan struct{}) {
 	changed = b.access.Watch()
-	b.control.View(func(s *catalog.State) { entries, token = s.Access() })
+	b.control.ViewRoot(func(s *catalog.State) { entries, token = s.Access() })
 	return entries, token, changed
 }
 

@@ -31,7 +31,7 @@ func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequ
 	}
 	answer := &quirev1.BackupCatalogResponse{Store: b.owner.Store[:]}
 	var excerpt *catalog.State
-	b.control.View(func(s *catalog.State) {
+	b.control.View(func(s *catalog.Catalog) {
 		var topics []*catalog.Topic
 		if q.Topic != "" {
 			if t, ok := s.Lookup(name); ok {
@@ -71,7 +71,7 @@ func (b *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequ
 	}
 	copy(id[:], q.Topic)
 	var info *catalog.Topic
-	look := func(s *catalog.State) { info, _ = s.Topic(id) }
+	look := func(s *catalog.Catalog) { info, _ = s.Topic(id) }
 	if b.control.View(look); info == nil {
 		if err := b.control.Barrier(ctx); err != nil {
 			return nil, err

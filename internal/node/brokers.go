@@ -21,7 +21,7 @@ func (b *Broker) Brokers() (Brokers, <-chan struct{}) {
 	}
 	changed := b.news.Watch()
 	var list Brokers
-	b.control.View(func(s *catalog.State) {
+	b.control.ViewRoot(func(s *catalog.State) {
 		if id := s.Cluster(); !id.IsZero() {
 			list.Cluster = id.String()
 		}

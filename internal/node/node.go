@@ -22,6 +22,7 @@ import (
 	"github.com/quirelog/quire/internal/keys"
 	"github.com/quirelog/quire/internal/membership"
 	"github.com/quirelog/quire/internal/metrics"
+	"github.com/quirelog/quire/internal/reconcile"
 	"github.com/quirelog/quire/internal/repair"
 	"github.com/quirelog/quire/internal/replica"
 	"github.com/quirelog/quire/internal/segment"
@@ -47,8 +48,10 @@ type Config struct {
 	Exposed bool
 	// Cluster has the broker work with others; nil is a broker that is alone.
 	Cluster *ClusterConfig
-	// MaxTopics bounds the topics. Default 100,000.
+	// MaxTopics bounds the topics. Default 1,000,000.
 	MaxTopics int
+	// VnodeTopics is the number of topics at which a vnode is split. Default 25,000.
+	VnodeTopics int
 	// WaitingBytes bounds the batches that wait for a segment to be opened,
 	// over all topics. Default 64 MiB.
 	WaitingBytes int64
@@ -94,7 +97,10 @@ func (c Config) withDefaults() Config {
 		c.Registry = prometheus.NewRegistry()
 	}
 	if c.MaxTopics == 0 {
-		c.MaxTopics = 100_000
+		c.MaxTopics = catalog.MaxTopics
+	}
+	if c.VnodeTopics == 0 {
+		c.VnodeTopics = reconcile.VnodeTopics
 	}
 	if c.WaitingBytes == 0 {
 		c.WaitingBytes = 64 << 20
@@ -192,7 +198,7 @@ func Open(cfg Config) (*Broker, error) {
 		return nil, errors.Join(err, b.cluster.Close(), store.Close())
 	}
 	b.Plane(b.control)
-	if n := len(b.control.Membership().Members); cfg.Cluster == nil && n > 1 {
+	if n := len(b.control.Root().Membership().Members); cfg.Cluster == nil && n > 1 {
 		b.control.Close()
 		return nil, errors.Join(membership.Severed(n), store.Close())
 	}
@@ -210,6 +216,7 @@ func Open(cfg Config) (*Broker, error) {
 		b.Spawn(b.drain)
 	}
 	b.Spawn(b.endWithTheStore)
+	b.Spawn(b.maintainVnodes)
 	balancer := balance.New(balance.Config{
 		Topics: b.Base, Members: b.members, Self: b.owner.Store, Interval: cfg.BalanceInterval, Log: b.log, Registry: cfg.Registry,
 	})

@@ -31,6 +31,8 @@ type ClusterStatus struct {
 	Rebalancing bool
 	// Exposed are the nodes that others reach without TLS and without a login.
 	Exposed []string
+	// Vnodes are the shards of the catalog, the root first.
+	Vnodes []VnodeStatus
 }
 
 // Role is what a node is in the control plane.
@@ -89,7 +91,8 @@ const leaderLimit = time.Second
 func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	limited, cancel := context.WithTimeout(ctx, leaderLimit)
 	defer cancel()
-	s := ClusterStatus{Led: b.control.Barrier(limited) == nil}
+	s := ClusterStatus{Vnodes: b.vnodes(limited)}
+	s.Led = s.Vnodes[catalog.Root].Led
 	nodes := b.Nodes()
 	// Without a leader nobody says who is alive but the connections of this broker.
 	alive := b.members.Alive
@@ -115,7 +118,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	slices.SortFunc(s.Nodes, func(x, y NodeStatus) int { return cmp.Compare(x.Name, y.Name) })
 	all := b.control.Topics() // the inventory comes afterwards, so that it knows of their segments
 	if s.Topics = len(all); b.cluster != nil {
-		b.control.View(func(state *catalog.State) {
+		b.control.ViewRoot(func(state *catalog.State) {
 			s.Cluster, s.Rebalancing = state.Cluster().String(), state.Rebalancing() > 0
 		})
 	}
@@ -129,7 +132,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	}
 	s.UnhealthyTopics = len(s.Unhealthy)
 	slices.SortStableFunc(s.Unhealthy, func(x, y TopicHealth) int {
-		return cmp.Or(cmp.Compare(y.Blocked, x.Blocked), cmp.Compare(x.Copies, y.Copies))
+		return cmp.Or(cmp.Compare(y.Blocked, x.Blocked), cmp.Compare(x.Copies, y.Copies), cmp.Compare(x.Topic, y.Topic))
 	})
 	s.Unhealthy = s.Unhealthy[:min(len(s.Unhealthy), maxList)]
 	return s, nil
@@ -215,8 +218,8 @@ func (l loads) add(t *catalog.Topic, has repair.Holds) {
 
 // role is that of a store's node.
 func (b *Broker) role(store ident.StoreID, led bool) Role {
-	leader, _ := b.control.Leader()
-	return roleIn(b.control.Membership(), store, led && leader == store)
+	leader, _ := b.control.Root().Leader()
+	return roleIn(b.control.Root().Membership(), store, led && leader == store)
 }
 
 func roleIn(m consensus.Membership, store ident.StoreID, leads bool) Role {

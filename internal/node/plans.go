@@ -22,7 +22,7 @@ func (b *Broker) DrainNode(ctx context.Context, name string, drain bool) error {
 	if err := b.Needs(2, "draining a node"); err != nil {
 		return err
 	}
-	if err := b.control.Barrier(ctx); err != nil {
+	if err := b.control.Root().Barrier(ctx); err != nil {
 		return err
 	}
 	nodes := slices.DeleteFunc(b.Nodes(), func(n *catalog.Node) bool { return n.Lost })
@@ -54,7 +54,7 @@ func (b *Broker) Rebalance(ctx context.Context, begin bool) error {
 	}
 	before := ident.SegmentID(0)
 	if begin {
-		b.control.View(func(s *catalog.State) { before = s.NextSegment() })
+		b.control.View(func(s *catalog.Catalog) { before = s.NextSegment() })
 	}
 	_, err := b.Propose(ctx, catalog.Rebalance{Before: before})
 	return err
@@ -99,6 +99,6 @@ func (b *Broker) drain() {
 
 // self is this node as the catalog has it, nil before it does.
 func (b *Broker) self() (self *catalog.Node) {
-	b.control.View(func(s *catalog.State) { self, _ = s.Node(b.owner.Store) })
+	b.control.View(func(s *catalog.Catalog) { self, _ = s.Root().Node(b.owner.Store) })
 	return self
 }

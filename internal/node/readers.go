@@ -47,13 +47,13 @@ func (b *Broker) TopicID(name string) (ident.TopicID, error) {
 
 // Deletions counts the topics that were deleted, as far as this broker has heard.
 func (b *Broker) Deletions() (n uint64) {
-	b.control.View(func(s *catalog.State) { n = s.Deletions() })
+	b.control.View(func(s *catalog.Catalog) { n = s.Deletions() })
 	return n
 }
 
 // Deleted says of a topic that it was deleted. It is false of one that this broker does not know.
 func (b *Broker) Deleted(id ident.TopicID) (gone bool) {
-	b.control.View(func(s *catalog.State) { _, gone = s.Deleted(id) })
+	b.control.View(func(s *catalog.Catalog) { _, gone = s.Deleted(id) })
 	return gone
 }
 
@@ -115,7 +115,7 @@ func (b *Broker) Lag(ctx context.Context, topic string, c lineage.Cursor) (strea
 // Behind counts the records that lie before some readers of a topic, and says its name.
 func (b *Broker) Behind(ctx context.Context, topic ident.TopicID, readers []lineage.Cursor) (name string, records []uint64, err error) {
 	var info *catalog.Topic
-	b.control.View(func(s *catalog.State) { info, _ = s.Topic(topic) })
+	b.control.View(func(s *catalog.Catalog) { info, _ = s.Topic(topic) })
 	if info == nil {
 		return "", nil, status.New(status.TopicNotFound, "the topic was deleted")
 	}
@@ -133,7 +133,7 @@ const maxList = 1000
 // ListTopics lists topics whose names come after the given one, in order; at
 // most limit of them (0: 1,000, which is the most). It says whether there are
 // more. Internal topics are listed only if asked for.
-func (b *Broker) ListTopics(_ context.Context, internal bool, after string, limit int) ([]topics.TopicInfo, bool, error) {
+func (b *Broker) ListTopics(ctx context.Context, internal bool, after string, limit int) ([]topics.TopicInfo, bool, error) {
 	if limit <= 0 || limit > maxList {
 		limit = maxList
 	}
@@ -144,9 +144,12 @@ func (b *Broker) ListTopics(_ context.Context, internal bool, after string, limi
 			return nil, false, err
 		}
 	}
+	if err := b.control.Complete(ctx); err != nil {
+		return nil, false, err
+	}
 	var list []topics.TopicInfo
 	more := false
-	b.control.View(func(s *catalog.State) {
+	b.control.View(func(s *catalog.Catalog) {
 		for t := range s.After(from) {
 			if t.Name.IsInternal() && !internal {
 				continue

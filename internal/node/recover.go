@@ -66,7 +66,8 @@ func Recover(fs vfs.FS, dir string, lost []string) (out Recovered, err error) {
 	}
 	slices.Sort(out.Left)
 	slices.Sort(out.Lost)
-	return out, nil
+	slices.Sort(out.Topics)
+	return out, plane.Follow(ctx)
 }
 
 // mayLose says whether too few replicas of a segment are left to be sure that one has its end.

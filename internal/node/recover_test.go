@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/quirelog/quire/internal/catalog"
@@ -16,8 +17,16 @@ import (
 // New nodes join it, and readers are told of what is lost.
 func TestAClusterOutlivesTheLossOfMostNodes(t *testing.T) {
 	t.Parallel()
+	for _, vnodes := range []int{1, 8} {
+		t.Run(fmt.Sprint(vnodes, " vnodes"), func(t *testing.T) { loseMostNodes(t, vnodes) })
+	}
+}
+
+func loseMostNodes(t *testing.T, vnodes int) {
+	t.Parallel()
 	c := newTrio(t, 3)
 	b := c.nodes[0].Broker
+	growVnodes(t, b, vnodes)
 	create(t, b, "t", map[string]string{"segment-bytes": "64KiB"})
 	createKeyed(t, b, "c", catalog.Cache)
 	create(t, c.nodes[1].Broker, "gone", map[string]string{"replicas": "1"})
@@ -29,7 +38,7 @@ func TestAClusterOutlivesTheLossOfMostNodes(t *testing.T) {
 	put(t, b, "c", "k", "v")
 	eventually(t, "all copies", func() bool {
 		s, err := c.nodes[2].ClusterStatus(t.Context())
-		return err == nil && len(s.Nodes) == 3 && s.UnhealthyTopics == 0
+		return err == nil && len(s.Nodes) == 3 && s.UnhealthyTopics == 0 && !slices.ContainsFunc(s.Vnodes, func(v node.VnodeStatus) bool { return !v.Led })
 	})
 	sealed := uint64(0) // of the open segment nobody knows then how many records it had
 	eventually(t, "a sealed segment", func() bool {

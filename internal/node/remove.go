@@ -34,7 +34,7 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 	at := named(false)
 	switch {
 	case at < 0 && named(true) >= 0:
-		return nil // it is removed
+		return b.control.Follow(ctx) // it is removed
 	case at < 0:
 		return noNode(name)
 	case !b.members.Alive(nodes[at].Store):
@@ -50,8 +50,10 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 		return status.New(status.NodeNeeded, "topic %s needs node %s: the live nodes lack some of its records, or a majority of its replicas",
 			topic, name)
 	}
-	_, err := b.Propose(ctx, catalog.RemoveNode{Store: nodes[at].Store, Process: nodes[at].Process, AcceptLoss: acceptLoss})
-	return err
+	if _, err := b.Propose(ctx, catalog.RemoveNode{Store: nodes[at].Store, Process: nodes[at].Process, AcceptLoss: acceptLoss}); err != nil {
+		return err
+	}
+	return b.control.Follow(ctx) // C4
 }
 
 // holds says whether a store is to hold anything.

@@ -40,7 +40,7 @@ func (b *Broker) SyncCatalog(ctx context.Context) error { return b.control.Barri
 
 // TopicsOf lists the topics of a tenant, in order, without the broker's own.
 func (b *Broker) TopicsOf(tenant string) (list []*catalog.Topic) {
-	b.control.View(func(s *catalog.State) {
+	b.control.View(func(s *catalog.Catalog) {
 		for t := range s.After(catalog.Name{Tenant: tenant}) {
 			if t.Name.Tenant != tenant {
 				return

@@ -22,14 +22,14 @@ type plan struct {
 // assign has live nodes take the places of replicas that are lost or drained, adds those that a topic is to have
 // by now, and moves segments to where they belong if that is wanted. The leader of the control plane does it.
 func (r *Repairer) assign(ctx context.Context) {
-	if leader, _ := r.cfg.Control.Leader(); leader != r.cfg.Self || r.cfg.Members.Level() < 2 {
+	if !r.cfg.Control.Root().Leading() || r.cfg.Members.Level() < 2 {
 		return
 	}
 	if turn := r.cfg.Members.Turn(); turn != r.turn {
 		r.turn, r.assigned = turn, nil
 	}
 	nodes, rebalance := r.cfg.Control.Nodes(), ident.SegmentID(0)
-	r.cfg.Control.View(func(s *catalog.State) { rebalance = s.Rebalancing() })
+	r.cfg.Control.ViewRoot(func(s *catalog.State) { rebalance = s.Rebalancing() })
 	there := max(reconcile.Remaining(nodes), 1)
 	whole := r.wholeOn(ctx, nodes)
 	assigned := map[*catalog.Range]plan{}

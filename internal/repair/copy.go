@@ -141,7 +141,7 @@ func (r *Repairer) verifyOthers(x *lacking) error {
 
 // wants says whether the catalog still has a segment.
 func (r *Repairer) wants(x *lacking) (wanted bool) {
-	r.cfg.Control.View(func(s *catalog.State) {
+	r.cfg.Control.View(func(s *catalog.Catalog) {
 		if t, ok := s.Topic(x.topic.ID); ok {
 			if cr, ok := t.Range(x.in.ID); ok {
 				wanted = slices.ContainsFunc(cr.Segments, func(g catalog.SealedSegment) bool { return g.ID == x.seg.ID })

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/catalog"
@@ -17,7 +18,7 @@ import (
 // the others join it, so that one voter becomes three, and three five.
 func (s *sim) found() {
 	s.oracle = newOracle(s)
-	s.topic = ident.TopicID{1}
+	s.topic, s.name = ident.TopicID{1}, nameOf("t")
 	s.timing = timing{20 * time.Millisecond, 80 * time.Millisecond, 30 * time.Millisecond, 300 * time.Millisecond, 700 * time.Millisecond}
 	if s.Chance(3) {
 		s.timing = timing{50 * time.Millisecond, 200 * time.Millisecond, 50 * time.Millisecond, 300 * time.Millisecond, time.Second}
@@ -61,6 +62,7 @@ func (s *sim) found() {
 	s.Every(pace/4, 2*pace, s.fault)
 	s.Every(200*time.Millisecond, 3*time.Second, s.change)
 	s.plan()
+	s.shard()
 	if s.cfg.Type == catalog.Log { // the values of others would go
 		s.Every(100*time.Millisecond, 5*time.Second, s.retain)
 	}
@@ -72,7 +74,7 @@ func (s *sim) create() {
 		return
 	}
 	n := s.anybody()
-	if n == nil || len(n.control.Catalog.Nodes()) < min(3, len(s.nodes)) {
+	if n == nil || len(n.control.Catalog.Root().Nodes()) < min(3, len(s.nodes)) {
 		return
 	}
 	n.Input(func() {
@@ -85,7 +87,7 @@ func (s *sim) create() {
 			settings.Replicas, settings.SpreadMin = 3, 3
 		}
 		cmd := catalog.CreateTopic{
-			ID: s.topic, Name: catalog.Name{Tenant: catalog.DefaultTenant, Namespace: catalog.DefaultNamespace, Topic: "t"},
+			ID: s.topic, Name: s.name,
 			Type: s.cfg.Type, Settings: settings, Created: n.Day(), Owner: n.owner(),
 		}
 		cmd.Replicas = n.place(&catalog.Topic{Settings: settings}, 0, 0, n.store)
@@ -281,12 +283,12 @@ func (s *sim) expendable(n *node) bool {
 			return false
 		}
 	}
-	return s.whole(n)
+	return !slices.ContainsFunc(s.oracle.truth.Vnodes(), func(v *catalog.State) bool { return !s.whole(v.Vnode()) })
 }
 
-// whole says that the control plane can do without a store: all of its members are
+// whole says that a vnode can do without a store: all of its members are
 // there and agree about who they are.
-func (s *sim) whole(n *node) bool {
+func (s *sim) whole(v catalog.Vnode) bool {
 	var first *consensus.Membership
 	for _, o := range s.nodes {
 		if o.Lost {
@@ -294,7 +296,7 @@ func (s *sim) whole(n *node) bool {
 		}
 		m := consensus.Membership{}
 		if o.Up && o.control.Joined() {
-			m, _ = o.control.Membership()
+			m, _ = o.control.Membership(v)
 		}
 		if first == nil {
 			first = &m

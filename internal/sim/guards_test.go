@@ -71,7 +71,11 @@ func lookFor(t *testing.T, rules []string) (found []guard) {
 			continue
 		}
 		g := guard{rule: name}
-		for seed := uint64(1); seed <= searched && g.seed == 0; seed++ {
+		first := uint64(1)
+		if strings.HasPrefix(name, "C3 ") {
+			first = firstSharded
+		}
+		for seed := first; seed < first+searched && g.seed == 0; seed++ {
 			if _, err := Run(Config{Seed: seed, Faults: shortFaults, Broken: name}); err != nil {
 				g.seed, g.broken = seed, invariant(err)
 			}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/batch"
+	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/quorum"
@@ -98,7 +99,7 @@ func (s *sim) unread() string {
 			return what
 		}
 	}
-	return s.retrying()
+	return cmp.Or(s.retrying(), s.unsettledVnode())
 }
 
 // crippled says whether a segment of a range is not on all of its stores: one of them is
@@ -187,17 +188,6 @@ func (o *oracle) history() {
 	o.s.counts.Expired += expired
 	o.remains(h.values)
 	o.agree()
-}
-
-// agree: all members have the same catalog in the end.
-func (o *oracle) agree() {
-	o.s.Must(o.truth.Check())
-	want := o.truth.Encode()
-	for _, n := range o.s.nodes {
-		if m := n.control.Catalog; n.Up && m.Index == o.truth.Index && !slices.Equal(m.Encode(), want) {
-			o.s.Fail("C: n%d has another catalog at %d", n.Number, m.Index)
-		}
-	}
 }
 
 type history struct {
@@ -304,7 +294,7 @@ func (s *sim) describe() string {
 		if n.Lost {
 			continue
 		}
-		out += fmt.Sprintf("; n%d leads %v by n%d index %d", n.Number, n.control.Leading, int(n.control.Leader[0])-1, n.control.Catalog.Index)
+		out += fmt.Sprintf("; n%d leads %v by n%d index %d", n.Number, n.control.Leading(catalog.Root), int(n.control.Leader(catalog.Root)[0])-1, n.control.Catalog.Index(catalog.Root))
 		for _, p := range n.order {
 			if st := p.core.State(); st != quorum.Idle && st != quorum.Ended || p.Waits() {
 				out += fmt.Sprintf(" %v %v serves %v busy %v ended %v", p.id, st, p.Serves(), p.Busy(), p.Ended())

@@ -62,11 +62,11 @@ func (n *node) enter() {
 		return
 	}
 	by := n
-	if !n.control.Joined() || n.control.Leader.IsZero() && n.s.Chance(2) {
+	if !n.control.Joined() || n.control.Leader(catalog.Root).IsZero() && n.s.Chance(2) {
 		by = n.s.anybody() // it is no member yet, or none any more and does not know
-	} else if known, ok := n.control.Catalog.Node(n.store); ok && known.Process == n.owner().Process {
+	} else if known, ok := n.control.Catalog.Root().Node(n.store); ok && known.Process == n.owner().Process {
 		return
-	} else if m, err := n.control.Membership(); err == nil {
+	} else if m, err := n.control.Membership(catalog.Root); err == nil {
 		if _, in := m.Find(n.store); !in {
 			by = n.s.anybody() // it has left the group, and hears of no other leader
 		}
@@ -82,7 +82,7 @@ func (n *node) enter() {
 
 // registered says whether this process knows that its store is one of the cluster's.
 func (n *node) registered() bool {
-	_, ok := n.control.Catalog.Node(n.store)
+	_, ok := n.control.Catalog.Root().Node(n.store)
 	return ok
 }
 
@@ -100,10 +100,10 @@ func (s *sim) anybody() *node {
 // admit registers a node.
 func (n *node) admit(self catalog.Node) {
 	put := catalog.PutNode{Node: self}
-	if known, ok := n.control.Catalog.Node(self.Store); ok {
+	if known, ok := n.control.Catalog.Root().Node(self.Store); ok {
 		put.Before, put.Node.Joined = known.Process, known.Joined
 	}
-	for _, o := range n.control.Catalog.Nodes() {
+	for _, o := range n.control.Catalog.Root().Nodes() {
 		if o.Name == self.Name && o.Store != self.Store && !o.Lost && !n.alive(o.Store) {
 			put.Replaces = o.Store // it has lost its disk, and comes back as another store
 		}
@@ -113,11 +113,11 @@ func (n *node) admit(self catalog.Node) {
 
 // maintain has the leader say who is alive, and change the members of the control plane.
 func (n *node) maintain() {
-	if !n.control.Leading {
+	if !n.control.Leading(catalog.Root) {
 		return
 	}
 	now := n.Clock()
-	nodes := n.control.Catalog.Nodes()
+	nodes := n.control.Catalog.Root().Nodes()
 	live := map[ident.StoreID]bool{n.store: true}
 	for _, o := range nodes {
 		if at, ok := n.members.heard[o.Store]; ok && !o.Lost && now < at.Add(n.s.timing.dead) {
@@ -132,19 +132,19 @@ func (n *node) maintain() {
 			}
 		}
 	}
-	m, err := n.control.Membership()
+	m, err := n.control.Membership(catalog.Root)
 	if err != nil {
 		return
 	}
 	if c, ok := reconcile.Voters(m, nodes, n.alive); ok {
-		n.change(c)
+		n.change(catalog.Root, c)
 	}
 }
 
-func (n *node) change(c consensus.Change) {
-	if n.control.Change(c) {
+func (n *node) change(v catalog.Vnode, c consensus.Change) {
+	if n.control.Change(v, c) {
 		n.s.counts.MemberChanges++
-		n.s.Logf("n%d: changes the members: votes %v, learn %v, leave %v", n.Number, names(c.Voters), names(c.Learners), names(c.Remove))
+		n.s.Logf("n%d: changes the members of vnode %d: votes %v, learn %v, leave %v", n.Number, v, names(c.Voters), names(c.Learners), names(c.Remove))
 	}
 }
 
@@ -157,7 +157,7 @@ func names(stores []ident.StoreID) (list []int) {
 
 // place chooses the slots of a segment that a store is to write.
 func (n *node) place(t *catalog.Topic, id ident.RangeID, version uint64, writer ident.StoreID) []ident.StoreID {
-	nodes := n.control.Catalog.Nodes()
+	nodes := n.control.Catalog.Root().Nodes()
 	return reconcile.Place(nodes, n.alive, reconcile.LayoutOf(t.Settings, max(reconcile.Remaining(nodes), 1)), uint64(id)<<32^version, writer)
 }
 
@@ -167,7 +167,7 @@ func (n *node) tidy() {
 		n.tidyByAbsence()
 		return
 	}
-	retired := n.control.Catalog.RetiredOn(n.store)
+	retired := n.control.Catalog.Of(n.s.name).RetiredOn(n.store)
 	if len(retired) > 20 {
 		retired = retired[:20]
 	}

@@ -33,6 +33,7 @@ type node struct {
 	seen    *catalog.Topic // as this process has looked at it last
 	routes  leader.Routes  // of seen
 	waiting *leader.Budget
+	topics  int // in its catalog when it looked last
 	endings int // changes of ranges that go on
 	read    *stream.State
 }
@@ -71,13 +72,20 @@ func (n *node) start() {
 	s.Logf("n%d: starts, life %d", n.Number, n.Life)
 	n.control = plane.New(plane.Config{
 		Store: n.store, Machine: n.Machine, Disk: n.group, Witness: s.oracle, Counts: &s.counts.Control,
-		Broken: plane.Rules{Compare: s.rule == ruleCompare, Barrier: s.rule == ruleBarrier, Context: s.rule == ruleContext},
-		Peer:   func(id ident.StoreID) *plane.Member { return s.nodeOf(id).control },
+		Broken: plane.Rules{
+			Compare: s.rule == ruleCompare, Barrier: s.rule == ruleBarrier, Context: s.rule == ruleContext,
+			ForkOnce: s.rule == ruleForkOnce, Child: s.rule == ruleChild,
+		},
+		Entries: s.logEntries(),
+		Peer:    func(id ident.StoreID) *plane.Member { return s.nodeOf(id).control },
 	})
 	n.Again(25*time.Millisecond, n.tick)
 	n.Again(s.timing.raftTick, n.control.Tick)
 	n.Again(s.timing.lease, n.renew)
 	n.Again(100*time.Millisecond, n.maintain)
+	if n.topics = 0; s.sharded() {
+		n.Again(100*time.Millisecond, n.maintainVnodes)
+	}
 	n.Again(500*time.Millisecond, n.enter)
 	n.Again(300*time.Millisecond, n.tidy)
 	if s.cfg.Type != catalog.Log {
@@ -108,6 +116,7 @@ func (n *node) process() {
 			p.process()
 		}
 		n.control.Process()
+		n.checkTopics()
 		n.follow()
 	}
 }

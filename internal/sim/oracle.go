@@ -1,12 +1,10 @@
 package sim
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/catalog"
-	"github.com/quirelog/quire/internal/consensus"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/sim/keyhistory"
 	"github.com/quirelog/quire/internal/sim/plane"
@@ -16,10 +14,10 @@ import (
 // oracle sees everything at once, and stops the run when a promise is broken.
 type oracle struct {
 	s *sim
-	// truth is the catalog as all members have to have it; log are its commands.
+	// truth is the catalog as all members have to have it; logs are the commands of its vnodes.
 	truth   *plane.Catalog
-	log     []logged
-	leaders map[uint64]ident.StoreID // by term
+	logs    [catalog.MaxVnodes][]logged
+	leaders map[term]ident.StoreID
 	// offers is the chain behind each batch that was ever offered, and where that ends,
 	// by where it begins (I2).
 	offers map[place]offer
@@ -33,12 +31,6 @@ type oracle struct {
 	goal   int              // a record after this one is fresh
 
 	rollBytes uint64
-}
-
-// logged is an entry of the control plane's log.
-type logged struct {
-	term uint64
-	data []byte
 }
 
 type place struct {
@@ -72,7 +64,7 @@ type seen struct {
 
 func newOracle(s *sim) *oracle {
 	return &oracle{
-		s: s, truth: plane.NewCatalog(), leaders: map[uint64]ident.StoreID{}, offers: map[place]offer{},
+		s: s, truth: plane.NewCatalog(), leaders: map[term]ident.StoreID{}, offers: map[place]offer{},
 		segments: map[ident.SegmentID]*known{}, ranges: map[ident.RangeID]*seen{},
 	}
 }
@@ -91,60 +83,10 @@ func (o *oracle) of(id ident.RangeID) *seen {
 	return r
 }
 
-// Leads is of plane.Witness: a term has one leader.
-func (o *oracle) Leads(m *plane.Member, r *consensus.Role) {
-	if !r.Leading {
-		return
-	}
-	if was, ok := o.leaders[r.Term]; ok && was != m.Store() {
-		o.s.Fail("C: term %d is led by n%d and %v", r.Term, was[0]-1, m)
-	}
-	o.leaders[r.Term] = m.Store()
-}
-
-// Applies is of plane.Witness: all members apply the same entries. The first one to apply an entry
-// shows what it changes.
-func (o *oracle) Applies(m *plane.Member, e *consensus.Entry) {
-	const first = 2 // behind the founding
-	i := int(e.Index) - first
-	if i < len(o.log) {
-		if l := &o.log[i]; l.term != e.Term || !bytes.Equal(l.data, e.Data) {
-			o.s.Fail("C: %v applies another entry %d than others", m, e.Index)
-		}
-		return
-	}
-	if i > len(o.log) {
-		o.s.Fail("C: %v applies entry %d, and nobody has applied %d", m, e.Index, len(o.log)+first)
-	}
-	o.log = append(o.log, logged{e.Term, bytes.Clone(e.Data)})
-	before := o.topic()
-	res, fresh, err := o.truth.Apply(e, o.s.rule == ruleCompare)
-	if !fresh {
-		return
-	}
-	if err != nil {
-		o.s.Logf("catalog: entry %d is refused: %v", e.Index, err)
-		return
-	}
-	if now := o.topic(); now != before && !res.Repeated {
-		o.changed(before, now)
-	}
-}
-
-// Applied is of plane.Witness.
-func (o *oracle) Applied() int { return len(o.log) }
-
-// Looked is of plane.Witness: a linearizable look has seen all that was applied anywhere before it.
-func (o *oracle) Looked(m *plane.Member, floor int) {
-	if at := int(m.Catalog.Index) - 1; at < floor {
-		o.s.Fail("C2: %v looks at the catalog with %d commands, and %d were applied before", m, at, floor)
-	}
-}
-
 // changed looks at what a command did to the topic.
 func (o *oracle) changed(before, now *catalog.Topic) {
 	if before == nil || len(before.Ranges) != len(now.Ranges) {
-		if err := o.truth.Check(); err != nil { // the key ranges tile the keyspace (I6)
+		if err := o.truth.Of(now.Name).Check(); err != nil { // the key ranges tile the keyspace (I6)
 			o.s.Fail("I6: %v", err)
 		}
 	}

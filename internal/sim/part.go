@@ -244,7 +244,7 @@ func (p *part) decided(serial uint64, o plane.Outcome) {
 
 // look reads the range in the catalog. Without an answer the core asks again.
 func (p *part) look() {
-	p.n.control.Look(func(ok bool) {
+	p.n.control.Look(p.n.s.name, func(ok bool) {
 		if cr := p.n.present(p.id); ok && cr != nil {
 			p.step().Looked(p.n.Clock(), quorum.View{Range: cr})
 		}

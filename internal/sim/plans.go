@@ -33,7 +33,7 @@ func (s *sim) somewhere(do func(*node, *catalog.Topic)) {
 
 // drain has a node give away what it has, or ends that.
 func (n *node) drain(*catalog.Topic) {
-	nodes := n.control.Catalog.Nodes()
+	nodes := n.control.Catalog.Root().Nodes()
 	at := slices.IndexFunc(nodes, func(o *catalog.Node) bool { return o.Draining })
 	if at < 0 && !n.s.Calm {
 		at = n.s.Rand.IntN(len(nodes))
@@ -45,7 +45,7 @@ func (n *node) drain(*catalog.Topic) {
 
 // assign has other stores hold a sealed segment, if that is due.
 func (n *node) assign(t *catalog.Topic) {
-	nodes := n.control.Catalog.Nodes()
+	nodes := n.control.Catalog.Root().Nodes()
 	l := reconcile.LayoutOf(t.Settings, max(reconcile.Remaining(nodes), 1))
 	cr := t.Ranges[n.s.Rand.IntN(len(t.Ranges))]
 	for i := range cr.Segments {

@@ -138,7 +138,7 @@ func (n *node) fetch(token string, done func(delivery)) {
 	if n.s.rule == ruleNegative {
 		n.s.Fail("I8: n%d says that a cursor is none, and it is: %v", n.Number, err)
 	}
-	n.control.Look(func(ok bool) { // only a new look may say no (S3)
+	n.control.Look(n.s.name, func(ok bool) { // only a new look may say no (S3)
 		if !ok {
 			return
 		}

@@ -29,6 +29,8 @@ const (
 	ruleContext
 	ruleRetired
 	ruleOwnWork
+	ruleForkOnce
+	ruleChild
 	ownRules
 )
 
@@ -46,6 +48,8 @@ var named = [ownRules]string{
 	ruleContext:  "C5 a context of a read is used once",
 	ruleRetired:  "D7 a file goes when a command retires it",
 	ruleOwnWork:  "I19 what a crash left in the page cache is made durable",
+	ruleForkOnce: "C3 a group is forked once",
+	ruleChild:    "C3 a look that finds a split goes on at the child",
 }
 
 // taken is a rule of another package that is taken away there.

@@ -67,6 +67,7 @@ type sim struct {
 	nodes   []*node
 	timing  timing
 	topic   ident.TopicID
+	name    catalog.Name
 	lostAt  quorum.Instant // when a disk was lost last
 	stopped bool           // nothing new is appended
 

@@ -17,7 +17,14 @@ func TestAClusterKeepsItsPromisesUnderFaults(t *testing.T) {
 	for _, c := range []struct {
 		topic       catalog.TopicType
 		from, seeds uint64
-	}{{catalog.Log, 1, 80}, {catalog.Cache, 1, 30}, {catalog.Counter, 1, 30}, {catalog.Log, firstPlanned, 20}, {catalog.Cache, firstPlanned, 20}} {
+	}{
+		{catalog.Log, 1, 80},
+		{catalog.Cache, 1, 30},
+		{catalog.Counter, 1, 30},
+		{catalog.Log, firstPlanned, 20},
+		{catalog.Cache, firstPlanned, 20},
+		{catalog.Log, firstSharded, 20},
+	} {
 		for seed := c.from; seed < c.from+c.seeds; seed++ {
 			counts, err := Run(Config{Seed: seed, Faults: shortFaults, Type: c.topic})
 			if err != nil {

@@ -81,7 +81,7 @@ func (p *part) begin(w *leader.Work) {
 		n.Soon(s.Between(0, 4*millisecond), func() { p.recover(w.Recover) })
 	}
 	if w.Reach {
-		n.control.Look(func(ok bool) { p.lead().Reached(ok) })
+		n.control.Look(n.s.name, func(ok bool) { p.lead().Reached(ok) })
 	}
 	if w.Refresh {
 		n.seen = nil

@@ -35,7 +35,7 @@ func (o *oracle) spread(open *catalog.OpenSegment) {
 			filled++
 		}
 	}
-	nodes := o.truth.Nodes()
+	nodes := o.truth.Root().Nodes()
 	for _, n := range nodes { // a copy on a store that was lost since is in its zone
 		if n.Lost && slices.Contains(open.Replicas, n.Store) {
 			filled--

@@ -73,7 +73,7 @@ func (l *Log) stored(ctx context.Context, in ident.RangeID, id ident.SegmentID) 
 		if asked {
 			return nil, nil
 		}
-		if err := l.host.Barrier(ctx); err != nil {
+		if err := l.host.BarrierOf(ctx, l.name); err != nil {
 			return nil, err
 		}
 		l.topic.Refresh()

@@ -43,9 +43,9 @@ func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 // goneForEver says that all nodes are lost that were to have a segment.
 func (l *Log) goneForEver(g *catalog.OpenSegment) bool {
 	gone := false
-	l.host.View(func(s *catalog.State) {
+	l.host.View(func(s *catalog.Catalog) {
 		gone = !slices.ContainsFunc(g.Replicas, func(store ident.StoreID) bool {
-			n, known := s.Node(store)
+			n, known := s.Root().Node(store)
 			return !store.IsZero() && (!known || !n.Lost)
 		})
 	})

@@ -203,7 +203,7 @@ func (l *Log) resolveCursor(ctx context.Context, token string) (lineage.Cursor, 
 	if status.CodeOf(err) != status.CursorInvalid {
 		return found, gap, err
 	}
-	if err := l.host.Barrier(ctx); err != nil {
+	if err := l.host.BarrierOf(ctx, l.name); err != nil {
 		return c, nil, err
 	}
 	if err := l.topic.Current(ctx); err != nil {
@@ -281,10 +281,10 @@ func foreignCursor(host Host, id ident.TopicID, name catalog.Name) error {
 	var other *catalog.Topic
 	var grave catalog.Tombstone
 	var gone, forgetful bool
-	host.View(func(s *catalog.State) {
+	host.View(func(s *catalog.Catalog) {
 		other, _ = s.Topic(id)
 		grave, gone = s.Deleted(id)
-		forgetful = s.Deletions() > catalog.MaxTombstones
+		forgetful = s.Forgetful()
 	})
 	switch {
 	case other != nil:

@@ -31,8 +31,9 @@ type Host interface {
 	// Level is the one that all nodes have.
 	Level() int
 	// View looks at the catalog. Barrier returns when that is at least as new as the call.
-	View(func(*catalog.State))
+	View(func(*catalog.Catalog))
 	Barrier(context.Context) error
+	BarrierOf(context.Context, catalog.Name) error
 	// Done is closed when the broker is closed, which Closed is the error for.
 	Done() <-chan struct{}
 	Closed() error
@@ -138,5 +139,5 @@ func (l *Log) Trimmed(id ident.RangeID, at ident.Offset) bool {
 	// Other stores may have heard of it, and deleted their copies, before this one.
 	ctx, cancel := context.WithTimeout(context.Background(), barrierLimit)
 	defer cancel()
-	return l.host.Barrier(ctx) == nil && gone()
+	return l.host.BarrierOf(ctx, l.name) == nil && gone()
 }

@@ -24,7 +24,7 @@ func (t *Topic) CurrentRange(ctx context.Context, id ident.RangeID) error {
 		if asked {
 			return nil
 		}
-		if err := t.b.control.Barrier(ctx); err != nil { // others may know of ranges that this broker does not
+		if err := t.barrier(ctx); err != nil { // others may know of ranges that this broker does not
 			return err
 		}
 		t.Refresh()

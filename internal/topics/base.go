@@ -124,8 +124,8 @@ func (b *Base) Plane(c *control.Control) { b.control = c }
 // Serve begins to serve the topics of the catalog, and says how many there are.
 func (b *Base) Serve(replicas *replica.Host, cluster *membership.Cluster) int {
 	b.replicas, b.cluster = replicas, cluster
-	b.control.View(func(s *catalog.State) {
-		for t := range s.After(catalog.Name{}) {
+	b.control.View(func(s *catalog.Catalog) {
+		for _, t := range s.Topics() {
 			b.topics[t.ID] = newTopic(b, t)
 		}
 	})
@@ -243,10 +243,10 @@ func (b *Base) Lookup(name string) (*Topic, error) {
 // LookupName finds the topic that has a parsed name now.
 func (b *Base) LookupName(n catalog.Name) (*Topic, error) {
 	var found *catalog.Topic
-	look := func(s *catalog.State) { found, _ = s.Lookup(n) }
+	look := func(s *catalog.Catalog) { found, _ = s.Lookup(n) }
 	if b.control.View(look); found == nil {
 		// Another broker may have created it a moment ago (S3).
-		if err := b.control.Barrier(b.ctx); err != nil {
+		if err := b.control.BarrierOf(b.ctx, n); err != nil {
 			return nil, err
 		}
 		b.control.View(look)
@@ -296,14 +296,20 @@ func (b *Base) maintain() {
 // confirms that.
 func (b *Base) deleteRetired() {
 	for {
-		var list []catalog.Retired
-		b.control.View(func(s *catalog.State) { list = s.RetiredOn(b.owner.Store) })
-		if len(list) > 0 {
-			err := b.deleteSegments(list[:min(len(list), catalog.MaxConfirm)])
-			if err == nil {
+		deleted := false
+		for _, v := range b.control.Vnodes() {
+			var list []catalog.Retired
+			if b.control.View(func(s *catalog.Catalog) { list = s.State(v.Number).RetiredOn(b.owner.Store) }); len(list) == 0 {
 				continue
 			}
-			b.log.Warn("segments are not deleted yet", "segments", len(list), "err", err)
+			if err := b.deleteSegments(list[:min(len(list), catalog.MaxConfirm)]); err != nil {
+				b.log.Warn("segments are not deleted yet", "segments", len(list), "err", err)
+				continue
+			}
+			deleted = true
+		}
+		if deleted {
+			continue
 		}
 		select {
 		case <-b.ctx.Done():

@@ -290,7 +290,7 @@ func (c *compactor) sealed(next *leader.Step) (*stream.Segment, error) {
 		if asked {
 			return nil, leader.ErrInterrupted
 		}
-		if err := c.r.b.control.Barrier(c.ctx); err != nil {
+		if err := c.r.t.barrier(c.ctx); err != nil {
 			return nil, err
 		}
 	}

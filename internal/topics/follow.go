@@ -76,11 +76,9 @@ func (b *Base) follow() {
 // everyTopic lists the topics that the catalog has, and those that this broker knows.
 func (b *Base) everyTopic() []ident.TopicID {
 	var ids []ident.TopicID
-	b.control.View(func(s *catalog.State) {
-		for t := range s.After(catalog.Name{}) {
-			ids = append(ids, t.ID)
-		}
-	})
+	for _, t := range b.control.Topics() {
+		ids = append(ids, t.ID)
+	}
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	for id := range b.topics {
@@ -91,7 +89,7 @@ func (b *Base) everyTopic() []ident.TopicID {
 
 func (b *Base) followTopic(id ident.TopicID) {
 	var info *catalog.Topic
-	b.control.View(func(s *catalog.State) { info, _ = s.Topic(id) })
+	b.control.View(func(s *catalog.Catalog) { info, _ = s.Topic(id) })
 	if info != nil {
 		if t, added := b.adopt(info); !added {
 			t.altered()

@@ -18,11 +18,16 @@ type host struct{ b *Base }
 func (h host) Self() ident.StoreID                               { return h.b.owner.Store }
 func (h host) Alive(s ident.StoreID) bool                        { return h.b.members.Alive(s) }
 func (h host) Level() int                                        { return h.b.Level() }
-func (h host) View(look func(*catalog.State))                    { h.b.control.View(look) }
+func (h host) View(look func(*catalog.Catalog))                  { h.b.control.View(look) }
 func (h host) Barrier(ctx context.Context) error                 { return h.b.control.Barrier(ctx) }
 func (h host) Done() <-chan struct{}                             { return h.b.ctx.Done() }
 func (h host) Closed() error                                     { return errClosed }
 func (h host) Local(id ident.SegmentID) (*segment.Segment, bool) { return h.b.store.Segment(id) }
+
+// BarrierOf is of stream.Host.
+func (h host) BarrierOf(ctx context.Context, n catalog.Name) error {
+	return h.b.control.BarrierOf(ctx, n)
+}
 
 // Remote is of stream.Host.
 func (h host) Remote(id ident.SegmentID, s ident.StoreID) stream.Copy {

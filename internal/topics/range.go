@@ -226,7 +226,7 @@ func (r *Range) begin(w *leader.Work) {
 
 // reach says whether the control plane can be reached.
 func (r *Range) reach() {
-	err := r.b.control.Barrier(r.b.ctx)
+	err := r.t.barrier(r.b.ctx)
 	part := r.lock()
 	defer part.Unlock()
 	r.Reached(err == nil)

@@ -20,7 +20,7 @@ type ranges struct{ b *Base }
 
 // View is of replica.Catalog.
 func (c ranges) View(id ident.RangeID) (v quorum.View, d segment.Durability, ok bool) {
-	c.b.control.View(func(s *catalog.State) {
+	c.b.control.View(func(s *catalog.Catalog) {
 		t, there := s.TopicOf(id)
 		if !there {
 			return
@@ -33,10 +33,24 @@ func (c ranges) View(id ident.RangeID) (v quorum.View, d segment.Durability, ok 
 
 // Look is of replica.Catalog.
 func (c ranges) Look(ctx context.Context, id ident.RangeID) (quorum.View, bool) {
-	if err := c.b.control.Barrier(ctx); err != nil {
+	if err := c.barrier(ctx, id); err != nil {
 		return quorum.View{}, false
 	}
 	return c.present(id), true
+}
+
+// barrier is that of the range's vnode. A range that is not known here may be of any.
+func (c ranges) barrier(ctx context.Context, id ident.RangeID) error {
+	if t := c.topic(id); t != nil {
+		return c.b.control.BarrierOf(ctx, t.Name)
+	}
+	return c.b.control.Barrier(ctx)
+}
+
+// topic is that of a range, or nil.
+func (c ranges) topic(id ident.RangeID) (t *catalog.Topic) {
+	c.b.control.View(func(s *catalog.Catalog) { t, _ = s.TopicOf(id) })
+	return t
 }
 
 // present is the range as this broker has it. One that is forgotten has ended, and its log
@@ -51,8 +65,7 @@ func (c ranges) present(id ident.RangeID) quorum.View {
 // Propose is of replica.Catalog.
 func (c ranges) Propose(ctx context.Context, id ident.RangeID, p quorum.Proposal) quorum.Outcome {
 	o := quorum.Outcome{Serial: p.Serial}
-	var topic *catalog.Topic
-	c.b.control.View(func(s *catalog.State) { topic, _ = s.TopicOf(id) })
+	topic := c.topic(id)
 	if topic == nil {
 		return o // it is looked up
 	}
@@ -85,7 +98,7 @@ func (c ranges) Propose(ctx context.Context, id ident.RangeID, p quorum.Proposal
 
 // catalogRange is a range as the catalog has it here, or nil.
 func (b *Base) catalogRange(topic ident.TopicID, id ident.RangeID) (cr *catalog.Range) {
-	b.control.View(func(s *catalog.State) {
+	b.control.View(func(s *catalog.Catalog) {
 		if t, ok := s.Topic(topic); ok {
 			cr, _ = t.Range(id)
 		}

@@ -105,7 +105,7 @@ func (r *Range) askHighWatermark(ctx context.Context, to ident.StoreID) (bool, e
 func (r *Range) heard(ctx context.Context, m *peerpb.ReachResponse) error {
 	now := stream.HighWatermark{Open: ident.SegmentID(m.Segment), End: ident.Offset(m.End), Users: m.Users, Bytes: m.Bytes}
 	if !r.knows(now.Open) {
-		if err := r.b.control.Barrier(ctx); err != nil {
+		if err := r.t.barrier(ctx); err != nil {
 			return err
 		}
 		r.t.Refresh()

@@ -35,7 +35,7 @@ func (b *Base) SplitTopic(ctx context.Context, name string, key []byte) error {
 		r = t.state.Load().activeRange(keyspace.PositionOf(key))
 	}
 	if to := r.Elsewhere(); !to.IsZero() {
-		return b.reshapeThere(ctx, to, &peerpb.ReshapeRequest{Topic: name, Change: peerpb.ReshapeRequest_CHANGE_SPLIT, AtKey: key})
+		return t.reshapeThere(ctx, to, &peerpb.ReshapeRequest{Topic: name, Change: peerpb.ReshapeRequest_CHANGE_SPLIT, AtKey: key})
 	}
 	return t.split(ctx, key)
 }
@@ -130,7 +130,7 @@ func (b *Base) RestripeTopic(ctx context.Context, name string) error {
 // rollAnywhere has the range's leader begin another segment.
 func (r *Range) rollAnywhere(ctx context.Context) error {
 	if to := r.Elsewhere(); !to.IsZero() {
-		return r.b.reshapeThere(ctx, to, &peerpb.ReshapeRequest{
+		return r.t.reshapeThere(ctx, to, &peerpb.ReshapeRequest{
 			Topic: r.t.name.String(), Change: peerpb.ReshapeRequest_CHANGE_ROLL, Range: uint64(r.id),
 		})
 	}
@@ -138,11 +138,11 @@ func (r *Range) rollAnywhere(ctx context.Context) error {
 }
 
 // reshapeThere has another broker change the ranges of a topic.
-func (b *Base) reshapeThere(ctx context.Context, to ident.StoreID, q *peerpb.ReshapeRequest) error {
-	if _, err := b.cluster.Call(ctx, to, peer.Small, membership.TypeReshape, q, &peerpb.Done{}); err != nil {
+func (t *Topic) reshapeThere(ctx context.Context, to ident.StoreID, q *peerpb.ReshapeRequest) error {
+	if _, err := t.b.cluster.Call(ctx, to, peer.Small, membership.TypeReshape, q, &peerpb.Done{}); err != nil {
 		return err
 	}
-	return b.control.Barrier(ctx) // so that this broker knows of it
+	return t.barrier(ctx) // so that this broker knows of it
 }
 
 // reshapeHere does it for another broker.

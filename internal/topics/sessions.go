@@ -31,7 +31,7 @@ func (b *Base) OpenProducer(topic, name string) (id batch.ProducerID, session ui
 	const attempts = 10
 	for range attempts {
 		var info *catalog.Topic
-		b.control.View(func(s *catalog.State) { info, _ = s.Topic(t.id) })
+		b.control.View(func(s *catalog.Catalog) { info, _ = s.Topic(t.id) })
 		if info == nil {
 			return id, 0, cmp.Or(t.over(), error(status.New(status.TopicNotFound, "topic %q was deleted", t.name.Short())))
 		}

@@ -136,7 +136,7 @@ func (b *Base) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType
 	}
 	cmd.Replicas = b.place(&catalog.Topic{ID: cmd.ID, Type: typ, Settings: parsed}, 0, binary.LittleEndian.Uint64(cmd.ID[:]), 0)
 	topics := 0
-	b.control.View(func(s *catalog.State) { cmd.Deletions, topics = s.Deletions(), s.Len() })
+	b.control.View(func(s *catalog.Catalog) { cmd.Deletions, topics = s.Of(n).Deletions(), s.Len() })
 	if topics >= b.cfg.MaxTopics {
 		b.metrics.Limit("topics")
 		return TopicInfo{}, status.New(status.LimitReached, "there are %d topics, which is the most", topics)
@@ -255,13 +255,16 @@ func (t *Topic) Refresh() bool {
 // present is the topic as the catalog has it now; as it had it last if it was deleted.
 func (t *Topic) present() *catalog.Topic {
 	info := t.Info()
-	t.b.control.View(func(s *catalog.State) {
-		if now, ok := s.Topic(t.id); ok {
+	t.b.control.View(func(s *catalog.Catalog) {
+		if now, ok := s.Of(t.name).Topic(t.id); ok {
 			info = now
 		}
 	})
 	return info
 }
+
+// barrier returns nil when the catalog here has all that was decided about the topic before the call.
+func (t *Topic) barrier(ctx context.Context) error { return t.b.control.BarrierOf(ctx, t.name) }
 
 // altered takes over changed settings.
 func (t *Topic) altered() {

@@ -204,6 +204,9 @@ type Command struct {
 	//	*Command_Rebalance
 	//	*Command_NoteWritten
 	//	*Command_PutAccess
+	//	*Command_AddVnodes
+	//	*Command_SplitVnode
+	//	*Command_NoteLoss
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -415,6 +418,33 @@ func (x *Command) GetPutAccess() *PutAccess {
 	return nil
 }
 
+func (x *Command) GetAddVnodes() *AddVnodes {
+	if x != nil {
+		if x, ok := x.Command.(*Command_AddVnodes); ok {
+			return x.AddVnodes
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSplitVnode() *SplitVnode {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SplitVnode); ok {
+			return x.SplitVnode
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteLoss() *NoteLoss {
+	if x != nil {
+		if x, ok := x.Command.(*Command_NoteLoss); ok {
+			return x.NoteLoss
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -495,6 +525,19 @@ type Command_PutAccess struct {
 	PutAccess *PutAccess `protobuf:"bytes,19,opt,name=put_access,json=putAccess,proto3,oneof"`
 }
 
+type Command_AddVnodes struct {
+	// From version 7 on.
+	AddVnodes *AddVnodes `protobuf:"bytes,20,opt,name=add_vnodes,json=addVnodes,proto3,oneof"`
+}
+
+type Command_SplitVnode struct {
+	SplitVnode *SplitVnode `protobuf:"bytes,21,opt,name=split_vnode,json=splitVnode,proto3,oneof"`
+}
+
+type Command_NoteLoss struct {
+	NoteLoss *NoteLoss `protobuf:"bytes,22,opt,name=note_loss,json=noteLoss,proto3,oneof"`
+}
+
 func (*Command_CreateTopic) isCommand_Command() {}
 
 func (*Command_AlterTopic) isCommand_Command() {}
@@ -530,6 +573,12 @@ func (*Command_Rebalance) isCommand_Command() {}
 func (*Command_NoteWritten) isCommand_Command() {}
 
 func (*Command_PutAccess) isCommand_Command() {}
+
+func (*Command_AddVnodes) isCommand_Command() {}
+
+func (*Command_SplitVnode) isCommand_Command() {}
+
+func (*Command_NoteLoss) isCommand_Command() {}
 
 // SnapshotChunk is a piece of a snapshot: its number, from 0, and some of the
 // items in their order.
@@ -813,7 +862,14 @@ type SnapshotHeader struct {
 	// From version 6 on: sealed segments below this one are to be on the nodes of today.
 	Rebalance uint64 `protobuf:"varint,6,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
 	// From version 6 on: the token of the last PutAccess.
-	Access        []byte `protobuf:"bytes,7,opt,name=access,proto3" json:"access,omitempty"`
+	Access []byte `protobuf:"bytes,7,opt,name=access,proto3" json:"access,omitempty"`
+	// From version 7 on: the vnode has the names whose hash, modulo 2^depth, is its number.
+	Vnode uint32 `protobuf:"varint,8,opt,name=vnode,proto3" json:"vnode,omitempty"`
+	Depth uint32 `protobuf:"varint,9,opt,name=depth,proto3" json:"depth,omitempty"`
+	// From version 7 on, in the root: the other vnodes that there are to be, in rising order.
+	Table []uint32 `protobuf:"varint,10,rep,packed,name=table,proto3" json:"table,omitempty"`
+	// From version 7 on: the nodes that are lost, in the order in which the root has said so.
+	Losses        []*Loss `protobuf:"bytes,11,rep,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -893,6 +949,34 @@ func (x *SnapshotHeader) GetRebalance() uint64 {
 func (x *SnapshotHeader) GetAccess() []byte {
 	if x != nil {
 		return x.Access
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetVnode() uint32 {
+	if x != nil {
+		return x.Vnode
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetDepth() uint32 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetTable() []uint32 {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetLosses() []*Loss {
+	if x != nil {
+		return x.Losses
 	}
 	return nil
 }
@@ -2147,6 +2231,227 @@ func (x *Access) GetValue() []byte {
 	return nil
 }
 
+// AddVnodes enters vnodes into the root's table.
+type AddVnodes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vnodes        []uint32               `protobuf:"varint,1,rep,packed,name=vnodes,proto3" json:"vnodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddVnodes) Reset() {
+	*x = AddVnodes{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddVnodes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddVnodes) ProtoMessage() {}
+
+func (x *AddVnodes) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddVnodes.ProtoReflect.Descriptor instead.
+func (*AddVnodes) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *AddVnodes) GetVnodes() []uint32 {
+	if x != nil {
+		return x.Vnodes
+	}
+	return nil
+}
+
+// SplitVnode has a vnode give half of its names to its next child.
+type SplitVnode struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Child         uint32                 `protobuf:"varint,1,opt,name=child,proto3" json:"child,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitVnode) Reset() {
+	*x = SplitVnode{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitVnode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitVnode) ProtoMessage() {}
+
+func (x *SplitVnode) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitVnode.ProtoReflect.Descriptor instead.
+func (*SplitVnode) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *SplitVnode) GetChild() uint32 {
+	if x != nil {
+		return x.Child
+	}
+	return 0
+}
+
+// NoteLoss tells a vnode of a node that the root has given up.
+type NoteLoss struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Vnode uint32                 `protobuf:"varint,1,opt,name=vnode,proto3" json:"vnode,omitempty"`
+	// How many losses the vnode knows of.
+	Before        uint32 `protobuf:"varint,2,opt,name=before,proto3" json:"before,omitempty"`
+	Loss          *Loss  `protobuf:"bytes,3,opt,name=loss,proto3" json:"loss,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteLoss) Reset() {
+	*x = NoteLoss{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteLoss) ProtoMessage() {}
+
+func (x *NoteLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteLoss.ProtoReflect.Descriptor instead.
+func (*NoteLoss) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *NoteLoss) GetVnode() uint32 {
+	if x != nil {
+		return x.Vnode
+	}
+	return 0
+}
+
+func (x *NoteLoss) GetBefore() uint32 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
+func (x *NoteLoss) GetLoss() *Loss {
+	if x != nil {
+		return x.Loss
+	}
+	return nil
+}
+
+type Loss struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Store   []byte                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
+	Process []byte                 `protobuf:"bytes,2,opt,name=process,proto3" json:"process,omitempty"`
+	// Ranges that have no majority without it go on with what is left, or at the heir.
+	Accepted      bool   `protobuf:"varint,3,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	Heir          []byte `protobuf:"bytes,4,opt,name=heir,proto3" json:"heir,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Loss) Reset() {
+	*x = Loss{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Loss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Loss) ProtoMessage() {}
+
+func (x *Loss) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Loss.ProtoReflect.Descriptor instead.
+func (*Loss) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Loss) GetStore() []byte {
+	if x != nil {
+		return x.Store
+	}
+	return nil
+}
+
+func (x *Loss) GetProcess() []byte {
+	if x != nil {
+		return x.Process
+	}
+	return nil
+}
+
+func (x *Loss) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *Loss) GetHeir() []byte {
+	if x != nil {
+		return x.Heir
+	}
+	return nil
+}
+
 type AssignReplicas struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -2160,7 +2465,7 @@ type AssignReplicas struct {
 
 func (x *AssignReplicas) Reset() {
 	*x = AssignReplicas{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[23]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2172,7 +2477,7 @@ func (x *AssignReplicas) String() string {
 func (*AssignReplicas) ProtoMessage() {}
 
 func (x *AssignReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[23]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2185,7 +2490,7 @@ func (x *AssignReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignReplicas.ProtoReflect.Descriptor instead.
 func (*AssignReplicas) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{23}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AssignReplicas) GetTopic() []byte {
@@ -2235,7 +2540,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[24]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2247,7 +2552,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[24]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2260,7 +2565,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{24}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Trim) GetTopic() []byte {
@@ -2300,7 +2605,7 @@ type ConfirmRetired struct {
 
 func (x *ConfirmRetired) Reset() {
 	*x = ConfirmRetired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[25]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2312,7 +2617,7 @@ func (x *ConfirmRetired) String() string {
 func (*ConfirmRetired) ProtoMessage() {}
 
 func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[25]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2325,7 +2630,7 @@ func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRetired.ProtoReflect.Descriptor instead.
 func (*ConfirmRetired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{25}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ConfirmRetired) GetRetired() []*Retired {
@@ -2346,7 +2651,7 @@ type Namespace struct {
 
 func (x *Namespace) Reset() {
 	*x = Namespace{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[26]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2358,7 +2663,7 @@ func (x *Namespace) String() string {
 func (*Namespace) ProtoMessage() {}
 
 func (x *Namespace) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[26]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2371,7 +2676,7 @@ func (x *Namespace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Namespace.ProtoReflect.Descriptor instead.
 func (*Namespace) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{26}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Namespace) GetTenant() string {
@@ -2411,7 +2716,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2423,7 +2728,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2436,7 +2741,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{27}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Node) GetStore() []byte {
@@ -2526,7 +2831,7 @@ type Attribute struct {
 
 func (x *Attribute) Reset() {
 	*x = Attribute{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2538,7 +2843,7 @@ func (x *Attribute) String() string {
 func (*Attribute) ProtoMessage() {}
 
 func (x *Attribute) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2551,7 +2856,7 @@ func (x *Attribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attribute.ProtoReflect.Descriptor instead.
 func (*Attribute) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{28}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Attribute) GetName() string {
@@ -2579,7 +2884,7 @@ type Name struct {
 
 func (x *Name) Reset() {
 	*x = Name{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2591,7 +2896,7 @@ func (x *Name) String() string {
 func (*Name) ProtoMessage() {}
 
 func (x *Name) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2604,7 +2909,7 @@ func (x *Name) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Name.ProtoReflect.Descriptor instead.
 func (*Name) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{29}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Name) GetTenant() string {
@@ -2658,7 +2963,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2670,7 +2975,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2683,7 +2988,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{30}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Settings) GetAck() Ack {
@@ -2815,7 +3120,7 @@ type Owner struct {
 
 func (x *Owner) Reset() {
 	*x = Owner{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2827,7 +3132,7 @@ func (x *Owner) String() string {
 func (*Owner) ProtoMessage() {}
 
 func (x *Owner) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2840,7 +3145,7 @@ func (x *Owner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owner.ProtoReflect.Descriptor instead.
 func (*Owner) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{31}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Owner) GetStore() []byte {
@@ -2875,7 +3180,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2887,7 +3192,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2900,7 +3205,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{32}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Topic) GetId() []byte {
@@ -2985,7 +3290,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2997,7 +3302,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3010,7 +3315,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Range) GetId() uint64 {
@@ -3121,7 +3426,7 @@ type OpenSegment struct {
 
 func (x *OpenSegment) Reset() {
 	*x = OpenSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3133,7 +3438,7 @@ func (x *OpenSegment) String() string {
 func (*OpenSegment) ProtoMessage() {}
 
 func (x *OpenSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3146,7 +3451,7 @@ func (x *OpenSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSegment.ProtoReflect.Descriptor instead.
 func (*OpenSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *OpenSegment) GetId() uint64 {
@@ -3208,7 +3513,7 @@ type SealedSegment struct {
 
 func (x *SealedSegment) Reset() {
 	*x = SealedSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3220,7 +3525,7 @@ func (x *SealedSegment) String() string {
 func (*SealedSegment) ProtoMessage() {}
 
 func (x *SealedSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3233,7 +3538,7 @@ func (x *SealedSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSegment.ProtoReflect.Descriptor instead.
 func (*SealedSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SealedSegment) GetOpened() *OpenSegment {
@@ -3263,7 +3568,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3275,7 +3580,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3288,7 +3593,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Seal) GetEnd() uint64 {
@@ -3338,7 +3643,7 @@ type Retired struct {
 
 func (x *Retired) Reset() {
 	*x = Retired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3350,7 +3655,7 @@ func (x *Retired) String() string {
 func (*Retired) ProtoMessage() {}
 
 func (x *Retired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3363,7 +3668,7 @@ func (x *Retired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retired.ProtoReflect.Descriptor instead.
 func (*Retired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Retired) GetSegment() uint64 {
@@ -3399,7 +3704,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3411,7 +3716,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3424,7 +3729,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Tombstone) GetId() []byte {
@@ -3452,7 +3757,8 @@ var File_quire_catalog_v1_catalog_proto protoreflect.FileDescriptor
 
 const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
-	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\x81\t\n" +
+	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xbb\n" +
+	"\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12B\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1d.quire.catalog.v1.CreateTopicH\x00R\vcreateTopic\x12?\n" +
@@ -3477,7 +3783,12 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\trebalance\x18\x11 \x01(\v2\x1b.quire.catalog.v1.RebalanceH\x00R\trebalance\x12B\n" +
 	"\fnote_written\x18\x12 \x01(\v2\x1d.quire.catalog.v1.NoteWrittenH\x00R\vnoteWritten\x12<\n" +
 	"\n" +
-	"put_access\x18\x13 \x01(\v2\x1b.quire.catalog.v1.PutAccessH\x00R\tputAccessB\t\n" +
+	"put_access\x18\x13 \x01(\v2\x1b.quire.catalog.v1.PutAccessH\x00R\tputAccess\x12<\n" +
+	"\n" +
+	"add_vnodes\x18\x14 \x01(\v2\x1b.quire.catalog.v1.AddVnodesH\x00R\taddVnodes\x12?\n" +
+	"\vsplit_vnode\x18\x15 \x01(\v2\x1c.quire.catalog.v1.SplitVnodeH\x00R\n" +
+	"splitVnode\x129\n" +
+	"\tnote_loss\x18\x16 \x01(\v2\x1a.quire.catalog.v1.NoteLossH\x00R\bnoteLossB\t\n" +
 	"\acommand\"[\n" +
 	"\rSnapshotChunk\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
@@ -3494,7 +3805,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x04node\x18\t \x01(\v2\x16.quire.catalog.v1.NodeH\x00R\x04node\x122\n" +
 	"\x06access\x18\n" +
 	" \x01(\v2\x18.quire.catalog.v1.AccessH\x00R\x06accessB\x06\n" +
-	"\x04item\"\xda\x01\n" +
+	"\x04item\"\xcc\x02\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -3503,7 +3814,12 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\tdeletions\x18\x04 \x01(\x04R\tdeletions\x12\x18\n" +
 	"\acluster\x18\x05 \x01(\fR\acluster\x12\x1c\n" +
 	"\trebalance\x18\x06 \x01(\x04R\trebalance\x12\x16\n" +
-	"\x06access\x18\a \x01(\fR\x06access\">\n" +
+	"\x06access\x18\a \x01(\fR\x06access\x12\x14\n" +
+	"\x05vnode\x18\b \x01(\rR\x05vnode\x12\x14\n" +
+	"\x05depth\x18\t \x01(\rR\x05depth\x12\x14\n" +
+	"\x05table\x18\n" +
+	" \x03(\rR\x05table\x12.\n" +
+	"\x06losses\x18\v \x03(\v2\x16.quire.catalog.v1.LossR\x06losses\">\n" +
 	"\x0eSnapshotFooter\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\x04R\x05items\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xfe\x02\n" +
@@ -3597,7 +3913,21 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x05token\x18\x03 \x01(\fR\x05token\"2\n" +
 	"\x06Access\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\x84\x01\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"#\n" +
+	"\tAddVnodes\x12\x16\n" +
+	"\x06vnodes\x18\x01 \x03(\rR\x06vnodes\"\"\n" +
+	"\n" +
+	"SplitVnode\x12\x14\n" +
+	"\x05child\x18\x01 \x01(\rR\x05child\"d\n" +
+	"\bNoteLoss\x12\x14\n" +
+	"\x05vnode\x18\x01 \x01(\rR\x05vnode\x12\x16\n" +
+	"\x06before\x18\x02 \x01(\rR\x06before\x12*\n" +
+	"\x04loss\x18\x03 \x01(\v2\x16.quire.catalog.v1.LossR\x04loss\"f\n" +
+	"\x04Loss\x12\x14\n" +
+	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
+	"\aprocess\x18\x02 \x01(\fR\aprocess\x12\x1a\n" +
+	"\baccepted\x18\x03 \x01(\bR\baccepted\x12\x12\n" +
+	"\x04heir\x18\x04 \x01(\fR\x04heir\"\x84\x01\n" +
 	"\x0eAssignReplicas\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x18\n" +
@@ -3746,7 +4076,7 @@ func file_quire_catalog_v1_catalog_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(TopicType)(0),         // 0: quire.catalog.v1.TopicType
 	(Ack)(0),               // 1: quire.catalog.v1.Ack
@@ -3774,22 +4104,26 @@ var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(*Written)(nil),        // 23: quire.catalog.v1.Written
 	(*PutAccess)(nil),      // 24: quire.catalog.v1.PutAccess
 	(*Access)(nil),         // 25: quire.catalog.v1.Access
-	(*AssignReplicas)(nil), // 26: quire.catalog.v1.AssignReplicas
-	(*Trim)(nil),           // 27: quire.catalog.v1.Trim
-	(*ConfirmRetired)(nil), // 28: quire.catalog.v1.ConfirmRetired
-	(*Namespace)(nil),      // 29: quire.catalog.v1.Namespace
-	(*Node)(nil),           // 30: quire.catalog.v1.Node
-	(*Attribute)(nil),      // 31: quire.catalog.v1.Attribute
-	(*Name)(nil),           // 32: quire.catalog.v1.Name
-	(*Settings)(nil),       // 33: quire.catalog.v1.Settings
-	(*Owner)(nil),          // 34: quire.catalog.v1.Owner
-	(*Topic)(nil),          // 35: quire.catalog.v1.Topic
-	(*Range)(nil),          // 36: quire.catalog.v1.Range
-	(*OpenSegment)(nil),    // 37: quire.catalog.v1.OpenSegment
-	(*SealedSegment)(nil),  // 38: quire.catalog.v1.SealedSegment
-	(*Seal)(nil),           // 39: quire.catalog.v1.Seal
-	(*Retired)(nil),        // 40: quire.catalog.v1.Retired
-	(*Tombstone)(nil),      // 41: quire.catalog.v1.Tombstone
+	(*AddVnodes)(nil),      // 26: quire.catalog.v1.AddVnodes
+	(*SplitVnode)(nil),     // 27: quire.catalog.v1.SplitVnode
+	(*NoteLoss)(nil),       // 28: quire.catalog.v1.NoteLoss
+	(*Loss)(nil),           // 29: quire.catalog.v1.Loss
+	(*AssignReplicas)(nil), // 30: quire.catalog.v1.AssignReplicas
+	(*Trim)(nil),           // 31: quire.catalog.v1.Trim
+	(*ConfirmRetired)(nil), // 32: quire.catalog.v1.ConfirmRetired
+	(*Namespace)(nil),      // 33: quire.catalog.v1.Namespace
+	(*Node)(nil),           // 34: quire.catalog.v1.Node
+	(*Attribute)(nil),      // 35: quire.catalog.v1.Attribute
+	(*Name)(nil),           // 36: quire.catalog.v1.Name
+	(*Settings)(nil),       // 37: quire.catalog.v1.Settings
+	(*Owner)(nil),          // 38: quire.catalog.v1.Owner
+	(*Topic)(nil),          // 39: quire.catalog.v1.Topic
+	(*Range)(nil),          // 40: quire.catalog.v1.Range
+	(*OpenSegment)(nil),    // 41: quire.catalog.v1.OpenSegment
+	(*SealedSegment)(nil),  // 42: quire.catalog.v1.SealedSegment
+	(*Seal)(nil),           // 43: quire.catalog.v1.Seal
+	(*Retired)(nil),        // 44: quire.catalog.v1.Retired
+	(*Tombstone)(nil),      // 45: quire.catalog.v1.Tombstone
 }
 var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	8,  // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
@@ -3797,62 +4131,67 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	10, // 2: quire.catalog.v1.Command.delete_topic:type_name -> quire.catalog.v1.DeleteTopic
 	11, // 3: quire.catalog.v1.Command.grant:type_name -> quire.catalog.v1.Grant
 	12, // 4: quire.catalog.v1.Command.roll:type_name -> quire.catalog.v1.Roll
-	27, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
-	28, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
+	31, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
+	32, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
 	14, // 7: quire.catalog.v1.Command.split:type_name -> quire.catalog.v1.Split
 	15, // 8: quire.catalog.v1.Command.merge:type_name -> quire.catalog.v1.Merge
 	16, // 9: quire.catalog.v1.Command.open_session:type_name -> quire.catalog.v1.OpenSession
 	17, // 10: quire.catalog.v1.Command.found_cluster:type_name -> quire.catalog.v1.FoundCluster
 	18, // 11: quire.catalog.v1.Command.put_node:type_name -> quire.catalog.v1.PutNode
-	26, // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
+	30, // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
 	19, // 13: quire.catalog.v1.Command.remove_node:type_name -> quire.catalog.v1.RemoveNode
 	20, // 14: quire.catalog.v1.Command.drain_node:type_name -> quire.catalog.v1.DrainNode
 	21, // 15: quire.catalog.v1.Command.rebalance:type_name -> quire.catalog.v1.Rebalance
 	22, // 16: quire.catalog.v1.Command.note_written:type_name -> quire.catalog.v1.NoteWritten
 	24, // 17: quire.catalog.v1.Command.put_access:type_name -> quire.catalog.v1.PutAccess
-	5,  // 18: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
-	6,  // 19: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
-	29, // 20: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
-	35, // 21: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
-	36, // 22: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
-	38, // 23: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
-	40, // 24: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
-	41, // 25: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
-	7,  // 26: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
-	30, // 27: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
-	25, // 28: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
-	32, // 29: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
-	0,  // 30: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
-	33, // 31: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
-	34, // 32: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
-	33, // 33: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
-	39, // 34: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
-	34, // 35: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
-	39, // 36: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
-	39, // 37: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
-	13, // 38: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
-	13, // 39: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
-	13, // 40: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
-	30, // 41: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
-	23, // 42: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
-	25, // 43: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
-	40, // 44: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
-	31, // 45: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
-	1,  // 46: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
-	2,  // 47: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
-	32, // 48: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
-	0,  // 49: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
-	33, // 50: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
-	34, // 51: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
-	37, // 52: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
-	37, // 53: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
-	39, // 54: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
-	32, // 55: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	26, // 18: quire.catalog.v1.Command.add_vnodes:type_name -> quire.catalog.v1.AddVnodes
+	27, // 19: quire.catalog.v1.Command.split_vnode:type_name -> quire.catalog.v1.SplitVnode
+	28, // 20: quire.catalog.v1.Command.note_loss:type_name -> quire.catalog.v1.NoteLoss
+	5,  // 21: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
+	6,  // 22: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
+	33, // 23: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
+	39, // 24: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
+	40, // 25: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
+	42, // 26: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
+	44, // 27: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
+	45, // 28: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
+	7,  // 29: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
+	34, // 30: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
+	25, // 31: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
+	29, // 32: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
+	36, // 33: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
+	0,  // 34: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
+	37, // 35: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
+	38, // 36: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
+	37, // 37: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
+	43, // 38: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
+	38, // 39: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
+	43, // 40: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
+	43, // 41: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
+	13, // 42: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
+	13, // 43: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
+	13, // 44: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
+	34, // 45: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
+	23, // 46: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
+	25, // 47: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
+	29, // 48: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
+	44, // 49: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
+	35, // 50: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
+	1,  // 51: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
+	2,  // 52: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
+	36, // 53: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
+	0,  // 54: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
+	37, // 55: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
+	38, // 56: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
+	41, // 57: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
+	41, // 58: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
+	43, // 59: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
+	36, // 60: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
+	61, // [61:61] is the sub-list for method output_type
+	61, // [61:61] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_quire_catalog_v1_catalog_proto_init() }
@@ -3879,6 +4218,9 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		(*Command_Rebalance)(nil),
 		(*Command_NoteWritten)(nil),
 		(*Command_PutAccess)(nil),
+		(*Command_AddVnodes)(nil),
+		(*Command_SplitVnode)(nil),
+		(*Command_NoteLoss)(nil),
 	}
 	file_quire_catalog_v1_catalog_proto_msgTypes[2].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
@@ -3898,7 +4240,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_catalog_v1_catalog_proto_rawDesc), len(file_quire_catalog_v1_catalog_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   39,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1653,9 +1653,11 @@ func (*Done) Descriptor() ([]byte, []int) {
 
 // ProposeRequest hands a command to the leader of the control plane.
 type ProposeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	Command       []byte                 `protobuf:"bytes,2,opt,name=command,proto3" json:"command,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Token   []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	Command []byte                 `protobuf:"bytes,2,opt,name=command,proto3" json:"command,omitempty"`
+	// From level 3 on.
+	Vnode         uint32 `protobuf:"varint,3,opt,name=vnode,proto3" json:"vnode,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1702,6 +1704,13 @@ func (x *ProposeRequest) GetCommand() []byte {
 		return x.Command
 	}
 	return nil
+}
+
+func (x *ProposeRequest) GetVnode() uint32 {
+	if x != nil {
+		return x.Vnode
+	}
+	return 0
 }
 
 // Node is a broker that joins, or its next process.
@@ -2465,10 +2474,11 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x1a\n" +
 	"\bproducer\x18\x03 \x01(\fR\bproducer\x12\x18\n" +
 	"\asession\x18\x04 \x01(\x04R\asession\"\x06\n" +
-	"\x04Done\"@\n" +
+	"\x04Done\"V\n" +
 	"\x0eProposeRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\fR\x05token\x12\x18\n" +
-	"\acommand\x18\x02 \x01(\fR\acommand\"\x8e\x02\n" +
+	"\acommand\x18\x02 \x01(\fR\acommand\x12\x14\n" +
+	"\x05vnode\x18\x03 \x01(\rR\x05vnode\"\x8e\x02\n" +
 	"\x04Node\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\fR\aprocess\x12\x12\n" +

@@ -1307,6 +1307,11 @@ func (m *ProposeRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Vnode != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Vnode))
+		i--
+		dAtA[i] = 0x18
+	}
 	if len(m.Command) > 0 {
 		i -= len(m.Command)
 		copy(dAtA[i:], m.Command)
@@ -2416,6 +2421,9 @@ func (m *ProposeRequest) SizeVT() (n int) {
 	l = len(m.Command)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.Vnode != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Vnode))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6036,6 +6044,25 @@ func (m *ProposeRequest) UnmarshalVT(dAtA []byte) error {
 				m.Command = []byte{}
 			}
 			iNdEx = postIndex
+		case 3:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Vnode", wireType)
+			}
+			m.Vnode = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Vnode |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

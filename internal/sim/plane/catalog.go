@@ -10,11 +10,15 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Catalog is the catalog as the state machine of the control plane's group, with the tokens of the
-// commands that it has applied (C2).
+// Catalog is the catalog as the state machines of the control plane's groups.
 type Catalog struct {
-	*catalog.State
-	Index  uint64
+	*catalog.Catalog
+	applied [catalog.MaxVnodes]applied
+}
+
+// applied is how far a vnode is, with the tokens of its last commands (C2).
+type applied struct {
+	index  uint64
 	tokens map[consensus.Token]bool
 	oldest []consensus.Token
 }
@@ -23,18 +27,20 @@ type Catalog struct {
 const maxTokens = 4096
 
 // NewCatalog is that before the first command.
-func NewCatalog() *Catalog {
-	return &Catalog{State: catalog.New(), tokens: map[consensus.Token]bool{}}
-}
+func NewCatalog() *Catalog { return &Catalog{Catalog: catalog.NewCatalog(catalog.New())} }
+
+// Index is that of the last entry that a vnode has applied.
+func (c *Catalog) Index(v catalog.Vnode) uint64 { return c.applied[v].index }
 
 // Apply carries out an entry. It is not fresh if it was applied before. With agree a command compares
 // nothing.
-func (c *Catalog) Apply(e *consensus.Entry, agree bool) (res catalog.Result, fresh bool, err error) {
-	c.Index = e.Index
-	if e.Kind != consensus.Command || c.tokens[e.Token] {
+func (c *Catalog) Apply(v catalog.Vnode, e *consensus.Entry, agree bool) (res catalog.Result, fresh bool, err error) {
+	a := &c.applied[v]
+	a.index = e.Index
+	if e.Kind != consensus.Command || a.tokens[e.Token] {
 		return res, false, nil
 	}
-	c.remember(e.Token)
+	a.remember(e.Token)
 	cmd, err := catalog.UnmarshalCommand(e.Data)
 	if err != nil {
 		panic(err)
@@ -42,20 +48,20 @@ func (c *Catalog) Apply(e *consensus.Entry, agree bool) (res catalog.Result, fre
 	if agree {
 		cmd = c.agree(cmd)
 	}
-	res, err = c.State.Apply(cmd)
+	res, err = c.Catalog.Apply(v, cmd)
 	return res, true, err
 }
 
-func (c *Catalog) remember(t consensus.Token) {
-	if c.tokens[t] {
-		return
+func (a *applied) remember(t consensus.Token) {
+	if a.tokens == nil {
+		a.tokens = map[consensus.Token]bool{}
 	}
-	if len(c.oldest) == maxTokens {
-		delete(c.tokens, c.oldest[0])
-		c.oldest = c.oldest[1:]
+	if len(a.oldest) == maxTokens {
+		delete(a.tokens, a.oldest[0])
+		a.oldest = a.oldest[1:]
 	}
-	c.tokens[t] = true
-	c.oldest = append(c.oldest, t)
+	a.tokens[t] = true
+	a.oldest = append(a.oldest, t)
 }
 
 // agree is a command that has what is there when it is applied.
@@ -84,34 +90,35 @@ func (c *Catalog) open(topic ident.TopicID, id ident.RangeID) *catalog.Range {
 	return nil
 }
 
-// Encode is the catalog as a snapshot.
-func (c *Catalog) Encode() []byte {
-	b := binary.AppendUvarint(nil, c.Index)
-	b = binary.AppendUvarint(b, uint64(len(c.oldest)))
-	for _, t := range c.oldest {
+// Encode is a vnode as a snapshot.
+func (c *Catalog) Encode(v catalog.Vnode) []byte {
+	a := &c.applied[v]
+	b := binary.AppendUvarint(nil, a.index)
+	b = binary.AppendUvarint(b, uint64(len(a.oldest)))
+	for _, t := range a.oldest {
 		b = append(b, t[:]...)
 	}
-	for chunk := range c.Snapshot() {
+	for chunk := range c.State(v).Snapshot() {
 		b = binary.AppendUvarint(b, uint64(len(chunk)))
 		b = append(b, chunk...)
 	}
 	return b
 }
 
-// DecodeCatalog reads a snapshot.
-func DecodeCatalog(b []byte) (*Catalog, error) {
-	c := NewCatalog()
+// restore takes over the snapshot of a vnode at an index. That of a root which was just founded is empty.
+func (c *Catalog) restore(v catalog.Vnode, index uint64, b []byte) error {
+	c.applied[v] = applied{index: index}
 	if len(b) == 0 {
-		return c, nil
+		return nil
 	}
 	number := func() uint64 {
 		v, n := binary.Uvarint(b)
 		b = b[n:]
 		return v
 	}
-	c.Index = number()
+	number() // the index
 	for range number() {
-		c.remember(consensus.Token(b[:16]))
+		c.applied[v].remember(consensus.Token(b[:16]))
 		b = b[16:]
 	}
 	var err error
@@ -121,8 +128,12 @@ func DecodeCatalog(b []byte) (*Catalog, error) {
 		err = errors.Join(err, l.Add(slices.Clone(b[:n])))
 		b = b[n:]
 	}
-	if err == nil {
-		c.State, err = l.State()
+	if err != nil {
+		return err
 	}
-	return c, err
+	state, err := l.State()
+	if err == nil {
+		c.Restore(state)
+	}
+	return err
 }

@@ -6,12 +6,15 @@ import (
 
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/consensus"
+	"github.com/quirelog/quire/internal/control"
 	"github.com/quirelog/quire/internal/quorum"
 )
 
 // command is a command of the catalog on its way. All tries have one token.
 type command struct {
 	c     *Member
+	cmd   catalog.Command
+	vnode catalog.Vnode
 	token consensus.Token
 	data  []byte
 	done  func(Outcome)
@@ -37,7 +40,11 @@ func (c *Member) Propose(cmd catalog.Command, done func(Outcome)) {
 	w := c.m.World
 	data, err := catalog.MarshalCommand(cmd)
 	w.Must(err)
-	t := &command{c: c, data: data, done: done, until: c.m.Clock().Add(patience)}
+	if err := c.Catalog.Admit(cmd); err != nil {
+		done(Outcome{Err: err, Known: true})
+		return
+	}
+	t := &command{c: c, cmd: cmd, vnode: c.Catalog.Route(cmd), data: data, done: done, until: c.m.Clock().Add(patience)}
 	if !w.Calm && w.Chance(6) {
 		t.until = c.m.Clock().Add(w.Between(0, 200*time.Millisecond)) // its answer is not waited for
 	}
@@ -72,11 +79,12 @@ func (t *command) again() {
 func (t *command) try() {
 	c := t.c
 	t.tried = c.m.Clock()
-	switch leader := c.Leader; {
-	case c.Leading:
-		_ = c.host.Propose(root, t.token, t.data) // it is tried again
+	id := control.GroupOf(t.vnode)
+	switch leader := c.Leader(t.vnode); {
+	case c.Leading(t.vnode):
+		_ = c.host.Propose(id, t.token, t.data) // it is tried again
 	case !leader.IsZero():
-		c.m.Carry(c.cfg.Peer(leader).m, func() { _ = c.cfg.Peer(leader).host.Propose(root, t.token, t.data) })
+		c.m.Carry(c.cfg.Peer(leader).m, func() { _ = c.cfg.Peer(leader).host.Propose(id, t.token, t.data) })
 	}
 }
 
@@ -84,35 +92,49 @@ func (t *command) refused() { t.tried = 0 }
 
 func (t *command) finish(o Outcome) {
 	delete(t.c.commands, t.token)
+	if o.Err != nil && t.c.Catalog.Route(t.cmd) != t.vnode {
+		t.c.Propose(t.cmd, t.done) // its vnode was split a moment before
+		return
+	}
 	t.done(o)
 }
 
 // barrier waits until this process has seen all that was acknowledged before.
 type barrier struct {
+	vnode catalog.Vnode
 	index uint64 // from which on it may be answered, or zero
 	done  func(ok bool)
 }
 
-// Look reads linearizably: when told is called with true, the catalog here is as new
+// Look reads linearizably: when told is called with true, what the catalog here has of a name is as new
 // as the call.
-func (c *Member) Look(told func(ok bool)) {
-	floor := c.cfg.Witness.Applied()
-	done := func(ok bool) {
+func (c *Member) Look(name catalog.Name, told func(ok bool)) {
+	looked := c.cfg.Witness.Looks(c, name)
+	v := c.Catalog.Of(name).Vnode()
+	c.LookAt(v, func(ok bool) {
+		if ok && v != c.Catalog.Of(name).Vnode() && !c.cfg.Broken.Child {
+			c.Look(name, told)
+			return
+		}
 		if ok {
-			c.cfg.Witness.Looked(c, floor)
+			looked()
 		}
 		told(ok)
-	}
+	})
+}
+
+// LookAt is Look for one vnode.
+func (c *Member) LookAt(v catalog.Vnode, done func(ok bool)) {
 	if c.cfg.Broken.Barrier {
 		done(true)
 		return
 	}
 	c.readID++
-	if c.host.ReadIndex(root, c.readID) != nil {
+	if c.host.ReadIndex(control.GroupOf(v), c.readID) != nil {
 		c.m.Soon(30*time.Millisecond, func() { done(false) })
 		return
 	}
-	c.reads[c.readID] = &barrier{done: done}
+	c.reads[c.readID] = &barrier{vnode: v, done: done}
 }
 
 func (c *Member) answer(a consensus.Read) {
@@ -136,7 +158,7 @@ func (c *Member) serve() {
 	}
 	var ready []uint64
 	for id, b := range c.reads {
-		if b.index > 0 && c.Catalog.Index >= b.index {
+		if b.index > 0 && c.Catalog.Index(b.vnode) >= b.index {
 			ready = append(ready, id)
 		}
 	}

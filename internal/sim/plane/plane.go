@@ -7,44 +7,29 @@ import (
 	"fmt"
 	"math/rand/v2"
 
-	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
-
+	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/consensus"
+	"github.com/quirelog/quire/internal/control"
 	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/quorum"
 	"github.com/quirelog/quire/internal/sim/world"
 )
 
-// root is the group that has the catalog.
-const root consensus.GroupID = 1
-
-// Disk is what is on disk of the group: the state machine and the log behind it.
-type Disk struct {
-	member bool
-	consensus.State
-	data []byte
-}
-
-// Found makes the disk that of a store which founds the group with others.
-func (d *Disk) Found(state consensus.State) { *d = Disk{member: true, State: state} }
-
 // Rules are those that are not kept.
 type Rules struct {
-	Compare bool // a command compares what its proposer has read
-	Barrier bool // a look at the catalog is linearizable
-	Context bool // a context of a read is used once
+	Compare  bool // a command compares what its proposer has read
+	Barrier  bool // a look at the catalog is linearizable
+	Context  bool // a context of a read is used once
+	ForkOnce bool // a group is forked once
+	Child    bool // a look that finds a split goes on at the child
 }
 
 // Witness sees what all processes do, and stops the run when a promise is broken.
 type Witness interface {
 	// Leads is called before the member takes over who leads.
 	Leads(*Member, *consensus.Role)
-	Applies(*Member, *consensus.Entry)
-	// Applied counts the commands that any member has applied. Looked is told of a look that began
-	// when there were so many.
-	Applied() int
-	Looked(m *Member, floor int)
+	Applies(*Member, catalog.Vnode, *consensus.Entry)
+	// Looks is told of a look at a name when it begins, and looked when it is answered.
+	Looks(*Member, catalog.Name) (looked func())
 }
 
 // Config says whose a member is.
@@ -55,12 +40,14 @@ type Config struct {
 	Broken  Rules
 	Witness Witness
 	Counts  *Counts
+	// Entries is how many a log has before it is cut.
+	Entries int
 	// Peer is the member of another store, as its process has it now.
 	Peer func(ident.StoreID) *Member
 }
 
 // Counts show that runs met what they are for.
-type Counts struct{ Elections, Snapshots int }
+type Counts struct{ Elections, Snapshots, Forks int }
 
 // Member is this process's part in the control plane.
 type Member struct {
@@ -69,13 +56,19 @@ type Member struct {
 	host *consensus.Host
 
 	Catalog *Catalog
-	Leader  ident.StoreID
-	Leading bool
+	groups  [catalog.MaxVnodes]group
 
 	commands map[consensus.Token]*command
 	reads    map[uint64]*barrier
 	readID   uint64
 	storing  bool // the log is being cut
+}
+
+// group is what a process is in the group of a vnode.
+type group struct {
+	self  consensus.PeerID // zero if it is no member
+	role  consensus.Role
+	began consensus.Meta // where it was forked
 }
 
 // New begins the part of a process with what is on its disk.
@@ -87,25 +80,12 @@ func New(cfg Config) *Member {
 		seed = 1 // the same contexts of reads in each life
 	}
 	host, err := consensus.New(consensus.Config{
-		Store: cfg.Store, Random: rand.NewPCG(seed, 1), MaxChunkBytes: 8 << 10, MaxMessageBytes: 64 << 10,
+		Store: cfg.Store, Random: rand.NewPCG(seed, 1), MaxChunkBytes: 8 << 10, MaxMessageBytes: 64 << 10, Parent: control.ParentGroup,
 	})
 	w.Must(err)
 	c.host = host
-	if d := cfg.Disk; d.member {
-		w.Must(host.Restore(root, d.State))
-		if d.Meta.Index > 0 {
-			c.take(d.Meta.Index, d.data)
-		}
-	}
+	c.load()
 	return c
-}
-
-// take takes over a snapshot.
-func (c *Member) take(index uint64, data []byte) {
-	var err error
-	c.Catalog, err = DecodeCatalog(data)
-	c.m.World.Must(err)
-	c.Catalog.Index = index
 }
 
 // Store is whose member this is.
@@ -113,16 +93,27 @@ func (c *Member) Store() ident.StoreID { return c.cfg.Store }
 
 func (c *Member) String() string { return fmt.Sprintf("n%d", c.m.Number) }
 
-// Joined says that this process is in the group, as far as it knows.
-func (c *Member) Joined() bool { return len(c.host.Groups()) > 0 }
+// Joined says that this process is in the root's group, as far as it knows.
+func (c *Member) Joined() bool { return c.groups[catalog.Root].self != 0 }
 
-// Membership is the group's, as far as this process knows.
-func (c *Member) Membership() (consensus.Membership, error) { return c.host.Members(root) }
+// Leader is that of a vnode, as far as this process knows.
+func (c *Member) Leader(v catalog.Vnode) ident.StoreID { return c.groups[v].role.Store }
+
+// Leading says whether that is this process.
+func (c *Member) Leading(v catalog.Vnode) bool { return c.groups[v].role.Leading }
+
+// Membership is that of a vnode, as far as this process knows.
+func (c *Member) Membership(v catalog.Vnode) (consensus.Membership, error) {
+	return c.host.Members(control.GroupOf(v))
+}
 
 // Change proposes another membership, and says whether it may come about.
-func (c *Member) Change(change consensus.Change) bool {
-	return c.host.ChangeMembers(root, c.token(), change) == nil
+func (c *Member) Change(v catalog.Vnode, change consensus.Change) bool {
+	return c.host.ChangeMembers(control.GroupOf(v), c.token(), change) == nil
 }
+
+// Prefer has another voter lead a vnode, if it can.
+func (c *Member) Prefer(v catalog.Vnode, to ident.StoreID) { _ = c.host.Prefer(control.GroupOf(v), to) }
 
 // token draws one.
 func (c *Member) token() (t consensus.Token) {
@@ -138,8 +129,10 @@ func (c *Member) Tick() {
 	for _, t := range c.waiting() {
 		t.again()
 	}
-	if entries, _, err := c.host.LogSize(root); err == nil && entries > 60 && c.m.World.Chance(20) {
-		c.compact()
+	for _, id := range c.host.Groups() {
+		if entries, _, err := c.host.LogSize(id); err == nil && entries > c.cfg.Entries && c.m.World.Chance(20) {
+			c.compact(control.VnodeOf(id))
+		}
 	}
 }
 
@@ -158,16 +151,17 @@ func (c *Member) Process() {
 			c.send(m)
 		}
 		for _, o := range r.Roles {
-			if o.Leading && !c.Leading {
+			v := control.VnodeOf(o.Group)
+			if o.Leading && !c.Leading(v) {
 				c.cfg.Counts.Elections++
-				w.Logf("n%d: leads the control plane in term %d", c.m.Number, o.Term)
+				w.Logf("n%d: leads vnode %d in term %d", c.m.Number, v, o.Term)
 			}
 			c.cfg.Witness.Leads(c, &o)
-			c.Leader, c.Leading = o.Store, o.Leading
+			c.groups[v].role = o
 		}
 		for _, p := range r.Committed {
 			for i := range p.Entries {
-				c.apply(&p.Entries[i])
+				c.apply(control.VnodeOf(p.Group), &p.Entries[i])
 			}
 		}
 		for _, o := range r.Outcomes {
@@ -181,9 +175,11 @@ func (c *Member) Process() {
 		for _, x := range r.Strangers {
 			c.stranger(x)
 		}
-		if len(r.SnapshotsWanted) > 0 && c.Catalog.Index > 0 {
-			c.cfg.Counts.Snapshots++
-			w.Must(c.host.OfferSnapshot(root, c.Catalog.Index, c.Catalog.Encode()))
+		for _, id := range r.SnapshotsWanted {
+			if v := control.VnodeOf(id); c.Catalog.Index(v) > 0 {
+				c.cfg.Counts.Snapshots++
+				w.Must(c.host.OfferSnapshot(id, c.Catalog.Index(v), c.Catalog.Encode(v)))
+			}
 		}
 	}
 }
@@ -198,94 +194,49 @@ func (c *Member) send(m consensus.Message) {
 	})
 }
 
-// persist hands the disk what is to be durable, and installs snapshots.
-func (c *Member) persist(r *consensus.Ready) {
-	persist, number := r.Persist, r.Batch
-	for _, p := range persist {
-		if p.Snapshot != nil && p.Snapshot.Meta.Index >= c.Catalog.Index {
-			c.m.World.Logf("n%d: takes a snapshot at %d", c.m.Number, p.Snapshot.Meta.Index)
-			c.take(p.Snapshot.Meta.Index, p.Snapshot.Data)
-		}
-	}
-	d := c.cfg.Disk
-	c.m.Disk.Submit(func() quorum.Done {
-		for _, p := range persist {
-			d.persist(p)
-		}
-		return quorum.Durable
-	}, func(done quorum.Done) {
-		if done == quorum.Durable {
-			c.m.World.Must(c.host.Stored(number))
-		}
-	})
-}
-
-func (d *Disk) persist(p consensus.Persist) {
-	if !d.member || d.Self != p.Self {
-		*d = Disk{member: true}
-		d.Self = p.Self
-	}
-	if p.Snapshot != nil {
-		d.Meta, d.data, d.Entries = p.Snapshot.Meta, p.Snapshot.Data, nil
-	}
-	for _, e := range p.Entries {
-		if e.Index > d.Meta.Index {
-			at := e.Index - d.Meta.Index - 1
-			d.Entries = append(d.Entries[:at:at], e)
-		}
-	}
-	if !raft.IsEmptyHardState(p.Hard) {
-		d.Hard = p.Hard
-	}
-}
-
-func (c *Member) apply(e *consensus.Entry) {
-	if e.Index <= c.Catalog.Index {
+func (c *Member) apply(v catalog.Vnode, e *consensus.Entry) {
+	if e.Index <= c.Catalog.Index(v) {
 		return // a snapshot has it
 	}
-	c.cfg.Witness.Applies(c, e)
-	res, fresh, err := c.Catalog.Apply(e, c.cfg.Broken.Compare)
-	c.m.World.Must(c.host.Applied(root, e.Index))
+	c.cfg.Witness.Applies(c, v, e)
+	res, fresh, err := c.Catalog.Apply(v, e, c.cfg.Broken.Compare)
+	c.m.World.Must(c.host.Applied(control.GroupOf(v), e.Index))
+	if res.Child != nil {
+		c.fork(res.Child, e.Index)
+	}
 	if t := c.commands[e.Token]; t != nil && fresh {
 		t.finish(Outcome{res, err, true})
 	}
 	c.serve()
 }
 
-// compact stores the state machine and cuts the log.
-func (c *Member) compact() {
-	at := c.Catalog.Index
-	if c.storing || at == 0 {
-		return
+// fork begins the group of a vnode that an entry has split off.
+func (c *Member) fork(child *catalog.State, entry uint64) {
+	w, v := c.m.World, child.Vnode()
+	if c.cfg.Broken.ForkOnce && c.groups[v].self != 0 {
+		w.Must(c.host.Remove(control.GroupOf(v)))
+		c.Catalog.Restore(child)
 	}
-	meta, err := c.host.Meta(root, at)
-	if err != nil {
-		return
+	s, forked, err := c.host.Fork(control.GroupOf(v), entry)
+	if w.Must(err); forked {
+		w.Logf("n%d: forks vnode %d", c.m.Number, v)
+		c.cfg.Counts.Forks++
+		c.groups[v].self, c.groups[v].began = s.Self, s.Meta
+		c.Catalog.applied[v] = applied{index: s.Meta.Index}
 	}
-	data := c.Catalog.Encode()
-	c.storing = true
-	d := c.cfg.Disk
-	c.m.Disk.Submit(func() quorum.Done {
-		if d.member && meta.Index > d.Meta.Index && meta.Index <= d.Meta.Index+uint64(len(d.Entries)) {
-			d.Entries = append([]raftpb.Entry(nil), d.Entries[meta.Index-d.Meta.Index:]...)
-			d.Meta, d.data = meta, data
-		}
-		return quorum.Durable
-	}, func(done quorum.Done) {
-		c.storing = false
-		if done == quorum.Durable {
-			_ = c.host.Compact(root, meta.Index-min(meta.Index-1, uint64(c.m.World.Rand.IntN(30))))
-		}
-	})
 }
 
 // stranger becomes the member that the leader has added.
 func (c *Member) stranger(x consensus.Stranger) {
-	w := c.m.World
-	if c.Joined() {
-		w.Must(c.host.Remove(root))
+	w, v := c.m.World, control.VnodeOf(x.Group)
+	switch self := c.groups[v].self; {
+	case self >= x.Self:
+		return // it has become that since the message came
+	case self != 0:
+		w.Must(c.host.Remove(x.Group))
 	}
-	w.Logf("n%d: joins the control plane as peer %d, by n%d", c.m.Number, x.Self, x.From[0]-1)
-	c.Catalog.Index = 0 // what it knows is seen until the leader's snapshot comes
+	w.Logf("n%d: joins vnode %d as peer %d, by n%d", c.m.Number, v, x.Self, x.From[0]-1)
+	c.groups[v].self = x.Self
+	c.Catalog.applied[v].index = 0 // what it knows is seen until the leader's snapshot comes
 	w.Must(c.host.Join(x.Group, x.Self))
 }

@@ -1,0 +1,76 @@
+package catalog
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/quirelog/quire/internal/ident"
+)
+
+func (c AddVnodes) apply(s *State) (Result, error) {
+	if s.vnode != Root {
+		return Result{}, fmt.Errorf("%w: vnode %d has no vnode table", ErrMalformed, s.vnode)
+	}
+	next, err := s.table.with(c.Vnodes)
+	switch {
+	case err != nil:
+		return Result{}, fmt.Errorf("%w: %w", ErrConflict, err)
+	case len(next) == len(s.table):
+		return Result{Repeated: true}, nil
+	}
+	if !s.sharded() {
+		for _, n := range s.nodes {
+			if n.Lost {
+				s.losses = append(s.losses, Loss{Store: n.Store, Process: n.Process})
+			}
+		}
+	}
+	s.table = next
+	return Result{}, nil
+}
+
+func (c SplitVnode) apply(s *State) (Result, error) {
+	switch {
+	case c.Child == Root || c.Child >= MaxVnodes || c.Child.Parent() != s.vnode:
+		return Result{}, fmt.Errorf("%w: no split of vnode %d makes vnode %d", ErrMalformed, s.vnode, c.Child)
+	case c.Child < s.child():
+		return Result{Repeated: true}, nil
+	case c.Child > s.child() || s.vnode == Root && !s.table.Has(c.Child):
+		return Result{}, fmt.Errorf("%w: it is not the turn of vnode %d", ErrConflict, c.Child)
+	}
+	return Result{Child: s.halve()}, nil
+}
+
+// halve takes the state of the next child out of s. Both remember all deleted topics, so that a command which
+// was decided before the split is judged as it would have been. The files of those are left to s.
+func (s *State) halve() *State {
+	child := empty()
+	child.vnode = s.child()
+	s.depth++
+	child.depth, child.namespaces, child.losses = s.depth, s.namespaces, slices.Clip(s.losses)
+	child.tombstones, child.gone, child.deletions = slices.Clip(s.tombstones), maps.Clone(s.gone), s.deletions
+	child.nextRange, child.nextSegment = ownID(child, s.nextRange), ownID(child, s.nextSegment)
+	s.nextRange, s.nextSegment = ownID(s, s.nextRange), ownID(s, s.nextSegment)
+	s.ordered = slices.DeleteFunc(s.ordered, func(t *Topic) bool {
+		if s.owns(t.Name.hash()) {
+			return false
+		}
+		s.unindex(t)
+		child.ordered = append(child.ordered, t)
+		child.index(t)
+		return true
+	})
+	for r, topic := range s.retired {
+		if child.byID[topic] != nil {
+			child.retired[r] = topic
+			delete(s.retired, r)
+		}
+	}
+	return child
+}
+
+// ownID is the first id from one on that a vnode may give out.
+func ownID[ID ident.RangeID | ident.SegmentID](s *State, from ID) ID {
+	return from + (ID(s.vnode)-from)%ID(s.Parts())
+}

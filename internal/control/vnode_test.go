@@ -1,0 +1,102 @@
+package control_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/control"
+)
+
+// grow splits vnodes until there are so many.
+func grow(ctx context.Context, c *control.Control, to int) error {
+	var add catalog.AddVnodes
+	c.View(func(all *catalog.Catalog) { add.Vnodes = all.Table().Lacking(to) })
+	if _, err := c.Propose(ctx, add); err != nil {
+		return err
+	}
+	return c.Follow(ctx)
+}
+
+// settleVnodes ends the splits that were begun, and compares all vnodes of all members.
+func (c *cluster) settleVnodes() error {
+	first := c.nodes[0].catalog
+	if err := errors.Join(first.Barrier(context.Background()), first.Follow(context.Background())); err != nil {
+		return err
+	}
+	for _, v := range first.Vnodes() {
+		c.met.add("vnode")
+		c.groups[control.GroupOf(v.Number)] = &past{}
+	}
+	return c.settle()
+}
+
+func (c *cluster) createMany(t *testing.T, at *clusterNode, prefix string, n int) {
+	t.Helper()
+	for i := range n {
+		c.must(t, at.create(t.Context(), fmt.Sprint(prefix, i)))
+	}
+}
+
+// Commands that are under way while their vnode is split go on at its child, and wait for no election timeout.
+func TestNobodyNoticesThatVnodesAreSplit(t *testing.T) {
+	inCluster(t, true, func(t *testing.T, c *cluster) {
+		leader := c.leader(control.Root)
+		late := c.others(leader)[0]
+		c.must(t, late.catalog.Barrier(t.Context()))
+		c.hold(late)
+		began := time.Now()
+		c.must(t, grow(t.Context(), leader.catalog, 4))
+		c.createMany(t, leader, "early", 20)
+		var wg sync.WaitGroup
+		for i := range 20 {
+			wg.Go(func() {
+				if err := late.create(t.Context(), fmt.Sprint("late", i)); err != nil {
+					t.Error(err)
+				}
+			})
+			wg.Go(func() {
+				name := catalog.Name{Tenant: "default", Namespace: "default", Topic: fmt.Sprint("early", i)}
+				if err := late.catalog.BarrierOf(t.Context(), name); err != nil || !late.has(name.Topic) {
+					t.Errorf("%s is not there after a barrier: %v", name, err)
+				}
+			})
+		}
+		synctest.Wait()
+		c.release(late)
+		wg.Wait()
+		if took := time.Since(began); took >= 500*time.Millisecond {
+			t.Errorf("it took %v", took)
+		}
+		c.must(t, c.settleVnodes())
+		if n := len(late.catalog.Topics()); n != 40 {
+			t.Errorf("%d topics", n)
+		}
+	})
+}
+
+// A member that was away while vnodes were split gets snapshots of all of them.
+func TestAMemberThatMissedSplitsCatchesUp(t *testing.T) {
+	inCluster(t, true, func(t *testing.T, c *cluster) {
+		leader := c.leader(control.Root)
+		c.createMany(t, leader, "before", 20)
+		away := c.others(leader)[0]
+		away.crash()
+		c.must(t, grow(t.Context(), leader.catalog, 3))
+		c.createMany(t, leader, "after", 400)
+		for _, n := range c.others(away) { // they forget the entries of before their snapshots
+			n.leave()
+			c.must(t, n.start(nil))
+		}
+		c.must(t, away.start(nil))
+		c.must(t, away.catalog.Barrier(t.Context()))
+		if topics, vnodes := len(away.catalog.Topics()), len(away.catalog.Vnodes()); topics != 420 || vnodes != 3 {
+			t.Errorf("%d topics in %d vnodes", topics, vnodes)
+		}
+	})
+}

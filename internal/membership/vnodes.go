@@ -1,0 +1,63 @@
+package membership
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/consensus"
+	"github.com/quirelog/quire/internal/control"
+	"github.com/quirelog/quire/internal/reconcile"
+)
+
+// spreadEvery is how often the leaders of vnodes go to the voters whose turn it is.
+const spreadEvery = 5 * time.Second
+
+// maintainVnodes has the vnodes that this node leads keep the members of the root, and spreads their leaders.
+func (c *Cluster) maintainVnodes() {
+	members, leaders := time.NewTicker(maintainMembers), time.NewTicker(spreadEvery)
+	defer members.Stop()
+	defer leaders.Stop()
+	for {
+		select {
+		case <-c.Context.Done():
+			return
+		case <-members.C:
+			c.followRoot()
+		case <-leaders.C:
+			for _, v := range c.ledVnodes() {
+				if to := reconcile.VnodeLeader(v.Number, v.Membership()); to != c.Owner.Store && c.Members.Alive(to) && !c.Members.Full(to) {
+					v.Prefer(to)
+				}
+			}
+		}
+	}
+}
+
+// ledVnodes are those beside the root that this node leads.
+func (c *Cluster) ledVnodes() []control.Vnode {
+	return slices.DeleteFunc(c.control.Vnodes()[1:], func(v control.Vnode) bool { return !v.Leading() })
+}
+
+// followRoot takes one step in each vnode whose members are not those of the root.
+func (c *Cluster) followRoot() {
+	root := c.control.Root()
+	next := func(v control.Vnode) (consensus.Change, bool) {
+		return reconcile.VnodeMembers(v.Membership(), root.Membership(), c.Members.Alive)
+	}
+	var changing sync.WaitGroup
+	for _, v := range c.ledVnodes() {
+		if _, due := next(v); !due {
+			continue
+		}
+		changing.Go(func() {
+			if root.Barrier(c.Context) != nil {
+				return // what is known of the root here may be older than the vnode's members
+			}
+			if change, due := next(v); due {
+				c.change(v, change)
+			}
+		})
+	}
+	changing.Wait()
+}

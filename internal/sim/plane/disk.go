@@ -1,0 +1,113 @@
+package plane
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/consensus"
+	"github.com/quirelog/quire/internal/control"
+	"github.com/quirelog/quire/internal/quorum"
+)
+
+// Disk is what is on disk of the groups.
+type Disk [catalog.MaxVnodes]stored
+
+// stored is what is on disk of one: the state machine and the log behind it. Self is zero if there is nothing.
+type stored struct {
+	consensus.State
+	data []byte
+}
+
+// Found makes the disk that of a store which founds the root's group with others.
+func (d *Disk) Found(state consensus.State) { *d = Disk{catalog.Root: {State: state}} }
+
+// load begins the groups that the disk has.
+func (c *Member) load() {
+	for v := range catalog.Vnode(catalog.MaxVnodes) {
+		d := &c.cfg.Disk[v]
+		if c.groups[v].self = d.Self; d.Self != 0 {
+			c.m.World.Must(c.host.Restore(control.GroupOf(v), d.State))
+			c.m.World.Must(c.Catalog.restore(v, d.Meta.Index, d.data))
+		}
+	}
+}
+
+// persist hands the disk what is to be durable, and installs snapshots.
+func (c *Member) persist(r *consensus.Ready) {
+	persist, number := slices.Clone(r.Persist), r.Batch
+	for i, p := range persist {
+		switch v := control.VnodeOf(p.Group); {
+		case p.Snapshot == nil && p.Forked:
+			persist[i].Snapshot = &consensus.Snapshot{Meta: c.groups[v].began, Data: c.Catalog.Encode(v)}
+		case p.Snapshot != nil && p.Snapshot.Meta.Index >= c.Catalog.Index(v):
+			c.m.World.Logf("n%d: takes a snapshot of vnode %d at %d", c.m.Number, v, p.Snapshot.Meta.Index)
+			c.m.World.Must(c.Catalog.restore(v, p.Snapshot.Meta.Index, p.Snapshot.Data))
+		}
+	}
+	d := c.cfg.Disk
+	c.m.Disk.Submit(func() quorum.Done {
+		for _, p := range persist {
+			d[control.VnodeOf(p.Group)].persist(p)
+		}
+		return quorum.Durable
+	}, func(done quorum.Done) {
+		if done == quorum.Durable {
+			c.m.World.Must(c.host.Stored(number))
+		}
+	})
+}
+
+func (d *stored) persist(p consensus.Persist) {
+	if d.Self != p.Self {
+		*d = stored{State: consensus.State{Self: p.Self}}
+	}
+	if p.Snapshot != nil {
+		d.Meta, d.data, d.Entries = p.Snapshot.Meta, p.Snapshot.Data, nil
+	}
+	for _, e := range p.Entries {
+		if e.Index > d.Meta.Index {
+			at := e.Index - d.Meta.Index - 1
+			d.Entries = append(d.Entries[:at:at], e)
+		}
+	}
+	if !raft.IsEmptyHardState(p.Hard) {
+		d.Hard = p.Hard
+	}
+}
+
+// unstored says that a group is only in its parent's log so far. A broker stores all groups when it cuts one.
+func (c *Member) unstored() bool {
+	return slices.ContainsFunc(c.host.Groups(), func(id consensus.GroupID) bool {
+		s, err := c.host.Durable(id, c.Catalog.Index(control.VnodeOf(id)))
+		return err == nil && s.Forked
+	})
+}
+
+// compact stores the state machine of a vnode and cuts its log.
+func (c *Member) compact(v catalog.Vnode) {
+	id, at := control.GroupOf(v), c.Catalog.Index(v)
+	if c.storing || at == 0 || c.unstored() {
+		return
+	}
+	meta, err := c.host.Meta(id, at)
+	if err != nil {
+		return
+	}
+	data := c.Catalog.Encode(v)
+	c.storing = true
+	d := &c.cfg.Disk[v]
+	c.m.Disk.Submit(func() quorum.Done {
+		if meta.Index > d.Meta.Index && meta.Index <= d.Meta.Index+uint64(len(d.Entries)) {
+			d.Entries = slices.Clone(d.Entries[meta.Index-d.Meta.Index:])
+			d.Meta, d.data = meta, data
+		}
+		return quorum.Durable
+	}, func(done quorum.Done) {
+		c.storing = false
+		if done == quorum.Durable {
+			_ = c.host.Compact(id, meta.Index-min(meta.Index-1, uint64(c.m.World.Rand.IntN(c.cfg.Entries/2))))
+		}
+	})
+}

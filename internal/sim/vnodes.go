@@ -1,0 +1,123 @@
+package sim
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/consensus"
+	"github.com/quirelog/quire/internal/reconcile"
+	"github.com/quirelog/quire/internal/sim/plane"
+)
+
+// firstSharded is the first seed in which vnodes are split, see firstPlanned.
+const firstSharded = 2_000_000
+
+func (s *sim) sharded() bool { return s.cfg.Seed >= firstSharded }
+
+// logEntries is how many entries the log of a vnode has before it is cut. With few of them members miss splits.
+func (s *sim) logEntries() int {
+	if s.sharded() {
+		return 4
+	}
+	return 60
+}
+
+func nameOf(topic string) catalog.Name {
+	return catalog.Name{Tenant: catalog.DefaultTenant, Namespace: catalog.DefaultNamespace, Topic: topic}
+}
+
+// shard has the vnode of the topic split again and again, while further topics are created.
+func (s *sim) shard() {
+	if !s.sharded() {
+		return
+	}
+	s.name = nameOf(fmt.Sprint("t", s.cfg.Seed))
+	s.Every(200*time.Millisecond, 4*time.Second, func() { s.somewhere((*node).splitVnode) })
+	s.Every(20*time.Millisecond, 200*time.Millisecond, func() { s.somewhere((*node).createAnother) })
+}
+
+func (n *node) splitVnode(t *catalog.Topic) {
+	c := n.control.Catalog
+	if child, ok := c.Table().Child(c.Of(t.Name).Vnode()); ok && !n.s.Calm && c.Table().Len() < 8 {
+		n.control.Propose(catalog.AddVnodes{Vnodes: []catalog.Vnode{child}}, func(plane.Outcome) {})
+	}
+}
+
+// createAnother creates a topic that nobody uses, under a name that others may want too.
+func (n *node) createAnother(*catalog.Topic) {
+	s := n.s
+	if s.Calm {
+		return
+	}
+	cmd := catalog.CreateTopic{
+		Name: nameOf(fmt.Sprint("other", s.Rand.IntN(100))), Type: catalog.Log, Settings: catalog.DefaultSettings(), Owner: n.owner(),
+	}
+	binary.BigEndian.PutUint64(cmd.ID[8:], s.Rand.Uint64())
+	n.control.Propose(cmd, func(o plane.Outcome) {
+		if t, there := s.oracle.truth.Lookup(cmd.Name); o.Known && (!there || (t.ID == cmd.ID) != (o.Err == nil)) {
+			s.Fail("I21: the creation of %s was answered with %v, and the catalog has %+v", cmd.Name, o.Err, t)
+		}
+	})
+}
+
+// checkTopics: none is deleted, so that a process never sees fewer than before, nor more than there are.
+func (n *node) checkTopics() {
+	now := n.control.Catalog.Len()
+	if all := n.s.oracle.truth.Len(); n.s.sharded() && (now < n.topics || now > all) {
+		n.s.Fail("I21: n%d sees %d topics after %d, and there are %d", n.Number, now, n.topics, all)
+	}
+	n.topics = now
+}
+
+// maintainVnodes has those that this process leads follow the root.
+func (n *node) maintainVnodes() {
+	for _, state := range n.control.Catalog.Vnodes() {
+		v := state.Vnode()
+		if !n.control.Leading(v) {
+			continue
+		}
+		if due := n.control.Catalog.Due(v); due != nil {
+			n.control.Propose(due, func(plane.Outcome) {})
+		}
+		if v == catalog.Root {
+			continue
+		}
+		if _, due := n.vnodeMembers(v); due {
+			n.control.LookAt(catalog.Root, func(ok bool) {
+				if c, due := n.vnodeMembers(v); ok && due {
+					n.change(v, c)
+				}
+			})
+		} else if m, err := n.control.Membership(v); err == nil && n.s.Chance(20) {
+			n.control.Prefer(v, reconcile.VnodeLeader(v, m))
+		}
+	}
+}
+
+func (n *node) vnodeMembers(v catalog.Vnode) (consensus.Change, bool) {
+	m, _ := n.control.Membership(v)
+	root, _ := n.control.Membership(catalog.Root)
+	return reconcile.VnodeMembers(m, root, n.alive)
+}
+
+// unsettledVnode names one that has something left to do, or that some process does not follow.
+func (s *sim) unsettledVnode() string {
+	truth := s.oracle.truth
+	for _, state := range truth.Vnodes() {
+		v := state.Vnode()
+		if due := truth.Due(v); due != nil {
+			return fmt.Sprintf("vnode %d has not applied %+v", v, due)
+		}
+		for _, n := range s.nodes {
+			if !n.Up || v == catalog.Root {
+				continue
+			}
+			if _, due := n.vnodeMembers(v); due || n.control.Catalog.Index(v) != truth.Index(v) {
+				return fmt.Sprintf("n%d has vnode %d at %d of %d; other members are due: %v", n.Number, v, n.control.Catalog.Index(v), truth.Index(v), due)
+			}
+		}
+	}
+	return ""
+}

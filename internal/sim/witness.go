@@ -1,0 +1,90 @@
+package sim
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/consensus"
+	"github.com/quirelog/quire/internal/sim/plane"
+)
+
+// logged is an entry of a vnode's log.
+type logged struct {
+	term uint64
+	data []byte
+}
+
+// term is one of a group.
+type term struct {
+	group  consensus.GroupID
+	number uint64
+}
+
+// Leads is of plane.Witness: a term has one leader.
+func (o *oracle) Leads(m *plane.Member, r *consensus.Role) {
+	if !r.Leading {
+		return
+	}
+	if was, ok := o.leaders[term{r.Group, r.Term}]; ok && was != m.Store() {
+		o.s.Fail("C: term %d is led by n%d and %v", r.Term, was[0]-1, m)
+	}
+	o.leaders[term{r.Group, r.Term}] = m.Store()
+}
+
+// Applies is of plane.Witness: all members apply the same entries. The first one to apply an entry
+// shows what it changes.
+func (o *oracle) Applies(m *plane.Member, v catalog.Vnode, e *consensus.Entry) {
+	const first = 2 // behind the founding
+	i := int(e.Index) - first
+	if i < len(o.logs[v]) {
+		if l := &o.logs[v][i]; l.term != e.Term || !bytes.Equal(l.data, e.Data) {
+			o.s.Fail("C: %v applies another entry %d than others", m, e.Index)
+		}
+		return
+	}
+	if i > len(o.logs[v]) {
+		o.s.Fail("C: %v applies entry %d, and nobody has applied %d", m, e.Index, len(o.logs[v])+first)
+	}
+	o.logs[v] = append(o.logs[v], logged{e.Term, bytes.Clone(e.Data)})
+	before := o.topic()
+	res, fresh, err := o.truth.Apply(v, e, o.s.rule == ruleCompare)
+	if !fresh {
+		return
+	}
+	if err != nil {
+		o.s.Logf("catalog: entry %d is refused: %v", e.Index, err)
+		return
+	}
+	if now := o.topic(); now != before && !res.Repeated {
+		o.changed(before, now)
+	}
+}
+
+// Looks is of plane.Witness: a linearizable look has seen all that was applied anywhere before it.
+func (o *oracle) Looks(m *plane.Member, name catalog.Name) (looked func()) {
+	v := o.truth.Of(name).Vnode()
+	floor := len(o.logs[v])
+	return func() {
+		switch seen, at := m.Catalog.Of(name).Vnode(), int(m.Catalog.Index(v))-1; {
+		case seen < v:
+			o.s.Fail("I21: %v looks at vnode %d, and the name was of vnode %d before", m, seen, v)
+		case seen == v && at < floor:
+			o.s.Fail("C2: %v looks at the catalog with %d commands, and %d were applied before", m, at, floor)
+		}
+	}
+}
+
+// agree: all members have the same catalog in the end.
+func (o *oracle) agree() {
+	for _, state := range o.truth.Vnodes() {
+		o.s.Must(state.Check())
+		v := state.Vnode()
+		want := o.truth.Encode(v)
+		for _, n := range o.s.nodes {
+			if m := n.control.Catalog; n.Up && m.Index(v) == o.truth.Index(v) && !slices.Equal(m.Encode(v), want) {
+				o.s.Fail("C: n%d has another vnode %d at %d", n.Number, v, m.Index(v))
+			}
+		}
+	}
+}
