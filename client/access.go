@@ -25,6 +25,11 @@ type Access struct {
 	Tokens []AccessToken
 	// External: somebody else says who this is, by a certificate that has the name.
 	External bool
+	// Tenant is the one that the identity belongs to for good; empty is the default one. Short names of topics, in its
+	// rules and its requests, are those of that tenant.
+	Tenant string
+	// Quota is its own, beside that of its tenant.
+	Quota Quota
 }
 
 // AccessToken is what is known of a token. The token itself is told only once.
@@ -44,7 +49,7 @@ type AccessToken struct {
 func (c *Client) Grant(ctx context.Context, a Access, life time.Duration) (url string, asked bool, err error) {
 	m, err := c.access(ctx, &quirev1.AccessRequest{
 		Action: quirev1.AccessRequest_ACTION_CREATE, Name: a.Name, Role: a.Role, Allow: a.Allow, Roles: a.Roles, External: a.External,
-		ExpiresS: uint64(max(life, 0) / time.Second),
+		ExpiresS: uint64(max(life, 0) / time.Second), Tenant: a.Tenant, Quota: a.Quota,
 	}, "creating "+a.Name)
 	if err != nil || a.Role || a.External {
 		return "", m.GetAsked(), err
@@ -69,7 +74,7 @@ func (c *Client) ListAccess(ctx context.Context) ([]Access, error) {
 	}
 	list := make([]Access, len(m.Identities))
 	for i, id := range m.Identities {
-		list[i] = Access{Name: id.Name, Role: id.Role, Allow: id.Allow, Roles: id.Roles, External: id.External}
+		list[i] = Access{Name: id.Name, Role: id.Role, Allow: id.Allow, Roles: id.Roles, External: id.External, Tenant: id.Tenant, Quota: id.Quota}
 		for _, t := range id.Tokens {
 			one := AccessToken{ID: t.Id, Created: time.UnixMicro(t.CreatedUs)}
 			if t.ExpiresUs != 0 {
@@ -108,9 +113,12 @@ func (c *Client) Authority(ctx context.Context) ([]byte, error) {
 }
 
 func (c *Client) access(ctx context.Context, req *quirev1.AccessRequest, doing string) (*quirev1.AccessResponse, error) {
-	resp := new(quirev1.AccessResponse)
+	resp, level := new(quirev1.AccessResponse), uint32(2)
+	if req.Action >= quirev1.AccessRequest_ACTION_SET_QUOTA || req.Tenant != "" || len(req.Quota) > 0 {
+		level = 3
+	}
 	_, err := c.do(ctx, call{
-		typ: wire.TypeAccessRequest, req: req, want: wire.TypeAccessResponse, resp: resp, level: 2, doing: doing,
+		typ: wire.TypeAccessRequest, req: req, want: wire.TypeAccessResponse, resp: resp, level: level, doing: doing,
 	})
 	return resp, err
 }

@@ -62,7 +62,7 @@ const refusedTries = 5
 
 // passing says whether a refusal may be gone in a moment.
 func passing(err error) bool {
-	return status.CodeOf(err) == status.Overloaded || away(err) || soon(err)
+	return status.CodeOf(err) == status.Overloaded || away(err) || soon(err) || status.RetryAfterOf(err) > 0
 }
 
 // away says whether a broker could not serve at all. In a cluster another one may
@@ -87,7 +87,7 @@ func soon(err error) bool {
 // gone later, and nobody would begin again.
 func (p *patience) outlives(ctx context.Context, err error) bool {
 	switch code := status.CodeOf(err); {
-	case p.tries > 0, ctx.Err() != nil, code == status.SlowConsumer, code == status.MemberFenced:
+	case p.tries > 0, ctx.Err() != nil, code == status.SlowConsumer, code == status.MemberFenced, code == status.Quota:
 		return false
 	default:
 		return code == status.StoreFailed || status.Lookup(code).Retryable
@@ -98,8 +98,11 @@ func (p *patience) outlives(ctx context.Context, err error) bool {
 // after a pause that grows from firstRefused to lastRefused; the first soonTries
 // need none if they may help. While a failover is likely they stay short.
 func (p *patience) bear(ctx context.Context, err error, timeout reconnectTimeout) bool {
-	p.refused++
 	limit := timeout.of(p)
+	if wait := status.RetryAfterOf(err); wait > 0 {
+		return p.awaitQuota(ctx, wait, limit)
+	}
+	p.refused++
 	if status.CodeOf(err) == status.StoreFailed {
 		limit = timeout.call // the broker ends soon, unless it is embedded and nobody looks after it
 	}
@@ -121,6 +124,21 @@ func (p *patience) bear(ctx context.Context, err error, timeout reconnectTimeout
 	}
 	d := min(firstRefused<<min(p.refused-1, 10), last)
 	tasks.Pause(ctx, d-time.Duration(rand.Int64N(int64(d)/4)))
+	return true
+}
+
+// awaitQuota waits as long as the broker has said. What has less time than that is told of the quota at once.
+func (p *patience) awaitQuota(ctx context.Context, wait, limit time.Duration) bool {
+	if end, ok := ctx.Deadline(); ok && p.tries > 0 && time.Until(end) <= wait {
+		return false
+	}
+	if p.tries > 0 || p.limit > 0 { // for the others a broker that slows them down is no outage
+		if limit > 0 && p.waited+wait > limit {
+			return false
+		}
+		defer p.spend(time.Now())
+	}
+	tasks.Pause(ctx, wait)
 	return true
 }
 

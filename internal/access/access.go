@@ -2,7 +2,8 @@
 // it answers from what it was told before, without a clock, a lock or memory of its own.
 //
 // An identity has rules, of its own and by its roles. A rule allows some of the rights read, write, share and
-// manage on one topic, or on all whose names begin alike. What no rule allows is refused.
+// manage on one topic, or on all whose names begin alike. What no rule allows is refused. An identity belongs
+// to one tenant, and no rule reaches the topics of another.
 package access
 
 import (
@@ -68,7 +69,8 @@ func ParseRights(text string) (Rights, error) {
 // Rule allows rights on some topics.
 type Rule struct {
 	Rights Rights
-	// Topic is a name, or with a * at its end all names that begin with what is before it.
+	// Topic is a name, or with a * at its end all names that begin with what is before it. It is in the default
+	// namespace unless TENANT/NAMESPACE/ comes first. * alone and TENANT/* are all topics of the tenant.
 	Topic string
 }
 
@@ -82,35 +84,49 @@ func ParseRule(text string) (Rule, error) {
 	if err != nil {
 		return Rule{}, err
 	}
-	name, _ := strings.CutSuffix(topic, "*")
-	if topic == "" || len(topic) > maxTopic || !isWord(name, "._-") {
+	if !isPattern(topic) {
 		return Rule{}, status.New(status.InvalidArgument,
-			"%q is neither a topic nor the beginning of names with a * at its end, such as orders.*", topic)
+			"%q is neither a topic nor the beginning of names with a * at its end, such as orders.* or acme/eu/*", topic)
 	}
 	return Rule{r, topic}, nil
 }
 
-// maxTopic is a name of 249 bytes, and the star.
-const maxTopic = 250
+// maxPart bounds each part of a topic's name.
+const maxPart = 249
+
+func isPattern(text string) bool {
+	parts := strings.SplitN(text, "/", 3)
+	scope, last := parts[:len(parts)-1], parts[len(parts)-1]
+	if slices.ContainsFunc(scope, func(part string) bool { return !isPart(part) }) {
+		return false
+	}
+	return last == "*" || len(scope) != 1 && isPart(strings.TrimSuffix(last, "*"))
+}
 
 func (r Rule) String() string { return r.Rights.String() + ":" + r.Topic }
 
-// covers says whether the rule is about a topic.
-func (r *Rule) covers(topic string) bool {
-	n := len(r.Topic) - 1
-	if r.Topic[n] != '*' {
-		return topic == r.Topic
+// covers says whether the grant is about a topic, whose name is relative to the tenant.
+func (g *grant) covers(topic string) bool {
+	n := len(g.pattern) - 1
+	if g.pattern[n] != '*' {
+		return topic == g.pattern
 	}
-	return len(topic) >= n && topic[:n] == r.Topic[:n] && !internal(topic)
+	if len(topic) < n || topic[:n] != g.pattern[:n] {
+		return false
+	}
+	return !internal(topic) && (g.allNamespaces || strings.IndexByte(topic[n:], '/') < 0)
 }
+
+// AuditTopic has the audit log. It is the only one of the brokers' own that a client reads, if it is an administrator.
+const AuditTopic = "_quire.audit"
 
 // internal says whether a topic is one of the brokers' own, which no rule is about.
 func internal(topic string) bool { return strings.HasPrefix(topic, "_quire") }
 
 // Who is somebody with all that he may do. It does not change: somebody whose rights change is another Who.
 type Who struct {
-	// Name is that of the identity.
-	Name string
+	// Name is that of the identity, Tenant the one that it belongs to.
+	Name, Tenant string
 	// Admin may do everything, and Monitor see how the cluster is.
 	Admin, Monitor bool
 	// grants are the rules, each with where it comes from.
@@ -118,26 +134,38 @@ type Who struct {
 }
 
 type grant struct {
-	Rule
-	gives Rights
-	role  string // empty for a rule of the identity's own
+	// pattern is the topic of the rule, relative to the tenant.
+	pattern       string
+	gives         Rights
+	allNamespaces bool
+	rule          Rule
+	role          string // empty for a rule of the identity's own
 }
 
-func newGrant(r Rule, role string) grant {
-	g := grant{r, r.Rights, role}
+// allow adds a rule, unless it is about another tenant, as that of a role may be.
+func (w *Who) allow(r Rule, role string) {
+	pattern, own := within(w.Tenant, r.Topic)
+	if !own {
+		return
+	}
+	g := grant{pattern, r.Rights, r.Topic == "*" || r.Topic == w.Tenant+"/*", r, role}
 	if r.Rights&Share != 0 {
 		g.gives |= Read
 	}
-	return g
+	w.grants = append(w.grants, g)
 }
 
 // Same says whether two may do the same.
 func (w *Who) Same(o *Who) bool {
-	return w.Admin == o.Admin && w.Monitor == o.Monitor && slices.Equal(w.grants, o.grants)
+	return w.Tenant == o.Tenant && w.Admin == o.Admin && w.Monitor == o.Monitor && slices.Equal(w.grants, o.grants)
 }
 
-// May says whether somebody may do all of some things to a topic, whose name is the short one.
+// May says whether somebody may do all of some things to a topic. A short name is one of the own tenant.
 func (w *Who) May(rights Rights, topic string) bool {
+	topic, own := within(w.Tenant, topic)
+	if !own {
+		return w.Admin
+	}
 	for i := range w.grants {
 		if rights == 0 {
 			break
@@ -151,18 +179,19 @@ func (w *Who) May(rights Rights, topic string) bool {
 
 // Knows says whether somebody may know that a topic is there: he has a right on it.
 func (w *Who) Knows(topic string) bool {
-	return w.Admin || slices.ContainsFunc(w.grants, func(g grant) bool { return g.covers(topic) })
+	topic, own := within(w.Tenant, topic)
+	return w.Admin || own && slices.ContainsFunc(w.grants, func(g grant) bool { return g.covers(topic) })
 }
 
 // pack puts the names of the rules behind one another, so that a check reads little memory.
 func (w *Who) pack() {
 	var all strings.Builder
 	for i := range w.grants {
-		all.WriteString(w.grants[i].Topic)
+		all.WriteString(w.grants[i].pattern)
 	}
 	for i, text := 0, all.String(); i < len(w.grants); i++ {
-		n := len(w.grants[i].Topic)
-		w.grants[i].Topic, text = text[:n], text[n:]
+		n := len(w.grants[i].pattern)
+		w.grants[i].pattern, text = text[:n], text[n:]
 	}
 }
 
@@ -171,15 +200,19 @@ func (w *Who) Explain(right Rights, topic string) (bool, string) {
 	if w.Admin {
 		return true, "the role " + RoleAdmin + " may do everything"
 	}
+	topic, own := within(w.Tenant, topic)
+	if !own {
+		return false, "the topic is not one of the tenant " + w.Tenant
+	}
 	for i := range w.grants {
 		g := &w.grants[i]
 		if g.gives&right == 0 || !g.covers(topic) {
 			continue
 		}
 		if g.role != "" {
-			return true, "the rule " + g.String() + " of the role " + g.role + " allows it"
+			return true, "the rule " + g.rule.String() + " of the role " + g.role + " allows it"
 		}
-		return true, "the rule " + g.String() + " allows it"
+		return true, "the rule " + g.rule.String() + " allows it"
 	}
 	return false, "no rule allows it"
 }

@@ -76,7 +76,7 @@ func TestOnlyWhatARuleAllowsIsAllowed(t *testing.T) {
 
 func TestBadRulesAreRefused(t *testing.T) {
 	for _, text := range []string{
-		"", ":", "read", "read:", ":orders", "reads:orders", "read,:orders", "read:or*ders", "read:*orders", "read:a/b/c", "read:ord ers",
+		"", ":", "read", "read:", ":orders", "reads:orders", "read,:orders", "read:or*ders", "read:*orders", "read:a/b", "read:a/b*", "read:*/b/c", "read:a//c", "read:a/b/c/d", "read:ord ers",
 		"read:" + strings.Repeat("x", 251), "READ:orders",
 	} {
 		if r, err := ParseRule(text); status.CodeOf(err) != status.InvalidArgument {
@@ -151,7 +151,7 @@ func TestIdentitiesComeBackAsTheyWere(t *testing.T) {
 	if err != nil || cmp.Diff(i, back) != "" {
 		t.Errorf("%v %s", err, cmp.Diff(i, back))
 	}
-	for _, bad := range []string{"", "{}", `{"v":2}`, `{"v":1,"more":1}`, `{"v":1,"allow":["x"]}`, `{"v":1,"tokens":[{"sha256":"ab"}]}`} {
+	for _, bad := range []string{"", "{}", `{"v":3}`, `{"v":1,"more":1}`, `{"v":1,"allow":["x"]}`, `{"v":1,"tokens":[{"sha256":"ab"}]}`} {
 		if i, err := Decode([]byte(bad)); err == nil {
 			t.Errorf("%s is read as %+v", bad, i)
 		}

@@ -2,11 +2,13 @@ package access
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quirelog/quire/status"
@@ -25,7 +27,8 @@ const (
 	MaxTokens = 10
 )
 
-// Identity is somebody, or if it is that of a role, what is allowed to all who have the role.
+// Identity is somebody, or if it is that of a role, what is allowed to all who have the role. A tenant is stored as one
+// that has only a quota.
 type Identity struct {
 	Rules []Rule
 	Roles []string
@@ -33,6 +36,9 @@ type Identity struct {
 	Tokens []Token
 	// External: somebody else says who this is, by a certificate or a token of its own.
 	External bool
+	// Tenant is empty for the default one.
+	Tenant string
+	Quota  Quota
 }
 
 // Token is what is stored of a token.
@@ -66,6 +72,32 @@ func (i *Identity) Check() error {
 	return nil
 }
 
+// CheckScope refuses rights that reach beyond the tenant. It is not for roles, which have none.
+func (i *Identity) CheckScope() error {
+	tenant := cmp.Or(i.Tenant, DefaultTenant)
+	for _, r := range i.Rules {
+		if _, own := within(tenant, r.Topic); !own {
+			return status.New(status.InvalidArgument, "the rule %s is about another tenant than %s: create an identity there, with --tenant", r, tenant)
+		}
+	}
+	admin := slices.Contains(i.Roles, RoleAdmin)
+	switch {
+	case i.Tenant != "" && (admin || slices.Contains(i.Roles, RoleMonitor)):
+		return status.New(status.InvalidArgument, "the roles admin and monitor see all tenants: for all rights in one, say --allow 'write,share,manage:*'")
+	case admin && i.Quota != Quota{}:
+		return status.New(status.InvalidArgument, "an administrator cannot have a quota, which might lock everybody out")
+	}
+	return nil
+}
+
+// Version is the first one of the stored form that can say the identity. Version 2 has tenants, namespaces and quotas.
+func (i *Identity) Version() int {
+	if i.Tenant != "" || i.Quota != (Quota{}) || slices.ContainsFunc(i.Rules, func(r Rule) bool { return strings.Contains(r.Topic, "/") }) {
+		return 2
+	}
+	return 1
+}
+
 // Valid finds the token of a hash, unless it has expired.
 func (i *Identity) Valid(h Hash, now time.Time) (*Token, bool) {
 	found := -1
@@ -90,7 +122,9 @@ type stored struct {
 	Roles   []string      `json:"roles,omitempty"`
 	Tokens  []storedToken `json:"tokens,omitempty"`
 	// External is left out where it is false.
-	External bool `json:"external,omitempty"`
+	External bool              `json:"external,omitempty"`
+	Tenant   string            `json:"tenant,omitempty"`
+	Quota    map[string]uint64 `json:"quota,omitempty"`
 }
 
 type storedToken struct {
@@ -102,7 +136,7 @@ type storedToken struct {
 
 // Encode gives the bytes that are stored of an identity.
 func (i *Identity) Encode() []byte {
-	s := stored{Version: 1, Roles: i.Roles, External: i.External}
+	s := stored{Version: i.Version(), Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values()}
 	for _, r := range i.Rules {
 		s.Rules = append(s.Rules, r.String())
 	}
@@ -128,10 +162,14 @@ func Decode(b []byte) (*Identity, error) {
 	if err := in.Decode(&s); err != nil {
 		return nil, fmt.Errorf("stored rights: %w", err)
 	}
-	if s.Version != 1 {
-		return nil, status.New(status.DataNewer, "stored rights of version %d, this program knows version 1", s.Version)
+	if s.Version != 1 && s.Version != 2 {
+		return nil, status.New(status.DataNewer, "stored rights of version %d, this program knows version 2", s.Version)
 	}
-	i := &Identity{Roles: s.Roles, External: s.External}
+	quota, err := Quota{}.With(s.Quota)
+	if err != nil {
+		return nil, err
+	}
+	i := &Identity{Roles: s.Roles, External: s.External, Tenant: s.Tenant, Quota: quota}
 	for _, text := range s.Rules {
 		r, err := ParseRule(text)
 		if err != nil {
@@ -157,9 +195,12 @@ func Decode(b []byte) (*Identity, error) {
 
 // Who is what an identity of a name may do. role finds the roles that people have made.
 func (i *Identity) Who(name string, role func(string) *Identity) *Who {
-	w := &Who{Name: name, Admin: slices.Contains(i.Roles, RoleAdmin), Monitor: slices.Contains(i.Roles, RoleMonitor)}
+	w := &Who{
+		Name: name, Tenant: cmp.Or(i.Tenant, DefaultTenant),
+		Admin: slices.Contains(i.Roles, RoleAdmin), Monitor: slices.Contains(i.Roles, RoleMonitor),
+	}
 	for _, r := range i.Rules {
-		w.grants = append(w.grants, newGrant(r, ""))
+		w.allow(r, "")
 	}
 	for _, name := range i.Roles {
 		if name == RoleAdmin || name == RoleMonitor {
@@ -167,7 +208,7 @@ func (i *Identity) Who(name string, role func(string) *Identity) *Who {
 		}
 		if r := role(name); r != nil {
 			for _, rule := range r.Rules {
-				w.grants = append(w.grants, newGrant(rule, name))
+				w.allow(rule, name)
 			}
 		}
 	}

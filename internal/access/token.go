@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"hash/crc32"
+	"regexp"
 	"strings"
 
 	"github.com/quirelog/quire/status"
@@ -40,6 +41,13 @@ func HashOf(token string) Hash { return sha256.Sum256([]byte(token)) }
 func (h Hash) ID() string { return hex.EncodeToString(h[:4]) }
 
 func (h Hash) is(other Hash) bool { return subtle.ConstantTimeCompare(h[:], other[:]) == 1 }
+
+var anyToken = regexp.MustCompile(tokenPrefix + "[a-z2-7]{58}")
+
+// Redact replaces the tokens in a text by their ids.
+func Redact(text string) string {
+	return anyToken.ReplaceAllStringFunc(text, func(token string) string { return HashOf(token).ID() })
+}
 
 // Credential joins a name and a token as clients present them, NAME.TOKEN.
 func Credential(name, token string) string { return name + "." + token }

@@ -22,6 +22,7 @@ func (a *app) accessCommand() *cobra.Command {
 	}
 	cmd.AddCommand(
 		a.accessCreateCommand(), a.accessRoleCommand(), a.accessListCommand(), a.accessRevokeCommand(), a.accessExplainCommand(), a.accessCACommand(),
+		a.accessQuotaCommand(),
 	)
 	return cmd
 }
@@ -45,6 +46,7 @@ func (a *app) accessCreateCommand() *cobra.Command {
 	flags.StringArrayVar(&who.Allow, "allow", nil, ruleHelp)
 	flags.StringSliceVar(&who.Roles, "role", nil, "admin, monitor (metrics and the state of the cluster), or one that `quire access role` has made")
 	flags.BoolVar(&who.External, "external", false, "no token: a client certificate (serve --tls-client-ca) or an identity provider (--oidc-issuer) says who it is")
+	flags.StringVar(&who.Tenant, "tenant", "", "the tenant that a new name belongs to; its short names of topics are those of that tenant")
 	spanVar(flags, &expires, "expires", 0, "after how long the token ends, such as 90d; 0 is never")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		who.Name = args[0]
@@ -114,7 +116,7 @@ func (a *app) accessListCommand() *cobra.Command {
 			if a.json {
 				return nil
 			}
-			return a.table("NAME ROLES ALLOWED TOKENS", rows)
+			return a.table("NAME ROLES ALLOWED TOKENS TENANT QUOTA", rows)
 		})
 	})
 	return cmd
@@ -137,7 +139,7 @@ func accessRow(who *client.Access) []string {
 			tokens[i] += " until " + t.Expires.UTC().Format(time.RFC3339)
 		}
 	}
-	return []string{name, strings.Join(who.Roles, " "), strings.Join(who.Allow, " "), strings.Join(tokens, ", ")}
+	return []string{name, strings.Join(who.Roles, " "), strings.Join(who.Allow, " "), strings.Join(tokens, ", "), who.Tenant, formatQuota(who.Quota)}
 }
 
 type tokenOut struct {
@@ -154,11 +156,13 @@ type accessOut struct {
 	Allow  []string   `json:"allow,omitempty"`
 	Tokens []tokenOut `json:"tokens,omitempty"`
 	// External: a certificate says who it is.
-	External bool `json:"external,omitempty"`
+	External bool         `json:"external,omitempty"`
+	Tenant   string       `json:"tenant,omitempty"`
+	Quota    client.Quota `json:"quota,omitempty"`
 }
 
 func accessOf(who *client.Access) accessOut {
-	out := accessOut{Name: who.Name, Role: who.Role, Roles: who.Roles, Allow: who.Allow, External: who.External}
+	out := accessOut{Name: who.Name, Role: who.Role, Roles: who.Roles, Allow: who.Allow, External: who.External, Tenant: who.Tenant, Quota: who.Quota}
 	for _, t := range who.Tokens {
 		one := tokenOut{ID: t.ID, Created: t.Created.UTC()}
 		if !t.Expires.IsZero() {

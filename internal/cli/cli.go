@@ -99,7 +99,7 @@ func (a *app) root() *cobra.Command {
 		a.groupCommand(),
 		a.queueCommand(),
 		a.completesTopic(a.whyCommand(), cobra.ShellCompDirectiveNoFileComp),
-		a.accessCommand(),
+		a.accessCommand(), a.tenantCommand(),
 		a.versionCommand(),
 	)
 	addCompletion(root)

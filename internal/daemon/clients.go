@@ -53,7 +53,7 @@ func (c clients) native(claim transport.Claim) (native.Login, error) {
 	if err != nil {
 		return native.Login{}, err
 	}
-	return native.Login{Broker: forNative{s.Broker}, Over: s.Over, Done: s.Close}, nil
+	return native.Login{Broker: forNative{s.Broker}, Meter: s.Broker.Meter(), Over: s.Over, Done: s.Close}, nil
 }
 
 func (c clients) http(claim transport.Claim) (httpfront.Login, error) {
@@ -64,6 +64,7 @@ func (c clients) http(claim transport.Claim) (httpfront.Login, error) {
 	who := s.Broker.Who()
 	return httpfront.Login{
 		Broker: s.Broker, Coordinator: s.Broker, Monitor: who.Monitor, Admin: who.Admin, Over: s.Over, Done: s.Close,
+		Tenant: who.Tenant, Meter: s.Broker.Meter(),
 	}, nil
 }
 
@@ -72,7 +73,7 @@ func (c clients) redis(claim transport.Claim) (redis.Login, error) {
 	if err != nil {
 		return redis.Login{}, err
 	}
-	return redis.Login{Over: s.Over, Done: s.Close, May: func(change bool, topic string) error {
+	return redis.Login{Tenant: s.Broker.Who().Tenant, Meter: s.Broker.Meter(), Over: s.Over, Done: s.Close, May: func(change bool, topic string) error {
 		if change {
 			return s.Broker.May(access.Write, topic)
 		}

@@ -22,9 +22,9 @@ const patience = time.Minute
 
 // running is a daemon on a file system in memory.
 type running struct {
-	native, http string
-	stop         context.CancelFunc
-	ended        chan error
+	native, http, redis string
+	stop                context.CancelFunc
+	ended               chan error
 }
 
 // start runs a daemon and waits until it is ready.
@@ -38,7 +38,10 @@ func run(t *testing.T, cfg Config) *running {
 	ctx, stop := context.WithCancel(t.Context())
 	r := &running{stop: stop, ended: make(chan error, 1)}
 	ready := make(chan struct{})
-	cfg.Ready = func(native, http, _ net.Addr) {
+	cfg.Ready = func(native, http, redis net.Addr) {
+		if redis != nil {
+			r.redis = redis.String()
+		}
 		r.native, r.http = native.String(), http.String()
 		close(ready)
 	}

@@ -33,7 +33,7 @@ func (d *daemon) serve() (err error) {
 	}
 	d.guard = guard.New(guarded)
 	known := clients{d.guard, d.broker, d.coordinator, &d.current}
-	for _, open := range []func(clients) error{d.openHTTP, d.openNative, d.openRedis} {
+	for _, open := range []func(clients) error{d.openGuard, d.openHTTP, d.openNative, d.openRedis} {
 		if err := open(known); err != nil {
 			d.guard.Close()
 			d.coordinator.Close()
@@ -48,6 +48,16 @@ func (d *daemon) serve() (err error) {
 		d.run("redis", func() error { return d.redis.Serve(d.redisListener) })
 	}
 	return nil
+}
+
+// openGuard has the guard tell what it sees: in the audit topic, and as metrics.
+func (d *daemon) openGuard(c clients) error {
+	name := ""
+	if d.cfg.Cluster != nil {
+		name = d.cfg.Cluster.Name
+	}
+	c.guard.PublishAudit(c.broker, name)
+	return d.cfg.Node.Registry.Register(c.guard.Metrics())
 }
 
 func (d *daemon) openHTTP(c clients) error {

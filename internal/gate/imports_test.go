@@ -15,7 +15,7 @@ import (
 var importTable = [][]string{
 	{"record", "status", "internal/ident", "internal/tasks"},
 	{"internal/keyspace", "internal/varint", "internal/jsonl", "internal/faultfs", "internal/catalog/catalogpb", "internal/wire/quirev1", "internal/peer/peerpb", "internal/access", "internal/transport", "internal/provider"},
-	{"internal/batch", "internal/lineage"},
+	{"internal/batch", "internal/lineage", "internal/quota"},
 	{"internal/catalog", "internal/producers", "internal/wire", "internal/segment", "internal/reading/keytable"},
 	{"internal/consensus", "internal/quorum", "internal/peer", "internal/reading/cache", "internal/reading/counter", "internal/reading/history", "internal/reading/group", "internal/reading/queue", "internal/durablestream", "internal/redisstream"},
 	{"internal/control", "internal/leader", "internal/reconcile", "internal/replica", "internal/stream", "internal/sim/keyhistory", "internal/sim/world"},

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/quirelog/quire/internal/access"
 	"github.com/quirelog/quire/status"
 )
 
@@ -22,6 +23,8 @@ const (
 	// second, after the first ones, and the rest is counted.
 	refusalsPerSecond = 10
 	refusalsAtOnce    = 100
+	// maxAbout bounds the text of a client in an event. The longest name of a topic fits.
+	maxAbout = 750
 )
 
 // Event is what somebody has done or was refused.
@@ -51,11 +54,14 @@ type Audit struct {
 	refusals *rate.Limiter
 	left     int
 	failed   bool
+	// backlog has the lines that wait for the audit topic.
+	backlog backlog
 }
 
 // OpenAudit goes on with the file at path, which only its owner reads.
 func OpenAudit(path string, clock func() time.Time, log *slog.Logger) (*Audit, error) {
 	a := &Audit{path: path, clock: clock, log: log, refusals: rate.NewLimiter(refusalsPerSecond, refusalsAtOnce)}
+	a.backlog.lines = make(chan []byte, maxBacklog)
 	if err := a.open(); err != nil {
 		return nil, status.New(status.DataReadOnly, "cannot write the audit log: %w", err)
 	}
@@ -101,8 +107,11 @@ func (a *Audit) note(e Event, err error) {
 	} else {
 		e.Left, a.left = a.left, 0
 	}
+	e.Who, e.About = access.Redact(e.Who), access.Redact(e.About)
+	e.About = e.About[:min(len(e.About), maxAbout)]
 	line, _ := json.Marshal(e) // it has strings, a time and a number
 	err = a.write(append(line, '\n'))
+	a.backlog.add(line)
 	if err != nil && !a.failed {
 		a.log.Error("the audit log cannot be written", "file", a.path, "err", err)
 	}
@@ -122,6 +131,8 @@ func (a *Audit) write(line []byte) error {
 		}
 	}
 	n, err := a.file.Write(line)
-	a.size += int64(n)
+	if err == nil || a.file.Truncate(a.size) != nil { // a full disk leaves no half line
+		a.size += int64(n)
+	}
 	return err
 }

@@ -2,7 +2,10 @@ package guard
 
 import (
 	"context"
+	"slices"
 	"strings"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/quirelog/quire/internal/access"
 	"github.com/quirelog/quire/internal/batch"
@@ -10,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/keys"
 	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/node"
+	"github.com/quirelog/quire/internal/quota"
 	"github.com/quirelog/quire/internal/stream"
 	"github.com/quirelog/quire/internal/topics"
 	"github.com/quirelog/quire/internal/wire"
@@ -25,20 +29,47 @@ type Broker struct {
 	coord Coordinator
 	who   *access.Who
 	from  string
+	meter quota.Meter
 }
 
 // Who is the one that may use it.
 func (l *Broker) Who() *access.Who { return l.who }
 
+// Meter holds the client to its quotas. The servers have it admit requests and count what is read; writes are
+// counted here.
+func (l *Broker) Meter() quota.Meter { return l.meter }
+
+// same says whether the client has the same rights and quotas in another book.
+func (l *Broker) same(who *access.Who, in *book) bool {
+	return who.Same(l.who) && slices.Equal(in.meter(who), l.meter)
+}
+
 // May says nil if the client may do something to a topic. Whoever has no right on it is told what everybody is told
 // of a topic that is not there.
 func (l *Broker) May(right access.Rights, topic string) error {
-	if strings.IndexByte(topic, '/') < 0 && l.who.May(right, topic) {
+	if l.who.May(right, topic) {
 		return nil
 	}
-	err := l.refusal(right, topic)
-	if err != nil {
-		l.note(right.String(), topic, err)
+	err := l.knows(&topic)
+	if err == nil {
+		err = status.New(status.NotPermitted, "%s has no right to %s topic %q", l.who.Name, right, topic)
+	}
+	return l.note(right.String(), topic, err)
+}
+
+// reach is May, and replaces the client's name of the topic by the broker's.
+func (l *Broker) reach(right access.Rights, topic *string) error {
+	err := l.May(right, *topic)
+	*topic = l.who.Resolve(*topic)
+	return err
+}
+
+// knows is reach for any right.
+func (l *Broker) knows(topic *string) error {
+	*topic = l.who.Resolve(*topic)
+	name, err := catalog.ParseName(*topic)
+	if err == nil && !l.who.Knows(*topic) {
+		err = status.New(status.TopicNotFound, "there is no topic %q", name.Short())
 	}
 	return err
 }
@@ -49,24 +80,10 @@ func (l *Broker) note(action, about string, err error) error {
 	return err
 }
 
-func (l *Broker) refusal(right access.Rights, topic string) error {
-	name, err := catalog.ParseName(topic)
-	switch {
-	case err != nil:
-		return err
-	case l.who.May(right, name.Short()):
-		return nil
-	case !l.who.Knows(name.Short()):
-		return status.New(status.TopicNotFound, "there is no topic %q", name.Short())
-	}
-	return status.New(status.NotPermitted, "%s has no right to %s topic %q", l.who.Name, right, name.Short())
-}
-
-// knows says nil if the client has any right on a topic.
-func (l *Broker) knows(topic string) error {
-	name, err := catalog.ParseName(topic)
-	if err == nil && !l.who.Knows(name.Short()) {
-		err = status.New(status.TopicNotFound, "there is no topic %q", name.Short())
+// discreet keeps the refusal of a cursor from naming the topic that issued it, which may be one of others.
+func (l *Broker) discreet(err error) error {
+	if code := status.CodeOf(err); !l.who.Admin && (code == status.CursorInvalid || code == status.CursorTopicGone) {
+		return status.New(code, "%s", status.Lookup(code).What)
 	}
 	return err
 }
@@ -85,88 +102,122 @@ func (l *Broker) Lead(f func())                            { l.b.Lead(f) }
 func (l *Broker) Brokers() (node.Brokers, <-chan struct{}) { return l.b.Brokers() }
 
 func (l *Broker) Lookup(name string) (*topics.Topic, error) {
-	if err := l.knows(name); err != nil {
+	if l.audits(name) {
+		return openAuditTopic(l.g.running, l.b)
+	}
+	if err := l.knows(&name); err != nil {
 		return nil, err
 	}
 	return l.b.Lookup(name)
 }
 
 func (l *Broker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
-	if err := l.May(access.Write, req.Topic); err != nil {
+	if err := l.reach(access.Write, &req.Topic); err != nil {
 		done(leader.Result{}, err)
 		return
+	}
+	if l.meter != nil {
+		h, _ := batch.ParseHeader(req.Batch) // the broker refuses a damaged one
+		l.meter.CountWrite(int(min(h.Count, batch.MaxRecords)), len(req.Batch))
 	}
 	l.b.Produce(req, done)
 }
 
 func (l *Broker) WriteKey(w leader.KeyWrite, done func(keys.KeyResult, error)) {
-	if err := l.May(access.Write, w.Topic); err != nil {
+	if err := l.reach(access.Write, &w.Topic); err != nil {
 		done(keys.KeyResult{}, err)
 		return
 	}
+	l.meter.CountWrite(1, len(w.Key)+len(w.Value))
 	l.b.WriteKey(w, done)
 }
 
 func (l *Broker) ReadKeyNow(q keys.KeyRead) (keys.KeyValue, bool) {
-	if l.May(access.Read, q.Topic) != nil {
+	if !l.who.May(access.Read, q.Topic) {
 		return keys.KeyValue{}, false // ReadKey says why
 	}
+	q.Topic = l.who.Resolve(q.Topic)
 	return l.b.ReadKeyNow(q)
 }
 
 func (l *Broker) ReadKey(ctx context.Context, q keys.KeyRead) (keys.KeyValue, error) {
-	if err := l.May(access.Read, q.Topic); err != nil {
+	if err := l.reach(access.Read, &q.Topic); err != nil {
 		return keys.KeyValue{}, err
 	}
 	return l.b.ReadKey(ctx, q)
 }
 
 func (l *Broker) ScanKeys(ctx context.Context, q keys.KeyScan) (keys.KeyPage, error) {
-	if err := l.May(access.Read, q.Topic); err != nil {
+	if err := l.reach(access.Read, &q.Topic); err != nil {
 		return keys.KeyPage{}, err
 	}
 	return l.b.ScanKeys(ctx, q)
 }
 
 func (l *Broker) Fetch(ctx context.Context, req stream.FetchRequest) (stream.Delivery, error) {
-	if err := l.May(access.Read, req.Topic); err != nil {
+	if err := l.reach(access.Read, &req.Topic); err != nil {
 		return stream.Delivery{}, err
 	}
-	return l.b.Fetch(ctx, req)
+	if l.audits(req.Topic) {
+		t, err := openAuditTopic(ctx, l.b)
+		if err != nil {
+			return stream.Delivery{}, err
+		}
+		return t.Log().Fetch(ctx, req)
+	}
+	d, err := l.b.Fetch(ctx, req)
+	return d, l.discreet(err)
 }
 
 func (l *Broker) Subscribe(ctx context.Context, req stream.SubscribeRequest) (*stream.Subscription, error) {
-	if err := l.May(access.Read, req.Topic); err != nil {
+	if err := l.reach(access.Read, &req.Topic); err != nil {
 		return nil, err
 	}
-	return l.b.Subscribe(ctx, req)
+	if l.audits(req.Topic) {
+		t, err := openAuditTopic(ctx, l.b)
+		if err != nil {
+			return nil, err
+		}
+		return t.Log().Subscribe(ctx, req)
+	}
+	s, err := l.b.Subscribe(ctx, req)
+	return s, l.discreet(err)
 }
 
 func (l *Broker) OpenProducer(topic, name string) (id batch.ProducerID, session uint64, err error) {
-	if err := l.May(access.Write, topic); err != nil {
+	if err := l.reach(access.Write, &topic); err != nil {
 		return id, 0, err
 	}
 	return l.b.OpenProducer(topic, name)
 }
 
 func (l *Broker) CloseProducer(topic string, id batch.ProducerID, session uint64) error {
-	if err := l.May(access.Write, topic); err != nil {
+	if err := l.reach(access.Write, &topic); err != nil {
 		return err
 	}
 	return l.b.CloseProducer(topic, id, session)
 }
 
 func (l *Broker) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error) {
-	if err := l.May(access.Manage, name); status.CodeOf(err) == status.TopicNotFound {
+	if err := l.reach(access.Manage, &name); status.CodeOf(err) == status.TopicNotFound {
 		return topics.TopicInfo{}, status.New(status.NotPermitted, "%s has no right to manage a topic of this name", l.who.Name)
 	} else if err != nil {
 		return topics.TopicInfo{}, err
 	}
-	t, err := l.b.CreateTopic(ctx, name, typ, settings)
+	var t topics.TopicInfo
+	err := l.meter.CreateTopic(ctx, func() (err error) {
+		t, err = l.b.CreateTopic(ctx, name, typ, settings)
+		return err
+	})
+	if status.CodeOf(err) == status.Quota {
+		if _, missing := l.b.Lookup(name); missing == nil { // programs create their topics at each start
+			err = status.New(status.TopicExists, "topic %s exists", name)
+		}
+	}
 	return t, l.note("create topic", name, err)
 }
 
-// ListTopics lists those that the client may know of. It looks on until it has found enough of them.
+// ListTopics lists those that the client may know of.
 func (l *Broker) ListTopics(ctx context.Context, internal bool, after string, limit int) (list []topics.TopicInfo, more bool, err error) {
 	if l.who.Admin {
 		return l.b.ListTopics(ctx, internal, after, limit)
@@ -174,19 +225,20 @@ func (l *Broker) ListTopics(ctx context.Context, internal bool, after string, li
 	if limit <= 0 || limit > maxList {
 		limit = maxList
 	}
-	for more = true; more && len(list) <= limit; {
-		var page []topics.TopicInfo
-		if page, more, err = l.b.ListTopics(ctx, false, after, 0); err != nil {
+	var from catalog.Name
+	if after != "" {
+		if from, err = catalog.ParseName(l.who.Resolve(after)); err != nil {
 			return nil, false, err
 		}
-		for i := range page {
-			if after = page[i].Name; l.who.Knows(after) {
-				list = append(list, page[i])
-			}
-		}
 	}
-	if len(list) > limit {
-		return list[:limit], true, nil
+	for _, t := range l.b.TopicsOf(l.who.Tenant) {
+		if t.Name.Compare(from) <= 0 || !l.who.Knows(t.Name.Short()) {
+			continue
+		}
+		if len(list) == limit {
+			return list, true, nil
+		}
+		list = append(list, topics.TopicInfo{Name: t.Name.Short(), ID: t.ID, Type: t.Type, Settings: t.Settings, Created: t.Created})
 	}
 	return list, false, nil
 }
@@ -195,7 +247,7 @@ func (l *Broker) ListTopics(ctx context.Context, internal bool, after string, li
 const maxList = 1000
 
 func (l *Broker) DescribeTopic(ctx context.Context, name string) (topics.TopicDescription, error) {
-	if err := l.knows(name); err != nil {
+	if err := l.knows(&name); err != nil {
 		return topics.TopicDescription{}, err
 	}
 	d, err := l.b.DescribeTopic(ctx, name)
@@ -214,7 +266,7 @@ func (l *Broker) withoutKeys(d *topics.TopicDescription) {
 }
 
 func (l *Broker) AlterTopic(ctx context.Context, name string, changes map[string]string) (topics.TopicInfo, error) {
-	if err := l.May(access.Manage, name); err != nil {
+	if err := l.reach(access.Manage, &name); err != nil {
 		return topics.TopicInfo{}, err
 	}
 	t, err := l.b.AlterTopic(ctx, name, changes)
@@ -223,7 +275,7 @@ func (l *Broker) AlterTopic(ctx context.Context, name string, changes map[string
 
 // managed does something to a topic that only those may who manage it.
 func (l *Broker) managed(ctx context.Context, what, name string, do func(context.Context, string) error) error {
-	if err := l.May(access.Manage, name); err != nil {
+	if err := l.reach(access.Manage, &name); err != nil {
 		return err
 	}
 	return l.note(what, name, do(ctx, name))
@@ -304,10 +356,8 @@ func (l *Broker) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1
 	switch {
 	case status.CodeOf(err) == status.NotPermitted:
 		return m, l.note("administer access", q.Name, err)
-	case q.Action == quirev1.AccessRequest_ACTION_CREATE:
-		return m, l.note("create access", q.Name, err)
-	case q.Action == quirev1.AccessRequest_ACTION_REVOKE:
-		return m, l.note("revoke access", strings.TrimSpace(q.Name+" "+q.Token), err)
+	case changeOf(q) != "":
+		return m, l.note(changeOf(q), strings.TrimSpace(q.Name+" "+q.Token), err)
 	}
 	return m, err
 }
@@ -327,11 +377,15 @@ func (l *Broker) Ask(ctx context.Context, t wire.Type, m wire.Message) (wire.Mes
 	if err := l.May(right, about.GetTopic()); err != nil {
 		return nil, err
 	}
+	if name := l.who.Resolve(about.GetTopic()); name != about.GetTopic() {
+		fields := m.ProtoReflect()
+		fields.Set(fields.Descriptor().Fields().ByName("topic"), protoreflect.ValueOfString(name))
+	}
 	answer, err := l.coord.Ask(ctx, t, m)
 	if right == access.Manage {
 		_ = l.note(actionOf(t), about.GetTopic(), err)
 	}
-	return answer, err
+	return answer, l.discreet(err)
 }
 
 // actionOf is what a request that changes a group or a queue does.

@@ -111,13 +111,18 @@ func (b *book) keepsAdmin(name string, next *access.Identity) error {
 // Ask answers a request about who may do what. who is nil for somebody who may do all.
 func (g *Guard) Ask(ctx context.Context, who *access.Who, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
 	own := who != nil && q.Action == quirev1.AccessRequest_ACTION_EXPLAIN && (q.Name == "" || q.Name == who.Name)
-	if who != nil && !who.Admin && !own {
+	if who != nil && !who.Admin && !own && q.Action != quirev1.AccessRequest_ACTION_LIST_TENANTS {
 		return nil, status.New(status.NotPermitted, "only administrators may see and change who may do what")
 	}
 	if own && q.Name == "" {
 		q.Name = who.Name
 	}
 	answer := &quirev1.AccessResponse{Asked: g.asks}
+	if changeOf(q) != "" { // it may be about something that another node has made a moment ago
+		if err := g.catalog.SyncCatalog(ctx); err != nil {
+			return nil, err
+		}
+	}
 	switch q.Action {
 	case quirev1.AccessRequest_ACTION_LIST:
 		answer.Identities = g.book.Load().list()
@@ -128,8 +133,35 @@ func (g *Guard) Ask(ctx context.Context, who *access.Who, q *quirev1.AccessReque
 		return answer, g.create(ctx, q, answer)
 	case quirev1.AccessRequest_ACTION_REVOKE:
 		return answer, g.revoke(ctx, q)
+	case quirev1.AccessRequest_ACTION_SET_QUOTA:
+		return answer, g.setQuota(ctx, q)
+	case quirev1.AccessRequest_ACTION_CREATE_TENANT:
+		return answer, g.createTenant(ctx, q)
+	case quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA:
+		return answer, g.setTenantQuota(ctx, q)
+	case quirev1.AccessRequest_ACTION_DELETE_TENANT:
+		return answer, g.deleteTenant(ctx, q.Name)
+	case quirev1.AccessRequest_ACTION_LIST_TENANTS:
+		answer.Tenants = g.listTenants(ctx, who)
+		return answer, nil
 	}
 	return nil, status.New(status.NotSupported, "this broker does not know action %d about access: upgrade it", q.Action)
+}
+
+// changeOf is what the audit log calls a request; empty for one that changes nothing.
+func changeOf(q *quirev1.AccessRequest) string {
+	return map[quirev1.AccessRequest_Action]string{
+		quirev1.AccessRequest_ACTION_CREATE:           "create access",
+		quirev1.AccessRequest_ACTION_REVOKE:           "revoke access",
+		quirev1.AccessRequest_ACTION_SET_QUOTA:        "set quota",
+		quirev1.AccessRequest_ACTION_CREATE_TENANT:    "create tenant",
+		quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA: "set tenant quota",
+		quirev1.AccessRequest_ACTION_DELETE_TENANT:    "delete tenant",
+	}[q.Action]
+}
+
+func nobody(name string) error {
+	return status.New(status.InvalidArgument, "there is no %q: see `quire access list`", access.Redact(name))
 }
 
 func entryName(q *quirev1.AccessRequest) string {
@@ -161,9 +193,14 @@ func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *qu
 	return g.change(ctx, func(b *book) (catalog.Access, error) {
 		next := access.Identity{Rules: rules, Roles: q.Roles}
 		if e := b.entries[name]; e != nil {
-			if next.Tokens = e.identity.Tokens; len(rules)+len(q.Roles) == 0 {
+			next.Tokens, next.Tenant, next.Quota = e.identity.Tokens, e.identity.Tenant, e.identity.Quota
+			if len(rules)+len(q.Roles) == 0 {
 				next = *e.identity
 			}
+		}
+		var err error
+		if next.Quota, err = next.Quota.With(q.Quota); err != nil {
+			return catalog.Access{}, err
 		}
 		if len(next.Rules)+len(next.Roles) == 0 {
 			return catalog.Access{}, status.New(status.InvalidArgument, "%s may do nothing yet: say what it may do, such as --allow read,write:orders.*", q.Name)
@@ -177,10 +214,10 @@ func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *qu
 			answer.Login = access.Credential(q.Name, g.newToken(&next, time.Duration(min(q.ExpiresS, maxLife))*time.Second))
 		}
 		answer.Pin = b.authority.Pin()
-		if err := cmp.Or(next.Check(), b.keepsAdmin(name, &next)); err != nil {
+		if err := cmp.Or(b.join(&next, q), b.keepsAdmin(name, &next)); err != nil {
 			return catalog.Access{}, err
 		}
-		return catalog.Access{Name: name, Value: next.Encode()}, nil
+		return g.put(name, &next)
 	})
 }
 
@@ -188,11 +225,13 @@ func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *qu
 const maxLife = 100 * 365 * 24 * 3600
 
 func (g *Guard) revoke(ctx context.Context, q *quirev1.AccessRequest) error {
+	// The token itself, given in the place of its id, must come into no error and no audit log.
+	q.Token = access.Redact(q.Token)
 	name := entryName(q)
 	return g.change(ctx, func(b *book) (catalog.Access, error) {
 		e := b.entries[name]
 		if e == nil {
-			return catalog.Access{}, status.New(status.InvalidArgument, "there is no %q: see `quire access list`", q.Name)
+			return catalog.Access{}, nobody(q.Name)
 		}
 		if q.Token == "" {
 			return catalog.Access{Name: name}, b.keepsAdmin(name, nil)
@@ -211,8 +250,7 @@ func (g *Guard) explain(q *quirev1.AccessRequest, answer *quirev1.AccessResponse
 	if err != nil {
 		return err
 	}
-	topic, err := catalog.ParseName(q.Topic)
-	if err != nil {
+	if _, err := catalog.ParseName(q.Topic); err != nil {
 		return err
 	}
 	e := g.book.Load().entries[anIdentity+q.Name]
@@ -220,7 +258,7 @@ func (g *Guard) explain(q *quirev1.AccessRequest, answer *quirev1.AccessResponse
 		answer.Why = "there is nobody of that name"
 		return nil
 	}
-	answer.Allowed, answer.Why = e.who.Explain(right, topic.Short())
+	answer.Allowed, answer.Why = e.who.Explain(right, q.Topic)
 	return nil
 }
 
@@ -228,7 +266,10 @@ func (b *book) list() (all []*quirev1.Identity) {
 	for _, key := range slices.Sorted(maps.Keys(b.entries)) {
 		i := b.entries[key].identity
 		kind, name, _ := strings.Cut(key, "/")
-		m := &quirev1.Identity{Name: name, Role: kind+"/" == aRole, Roles: i.Roles, External: i.External}
+		if kind+"/" == aTenant {
+			continue
+		}
+		m := &quirev1.Identity{Name: name, Role: kind+"/" == aRole, Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values()}
 		for _, r := range i.Rules {
 			m.Allow = append(m.Allow, r.String())
 		}

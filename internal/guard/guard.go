@@ -13,13 +13,17 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/quirelog/quire/internal/access"
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/node"
 	"github.com/quirelog/quire/internal/provider"
+	"github.com/quirelog/quire/internal/quota"
 	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/status"
 )
 
 // Catalog has who may do what: a [node.Broker].
@@ -29,6 +33,13 @@ type Catalog interface {
 	AccessEntries() ([]*catalog.Access, ident.Incarnation, <-chan struct{})
 	// PutAccess changes an entry. It is a catalog.ErrConflict if before is not the token of the last change.
 	PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error
+	// SyncCatalog returns when all changes that were made before the call are known here.
+	SyncCatalog(ctx context.Context) error
+	// Needs refuses what nodes of an older version do not know.
+	Needs(level int, what string) error
+	// TopicsOf lists the topics of a tenant, and StoredBytes measures topics.
+	TopicsOf(tenant string) []*catalog.Topic
+	StoredBytes(ctx context.Context, list []*catalog.Topic) uint64
 }
 
 // Provider is an identity provider.
@@ -64,8 +75,12 @@ type Guard struct {
 	// used has the sessions whose token was not used today before.
 	used chan *Session
 
-	stop  context.CancelFunc
-	tasks sync.WaitGroup
+	// hits counts the requests that a quota has slowed or refused.
+	hits *prometheus.CounterVec
+
+	running context.Context
+	stop    context.CancelFunc
+	tasks   sync.WaitGroup
 }
 
 // Config is what a Guard is told.
@@ -87,12 +102,12 @@ type Config struct {
 func New(cfg Config) *Guard {
 	g := &Guard{
 		catalog: cfg.Catalog, clock: cfg.Clock, log: cfg.Log, certs: cfg.Certificates, asks: cfg.Asks, audit: cfg.Audit, provider: cfg.Provider, sessions: map[*Session]struct{}{},
-		used: make(chan *Session, 100),
+		used: make(chan *Session, 100), hits: newHits(),
 	}
 	g.book.Store(&book{})
 	changed := g.learn()
 	ctx, stop := context.WithCancel(context.Background())
-	g.stop = stop
+	g.running, g.stop = ctx, stop
 	g.tasks.Go(func() {
 		for {
 			select {
@@ -127,6 +142,7 @@ func (g *Guard) learn() <-chan struct{} {
 		return changed
 	}
 	next := read(old, entries, token, g.log)
+	g.openAccounts(next, old)
 	g.book.Store(next)
 	if next.authority != nil && (old.authority == nil || next.authority.Pin() != old.authority.Pin()) {
 		g.certs.Use(next.authority)
@@ -134,7 +150,7 @@ func (g *Guard) learn() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for s := range g.sessions {
-		if who, _, err := next.find(s.name, s.token, g.clock()); err != nil || !who.Same(s.Broker.who) {
+		if who, _, err := next.find(s.name, s.token, g.clock()); err != nil || !s.Broker.same(who, next) {
 			s.end()
 		}
 	}
@@ -160,7 +176,9 @@ type Session struct {
 func (g *Guard) Login(claim transport.Claim, b *node.Broker, c Coordinator) (*Session, error) {
 	s, err := g.login(claim, b, c)
 	if err != nil {
-		g.throttle.Refused(claim.From, g.clock())
+		if status.CodeOf(err) != status.Quota {
+			g.throttle.Refused(claim.From, g.clock())
+		}
 		name, _, _ := access.ParseCredential(claim.Login)
 		g.audit.note(Event{Who: name, From: claim.From, Action: "log in"}, err)
 	}
@@ -190,21 +208,25 @@ func (g *Guard) login(claim transport.Claim, b *node.Broker, c Coordinator) (*Se
 	// Under the lock, so that a change which this look does not see ends the session.
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	now := g.clock()
-	who, expires, err := g.book.Load().find(s.name, s.token, now)
+	now, book := g.clock(), g.book.Load()
+	who, expires, err := book.find(s.name, s.token, now)
 	if err != nil {
+		return nil, err
+	}
+	meter := book.meter(who)
+	if err := meter.Connect(); err != nil {
 		return nil, err
 	}
 	if !ends.IsZero() {
 		expires = ends
 	}
-	if s.Broker = (&Broker{g, b, c, who, claim.From}); expires.IsZero() {
+	if s.Broker = (&Broker{g, b, c, who, claim.From, meter}); expires.IsZero() {
 		s.Over, s.end = context.WithCancel(context.Background())
 	} else {
 		s.Over, s.end = context.WithTimeout(context.Background(), expires.Sub(now))
 	}
 	g.sessions[s] = struct{}{}
-	if s.token != nil && g.book.Load().isNew(s.name, *s.token, now) {
+	if s.token != nil && book.isNew(s.name, *s.token, now) {
 		select {
 		case g.used <- s:
 		default: // it comes again
@@ -218,7 +240,10 @@ func (s *Session) Close() {
 	s.end()
 	s.guard.mu.Lock()
 	defer s.guard.mu.Unlock()
-	delete(s.guard.sessions, s)
+	if _, open := s.guard.sessions[s]; open {
+		delete(s.guard.sessions, s)
+		s.Broker.meter.Disconnect()
+	}
 }
 
 // book is who there is. It does not change.
@@ -235,6 +260,8 @@ type entry struct {
 	from     *catalog.Access
 	identity *access.Identity
 	who      *access.Who
+	// account is nil without a quota.
+	account *quota.Account
 }
 
 // The names of entries.
@@ -242,6 +269,7 @@ const (
 	theAuthority = "authority"
 	anIdentity   = "identity/"
 	aRole        = "role/"
+	aTenant      = access.TenantEntry
 )
 
 // read reads the entries of the catalog; those that are as they were, it takes from the book before.
@@ -299,7 +327,7 @@ func (b *book) known(names []string) string {
 // find says who has a token now, and when that expires. Without a token somebody else vouches for the name.
 func (b *book) find(name string, token *access.Hash, now time.Time) (*access.Who, time.Time, error) {
 	e := b.entries[anIdentity+name]
-	if e == nil {
+	if e == nil || !b.hasTenant(e.who.Tenant) {
 		return nil, time.Time{}, access.ErrLogin
 	}
 	if token == nil {

@@ -24,6 +24,8 @@ type shared struct {
 	state   *catalog.State
 	changed chan struct{}
 	tokens  byte
+	// old: a node is of an earlier version.
+	old bool
 }
 
 func newShared() *shared { return &shared{state: catalog.New(), changed: make(chan struct{})} }
@@ -46,6 +48,17 @@ func (s *shared) PutAccess(_ context.Context, entry catalog.Access, before ident
 	s.changed = make(chan struct{})
 	return nil
 }
+
+func (s *shared) Needs(_ int, what string) error {
+	if s.old {
+		return status.New(status.NotSupported, "%s", what)
+	}
+	return nil
+}
+
+func (*shared) SyncCatalog(context.Context) error                    { return nil }
+func (*shared) TopicsOf(string) []*catalog.Topic                     { return nil }
+func (*shared) StoredBytes(context.Context, []*catalog.Topic) uint64 { return 0 }
 
 func open(t *testing.T, s *shared) *Guard {
 	t.Helper()
@@ -265,7 +278,7 @@ func TestWhatCannotBeReadStays(t *testing.T) {
 		anIdentity + "ann": {Action: quirev1.AccessRequest_ACTION_CREATE, Name: "ann", Allow: []string{"read:orders"}},
 	} {
 		s := newShared()
-		if err := s.PutAccess(t.Context(), catalog.Access{Name: name, Value: []byte(`{"v":2}`)}, ident.Incarnation{}); err != nil {
+		if err := s.PutAccess(t.Context(), catalog.Access{Name: name, Value: []byte(`{"v":3}`)}, ident.Incarnation{}); err != nil {
 			t.Fatal(err)
 		}
 		g := open(t, s)

@@ -44,11 +44,11 @@ export class Connection {
 				signal?.throwIfAborted();
 				error = e instanceof QuireError ? e : unanswered(e);
 			}
-			if (!error.again || (error.unknown && !repeatable) || Date.now() + pause > until) {
+			if (!error.again || (error.unknown && !repeatable) || Date.now() + error.retryAfter + pause > until) {
 				throw error;
 			}
 			this.#at++;
-			await sleep(pause * (0.5 + Math.random() / 2), signal);
+			await sleep(error.retryAfter + pause * (0.5 + Math.random() / 2), signal);
 		}
 	}
 

@@ -13,6 +13,8 @@ interface Problem {
 /** A refusal of a broker, or that none has answered. docs/errors.md lists the codes. */
 export class QuireError extends Error {
 	override readonly name = 'QuireError';
+	/** With the code quota: after how many milliseconds to try again; 0 if waiting does not help. */
+	retryAfter = 0;
 
 	constructor(
 		/** One of the table of codes, such as topic_not_found. */
@@ -39,9 +41,13 @@ export class QuireError extends Error {
 		} catch {
 			// What is between here and the broker may answer as well, with anything.
 		}
-		return new QuireError(
+		const error = new QuireError(
 			problem.code ?? 'unavailable', problem.detail ?? problem.title ?? `the answer is ${response.status}`, problem.hint,
 			problem.again ?? response.status >= 500, problem.outcome === 'unknown', problem.records,
 		);
+		if (error.code === 'quota') {
+			error.retryAfter = 1000 * (Number(response.headers.get('Retry-After')) || 0);
+		}
+		return error;
 	}
 }

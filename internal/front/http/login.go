@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/quirelog/quire/internal/quota"
 	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/status"
 )
@@ -14,6 +15,9 @@ type Login struct {
 	// Broker and Coordinator do for the client what that has a right to.
 	Broker      Broker
 	Coordinator Coordinator
+	// Tenant is the one in which its short names are. Meter holds it to its quotas.
+	Tenant string
+	Meter  quota.Meter
 	// Monitor: the client may see the metrics. Admin: it may do everything.
 	Monitor, Admin bool
 	// Over ends when the client has other rights than it had, or none any more.
@@ -40,7 +44,7 @@ func (q *request) login() (leave func(), err error) {
 	if err != nil {
 		return func() {}, err
 	}
-	q.broker, q.coordinator = l.Broker, l.Coordinator
+	q.broker, q.coordinator, q.tenant, q.meter = l.Broker, l.Coordinator, l.Tenant, l.Meter
 	ctx, cancel := context.WithCancelCause(q.Context())
 	stop := context.AfterFunc(l.Over, func() { cancel(errRights) })
 	q.Request = q.WithContext(ctx)

@@ -3,6 +3,7 @@ package httpfront
 import (
 	"encoding/json"
 	"errors"
+	"math"
 	"net/http"
 	"strconv"
 
@@ -19,6 +20,7 @@ var statuses = map[status.Code]int{
 	status.LoginNeeded:        http.StatusUnauthorized,
 	status.NotPermitted:       http.StatusForbidden,
 	status.TopicNotFound:      http.StatusNotFound,
+	status.TenantNotFound:     http.StatusNotFound,
 	status.KeyNotFound:        http.StatusNotFound,
 	status.ReaderNotFound:     http.StatusNotFound,
 	status.DeadLetterNotFound: http.StatusNotFound,
@@ -40,6 +42,7 @@ var statuses = map[status.Code]int{
 	status.SumOverflow:        http.StatusUnprocessableEntity,
 	status.Overloaded:         http.StatusTooManyRequests,
 	status.LimitReached:       http.StatusTooManyRequests,
+	status.Quota:              http.StatusTooManyRequests,
 	status.WindowFull:         http.StatusTooManyRequests,
 	status.SlowConsumer:       http.StatusTooManyRequests,
 	status.Unavailable:        http.StatusServiceUnavailable,
@@ -84,6 +87,9 @@ func problem(err error, own *refusal) (code int, body map[string]any) {
 	if code == 0 {
 		code = http.StatusBadRequest
 	}
+	if known.Code == status.Quota && known.RetryAfter == 0 { // waiting does not help
+		code, row.Retryable = http.StatusInsufficientStorage, false
+	}
 	hint := own.hint
 	if hint == "" {
 		hint = row.Do
@@ -123,7 +129,7 @@ func tell(w http.ResponseWriter, r *http.Request, err error) {
 	h.Set("Content-Type", "application/problem+json")
 	h.Set("Cache-Control", "no-store")
 	if code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable {
-		h.Set("Retry-After", "1")
+		h.Set("Retry-After", strconv.Itoa(max(int(math.Ceil(status.RetryAfterOf(err).Seconds())), 1)))
 	}
 	text, _ := json.Marshal(body) // it has strings and numbers only
 	h.Set("Content-Length", strconv.Itoa(len(text)+1))

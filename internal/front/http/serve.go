@@ -8,7 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quirelog/quire/internal/access"
 	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/quota"
 	"github.com/quirelog/quire/status"
 )
 
@@ -21,6 +23,9 @@ type request struct {
 	// broker and coordinator are what the client may use of them.
 	broker      Broker
 	coordinator Coordinator
+	// tenant and meter are those of its Login.
+	tenant string
+	meter  quota.Meter
 	// topic is the full name of the topic that it is about, scope what that begins with where it was said.
 	topic, scope string
 	parts        []string
@@ -41,7 +46,7 @@ const (
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	q := &request{
 		Request: r, s: s, w: &answer{ResponseWriter: w, control: http.NewResponseController(w), stall: s.stall},
-		broker: s.broker, coordinator: s.coordinator,
+		broker: s.broker, coordinator: s.coordinator, tenant: catalog.DefaultTenant,
 	}
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if r.ContentLength == 0 {
@@ -52,6 +57,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	defer leave()
 	if err == nil {
 		err = q.begin()
+	}
+	if err == nil && q.meter != nil {
+		err = q.checkQuota()
 	}
 	if err == nil {
 		err = q.route.serve(q)
@@ -99,11 +107,9 @@ func (q *request) begin() (err error) {
 		return err
 	}
 	if name := q.part("topic"); name != "" {
-		parsed, err := catalog.ParseName(q.scope + name)
-		if err != nil {
+		if q.topic, err = q.topicName(q.scope + name); err != nil {
 			return err
 		}
-		q.topic = parsed.Short()
 	}
 	if q.part("stream") != "" {
 		q.topic = streamTopic
@@ -112,6 +118,18 @@ func (q *request) begin() (err error) {
 		return nil
 	}
 	return q.permit(q.route.does, q.topic)
+}
+
+// topicName checks the name of a topic. For a client of another tenant default/default/orders is not orders.
+func (q *request) topicName(name string) (string, error) {
+	if name == access.AuditTopic {
+		return name, nil // the broker says who may read it
+	}
+	parsed, err := catalog.ParseName(name)
+	if q.tenant == catalog.DefaultTenant {
+		name = parsed.Short()
+	}
+	return name, err
 }
 
 // permit is where each request says what it does to which topic, or to all if that is empty. A broker that
@@ -202,6 +220,8 @@ type answer struct {
 	control *http.ResponseController
 	stall   time.Duration
 	begun   bool
+	// pace, if not nil, is called before so many bytes are written.
+	pace func(n int)
 }
 
 func (a *answer) WriteHeader(code int) {
@@ -211,6 +231,9 @@ func (a *answer) WriteHeader(code int) {
 
 func (a *answer) Write(b []byte) (int, error) {
 	a.begun = true
+	if a.pace != nil {
+		a.pace(len(b))
+	}
 	_ = a.control.SetWriteDeadline(time.Now().Add(a.stall)) // a writer of a test has none
 	return a.ResponseWriter.Write(b)
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/stream"
 )
 
@@ -53,11 +52,10 @@ func (q *request) followSeveral() error {
 	defer m.Close()
 	seen := seenOf(q.Header.Get("Last-Event-ID"))
 	for _, name := range names {
-		parsed, err := catalog.ParseName(name)
+		name, err := q.topicName(name)
 		if err != nil {
 			return err
 		}
-		name = parsed.Short()
 		if slices.Contains(m.names, name) {
 			return invalid("the query names the topic %s twice", name)
 		}

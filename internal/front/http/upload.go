@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/jsonl"
 	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/producers"
+	"github.com/quirelog/quire/internal/quota"
 	"github.com/quirelog/quire/internal/topics"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -232,7 +233,8 @@ func (u *upload) send() {
 	}
 	u.slots <- struct{}{}
 	u.pending.Add(1)
-	u.q.broker.Produce(topics.ProduceRequest{Topic: u.q.topic, Batch: u.builder.Finish()}, func(_ leader.Result, err error) {
+	req := topics.ProduceRequest{Topic: u.q.topic, Batch: u.builder.Finish()}
+	done := func(_ leader.Result, err error) {
 		u.mu.Lock()
 		switch {
 		case err == nil:
@@ -243,5 +245,11 @@ func (u *upload) send() {
 		u.mu.Unlock()
 		<-u.slots
 		u.pending.Done()
-	})
+	}
+	u.q.slowDown(quota.Write)
+	if err := u.q.meter.CheckStorage(u.q.Context()); err != nil {
+		done(leader.Result{}, err)
+		return
+	}
+	u.q.broker.Produce(req, done)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/leader"
+	"github.com/quirelog/quire/internal/quota"
 	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/status"
@@ -23,6 +24,7 @@ type conn struct {
 	nc  net.Conn
 	// broker is what the client may use of it.
 	broker Broker
+	meter  quota.Meter
 	// patient lies below a connection with TLS, nil without.
 	patient *transport.Patient
 	reader  *wire.Reader

@@ -21,7 +21,7 @@ func (c *conn) coordinate(f wire.Frame) error {
 	c.tasks.Go(func() {
 		defer cancel(nil)
 		stop := context.AfterFunc(c.stopping, func() { cancel(context.Cause(c.stopping)) })
-		answer, err := c.broker.Ask(ctx, t, m)
+		answer, err := c.metered(ctx, t, func() (wire.Message, error) { return c.broker.Ask(ctx, t, m) })
 		stop()
 		held := int64(0)
 		if err == nil {

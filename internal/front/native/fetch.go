@@ -1,9 +1,11 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"time"
 
+	"github.com/quirelog/quire/internal/quota"
 	"github.com/quirelog/quire/internal/stream"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/internal/wire/quirev1"
@@ -37,6 +39,7 @@ func (c *conn) fetch(f wire.Frame) error {
 			c.fail(wire.TypeFetchRequest, id, err)
 			return
 		}
+		c.countDelivery(&d)
 		message, payload := delivery(&d)
 		c.answer(wire.TypeFetchRequest, id, wire.TypeDelivery, message, payload, held, d.Release)
 	})
@@ -53,6 +56,12 @@ func (c *conn) read(
 	ctx context.Context, cancel context.CancelCauseFunc, req stream.FetchRequest,
 ) (stream.Delivery, int64, error) {
 	end := time.Now().Add(req.Wait)
+	if c.meter != nil {
+		if err := c.meter.Admit(ctx, quota.Read); err != nil {
+			return stream.Delivery{}, 0, err
+		}
+		req.MaxBytes = c.meter.ReadSize(cmp.Or(req.MaxBytes, maxFetch))
+	}
 	for {
 		d, held, err := c.readNow(ctx, req)
 		left := time.Until(end)

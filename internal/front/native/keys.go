@@ -7,6 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/keys"
 	"github.com/quirelog/quire/internal/leader"
+	"github.com/quirelog/quire/internal/quota"
 	"github.com/quirelog/quire/internal/topics"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/internal/wire/quirev1"
@@ -27,6 +28,9 @@ func (c *conn) writeKey(f wire.Frame, held int64) error {
 	}
 	id := f.ID
 	w, err := keyWrite(&m, f.Payload)
+	if err == nil {
+		err = c.admitWrite(useOf(w.Change == leader.KeyDelete))
+	}
 	if err != nil {
 		c.produces.release(held)
 		c.fail(wire.TypeWriteKeyRequest, id, err)
@@ -93,7 +97,8 @@ func (c *conn) readKey(f wire.Frame) error {
 		return err
 	}
 	id, q := f.ID, keys.KeyRead{Topic: m.Topic, Key: m.Key, Version: m.Version, Sum: m.Sum, By: freshness(m.By)}
-	if v, ok := c.broker.ReadKeyNow(q); ok && c.requests.get(id) == nil && c.answers.try(int64(len(v.Value))) {
+	if v, ok := c.broker.ReadKeyNow(q); ok && !c.meter.Behind(quota.Read) && c.requests.get(id) == nil && c.answers.try(int64(len(v.Value))) {
+		c.meter.CountRead(len(q.Key) + len(v.Value))
 		answer, value := keyAnswer(&v)
 		err := c.out.gather(wire.TypeReadKeyResponse, id, answer, value, int64(len(v.Value)), nil)
 		c.srv.metrics.ended(f.Type, err)
@@ -109,7 +114,12 @@ func (c *conn) readKey(f wire.Frame) error {
 	}
 	c.tasks.Go(func() {
 		defer cancel(nil)
+		if err := c.meter.Admit(ctx, quota.Read); err != nil {
+			c.fail(wire.TypeReadKeyRequest, id, err)
+			return
+		}
 		v, err := c.broker.ReadKey(ctx, q)
+		c.meter.CountRead(len(q.Key) + len(v.Value))
 		held := int64(0)
 		if err == nil {
 			held, err = c.room(c.cut, int64(len(v.Value)))

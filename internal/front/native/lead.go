@@ -32,7 +32,8 @@ func (c *conn) leads(f *wire.Frame) bool {
 		return false
 	}
 	c.small++
-	return c.small > leadAfter && c.srv.producing.Load() == 0 && c.reader.Buffered() == 0
+	// A client with a quota may have to wait, and would hold up the round of all.
+	return c.meter == nil && c.small > leadAfter && c.srv.producing.Load() == 0 && c.reader.Buffered() == 0
 }
 
 // lead begins the write f and runs the store's commit round for it, which saves two changes of

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"time"
 
+	"github.com/quirelog/quire/internal/quota"
 	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/status"
 )
@@ -13,6 +14,8 @@ import (
 type Login struct {
 	// Broker does for the client what that has a right to.
 	Broker Broker
+	// Meter holds it to its quotas.
+	Meter quota.Meter
 	// Over ends when the client has other rights than it had, or none any more.
 	Over context.Context
 	// Done is called when the client is gone.
@@ -45,7 +48,7 @@ func (c *conn) login(login string) error {
 	if err != nil {
 		return err
 	}
-	c.broker = l.Broker
+	c.broker, c.meter = l.Broker, l.Meter
 	cut := context.AfterFunc(l.Over, func() {
 		c.stop(errRights)
 		select {

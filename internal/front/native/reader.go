@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/quirelog/quire/internal/leader"
+	"github.com/quirelog/quire/internal/quota"
 	"github.com/quirelog/quire/internal/topics"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/internal/wire/quirev1"
@@ -227,6 +228,11 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 		return err
 	}
 	id := f.ID
+	if err := c.admitWrite(quota.Write); err != nil {
+		c.produces.release(held)
+		c.fail(wire.TypeProduceRequest, id, err)
+		return nil
+	}
 	req := topics.ProduceRequest{Topic: m.Topic, Batch: f.Payload, KeyRanges: int(m.Bands), If: leader.Condition{IfAbsent: m.IfAbsent, IfVersion: m.IfVersion}}
 	c.srv.producing.Add(1)
 	c.broker.Produce(req, func(res leader.Result, err error) {

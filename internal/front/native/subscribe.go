@@ -3,6 +3,7 @@ package native
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/quota"
 	"github.com/quirelog/quire/internal/stream"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/internal/wire/quirev1"
@@ -42,6 +43,7 @@ func (c *conn) push(ctx context.Context, id uint64, w *window, m *quirev1.Subscr
 	defer sub.Close()
 	w.attach(sub)
 	for {
+		c.meter.Wait(ctx, quota.Read)
 		// While the client does not read, nothing more is read for it.
 		some, err := c.room(ctx, 1)
 		if err != nil {
@@ -63,6 +65,7 @@ func (c *conn) pushOne(ctx context.Context, id uint64, d *stream.Delivery) error
 	if err != nil {
 		return err
 	}
+	c.countDelivery(d)
 	message, payload := delivery(d)
 	return c.out.add(wire.TypeDelivery, id, message, payload, held, d.Release)
 }

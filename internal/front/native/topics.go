@@ -39,7 +39,7 @@ func (c *conn) topic(f wire.Frame) error {
 		case <-c.cut.Done():
 			return
 		}
-		answer, err := ask(c.cut, c.broker, m)
+		answer, err := c.metered(c.cut, t, func() (wire.Message, error) { return ask(c.cut, c.broker, m) })
 		var held int64
 		if err == nil {
 			held, err = c.room(c.cut, int64(answer.SizeVT()))

@@ -30,7 +30,7 @@ func xreadCommand(grouped bool) func(*call) {
 			does = writes
 		}
 		for _, key := range r.keys {
-			at := c.s.home(key)
+			at := c.db.home(key)
 			if at.streams == "" {
 				k.reply.fail(errWrongType)
 				return
@@ -56,7 +56,7 @@ func (k *call) readStreams(r *reading) {
 	k.join = func(k *call) { k.joinStreams(r) }
 	for i, key := range r.keys {
 		k.streamOps[i] = streamOp{call: k, run: r.stream(i), out: &k.parts[i], waited: r.waited}
-		at := k.conn.s.home(key)
+		at := k.conn.db.home(key)
 		k.conn.s.streams.submit(at.streams, at.key, &k.streamOps[i])
 	}
 }
@@ -101,11 +101,11 @@ func (c *conn) block(k *call, r *reading) {
 		r.keys[i] = bytes.Clone(r.keys[i]) // the buffer is read into meanwhile
 	}
 	c.finishBefore(k)
-	c.s.blocked.Add(1)
-	defer c.s.blocked.Add(-1)
+	c.db.blocked.Add(1)
+	defer c.db.blocked.Add(-1)
 	c.whileConnected(r.block, func(ctx context.Context) {
 		for {
-			news, unwatch := c.s.watch(r.keys)
+			news, unwatch := c.db.watch(r.keys)
 			k.readStreams(r)
 			c.await()
 			k.join(k)
@@ -157,7 +157,7 @@ func (c *conn) whileConnected(ms int64, f func(context.Context)) {
 
 // watch gives a function that waits until one of some streams may have new entries, or the context ends. It counts from
 // before the call.
-func (s *Server) watch(keys [][]byte) (wait func(context.Context), unwatch func()) {
+func (s *database) watch(keys [][]byte) (wait func(context.Context), unwatch func()) {
 	woken := make(chan struct{}, 1)
 	ctx, cancel := context.WithCancel(s.serving)
 	for _, key := range keys {

@@ -136,6 +136,12 @@ func (c *conn) run(k *call) {
 			"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
 		return
 	}
+	if c.meter != nil && k.command.does != "" {
+		if err := c.checkQuota(k); err != nil {
+			k.reply.fault(err)
+			return
+		}
+	}
 	switch {
 	case k.command.run != nil:
 		k.command.run(k)
@@ -196,7 +202,7 @@ func (c *conn) keyed(k *call) {
 	}
 	for i := range k.ops {
 		o, at := &k.ops[i], cmd.first+i*cmd.step
-		*o = op{call: k, home: c.s.home(k.args[at]), args: k.args[at-1:], apply: cmd.apply, any: cmd.any, most: maxString, out: &k.reply}
+		*o = op{call: k, home: c.db.home(k.args[at]), args: k.args[at-1:], apply: cmd.apply, any: cmd.any, most: maxString, out: &k.reply}
 		if cmd.join != nil {
 			o.out = &k.parts[i]
 		}
@@ -229,7 +235,7 @@ func (c *conn) keyed(k *call) {
 			continue
 		}
 		o.blind = cmd.blind != nil && cmd.blind(k.args)
-		c.s.lanes.submit(o)
+		c.db.lanes.submit(o)
 	}
 }
 
@@ -239,7 +245,7 @@ func (c *conn) streamed(k *call) {
 		k.reply.fail(errLoading)
 		return
 	}
-	at := c.s.home(k.args[k.command.first])
+	at := c.db.home(k.args[k.command.first])
 	if at.streams == "" {
 		k.reply.fail(errWrongType)
 		return
@@ -257,7 +263,7 @@ func (c *conn) streamed(k *call) {
 // now answers a command that only reads, if the value is at hand and nobody is changing it: this connection might,
 // and reads what it has written.
 func (c *conn) now(o *op) bool {
-	if o.call.command.does != reads || o.strings == "" || c.left.Load() > 1 && c.s.lanes.busy(o.args[1]) {
+	if o.call.command.does != reads || o.strings == "" || c.left.Load() > 1 && c.db.lanes.busy(o.args[1]) {
 		return false
 	}
 	v, ok := c.s.broker.ReadKeyNow(keys.KeyRead{Topic: o.strings, Key: o.key})

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -8,6 +9,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/quirelog/quire/internal/quota"
 )
 
 // Bounds of what a connection takes before it answers. More is read when the client has had its answers.
@@ -21,6 +24,10 @@ const (
 type conn struct {
 	s  *Server
 	nc net.Conn
+	// db is that of the client's tenant; prepared says that its topics are there.
+	db       *database
+	prepared bool
+	meter    quota.Meter
 	// may says what the client may do, nil before it has logged in; leave ends that.
 	may   func(change bool, topic string) error
 	leave func()
@@ -36,8 +43,10 @@ type conn struct {
 	quits               bool
 
 	// sub is nil until the client subscribes to something.
-	sub   *subscriber
-	ended chan struct{}
+	sub *subscriber
+	// open ends with the connection, by end.
+	open context.Context
+	end  context.CancelFunc
 
 	// calls are those of this round, and of former ones for their memory.
 	calls []*call
@@ -71,15 +80,19 @@ type call struct {
 func newConn(s *Server, nc net.Conn) *conn {
 	in := newReader(nc)
 	in.borrow = s.borrow
-	return &conn{s: s, nc: nc, in: in, id: s.ids.Add(1), answered: make(chan struct{}, 1), ended: make(chan struct{})}
+	c := &conn{s: s, nc: nc, db: s.main, prepared: true, in: in, id: s.ids.Add(1), answered: make(chan struct{}, 1)}
+	c.open, c.end = context.WithCancel(context.Background())
+	c.db.clients.Add(1)
+	return c
 }
 
 // serve runs until the client has left, or is told to.
 func (c *conn) serve() {
 	defer c.nc.Close()
+	defer func() { c.db.clients.Add(-1) }()
 	defer c.in.release()
 	defer c.endMessages()
-	defer close(c.ended)
+	defer c.end()
 	defer c.logout()
 	if err := c.greet(); err != nil {
 		c.refuse(err)
@@ -223,6 +236,9 @@ func (c *conn) write(calls []*call) {
 			k.join(k)
 		}
 		c.out = append(c.out, k.reply.buf...)
+		if c.meter != nil && k.command != nil && k.command.does != "" && k.command.use() == quota.Read {
+			c.meter.CountRead(len(k.reply.buf))
+		}
 		k.count()
 		if cap(k.reply.buf) > keptBytes {
 			k.reply.buf = nil

@@ -18,8 +18,8 @@ type home struct {
 }
 
 // home finds the topics of a key.
-func (s *Server) home(key []byte) home {
-	for _, p := range s.cfg.Prefixes {
+func (s *database) home(key []byte) home {
+	for _, p := range s.prefixes {
 		rest, ok := bytes.CutPrefix(key, []byte(p.Text))
 		if !ok {
 			continue
@@ -33,5 +33,5 @@ func (s *Server) home(key []byte) home {
 		}
 		return home{p.Topic, "", rest}
 	}
-	return home{StringTopic, StreamTopic, key}
+	return home{s.stringTopic, s.streamTopic, key}
 }

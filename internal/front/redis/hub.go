@@ -17,6 +17,7 @@ import (
 // that subscribers at other brokers get it too. The log is followed as long as somebody has subscribed here.
 type hub struct {
 	broker  Broker
+	topic   string
 	serving context.Context
 
 	mu       sync.Mutex
@@ -25,8 +26,8 @@ type hub struct {
 	stop     context.CancelFunc // nil while the log is not followed
 }
 
-func newHub(b Broker, serving context.Context) *hub {
-	return &hub{broker: b, serving: serving, channels: map[string]map[*conn]struct{}{}, patterns: map[string]map[*conn]struct{}{}}
+func newHub(b Broker, topic string, serving context.Context) *hub {
+	return &hub{broker: b, topic: topic, serving: serving, channels: map[string]map[*conn]struct{}{}, patterns: map[string]map[*conn]struct{}{}}
 }
 
 // lists are the subscriptions to channels, or to patterns.
@@ -44,7 +45,7 @@ func (h *hub) subscribe(c *conn, name string, pattern bool) error {
 	if h.stop == nil {
 		ctx, cancel := context.WithTimeout(h.serving, patience)
 		defer cancel()
-		d, err := h.broker.Fetch(ctx, stream.FetchRequest{Topic: MessageTopic, Start: stream.Start{Kind: stream.StartEnd}})
+		d, err := h.broker.Fetch(ctx, stream.FetchRequest{Topic: h.topic, Start: stream.Start{Kind: stream.StartEnd}})
 		if err != nil {
 			return err
 		}
@@ -76,7 +77,7 @@ func (h *hub) unsubscribe(c *conn, name string, pattern bool) {
 func (h *hub) follow(ctx context.Context, cursor string) {
 	for ctx.Err() == nil {
 		d, err := h.broker.Fetch(ctx, stream.FetchRequest{
-			Topic: MessageTopic, Start: stream.Start{Kind: stream.StartCursor, Cursor: cursor}, Wait: stream.MaxWait,
+			Topic: h.topic, Start: stream.Start{Kind: stream.StartCursor, Cursor: cursor}, Wait: stream.MaxWait,
 		})
 		if err != nil {
 			tasks.Pause(ctx, leader.Retry)
@@ -132,5 +133,5 @@ func (h *hub) publish(channel, message []byte, done func(error)) {
 		done(leader.InvalidBatch(err))
 		return
 	}
-	h.broker.Produce(topics.ProduceRequest{Topic: MessageTopic, Batch: b.Finish()}, func(_ leader.Result, err error) { done(err) })
+	h.broker.Produce(topics.ProduceRequest{Topic: h.topic, Batch: b.Finish()}, func(_ leader.Result, err error) { done(err) })
 }

@@ -5,12 +5,16 @@ import (
 	"crypto/tls"
 	"time"
 
+	"github.com/quirelog/quire/internal/quota"
 	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/status"
 )
 
 // Login is what a client may do.
 type Login struct {
+	// Tenant has its keys and channels. Meter holds it to its quotas.
+	Tenant string
+	Meter  quota.Meter
 	// May says why the client may not read a topic, or change it.
 	May func(change bool, topic string) error
 	// Over ends when the client has other rights than it had, or none any more.
@@ -66,6 +70,8 @@ func (c *conn) login(user, password string) (fault string) {
 		return ""
 	case status.CodeOf(err) == status.Unavailable:
 		return errLoading // clients come again
+	case status.CodeOf(err) == status.Quota:
+		return "ERR max number of clients reached: " + err.Error()
 	}
 	return errWrongPass
 }
@@ -77,6 +83,9 @@ func (c *conn) identify(claim transport.Claim) error {
 		return err
 	}
 	c.logout()
+	c.endMessages() // they were subscribed to with other rights
+	c.enter(l.Tenant)
+	c.meter = l.Meter
 	c.in.stranger = false
 	c.known.Store(true)
 	stop := context.AfterFunc(l.Over, func() { _ = transport.Cut(c.nc) }) // the client comes again, with its rights of then
@@ -95,7 +104,7 @@ func (c *conn) logout() {
 	if c.leave != nil {
 		c.leave()
 	}
-	c.may, c.leave = nil, nil
+	c.may, c.leave, c.meter = nil, nil, nil
 	c.in.stranger = c.s.cfg.Login != nil
 }
 
@@ -123,5 +132,8 @@ func (c *conn) permit(does action, topic string) error {
 	if status.CodeOf(err) == status.TopicNotFound { // which is said whether it is there or not
 		err = status.New(status.NotPermitted, "no right to %s this key", does)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return c.prepare(topic)
 }

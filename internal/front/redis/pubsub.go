@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/quirelog/quire/internal/quota"
 )
 
 func pubsubCommands() []command {
@@ -27,16 +29,17 @@ func publish(k *call) {
 		k.reply.fail(errLoading)
 		return
 	}
-	if err := c.permit(writes, MessageTopic); err != nil {
+	if err := c.permit(writes, c.db.hub.topic); err != nil {
 		k.reply.fault(err)
 		return
 	}
 	k.begin(1)
-	c.s.hub.publish(k.args[1], k.args[2], func(err error) {
+	hub := c.db.hub
+	hub.publish(k.args[1], k.args[2], func(err error) {
 		if err != nil {
 			k.reply.fault(err)
 		} else {
-			k.reply.int(int64(c.s.hub.count(k.args[1])))
+			k.reply.int(int64(hub.count(k.args[1])))
 		}
 		k.settle()
 	})
@@ -55,6 +58,7 @@ type subscriber struct {
 	queue  []byte
 	queued chan struct{}
 	resp3  bool
+	meter  quota.Meter
 }
 
 // maxQueue bounds the messages that wait for a client. One that does not take them is cut off.
@@ -75,7 +79,7 @@ func (c *conn) subscribeAll(k *call, pattern, on bool) {
 		k.reply.fail(errLoading)
 		return
 	}
-	if err := c.permit(reads, MessageTopic); err != nil {
+	if err := c.permit(reads, c.db.hub.topic); err != nil {
 		k.reply.fault(err)
 		return
 	}
@@ -95,13 +99,13 @@ func (c *conn) subscribeAll(k *call, pattern, on bool) {
 	}
 	for _, name := range names {
 		if on {
-			if err := c.s.hub.subscribe(c, string(name), pattern); err != nil {
+			if err := c.db.hub.subscribe(c, string(name), pattern); err != nil {
 				k.reply.fault(err)
 				return
 			}
 			c.sub.names(pattern)[string(name)] = struct{}{}
 		} else {
-			c.s.hub.unsubscribe(c, string(name), pattern)
+			c.db.hub.unsubscribe(c, string(name), pattern)
 			delete(c.sub.names(pattern), string(name))
 		}
 		k.reply.push(3)
@@ -122,7 +126,7 @@ func (c *conn) beginMessages() {
 		c.sub.held = true
 	}
 	c.sub.mu.Lock()
-	c.sub.resp3 = c.resp3
+	c.sub.resp3, c.sub.meter = c.resp3, c.meter
 	c.sub.mu.Unlock()
 }
 
@@ -133,7 +137,7 @@ func (c *conn) endMessages() {
 	}
 	for _, pattern := range []bool{false, true} {
 		for name := range c.sub.names(pattern) {
-			c.s.hub.unsubscribe(c, name, pattern)
+			c.db.hub.unsubscribe(c, name, pattern)
 		}
 		clear(c.sub.names(pattern))
 	}
@@ -171,12 +175,12 @@ func (c *conn) pushAll() {
 	for {
 		select {
 		case <-c.sub.queued:
-		case <-c.ended:
+		case <-c.open.Done():
 			return
 		}
 		c.sub.writing.Lock()
 		c.sub.mu.Lock()
-		messages := c.sub.queue
+		messages, meter := c.sub.queue, c.sub.meter
 		c.sub.queue = nil
 		c.sub.mu.Unlock()
 		err := c.send(messages)
@@ -185,6 +189,8 @@ func (c *conn) pushAll() {
 			_ = c.nc.Close()
 			return
 		}
+		meter.CountRead(len(messages))
+		meter.Wait(c.open, quota.Read)
 	}
 }
 
@@ -202,8 +208,8 @@ func (c *conn) restricted(cmd *command) bool {
 
 // pubsub tells of the subscriptions at this broker.
 func pubsub(k *call) {
-	h, r := k.conn.s.hub, &k.reply
-	if err := k.conn.permit(reads, MessageTopic); err != nil {
+	h, r := k.conn.db.hub, &k.reply
+	if err := k.conn.permit(reads, k.conn.db.hub.topic); err != nil {
 		r.fault(err)
 		return
 	}

@@ -112,7 +112,7 @@ func (r *reply) fault(err error) {
 		return
 	case code == status.NotPermitted:
 		prefix = "NOPERM "
-	case code == status.DiskFull:
+	case code == status.DiskFull, code == status.Quota && status.RetryAfterOf(err) == 0:
 		prefix = "OOM "
 	case row.Retryable && row.Outcome == status.No:
 		prefix = "TRYAGAIN "

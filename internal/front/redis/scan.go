@@ -21,7 +21,13 @@ import (
 // cursors remember keys by their hashes. One that is forgotten, or that another broker has given, is looked for.
 type cursors struct {
 	mu         sync.Mutex
-	young, old map[uint64][]byte
+	young, old map[scanCursor][]byte
+}
+
+// scanCursor is a cursor with the tenant that it was given to.
+type scanCursor struct {
+	tenant string
+	number uint64
 }
 
 // keptCursors bounds half of them.
@@ -35,16 +41,16 @@ func cursorOf(key []byte, streams bool) uint64 {
 	return max(n, 2)
 }
 
-func (c *cursors) put(cursor uint64, key []byte) {
+func (c *cursors) put(cursor scanCursor, key []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.young) >= keptCursors || c.young == nil {
-		c.old, c.young = c.young, map[uint64][]byte{}
+		c.old, c.young = c.young, map[scanCursor][]byte{}
 	}
 	c.young[cursor] = key
 }
 
-func (c *cursors) get(cursor uint64) ([]byte, bool) {
+func (c *cursors) get(cursor scanCursor) ([]byte, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if key, ok := c.young[cursor]; ok {
@@ -55,7 +61,7 @@ func (c *cursors) get(cursor uint64) ([]byte, bool) {
 }
 
 // walk lists keys of a topic behind one, in pages of at most limit, until f says false.
-func (s *Server) walk(ctx context.Context, topic string, prefix, after []byte, limit int, f func(page []keys.KeyValue, next []byte) bool) error {
+func (s *database) walk(ctx context.Context, topic string, prefix, after []byte, limit int, f func(page []keys.KeyValue, next []byte) bool) error {
 	for {
 		page, err := s.broker.ScanKeys(ctx, keys.KeyScan{Topic: topic, Prefix: prefix, After: after, Limit: limit, KeysOnly: true})
 		if err != nil {
@@ -75,13 +81,13 @@ func (s *Server) walk(ctx context.Context, topic string, prefix, after []byte, l
 }
 
 // find gives the key of a cursor. If there is none any more, the listing begins again: each key comes at least once.
-func (s *Server) find(ctx context.Context, topic string, cursor uint64) (key []byte, err error) {
-	if key, ok := s.cursors.get(cursor); ok {
+func (s *database) find(ctx context.Context, topic string, cursor uint64) (key []byte, err error) {
+	if key, ok := s.cursors.get(scanCursor{s.tenant, cursor}); ok {
 		return key, nil
 	}
 	err = s.walk(ctx, topic, nil, nil, 0, func(page []keys.KeyValue, _ []byte) bool {
 		for i := range page {
-			if cursorOf(page[i].Key, topic == StreamTopic) == cursor {
+			if cursorOf(page[i].Key, topic == s.streamTopic) == cursor {
 				key = page[i].Key
 			}
 		}
@@ -91,14 +97,14 @@ func (s *Server) find(ctx context.Context, topic string, cursor uint64) (key []b
 }
 
 // topicsOf are the topics that have keys of a type; empty is any.
-func topicsOf(typ string) []string {
+func (s *database) topicsOf(typ string) []string {
 	switch typ {
 	case "":
-		return []string{StringTopic, StreamTopic}
+		return []string{s.stringTopic, s.streamTopic}
 	case "string":
-		return []string{StringTopic}
+		return []string{s.stringTopic}
 	case "stream":
-		return []string{StreamTopic}
+		return []string{s.streamTopic}
 	}
 	return nil
 }
@@ -111,7 +117,7 @@ func waits(f func(context.Context, *call) error) func(*call) {
 			k.reply.fail(errLoading)
 			return
 		}
-		for _, topic := range topicsOf("") {
+		for _, topic := range c.db.topicsOf("") {
 			if err := c.permit(k.command.does, topic); err != nil {
 				k.reply.fault(err)
 				return
@@ -173,12 +179,12 @@ func scan(k *call) {
 		}
 	}
 	waits(func(ctx context.Context, k *call) error {
-		return k.conn.s.scan(ctx, cursor, pattern, topicsOf(typ), int(min(count, 10_000)), &k.reply)
+		return k.conn.db.scan(ctx, cursor, pattern, k.conn.db.topicsOf(typ), int(min(count, 10_000)), &k.reply)
 	})(k)
 }
 
 // scan answers with a page of keys, and the cursor of the next one.
-func (s *Server) scan(ctx context.Context, cursor uint64, pattern []byte, topics []string, count int, out *reply) (err error) {
+func (s *database) scan(ctx context.Context, cursor uint64, pattern []byte, topics []string, count int, out *reply) (err error) {
 	var after []byte
 	if cursor&1 == 1 && len(topics) == 2 {
 		topics = topics[1:]
@@ -198,8 +204,8 @@ func (s *Server) scan(ctx context.Context, cursor uint64, pattern []byte, topics
 				}
 			}
 			if more != nil {
-				next = cursorOf(more, topic == StreamTopic)
-				s.cursors.put(next, more)
+				next = cursorOf(more, topic == s.streamTopic)
+				s.cursors.put(scanCursor{s.tenant, next}, more)
 			}
 			return false
 		})
@@ -211,7 +217,7 @@ func (s *Server) scan(ctx context.Context, cursor uint64, pattern []byte, topics
 		}
 		if i+1 < len(topics) && len(found) > 0 {
 			next = cursorOf(nil, true) // the streams follow, from their begin
-			s.cursors.put(next, nil)
+			s.cursors.put(scanCursor{s.tenant, next}, nil)
 			break
 		}
 	}
@@ -225,8 +231,8 @@ func (s *Server) scan(ctx context.Context, cursor uint64, pattern []byte, topics
 }
 
 // every calls f for all keys of both types, in pages.
-func (s *Server) every(ctx context.Context, prefix []byte, f func(topic string, page []keys.KeyValue) error) (err error) {
-	for _, topic := range topicsOf("") {
+func (s *database) every(ctx context.Context, prefix []byte, f func(topic string, page []keys.KeyValue) error) (err error) {
+	for _, topic := range s.topicsOf("") {
 		e := s.walk(ctx, topic, prefix, nil, 0, func(page []keys.KeyValue, _ []byte) bool {
 			err = f(topic, page)
 			return err == nil
@@ -243,7 +249,7 @@ const maxKeysBytes = 64 << 20
 
 func keysCommand(ctx context.Context, k *call) error {
 	pattern, n, list := k.args[1], 0, reply{}
-	err := k.conn.s.every(ctx, literal(pattern), func(_ string, page []keys.KeyValue) error {
+	err := k.conn.db.every(ctx, literal(pattern), func(_ string, page []keys.KeyValue) error {
 		for i := range page {
 			if matches(pattern, page[i].Key) {
 				list.bulk(page[i].Key)
@@ -262,7 +268,7 @@ func keysCommand(ctx context.Context, k *call) error {
 
 func dbSize(ctx context.Context, k *call) error {
 	n := 0
-	err := k.conn.s.every(ctx, nil, func(_ string, page []keys.KeyValue) error {
+	err := k.conn.db.every(ctx, nil, func(_ string, page []keys.KeyValue) error {
 		n += len(page)
 		return nil
 	})
@@ -273,8 +279,8 @@ func dbSize(ctx context.Context, k *call) error {
 // randomKey gives one of the first thousand of a type, by the microsecond at which it is asked.
 func randomKey(ctx context.Context, k *call) error {
 	var found []keys.KeyValue
-	for _, topic := range topicsOf("") {
-		err := k.conn.s.walk(ctx, topic, nil, nil, 1000, func(page []keys.KeyValue, _ []byte) bool {
+	for _, topic := range k.conn.db.topicsOf("") {
+		err := k.conn.db.walk(ctx, topic, nil, nil, 1000, func(page []keys.KeyValue, _ []byte) bool {
 			found = append(found, page...)
 			return len(page) == 0
 		})
@@ -292,11 +298,11 @@ func randomKey(ctx context.Context, k *call) error {
 
 // flush deletes all keys, one after the other: those that are written meanwhile may stay.
 func flush(ctx context.Context, k *call) error {
-	s := k.conn.s
+	s := k.conn.db
 	err := s.every(ctx, nil, func(topic string, page []keys.KeyValue) error {
 		done := make(chan error, len(page))
 		for i := range page {
-			if topic == StreamTopic {
+			if topic == s.streamTopic {
 				s.streams.submit(topic, page[i].Key, &streamOp{run: dropStream, out: &reply{}, done: func(err error) { done <- err }})
 				continue
 			}

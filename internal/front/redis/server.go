@@ -74,7 +74,8 @@ type Config struct {
 	Log *slog.Logger
 	// Registerer gets the metrics. Default: they are not registered.
 	Registerer prometheus.Registerer
-	// Prefixes give keys to other topics than those of this server. The first one that fits counts.
+	// Prefixes give keys to other topics than those of this server. The first one that fits counts, of those whose
+	// topic is in the client's tenant.
 	Prefixes []Prefix
 	// Login says what a client may do. Default: everybody may do everything.
 	Login func(transport.Claim) (Login, error)
@@ -86,11 +87,11 @@ type Config struct {
 
 // Server serves one listener.
 type Server struct {
-	cfg     Config
-	broker  Broker
-	lanes   *lanes
+	cfg    Config
+	broker Broker
+	// main is the database of the default tenant.
+	main    *database
 	streams *streams
-	hub     *hub
 	cursors cursors
 	// table has the commands in their order, and commands finds them.
 	table    []command
@@ -98,7 +99,6 @@ type Server struct {
 	metrics  *metrics
 	started  time.Time
 	ids      atomic.Int64
-	blocked  atomic.Int64 // connections that wait for entries
 	borrowed atomic.Int64 // bytes of large commands
 	// serving ends when the server stops.
 	serving context.Context
@@ -109,6 +109,8 @@ type Server struct {
 	closing  bool
 	listener net.Listener
 	conns    map[*conn]struct{}
+	// tenants are the databases of the other tenants.
+	tenants map[string]*database
 	// ready is closed when the topics are there.
 	ready chan struct{}
 }
@@ -129,13 +131,13 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		cfg: cfg, broker: cfg.Broker, lanes: newLanes(cfg.Broker), metrics: m, started: time.Now(),
+		cfg: cfg, broker: cfg.Broker, tenants: map[string]*database{}, metrics: m, started: time.Now(),
 		conns: map[*conn]struct{}{}, ready: make(chan struct{}), table: commandTable(), commands: commands(m),
 	}
 	s.serving, s.stop = context.WithCancel(context.Background())
-	s.streams = newStreams(cfg.Broker, &s.lanes.writer, s.serving)
-	s.lanes.streams = s.streams
-	s.hub = newHub(cfg.Broker, s.serving)
+	s.main = s.newDatabase(catalog.DefaultTenant)
+	s.streams = newStreams(cfg.Broker, &s.main.lanes.writer, s.serving)
+	s.main.lanes.streams = s.streams
 	return s, nil
 }
 
@@ -155,16 +157,7 @@ func (s *Server) Serve(ln net.Listener) error {
 // prepare makes the topics that are not there yet. Until then commands that need them are told to wait.
 func (s *Server) prepare() {
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 5*time.Second) {
-		err := s.create(StringTopic, catalog.Cache, map[string]string{"max-value-bytes": "8128KiB"})
-		if err == nil {
-			err = s.create(StreamTopic, catalog.Log, map[string]string{"key-index": "true", "max-value-bytes": "8128KiB"})
-		}
-		if err == nil {
-			// As with Redis, a message is for who listens: it is in memory when it is answered, and soon forgotten.
-			err = s.create(MessageTopic, catalog.Log, map[string]string{
-				"ack": "primary", "fsync": "never", "retention-age": "10m", "segment-age": "10m", "max-value-bytes": "8128KiB",
-			})
-		}
+		err := s.main.createTopics()
 		if err == nil {
 			close(s.ready)
 			return

@@ -288,10 +288,7 @@ func (r *reply) command(c *command) {
 
 // info tells about the server in the form that clients and monitoring read.
 func info(k *call) {
-	s := k.conn.s
-	s.mu.Lock()
-	clients := len(s.conns)
-	s.mu.Unlock()
+	s := k.conn.db
 	loading := 1
 	if s.isReady() {
 		loading = 0
@@ -300,7 +297,7 @@ func info(k *call) {
 	sections := []struct{ name, text string }{
 		{"Server", fmt.Sprintf("redis_version:%s\r\nredis_mode:standalone\r\nquire_version:%s\r\nos:%s %s\r\nuptime_in_seconds:%d\r\nuptime_in_days:%d\r\n",
 			redisVersion, s.cfg.Name, runtime.GOOS, runtime.GOARCH, up, up/86400)},
-		{"Clients", fmt.Sprintf("connected_clients:%d\r\nmaxclients:%d\r\nblocked_clients:%d\r\n", clients, s.cfg.MaxConnections, s.blocked.Load())},
+		{"Clients", fmt.Sprintf("connected_clients:%d\r\nmaxclients:%d\r\nblocked_clients:%d\r\n", s.clients.Load(), s.cfg.MaxConnections, s.blocked.Load())},
 		{"Persistence", fmt.Sprintf("loading:%d\r\naof_enabled:1\r\n", loading)},
 		{"Replication", "role:master\r\nconnected_slaves:0\r\n"},
 		{"Cluster", "cluster_enabled:0\r\n"},

@@ -99,6 +99,7 @@ type streamKey struct {
 
 	// Only who runs the queue touches these. version is that of the last record in state, cursor where to read on.
 	state  redisstream.Stream
+	of     ident.TopicID
 	loaded bool
 	// outdated: retention has removed records since, and the state is made anew.
 	outdated bool
@@ -289,16 +290,17 @@ func (k *streamKey) apply(ops []*streamOp) (n int, events []redisstream.Event) {
 
 // isString is an error if the key has a string.
 func (k *streamKey) isString() error {
-	if k.topic != StreamTopic {
+	stringTopic, ok := stringsBeside(k.topic)
+	if !ok {
 		return nil
 	}
-	version, ok := k.all.broker.VersionNow(StringTopic, k.key)
+	version, ok := k.all.broker.VersionNow(stringTopic, k.key)
 	if ok && version == "" {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(k.all.serving, patience)
 	defer cancel()
-	v, err := k.all.broker.ReadKey(ctx, keys.KeyRead{Topic: StringTopic, Key: k.key})
+	v, err := k.all.broker.ReadKey(ctx, keys.KeyRead{Topic: stringTopic, Key: k.key})
 	if err == nil && v.Found {
 		return status.New(status.WrongTopicType, "the key has a string")
 	}
@@ -399,6 +401,13 @@ func (k *streamKey) tell() {
 func (k *streamKey) load(ctx context.Context) error {
 	if k.loaded {
 		return nil
+	}
+	t, err := k.all.broker.Lookup(k.topic)
+	if err != nil {
+		return err
+	}
+	if k.of != t.ID() { // a deleted topic leaves nothing to the next one of its name
+		k.of, k.state, k.version, k.cursor = t.ID(), redisstream.Stream{}, keytable.Version{}, ""
 	}
 	if k.cursor == "" {
 		if current, err := k.current(ctx); current || err != nil {

@@ -1,0 +1,154 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+func (a *app) tenantCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "tenant",
+		Short: "Keep teams or customers apart, and limit what they use",
+		Long: "A tenant has topics, named TENANT/NAMESPACE/TOPIC, and identities that see no others.\n" +
+			"For an identity of the tenant acme, orders is short for acme/default/orders.",
+		Example: "  quire tenant create acme storage=10GiB\n  quire access create acme/shop --tenant acme --allow 'write,share,manage:*'",
+		GroupID: groupBroker,
+	}
+	cmd.AddCommand(
+		a.quotaCommand((*client.Client).CreateTenant, &cobra.Command{
+			Use: "create NAME [QUOTA=VALUE...]", Short: "Create a tenant", Args: cobra.MinimumNArgs(1),
+			Example: "  quire tenant create acme storage=10GiB topics=100",
+		}),
+		a.quotaCommand((*client.Client).SetTenantQuota, &cobra.Command{
+			Use: "set NAME QUOTA=VALUE...", Short: "Change the quotas that the identities of a tenant share", Args: cobra.MinimumNArgs(2),
+			Example: "  quire tenant set acme write-bytes=5MiB topics=0",
+		}),
+		a.tenantListCommand(), a.tenantDeleteCommand(),
+	)
+	return cmd
+}
+
+func (a *app) accessQuotaCommand() *cobra.Command {
+	return a.quotaCommand((*client.Client).SetQuota, &cobra.Command{
+		Use: "quota NAME QUOTA=VALUE...", Short: "Change the quotas of an identity", Args: cobra.MinimumNArgs(2),
+		Example: "  quire access quota shop write-records=1000 connections=20",
+	})
+}
+
+const quotaHelp = `.
+
+  storage        bytes in topics, of one copy
+  topics         number of topics
+  connections    connections and running HTTP requests, at each broker
+  write-records  records written a second, at each broker
+  write-bytes    bytes written a second, at each broker
+  read-bytes     bytes read a second, at each broker
+
+0 is no limit, which is the default.`
+
+// quotaCommand completes a command whose arguments are a name and quotas.
+func (a *app) quotaCommand(put func(*client.Client, context.Context, string, client.Quota) (bool, error), cmd *cobra.Command) *cobra.Command {
+	cmd.Long = cmd.Short + quotaHelp
+	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		quota, err := parseQuota(args[1:])
+		if err != nil {
+			return err
+		}
+		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+			asked, err := put(c, ctx, args[0], quota)
+			if err != nil {
+				return err
+			}
+			if !asked {
+				fmt.Fprintln(a.stderr, "quire: this broker has no logins, so its clients see all tenants and have no quota; see `quire serve --secure`")
+			}
+			if a.json {
+				return a.printJSON(map[string]any{"name": args[0], "quota": quota})
+			}
+			return nil
+		})
+	})
+	return cmd
+}
+
+func parseQuota(args []string) (client.Quota, error) {
+	quota := client.Quota{}
+	for _, arg := range args {
+		name, value, _ := strings.Cut(arg, "=")
+		n, err := catalog.ParseSize(value)
+		if err != nil {
+			return nil, status.New(status.UsageError, "%q is no QUOTA=VALUE, such as topics=100 or storage=10GiB", arg)
+		}
+		quota[name] = n
+	}
+	return quota, nil
+}
+
+func formatQuota(q client.Quota) string {
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(q)) {
+		value := fmt.Sprint(q[name])
+		if name == "storage" || strings.HasSuffix(name, "-bytes") {
+			value = catalog.FormatSize(q[name])
+		}
+		parts = append(parts, name+"="+value)
+	}
+	return strings.Join(parts, " ")
+}
+
+type tenantOut struct {
+	Name        string       `json:"name"`
+	Quota       client.Quota `json:"quota,omitempty"`
+	Topics      uint64       `json:"topics"`
+	StoredBytes uint64       `json:"stored_bytes"`
+}
+
+func (a *app) tenantListCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "list", Short: "List the tenants, what they store, and their quotas", Args: cobra.NoArgs,
+		Example: "  quire tenant list",
+	}
+	cmd.RunE = a.run(func(ctx context.Context, _ []string) error {
+		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+			list, err := c.ListTenants(ctx)
+			var rows [][]string
+			for _, t := range list {
+				rows = append(rows, []string{t.Name, fmt.Sprint(t.Topics), fmt.Sprint(t.StoredBytes), formatQuota(t.Quota)})
+				if a.json && err == nil {
+					err = a.printJSON(tenantOut(t))
+				}
+			}
+			if a.json || err != nil {
+				return err
+			}
+			return a.table("NAME TOPICS BYTES QUOTA", rows)
+		})
+	})
+	return cmd
+}
+
+func (a *app) tenantDeleteCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "delete NAME", Short: "Delete a tenant that has no topics and no identities", Args: cobra.ExactArgs(1),
+		Example: "  quire tenant delete acme",
+	}
+	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+			err := c.DeleteTenant(ctx, args[0])
+			if err == nil && a.json {
+				return a.printJSON(map[string]any{"deleted": args[0]})
+			}
+			return err
+		})
+	})
+	return cmd
+}

@@ -1,0 +1,47 @@
+package native
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/quota"
+	"github.com/quirelog/quire/internal/stream"
+	"github.com/quirelog/quire/internal/wire"
+)
+
+// admitWrite slows down the reader of the connection, so that writes keep their order and wait in the client's
+// memory, not in the broker's.
+func (c *conn) admitWrite(use quota.Use) error {
+	if c.meter == nil {
+		return nil
+	}
+	c.sendGathered()
+	return c.meter.Admit(c.stopping, use)
+}
+
+func useOf(deletes bool) quota.Use {
+	if deletes {
+		return quota.Free
+	}
+	return quota.Write
+}
+
+func (c *conn) countDelivery(d *stream.Delivery) {
+	if c.meter != nil {
+		c.meter.CountRead(int(deliverySize(d)))
+	}
+}
+
+// metered answers a request of a type. If the answer has records or values, it is a read.
+func (c *conn) metered(ctx context.Context, t wire.Type, answer func() (wire.Message, error)) (wire.Message, error) {
+	if c.meter == nil || t != wire.TypeClaimRequest && t != wire.TypeListDeadLettersRequest && t != wire.TypeScanKeysRequest {
+		return answer()
+	}
+	if err := c.meter.Admit(ctx, quota.Read); err != nil {
+		return nil, err
+	}
+	m, err := answer()
+	if err == nil {
+		c.meter.CountRead(m.SizeVT())
+	}
+	return m, err
+}

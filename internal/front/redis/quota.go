@@ -1,0 +1,37 @@
+package redis
+
+import "github.com/quirelog/quire/internal/quota"
+
+// checkQuota slows a command down or refuses it. A write counts as one record for each key, with the bytes of its arguments.
+func (c *conn) checkQuota(k *call) error {
+	cmd, use := k.command, k.command.use()
+	if c.meter.Behind(use) {
+		c.finishBefore(k)
+	}
+	if err := c.meter.Admit(c.s.serving, use); err != nil || use == quota.Read {
+		return err
+	}
+	records, bytes := 1, 0
+	if cmd.last < 0 {
+		records = (len(k.args) - cmd.first) / cmd.step
+	}
+	for _, arg := range k.args[1:] {
+		bytes += len(arg)
+	}
+	c.meter.CountWrite(records, bytes)
+	return nil
+}
+
+// use is what a command counts as.
+func (c *command) use() quota.Use {
+	switch c.name {
+	case "del", "unlink", "getdel", "flushdb", "flushall", "xdel", "xtrim", "xack":
+		return quota.Free
+	case "xreadgroup", "xclaim", "xautoclaim":
+		return quota.Read
+	}
+	if c.does == writes {
+		return quota.Write
+	}
+	return quota.Read
+}

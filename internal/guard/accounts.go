@@ -1,0 +1,82 @@
+package guard
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/access"
+	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/quota"
+)
+
+func newHits() *prometheus.CounterVec {
+	return prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "quire_quota_hits_total", Help: "Requests that a quota of a tenant or of one of its identities has slowed or refused.",
+	}, []string{"tenant", "quota", "outcome"})
+}
+
+// Metrics are those of quotas.
+func (g *Guard) Metrics() prometheus.Collector { return g.hits }
+
+// openAccounts gives each quota of a new book its account. One that has not changed keeps what it has used.
+func (g *Guard) openAccounts(next, old *book) {
+	for name, e := range next.entries {
+		switch was := old.entries[name]; {
+		case e.identity.Quota == access.Quota{}:
+		case was != nil && was.identity.Quota == e.identity.Quota && (e.who == nil || e.who.Same(was.who)):
+			e.account = was.account
+		default:
+			e.account = g.newAccount(name, e)
+		}
+	}
+	for name := range old.entries {
+		if tenant, is := strings.CutPrefix(name, aTenant); is && next.entries[name] == nil {
+			g.hits.DeletePartialMatch(prometheus.Labels{"tenant": tenant})
+		}
+	}
+}
+
+// newAccount is that of a tenant, with all its topics, or of an identity, with those that it may create or write.
+func (g *Guard) newAccount(name string, e *entry) *quota.Account {
+	tenant, who := strings.TrimPrefix(name, aTenant), e.who
+	if who != nil {
+		tenant = who.Tenant
+	}
+	topics := func(right access.Rights) []*catalog.Topic {
+		return slices.DeleteFunc(g.catalog.TopicsOf(tenant), func(t *catalog.Topic) bool {
+			return who != nil && !who.May(right, t.Name.Short())
+		})
+	}
+	return quota.NewAccount(quota.Config{
+		Owner: strings.Replace(name, "/", " ", 1), Quota: e.identity.Quota,
+		Topics: func(ctx context.Context) (int, error) {
+			err := g.catalog.SyncCatalog(ctx)
+			return len(topics(access.Manage)), err
+		},
+		Measure: func(done func(uint64)) {
+			g.tasks.Go(func() { done(g.catalog.StoredBytes(g.running, topics(access.Write))) })
+		},
+		Hit: func(limit access.Limit, refused bool) {
+			outcome := "slowed"
+			if refused {
+				outcome = "refused"
+			}
+			g.hits.WithLabelValues(tenant, limit.String(), outcome).Inc()
+		},
+	})
+}
+
+// meter has the accounts of an identity and of its tenant. Those who look after the cluster count for no tenant: they
+// are needed most when a quota is used up.
+func (b *book) meter(who *access.Who) (m quota.Meter) {
+	if own := b.entries[anIdentity+who.Name].account; own != nil {
+		m = append(m, own)
+	}
+	if e := b.entries[aTenant+who.Tenant]; e != nil && e.account != nil && !who.Admin && !who.Monitor {
+		m = append(m, e.account)
+	}
+	return m
+}

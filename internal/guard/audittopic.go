@@ -1,0 +1,138 @@
+package guard
+
+import (
+	"context"
+	"encoding/json"
+	"sync/atomic"
+	"time"
+
+	"github.com/quirelog/quire/internal/access"
+	"github.com/quirelog/quire/internal/batch"
+	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/leader"
+	"github.com/quirelog/quire/internal/node"
+	"github.com/quirelog/quire/internal/tasks"
+	"github.com/quirelog/quire/internal/topics"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	// maxBacklog is how many events wait for the audit topic. More are only counted there; the file has them.
+	maxBacklog = 1024
+	// publishPause lies between two appends, so that a flood of refusals costs the disk few syncs.
+	publishPause = 250 * time.Millisecond
+	// lastPublish is how long a stopping node tries to append what is left.
+	lastPublish = time.Second
+)
+
+// backlog is a queue of lines that never makes anybody wait.
+type backlog struct {
+	lines   chan []byte
+	dropped atomic.Int64
+}
+
+func (b *backlog) add(line []byte) {
+	select {
+	case b.lines <- line:
+	default:
+		b.dropped.Add(1)
+	}
+}
+
+// PublishAudit copies the audit log to its topic until the guard is closed. The key of the records is the node's name.
+func (g *Guard) PublishAudit(b *node.Broker, name string) {
+	if g.audit == nil {
+		return
+	}
+	g.tasks.Go(func() {
+		g.audit.publish(g.running, func(ctx context.Context, lines [][]byte) error { return appendAudit(ctx, b, name, lines) })
+	})
+}
+
+// publish hands the backlog to write, again and again until that succeeds.
+func (a *Audit) publish(running context.Context, write func(context.Context, [][]byte) error) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(running))
+	defer cancel()
+	context.AfterFunc(running, func() { time.AfterFunc(lastPublish, cancel) })
+	var lines [][]byte
+	for failed, last := false, false; !last; tasks.Pause(running, publishPause) {
+		if len(lines) == 0 {
+			select {
+			case line := <-a.backlog.lines:
+				lines = append(lines, line)
+			case <-running.Done():
+			}
+		}
+		last = running.Err() != nil
+		if !failed {
+			lines = a.takeBacklog(lines)
+		}
+		if len(lines) == 0 {
+			return
+		}
+		err := write(ctx, lines)
+		if err != nil && !failed {
+			a.log.Warn("the audit topic cannot be written for now; the file goes on", "err", err)
+		}
+		if failed = err != nil; !failed {
+			lines = nil
+		}
+	}
+}
+
+// takeBacklog appends the waiting lines, and one that counts those for which there was no room.
+func (a *Audit) takeBacklog(lines [][]byte) [][]byte {
+	for range len(a.backlog.lines) {
+		lines = append(lines, <-a.backlog.lines)
+	}
+	if n := a.backlog.dropped.Swap(0); n > 0 {
+		line, _ := json.Marshal(Event{Time: a.clock().UTC(), Action: "audit", Code: status.Overloaded, Left: int(n)}) // as in note
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+func appendAudit(ctx context.Context, b *node.Broker, key string, lines [][]byte) error {
+	t, err := openAuditTopic(ctx, b)
+	if err != nil {
+		return err
+	}
+	records := batch.NewBuilder(batch.Options{})
+	for _, line := range lines {
+		if err := records.AddRecord(&record.Record{Key: []byte(key), Value: line, Time: b.Now().Time()}); err != nil {
+			return err
+		}
+	}
+	done := make(chan error, 1)
+	a, err := t.Accept(records.Finish(), func(_ leader.Result, err error) { done <- err })
+	if err != nil {
+		return err
+	}
+	t.Append(a)
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// openAuditTopic creates it if there is none.
+func openAuditTopic(ctx context.Context, b *node.Broker) (*topics.Topic, error) {
+	if err := b.Needs(tenantLevel, "the audit topic"); err != nil {
+		return nil, err
+	}
+	name := catalog.Name{Tenant: catalog.DefaultTenant, Namespace: catalog.DefaultNamespace, Topic: access.AuditTopic}
+	if t, err := b.LookupName(name); status.CodeOf(err) != status.TopicNotFound {
+		return t, err
+	}
+	_, err := b.Create(ctx, name, catalog.Log, map[string]string{"retention-bytes": "128MiB", "segment-bytes": "8MiB"})
+	if err != nil && status.CodeOf(err) != status.TopicExists {
+		return nil, err
+	}
+	return b.LookupName(name)
+}
+
+// audits says whether the client names the audit topic and may read it.
+func (l *Broker) audits(topic string) bool { return l.who.Admin && topic == access.AuditTopic }

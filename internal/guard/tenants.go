@@ -1,0 +1,147 @@
+package guard
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/quirelog/quire/internal/access"
+	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+// tenantLevel is the level from which on all nodes know tenants, quotas and the audit topic.
+const tenantLevel = 3
+
+func (b *book) hasTenant(name string) bool {
+	return name == access.DefaultTenant || b.entries[aTenant+name] != nil
+}
+
+func noTenant(name string) error {
+	return status.New(status.TenantNotFound, "there is no tenant %q", name)
+}
+
+// put is the entry of an identity, a role or a tenant, if all nodes can read it.
+func (g *Guard) put(name string, i *access.Identity) (catalog.Access, error) {
+	err := i.Check()
+	if err == nil && strings.HasPrefix(name, anIdentity) {
+		err = i.CheckScope()
+	}
+	if err == nil && (i.Version() > 1 || strings.HasPrefix(name, aTenant)) {
+		err = g.catalog.Needs(tenantLevel, "a tenant, a namespace or a quota")
+	}
+	value := i.Encode()
+	if err == nil && len(value) > catalog.MaxAccessValue {
+		err = status.New(status.LimitReached, "the rules have %d bytes, at most %d: move some to a role", len(value), catalog.MaxAccessValue)
+	}
+	return catalog.Access{Name: name, Value: value}, err
+}
+
+// withQuota is an entry whose quota has changed.
+func (g *Guard) withQuota(b *book, name string, changes map[string]uint64) (_ catalog.Access, err error) {
+	var next access.Identity
+	if e := b.entries[name]; e != nil {
+		next = *e.identity
+	}
+	if next.Quota, err = next.Quota.With(changes); err != nil {
+		return catalog.Access{}, err
+	}
+	return g.put(name, &next)
+}
+
+func (g *Guard) setQuota(ctx context.Context, q *quirev1.AccessRequest) error {
+	return g.change(ctx, func(b *book) (catalog.Access, error) {
+		if b.entries[anIdentity+q.Name] == nil {
+			return catalog.Access{}, nobody(q.Name)
+		}
+		return g.withQuota(b, anIdentity+q.Name, q.Quota)
+	})
+}
+
+func (g *Guard) createTenant(ctx context.Context, q *quirev1.AccessRequest) error {
+	if err := access.CheckTenant(q.Name); err != nil {
+		return err
+	}
+	return g.change(ctx, func(b *book) (catalog.Access, error) {
+		if b.hasTenant(q.Name) {
+			return catalog.Access{}, status.New(status.ConditionFailed, "the tenant %s exists: change it with `quire tenant set`", q.Name)
+		}
+		return g.withQuota(b, aTenant+q.Name, q.Quota)
+	})
+}
+
+func (g *Guard) setTenantQuota(ctx context.Context, q *quirev1.AccessRequest) error {
+	return g.change(ctx, func(b *book) (catalog.Access, error) {
+		if !b.hasTenant(q.Name) {
+			return catalog.Access{}, noTenant(q.Name)
+		}
+		return g.withQuota(b, aTenant+q.Name, q.Quota)
+	})
+}
+
+// deleteTenant deletes an empty one, so that the next tenant of the name inherits nothing.
+func (g *Guard) deleteTenant(ctx context.Context, name string) error {
+	if name == access.DefaultTenant {
+		return status.New(status.InvalidArgument, "the tenant default cannot be deleted")
+	}
+	return g.change(ctx, func(b *book) (catalog.Access, error) {
+		if !b.hasTenant(name) {
+			return catalog.Access{}, noTenant(name)
+		}
+		for _, e := range b.entries {
+			if e.who != nil && e.who.Tenant == name {
+				return catalog.Access{}, status.New(status.ConditionFailed, "the tenant %s has identities, such as %s: revoke them first", name, e.who.Name)
+			}
+		}
+		if left := g.catalog.TopicsOf(name); len(left) > 0 {
+			return catalog.Access{}, status.New(status.ConditionFailed, "the tenant %s has topics, such as %s: delete them first", name, left[0].Name)
+		}
+		return catalog.Access{Name: aTenant + name}, nil
+	})
+}
+
+// listTenants lists all tenants for an administrator. Others see their own, and what the topics use that they may know of.
+func (g *Guard) listTenants(ctx context.Context, who *access.Who) (list []*quirev1.Tenant) {
+	b, all := g.book.Load(), who == nil || who.Admin
+	names := b.tenants()
+	if !all {
+		names = []string{who.Tenant}
+	}
+	for _, name := range names {
+		topics := slices.DeleteFunc(g.catalog.TopicsOf(name), func(t *catalog.Topic) bool { return !all && !who.Knows(t.Name.Short()) })
+		m := &quirev1.Tenant{Name: name, Topics: uint64(len(topics)), StoredBytes: g.catalog.StoredBytes(ctx, topics)}
+		if e := b.entries[aTenant+name]; e != nil {
+			m.Quota = e.identity.Quota.Values()
+		}
+		list = append(list, m)
+	}
+	return list
+}
+
+func (b *book) tenants() []string {
+	names := []string{access.DefaultTenant}
+	for key := range b.entries {
+		if name, is := strings.CutPrefix(key, aTenant); is {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// join puts a new identity into a tenant. One that exists stays where it is: its tokens would open another tenant.
+func (b *book) join(next *access.Identity, q *quirev1.AccessRequest) error {
+	switch e := b.entries[entryName(q)]; {
+	case q.Role && (q.Tenant != "" || len(q.Quota) > 0):
+		return status.New(status.InvalidArgument, "a role has no tenant and no quota: its rules count in the tenant of whoever has it")
+	case q.Tenant == "":
+	case !b.hasTenant(q.Tenant):
+		return noTenant(q.Tenant)
+	case e != nil && e.who.Tenant != q.Tenant:
+		return status.New(status.ConditionFailed, "%s belongs to the tenant %s: choose another name, such as %s/%[1]s", q.Name, e.who.Tenant, q.Tenant)
+	case q.Tenant != access.DefaultTenant:
+		next.Tenant = q.Tenant
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package quota
+
+import (
+	"context"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
+
+	"github.com/quirelog/quire/internal/access"
+	"github.com/quirelog/quire/status"
+)
+
+// Config describes an account. All fields must be set.
+type Config struct {
+	// Owner is how errors name it, such as "tenant acme".
+	Owner string
+	Quota access.Quota
+	// Topics counts the topics of the account.
+	Topics func(context.Context) (int, error)
+	// Measure finds out in the background how many bytes the account stores, and calls done.
+	Measure func(done func(bytes uint64))
+	// Hit is told of each request that was slowed or refused.
+	Hit func(limit access.Limit, refused bool)
+}
+
+// Account is what one tenant or identity uses of its quota.
+type Account struct {
+	cfg         Config
+	rates       [len(access.Quota{})]*bucket
+	connections atomic.Int64
+	creating    *semaphore.Weighted
+	storage     storage
+}
+
+// NewAccount is one that has used nothing.
+func NewAccount(cfg Config) *Account {
+	a := &Account{cfg: cfg, creating: semaphore.NewWeighted(1)}
+	for _, limit := range append(Read.rates(), Write.rates()...) {
+		if n := cfg.Quota[limit]; n > 0 {
+			a.rates[limit] = &bucket{tokens: rate.NewLimiter(rate.Limit(n), int(min(n, math.MaxInt32)))}
+		}
+	}
+	return a
+}
+
+func (a *Account) refuse(limit access.Limit, retryAfter time.Duration, advice string) error {
+	a.cfg.Hit(limit, true)
+	err := status.New(status.Quota, "%s has reached its quota %s=%d: %s", a.cfg.Owner, limit, a.cfg.Quota[limit], advice)
+	err.RetryAfter = retryAfter
+	return err
+}
+
+// bucket is a token bucket that may go into debt. Nil has no limit.
+type bucket struct {
+	mu     sync.Mutex
+	tokens *rate.Limiter
+}
+
+func (b *bucket) take(n int) {
+	if b == nil {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	if burst := b.tokens.Burst(); n > burst { // a limiter lends no more than its burst at once
+		b.tokens.SetBurstAt(now, n)
+		defer b.tokens.SetBurstAt(now, burst)
+	}
+	b.tokens.ReserveN(now, n)
+}
+
+// maxDebt bounds the wait that is told at once.
+const maxDebt = 24 * time.Hour
+
+// debt is how long it takes until nothing is owed.
+func (b *bucket) debt() time.Duration {
+	if b == nil {
+		return 0
+	}
+	seconds := max(-b.tokens.Tokens(), 0) / float64(b.tokens.Limit())
+	return time.Duration(min(seconds, maxDebt.Seconds()) * float64(time.Second))
+}
