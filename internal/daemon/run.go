@@ -113,7 +113,7 @@ func (d *daemon) openRedis(c clients) (err error) {
 
 // secured has the clients of a listener speak TLS.
 func (d *daemon) secured(ln net.Listener) net.Listener {
-	return transport.Listen(ln, d.certs.Config(), d.guard.Throttle())
+	return transport.Listen(ln, d.certs.Config(), d.guard.Throttle(), mostClients(segment.ProcessFiles()))
 }
 
 // mostClients is how many clients may be connected if the process may have so many files

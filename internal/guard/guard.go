@@ -21,6 +21,7 @@ import (
 	"github.com/quirelog/quire/internal/node"
 	"github.com/quirelog/quire/internal/provider"
 	"github.com/quirelog/quire/internal/quota"
+	"github.com/quirelog/quire/internal/tasks"
 	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/status"
@@ -176,11 +177,11 @@ type Session struct {
 func (g *Guard) Login(claim transport.Claim, b *node.Broker, c Coordinator) (*Session, error) {
 	s, err := g.login(claim, b, c)
 	if err != nil {
-		if status.CodeOf(err) != status.Quota {
-			g.throttle.Refused(claim.From, g.clock())
-		}
 		name, _, _ := access.ParseCredential(claim.Login)
 		g.audit.note(Event{Who: name, From: claim.From, Action: "log in"}, err)
+		if status.CodeOf(err) != status.Quota {
+			tasks.Pause(g.running, g.throttle.Refused(claim.From, g.clock()))
+		}
 	}
 	return s, err
 }

@@ -8,10 +8,11 @@ import (
 	"errors"
 	"net/http"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
+	"golang.org/x/sync/singleflight"
 	"golang.org/x/time/rate"
 
 	"github.com/quirelog/quire/status"
@@ -45,8 +46,8 @@ type Provider struct {
 	cfg  Config
 	http *http.Client
 
-	mu       sync.Mutex
-	verifier *oidc.IDTokenVerifier // nil before the provider has said where its keys are
+	looking  singleflight.Group
+	verifier atomic.Pointer[oidc.IDTokenVerifier] // nil before the provider has said where its keys are
 }
 
 // New does not ask the provider yet.
@@ -83,9 +84,9 @@ func (s *seldom) RoundTrip(r *http.Request) (*http.Response, error) {
 	return s.next.RoundTrip(r)
 }
 
-// IsToken says whether a login looks like a token of a provider.
+// IsToken says whether a login looks like a token of a provider, and not like NAME.TOKEN.
 func IsToken(login string) bool {
-	return strings.HasPrefix(login, "ey") && strings.Count(login, ".") == 2
+	return strings.HasPrefix(login, "ey") && strings.Count(login, ".") == 2 && !strings.Contains(login, ".quire_")
 }
 
 // Verify gives the name that a token has for its holder, and when it ends.
@@ -100,6 +101,10 @@ func (p *Provider) Verify(ctx context.Context, token string) (name string, ends 
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
 	id, err := v.Verify(ctx, token)
+	// The token may be good, and a client gives up for ever on login_needed. The library has no type for this error.
+	if err != nil && strings.Contains(err.Error(), "signature: fetching keys") {
+		return "", ends, status.New(status.Unavailable, "the key of the token is not known, and the identity provider cannot be asked: %w", err)
+	}
 	if err != nil {
 		return "", ends, status.New(status.LoginNeeded, "the token is not taken: %w", err)
 	}
@@ -117,22 +122,25 @@ func (p *Provider) Verify(ctx context.Context, token string) (name string, ends 
 	return name, id.Expiry.Add(skew), nil
 }
 
-// look finds out where the keys of the provider are, once.
+// look finds out where the keys of the provider are, once. All who wait for that share one request.
 func (p *Provider) look() (*oidc.IDTokenVerifier, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.verifier != nil {
-		return p.verifier, nil
+	if v := p.verifier.Load(); v != nil {
+		return v, nil
 	}
+	_, err, _ := p.looking.Do("", func() (any, error) { return nil, p.discover() })
+	return p.verifier.Load(), err
+}
+
+func (p *Provider) discover() error {
 	// The context is for all that the provider is ever asked, which http bounds.
 	found, err := oidc.NewProvider(oidc.ClientContext(context.Background(), p.http), p.cfg.Issuer)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	p.verifier = found.Verifier(&oidc.Config{
+	p.verifier.CompareAndSwap(nil, found.Verifier(&oidc.Config{
 		ClientID: p.cfg.Audience, Now: func() time.Time { return p.cfg.Clock().Add(-skew) },
 		// Those with a shared secret are left out: the secret would be the public key.
 		SupportedSigningAlgs: []string{oidc.RS256, oidc.RS384, oidc.RS512, oidc.ES256, oidc.ES384, oidc.ES512, oidc.PS256, oidc.PS384, oidc.PS512, oidc.EdDSA},
-	})
-	return p.verifier, nil
+	}))
+	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
@@ -22,7 +23,7 @@ import (
 // idp is an identity provider, which has one key at a time.
 type idp struct {
 	*httptest.Server
-	t *testing.T
+	t testing.TB
 
 	mu    sync.Mutex
 	id    int
@@ -31,7 +32,7 @@ type idp struct {
 	asked int
 }
 
-func newIDP(t *testing.T) *idp {
+func newIDP(t testing.TB) *idp {
 	p := &idp{t: t}
 	p.rotate()
 	p.Server = httptest.NewServer(http.HandlerFunc(p.answer))
@@ -73,7 +74,7 @@ func (p *idp) token(now time.Time, change map[string]any) string {
 	return sign(p.t, jose.ES256, p.key, fmt.Sprint(p.id), p.URL, now, change)
 }
 
-func sign(t *testing.T, alg jose.SignatureAlgorithm, key crypto.PrivateKey, id, issuer string, now time.Time, change map[string]any) string {
+func sign(t testing.TB, alg jose.SignatureAlgorithm, key crypto.PrivateKey, id, issuer string, now time.Time, change map[string]any) string {
 	t.Helper()
 	claims := map[string]any{"iss": issuer, "aud": "quire", "sub": "shop", "exp": now.Add(time.Hour).Unix(), "iat": now.Unix()}
 	for name, value := range change {
@@ -156,6 +157,10 @@ func TestNewKeysAndOutagesOfTheProvider(t *testing.T) {
 	if _, _, err := v.Verify(t.Context(), old); err != nil {
 		t.Errorf("it is down, and the key is known: %v", err)
 	}
+	p.rotate()
+	if _, _, err := v.Verify(t.Context(), p.token(now, nil)); status.CodeOf(err) != status.Unavailable {
+		t.Errorf("it is down, and the key is new: %v", err)
+	}
 	// Nobody has the provider asked again and again.
 	strange := newIDP(t)
 	for range 5 {
@@ -180,4 +185,51 @@ func TestAProviderNeedsItsSettings(t *testing.T) {
 			t.Errorf("%+v: %v", cfg, err)
 		}
 	}
+}
+
+// silent is a provider that never answers.
+type silent struct{}
+
+func (silent) RoundTrip(r *http.Request) (*http.Response, error) {
+	<-r.Context().Done()
+	return nil, r.Context().Err()
+}
+
+func TestLoginsDoNotQueueBehindASlowProvider(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v, err := New(Config{Issuer: "https://id.example.com", Audience: "quire", Clock: time.Now, Transport: silent{}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		var logins sync.WaitGroup
+		for range 100 {
+			logins.Go(func() {
+				if _, _, err := v.Verify(t.Context(), "ey.x.y"); status.CodeOf(err) != status.Unavailable || time.Since(began) > answerTime {
+					t.Errorf("after %v: %v", time.Since(began), err)
+				}
+			})
+		}
+		logins.Wait()
+	})
+}
+
+func TestANameIsNoTokenOfAProvider(t *testing.T) {
+	if IsToken("eyal@example.com.quire_abc") {
+		t.Error("somebody whose name begins like one cannot log in")
+	}
+}
+
+func FuzzToken(f *testing.F) {
+	p, now := newIDP(f), time.Now()
+	v, err := New(Config{Issuer: p.URL, Audience: "quire", Clock: func() time.Time { return now }})
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(p.token(now, nil))
+	f.Fuzz(func(t *testing.T, token string) {
+		if name, _, err := v.Verify(t.Context(), token); err == nil && name != "shop" {
+			t.Errorf("%q logs %q in", token, name)
+		}
+	})
 }

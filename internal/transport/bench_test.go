@@ -23,7 +23,7 @@ func BenchmarkWrite(b *testing.B) {
 				b.Fatal(err)
 			}
 			if secure {
-				ln = Listen(ln, c.Config(), nil)
+				ln = Listen(ln, c.Config(), nil, 10_000)
 			}
 			defer ln.Close()
 			read := make(chan struct{})

@@ -14,7 +14,7 @@ import (
 const (
 	// HandshakeTimeout is how long a connection may take until TLS stands.
 	HandshakeTimeout = 10 * time.Second
-	// MaxHandshakes is how many may be at that at a time. One more costs the oldest its place.
+	// MaxHandshakes is how many connections there may be without a login. One more costs the oldest its place.
 	MaxHandshakes = 1024
 )
 
@@ -23,8 +23,10 @@ const FirstByte = 0x16
 
 // Listen has clients of ln speak TLS. Accept gives a *tls.Conn whose handshake is done. A client that speaks
 // something else is given as a *Plain, to be told so. slow may be nil.
-func Listen(ln net.Listener, cfg *tls.Config, slow *Throttle) net.Listener {
-	l := &listener{Listener: ln, cfg: cfg, slow: slow, ready: make(chan accepted)}
+//
+// The server takes so many connections, and calls Welcome for each that logs in. The others get at most half of them.
+func Listen(ln net.Listener, cfg *tls.Config, slow *Throttle, connections int) net.Listener {
+	l := &listener{Listener: ln, cfg: cfg, slow: slow, most: min(MaxHandshakes, max(connections/2, 1)), ready: make(chan accepted)}
 	l.open, l.shut = context.WithCancel(context.Background())
 	l.tasks.Go(l.accept)
 	return l
@@ -43,8 +45,9 @@ type listener struct {
 	tasks sync.WaitGroup
 
 	mu sync.Mutex
-	// begun are the connections that nobody has accepted yet, the oldest first.
+	// begun are the connections that have not logged in yet, the oldest first, up to most.
 	begun []net.Conn
+	most  int
 }
 
 type accepted struct {
@@ -81,7 +84,7 @@ func (l *listener) accept() {
 			continue
 		}
 		l.mu.Lock()
-		if len(l.begun) >= MaxHandshakes {
+		if len(l.begun) >= l.most {
 			_ = l.begun[0].Close()
 			l.begun = slices.Delete(l.begun, 0, 1)
 		}
@@ -110,7 +113,20 @@ func (l *listener) begin(nc net.Conn) {
 		l.give(accepted{Conn: ready})
 	} else {
 		_ = nc.Close()
+		l.forget(nc)
 	}
+}
+
+// Welcome says that the client of an accepted connection has logged in: it no longer loses its place to others.
+func Welcome(nc net.Conn) {
+	if p := PatientOf(nc); p != nil {
+		if below, ok := p.Conn.(*peeked); ok {
+			below.forget()
+		}
+	}
+}
+
+func (l *listener) forget(nc net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.begun = slices.DeleteFunc(l.begun, func(c net.Conn) bool { return c == nc })
@@ -134,10 +150,11 @@ func (l *listener) handshake(nc net.Conn) (net.Conn, error) {
 	if _, err := nc.Read(first); err != nil {
 		return nil, err
 	}
+	below := peeked{nc, first, sync.OnceFunc(func() { l.forget(nc) })}
 	if first[0] != FirstByte {
-		return &Plain{peeked{nc, first}}, nc.SetDeadline(time.Time{})
+		return &Plain{below}, nc.SetDeadline(time.Time{})
 	}
-	c := Server(nc, first, l.cfg)
+	c := tls.Server(&Patient{Conn: &below}, l.cfg)
 	if err := c.HandshakeContext(l.open); err != nil {
 		return nil, err
 	}
@@ -146,7 +163,7 @@ func (l *listener) handshake(nc net.Conn) (net.Conn, error) {
 
 // Server has a connection speak TLS of which the first bytes were read already.
 func Server(nc net.Conn, first []byte, cfg *tls.Config) *tls.Conn {
-	return tls.Server(&Patient{Conn: &peeked{nc, first}}, cfg)
+	return tls.Server(&Patient{Conn: &peeked{nc, first, func() {}}}, cfg)
 }
 
 // Client has a connection speak TLS.
@@ -156,6 +173,13 @@ func Client(nc net.Conn, cfg *tls.Config) *tls.Conn { return tls.Client(&Patient
 type peeked struct {
 	net.Conn
 	first []byte
+	// forget takes it off the listener's list of those without a login.
+	forget func()
+}
+
+func (p *peeked) Close() error {
+	p.forget()
+	return p.Conn.Close()
 }
 
 func (p *peeked) Read(b []byte) (int, error) {

@@ -15,6 +15,8 @@ const (
 	refusalsForgiven = 20
 	// slowHandshakes is how many handshakes a second a host gets after more.
 	slowHandshakes = 20
+	// slowRefusal is how long each refusal too many takes.
+	slowRefusal = time.Second
 	// slowFor is how long that lasts after the last refusal too many.
 	slowFor = 10 * time.Second
 	// maxThrottled bounds the hosts that are remembered.
@@ -32,8 +34,9 @@ type throttled struct {
 	until                time.Time
 }
 
-// Refused notes that a login from an address was refused.
-func (t *Throttle) Refused(addr string, now time.Time) {
+// Refused notes that a login from an address was refused, and says how long to hold the answer back: a client that
+// keeps its connection needs no handshake to try again.
+func (t *Throttle) Refused(addr string, now time.Time) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	host := hostOf(addr)
@@ -47,7 +50,9 @@ func (t *Throttle) Refused(addr string, now time.Time) {
 	}
 	if !h.refusals.AllowN(now, 1) {
 		h.until = now.Add(slowFor)
+		return slowRefusal
 	}
+	return 0
 }
 
 // Delay is how long a connection from an address has to wait for its handshake.

@@ -146,7 +146,7 @@ func listen(t *testing.T, cfg *tls.Config) (net.Listener, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := Listen(below, cfg, nil)
+	l := Listen(below, cfg, nil, 10_000)
 	t.Cleanup(func() { _ = l.Close() })
 	return l, below.Addr().String()
 }
@@ -215,7 +215,7 @@ func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 		c := NewCertificates(clock)
 		c.Use(a)
 		below := &pipes{make(chan net.Conn), make(chan struct{})}
-		l := Listen(below, c.Config(), nil)
+		l := Listen(below, c.Config(), nil, 10_000)
 		defer l.Close()
 		silent := make([]net.Conn, 0, 3*MaxHandshakes)
 		for range cap(silent) {
@@ -239,6 +239,70 @@ func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 		}
 		if took := time.Since(begin); took > HandshakeTimeout {
 			t.Errorf("silent connections were kept for %v", took)
+		}
+	})
+}
+
+// Whoever gets through the handshake, or sends one byte of something else, and never logs in, fills no server.
+func TestConnectionsWithoutALoginMakeRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := func() time.Time { return time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC) }
+		a, c := authority(t), NewCertificates(clock)
+		c.Use(a)
+		below := &pipes{make(chan net.Conn), make(chan struct{})}
+		l := Listen(below, c.Config(), nil, 4)
+		defer l.Close()
+		var all []net.Conn
+		for i := range 6 {
+			here, there := net.Pipe()
+			defer here.Close()
+			below.conns <- there
+			go func() {
+				if i%2 == 0 {
+					_, _ = io.Copy(io.Discard, tls.Client(here, Trust(a.Pin(), clock)))
+				} else {
+					_, _ = here.Write([]byte("Q"))
+				}
+			}()
+			nc, err := l.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if all = append(all, nc); i == 0 {
+				Welcome(nc)
+			}
+		}
+		for i, nc := range all {
+			if open := nc.SetDeadline(time.Time{}) == nil; open != (i == 0 || i >= 4) {
+				t.Errorf("connection %d is open: %v", i, open)
+			}
+		}
+	})
+}
+
+func TestRefusalsTooManyAreHeldBack(t *testing.T) {
+	var slow Throttle
+	now := time.Now()
+	for i := range 2 * refusalsForgiven {
+		if held := slow.Refused("192.0.2.1:1", now) > 0; held != (i >= refusalsForgiven) {
+			t.Errorf("refusal %d is held back: %v", i, held)
+		}
+	}
+}
+
+// FuzzServerName asks for a certificate under any name, as each client of TLS can.
+func FuzzServerName(f *testing.F) {
+	a, err := NewAuthority()
+	if err != nil {
+		f.Fatal(err)
+	}
+	c := NewCertificates(time.Now)
+	c.Use(a)
+	f.Add("broker-1.example.com")
+	f.Add("::ffff:1.2.3.4")
+	f.Fuzz(func(t *testing.T, name string) {
+		if cert, err := c.get(&tls.ClientHelloInfo{ServerName: name}); err == nil && cert.Leaf.IsCA || len(c.issued) > maxIssued {
+			t.Errorf("%q gets an authority, or %d certificates are kept", name, len(c.issued))
 		}
 	})
 }

@@ -2,6 +2,7 @@ package httpfront
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"strings"
 
@@ -60,8 +61,15 @@ func (s *Server) identify(r *http.Request) (Login, error) {
 	if s.tls != nil && r.TLS == nil {
 		return Login{}, errPlain
 	}
-	return s.logins(transport.Claim{Login: loginOf(r.Header), Names: transport.Names(r.TLS), From: r.RemoteAddr})
+	l, err := s.logins(transport.Claim{Login: loginOf(r.Header), Names: transport.Names(r.TLS), From: r.RemoteAddr})
+	if nc, ok := r.Context().Value(connKey{}).(net.Conn); ok && err == nil {
+		transport.Welcome(nc)
+	}
+	return l, err
 }
+
+// connKey finds the connection in the context of a request.
+type connKey struct{}
 
 // loginOf is what a client says of itself: NAME.TOKEN as a bearer token, or the two as a user with a password.
 func loginOf(h http.Header) string {

@@ -144,6 +144,7 @@ func New(cfg Config) (*Server, error) {
 		MaxHeaderBytes:    MaxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(cfg.Log.Handler(), slog.LevelDebug),
 		ConnState:         s.follow,
+		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 	}
 	// Many clients open a connection more than they need. Package http would wait 5 s for a request on it.
 	s.http.RegisterOnShutdown(func() {
@@ -177,7 +178,7 @@ const reserved = 64
 func (s *Server) Serve(l net.Listener) error {
 	l = limit(l, s.connections+reserved)
 	if s.tls != nil {
-		l = transport.Listen(l, s.tls, s.throttle)
+		l = transport.Listen(l, s.tls, s.throttle, s.connections)
 	}
 	err := s.http.Serve(l)
 	if errors.Is(err, http.ErrServerClosed) {

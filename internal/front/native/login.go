@@ -48,6 +48,7 @@ func (c *conn) login(login string) error {
 	if err != nil {
 		return err
 	}
+	transport.Welcome(c.nc)
 	c.broker, c.meter = l.Broker, l.Meter
 	cut := context.AfterFunc(l.Over, func() {
 		c.stop(errRights)

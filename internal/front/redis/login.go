@@ -82,6 +82,7 @@ func (c *conn) identify(claim transport.Claim) error {
 	if err != nil {
 		return err
 	}
+	transport.Welcome(c.nc)
 	c.logout()
 	c.endMessages() // they were subscribed to with other rights
 	c.enter(l.Tenant)
