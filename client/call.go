@@ -80,6 +80,7 @@ func (c *Client) tryAll(ctx context.Context, call *call) ([]byte, error) {
 		if err == nil {
 			return payload, nil
 		}
+		c.throttle.note(err)
 		if away(err) {
 			// The broker has waited as well; but a long poll, for records.
 			p.waited += min(time.Since(began), longestRefusal)

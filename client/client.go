@@ -19,6 +19,8 @@ type Client struct {
 	cancel context.CancelFunc
 	tasks  *tasks.Group
 	signer signer
+
+	throttle throttle
 }
 
 // Dial connects to a broker at addr, which is host:port or a list of them

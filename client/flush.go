@@ -41,7 +41,7 @@ func (p *Producer) Flush(ctx context.Context) error { return p.flush(ctx, 0) }
 var errIdle = errors.New("idle")
 
 // flush is Flush. If idle is not 0, it ends with errIdle when nothing was completed for so long, but for a
-// line that is slow.
+// line that is slow or a quota.
 func (p *Producer) flush(ctx context.Context, idle time.Duration) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -61,7 +61,7 @@ func (p *Producer) flush(ctx context.Context, idle time.Duration) error {
 		case <-ctx.Done():
 		case <-timer.c:
 			cn := p.c.link.present()
-			over = cn == nil || !cn.out.sending()
+			over = (cn == nil || !cn.out.sending()) && time.Since(p.c.ThrottledUntil()) >= idle
 		}
 		timer.stop()
 		p.mu.Lock()

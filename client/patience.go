@@ -21,6 +21,8 @@ type patience struct {
 
 	waited  time.Duration
 	refused int
+	// throttled is how long it has waited for quotas, which is no outage.
+	throttled time.Duration
 }
 
 // calm forgets the trouble: there was an answer.
@@ -124,21 +126,6 @@ func (p *patience) bear(ctx context.Context, err error, timeout reconnectTimeout
 	}
 	d := min(firstRefused<<min(p.refused-1, 10), last)
 	tasks.Pause(ctx, d-time.Duration(rand.Int64N(int64(d)/4)))
-	return true
-}
-
-// awaitQuota waits as long as the broker has said. What has less time than that is told of the quota at once.
-func (p *patience) awaitQuota(ctx context.Context, wait, limit time.Duration) bool {
-	if end, ok := ctx.Deadline(); ok && p.tries > 0 && time.Until(end) <= wait {
-		return false
-	}
-	if p.tries > 0 || p.limit > 0 { // for the others a broker that slows them down is no outage
-		if limit > 0 && p.waited+wait > limit {
-			return false
-		}
-		defer p.spend(time.Now())
-	}
-	tasks.Pause(ctx, wait)
 	return true
 }
 

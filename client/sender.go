@@ -64,6 +64,7 @@ func (p *Producer) resume() (cn *conn, err error) {
 		patience := p.patience
 		ctx, cancel := p.untilUnknown()
 		p.mu.Unlock()
+		p.c.throttle.note(refusal)
 		if refusal != nil && !patience.bear(ctx, refusal, p.c.cfg.reconnectTimeout) {
 			err = refusal
 		} else {

@@ -38,9 +38,9 @@ func TestNoRuleReachesAnotherTenant(t *testing.T) {
 }
 
 func FuzzCredential(f *testing.F) {
-	f.Add(Credential("shop", NewToken([secretSize]byte{1})))
+	f.Add(Credential("acme%2Fshop", NewToken([secretSize]byte{1})))
 	f.Fuzz(func(t *testing.T, text string) {
-		if name, token, err := ParseCredential(text); err == nil && Credential(name, token) != text {
+		if name, token, err := ParseCredential(text); err == nil && Credential(name, token) != strings.ReplaceAll(text, "%2F", "/") {
 			t.Errorf("%q is read as %q and %q", text, name, token)
 		}
 	})

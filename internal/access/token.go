@@ -20,7 +20,7 @@ const (
 	secretSize = 32
 	tokenSize  = len(tokenPrefix) + 58
 	// maxCredential bounds what is looked at before anybody has logged in.
-	maxCredential = MaxName + 1 + tokenSize
+	maxCredential = 3*MaxName + 1 + tokenSize
 )
 
 var letters = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
@@ -55,7 +55,8 @@ func Credential(name, token string) string { return name + "." + token }
 // ErrLogin is what everybody is told whose name or token is not known: not which of them.
 var ErrLogin = status.New(status.LoginNeeded, "the name or the token is not known here, or has expired or been revoked")
 
-// ParseCredential reads NAME.TOKEN. It says more than ErrLogin only of what the token itself shows.
+// ParseCredential reads NAME.TOKEN. It says more than ErrLogin only of what the token itself shows. The name may be
+// escaped as in a URL, from which people copy it.
 func ParseCredential(text string) (name, token string, err error) {
 	if text == "" {
 		return "", "", status.New(status.LoginNeeded, "this broker wants to know who you are")
@@ -64,7 +65,7 @@ func ParseCredential(text string) (name, token string, err error) {
 	if len(text) > maxCredential || i < 0 || !strings.HasPrefix(text[i+1:], tokenPrefix) {
 		return "", "", status.New(status.LoginNeeded, "what came as a login is none; one is NAME.TOKEN, as `quire access create` prints it")
 	}
-	name, token = text[:i], text[i+1:]
+	name, token = strings.ReplaceAll(text[:i], "%2F", "/"), text[i+1:]
 	b, err := letters.DecodeString(token[len(tokenPrefix):])
 	if err != nil || len(b) != secretSize+4 || binary.BigEndian.Uint32(b[secretSize:]) != crc32.ChecksumIEEE(b[:secretSize]) {
 		return "", "", status.New(status.LoginNeeded, "the token is damaged or was cut short: it has %d characters, and should have %d", len(token), tokenSize)

@@ -169,6 +169,9 @@ func (r *restoration) reserve() (whole bool, err error) {
 		return false, status.New(status.InvalidArgument,
 			"%s has the data of a broker, which stays as it is: name a new directory, or an empty one", r.to.Path)
 	}
+	if err := makeDir(r.to.FS, r.to.Path); err != nil { // private, which a directory above another one is not
+		return false, err
+	}
 	return false, makeDir(r.to.FS, r.path("segments"))
 }
 

@@ -38,7 +38,7 @@ func (a *app) consumeGroup(ctx context.Context, topic string, f consumeFlags) er
 	if !f.follow {
 		p.reader.patience = readerIdle
 	}
-	err = p.printMember(reading, m, &f, func() (uint64, error) {
+	err = p.printMember(reading, c, m, &f, func() (uint64, error) {
 		info, err := c.DescribeGroup(reading, topic, f.group)
 		return info.Lag.Records, err
 	})
@@ -57,7 +57,7 @@ const othersLeft = 11 * time.Second
 
 // printMember prints records until there are enough. Without --follow it ends when the group has read
 // as many as it had not when it began; behind says how many it has not now.
-func (p *printer) printMember(ctx context.Context, m *client.Member, f *consumeFlags, behind func() (uint64, error)) error {
+func (p *printer) printMember(ctx context.Context, c *client.Client, m *client.Member, f *consumeFlags, behind func() (uint64, error)) error {
 	most := f.max
 	if !f.follow {
 		left, err := behind()
@@ -80,7 +80,7 @@ func (p *printer) printMember(ctx context.Context, m *client.Member, f *consumeF
 			if err != nil || left == 0 {
 				return err
 			}
-			if time.Since(last) > othersLeft {
+			if min(time.Since(last), time.Since(c.ThrottledUntil())) > othersLeft {
 				_, err = fmt.Fprintf(p.stderr, "%d records are left to other members of the group\n", left)
 				return err
 			}

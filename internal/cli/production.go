@@ -21,6 +21,8 @@ type production struct {
 	maxValue uint64
 	with     *extras
 	patience time.Duration
+	// throttled is until when a quota makes the producer wait.
+	throttled func() time.Time
 
 	// stop ends the sending at the first failure that further records would share.
 	stop context.CancelCauseFunc
@@ -63,7 +65,7 @@ func newProduction(
 ) *production {
 	p := &production{
 		producer: c.NewProducer(topic.Name), maxValue: record.MaxValueBound,
-		with: with, patience: patience,
+		with: with, patience: patience, throttled: c.ThrottledUntil,
 	}
 	// One value that the broker refuses would take its whole batch with it.
 	if n, err := catalog.ParseSize(topic.Settings["max-value-bytes"]); err == nil {
@@ -218,7 +220,7 @@ func (p *production) watch(giveUp context.CancelCauseFunc) (stop func()) {
 			now := p.snapshot()
 			if settled := now.acked + now.failed; settled != before || settled >= now.sent {
 				before, since = settled, time.Now()
-			} else if time.Since(since) >= p.patience {
+			} else if min(time.Since(since), time.Since(p.throttled())) >= p.patience {
 				giveUp(status.New(status.Timeout, "no record was acknowledged for %s", p.patience))
 				return
 			}

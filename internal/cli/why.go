@@ -181,10 +181,19 @@ func isCause(code status.Code) bool {
 	return false
 }
 
+// visibleStatus is that of the cluster, or an empty one for a client that may not see it.
+func visibleStatus(ctx context.Context, c *client.Client) (client.ClusterStatus, error) {
+	s, err := c.ClusterStatus(ctx)
+	if status.CodeOf(err) == status.NotPermitted {
+		return client.ClusterStatus{}, nil
+	}
+	return s, err
+}
+
 // blocked says whether ranges of the topic lack a majority of their copies: they take no
 // records, and nobody knows where they end.
 func blocked(ctx context.Context, c *client.Client, r *reason) (bool, error) {
-	s, err := c.ClusterStatus(ctx)
+	s, err := visibleStatus(ctx, c)
 	for _, h := range s.Unhealthy {
 		if h.Topic == r.Topic && h.Blocked > 0 && len(fullDisks(&s)) == 0 {
 			r.Cause = causeBlocked
@@ -199,7 +208,7 @@ func blocked(ctx context.Context, c *client.Client, r *reason) (bool, error) {
 // atEnd tells a reader that has everything from a topic that has nothing, and says if nothing
 // more can come.
 func atEnd(ctx context.Context, c *client.Client, r reason) (reason, error) {
-	s, err := c.ClusterStatus(ctx)
+	s, err := visibleStatus(ctx, c)
 	if err != nil {
 		return r, err
 	}
