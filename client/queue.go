@@ -222,6 +222,9 @@ type QueueInfo struct {
 	Full bool
 	// Oldest is when the first record was written that is not settled; zero if there is none.
 	Oldest time.Time
+	// Brokers names the node that serves the queue, or the node of each part if a busy queue was cut. It is
+	// for operators, and empty without a cluster.
+	Brokers []string
 }
 
 // Describe says how the queue is doing.
@@ -233,7 +236,7 @@ func (q *Queue) Describe(ctx context.Context) (QueueInfo, error) {
 	})
 	info := QueueInfo{
 		Settings: res.GetSettings().GetValues(), Depth: res.Depth, InFlight: res.InFlight, Delayed: res.Delayed, Dead: res.Dead, Missed: res.Missed,
-		Full: res.Full,
+		Full: res.Full, Brokers: res.Brokers,
 	}
 	if res.OldestUs > 0 {
 		info.Oldest = ident.Timestamp(res.OldestUs).Time()

@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/ledger"
 	"github.com/quirelog/quire/status"
 )
 
@@ -43,7 +44,7 @@ const spareBytes = 64 << 20
 // ledgers are the topics in which brokers remember what groups and queues have read and put off. They are
 // copied first, and in this order. So a record that one of them has let go of is in what is copied after it:
 // in the next ledger, or in the topic.
-var ledgers = []string{"_quire.readers", "_quire.delayed", "_quire.dead"}
+var ledgers = append(ledger.States(), "_quire.delayed", "_quire.dead")
 
 // Created is what a backup came to.
 type Created struct {

@@ -177,13 +177,20 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 				return err
 			}
 			if a.json {
-				return a.printJSON(map[string]any{
+				object := map[string]any{
 					"depth": info.Depth, "in_flight": info.InFlight, "delayed": info.Delayed, "dead": info.Dead,
 					"missed": info.Missed, "oldest_seconds": secondsSince(info.Oldest), "settings": settingsJSON(info.Settings),
-				})
+				}
+				if len(info.Brokers) > 0 {
+					object["brokers"] = info.Brokers
+				}
+				return a.printJSON(object)
 			}
 			_, err = fmt.Fprintf(a.stdout, "depth      %d\nin flight  %d\ndelayed    %d\ndead       %d\nmissed     %d\noldest     %.1fs\nsettings   %s\n",
 				info.Depth, info.InFlight, info.Delayed, info.Dead, info.Missed, secondsSince(info.Oldest), assignments(info.Settings))
+			if err == nil && len(info.Brokers) > 0 {
+				_, err = fmt.Fprintf(a.stdout, "brokers    %s\n", strings.Join(info.Brokers, " "))
+			}
 			return err
 		})
 	})

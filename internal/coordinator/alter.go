@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/peer/peerpb"
 	rq "github.com/quirelog/quire/internal/reading/queue"
 	"github.com/quirelog/quire/internal/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -45,33 +46,60 @@ func spanText(d time.Duration) string {
 
 // alter changes settings.
 func (q *queue) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quirev1.AlterQueueResponse, error) {
+	values := m.GetSettings().GetValues()
 	q.mu.Lock()
-	next := q.state.Settings
-	var err error
-	for name, value := range m.GetSettings().GetValues() {
-		if err = change(&next, name, value); err != nil {
-			break
-		}
-	}
-	if err == nil && next.Ordered != q.state.Ordered && !q.reader.running {
-		err = q.giveBack() // nobody has anything of that
-	}
-	switch {
-	case err != nil:
-	case next.Backoff > 0 && q.c.b.Level() < 2:
-		err = status.New(status.NotSupported, "older nodes of the cluster know no %s: upgrade all nodes first, see `quire cluster nodes`", backoff)
-	case next.Ordered != q.state.Ordered && q.state.Open() > 0:
-		err = status.New(status.ConditionFailed, "the order of a queue can only be changed while none of its records is open")
+	next, err := q.changedSettings(values)
+	reorders := next.Ordered != q.state.Ordered
+	q.mu.Unlock()
+	if err == nil && reorders {
+		_, err = q.askOthers(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_CHECK_EMPTY))
 	}
 	if err != nil {
+		return nil, err
+	}
+	q.mu.Lock()
+	if next, err = q.changedSettings(values); err != nil { // the lock was free
 		q.mu.Unlock()
 		return nil, err
 	}
 	q.state.Settings = next
+	q.state.Revise()
 	out := &quirev1.AlterQueueResponse{Settings: q.settings()}
-	done := q.save()
 	q.mu.Unlock()
-	return out, q.saved(ctx, done)
+	return out, q.publish(ctx)
+}
+
+// changedSettings gives the settings with some changes, if this part can take them. The caller has the lock.
+func (q *queue) changedSettings(values map[string]string) (rq.Settings, error) {
+	next := q.state.Settings
+	for name, value := range values {
+		if err := change(&next, name, value); err != nil {
+			return next, err
+		}
+	}
+	switch {
+	case next.Backoff > 0 && q.c.b.Level() < 2:
+		return next, status.New(status.NotSupported, "older nodes of the cluster know no %s: upgrade all nodes first, see `quire cluster nodes`", backoff)
+	case next.Ordered != q.state.Ordered:
+		return next, q.checkEmpty()
+	}
+	return next, nil
+}
+
+// checkEmpty fails if the order cannot be changed now. The caller has the lock.
+func (q *queue) checkEmpty() error {
+	if !q.reader.running {
+		if err := q.giveBack(); err != nil { // nobody has anything of that
+			return err
+		}
+	}
+	if q.state.Open() > 0 {
+		return status.New(status.ConditionFailed, "the order of a queue can only be changed while none of its records is open")
+	}
+	if s := q.state; s.IsCut() && s.Number == 0 && !s.ByKey && s.Scheduled > 0 { // they may have the keys of other parts
+		return status.New(status.ConditionFailed, "the order of a queue that several brokers serve can only be changed while none of its records is delayed")
+	}
+	return nil
 }
 
 // change changes one setting.

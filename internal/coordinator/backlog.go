@@ -11,7 +11,6 @@ import (
 	"github.com/quirelog/quire/internal/lineage"
 	rg "github.com/quirelog/quire/internal/reading/group"
 	rq "github.com/quirelog/quire/internal/reading/queue"
-	"github.com/quirelog/quire/internal/varint"
 )
 
 const (
@@ -69,6 +68,7 @@ type measured struct {
 	at   lineage.Cursor
 	// open are the records before at that are not settled, dead the dead letters. Both are of queues.
 	open, dead uint64
+	cut        bool
 }
 
 // collect goes through the states topic by topic, so that each is asked for its end once.
@@ -90,7 +90,7 @@ func (b *backlog) collect(ctx context.Context, k kind, ch chan<- prometheus.Metr
 			}
 			topic, list = id, nil
 		}
-		m, err := measure(k, value)
+		m, err := b.measure(ctx, key, stateOf(value))
 		if err != nil {
 			return err
 		}
@@ -105,23 +105,24 @@ func (b *backlog) collect(ctx context.Context, k kind, ch chan<- prometheus.Metr
 }
 
 // measure reads the state of a group or a queue.
-func measure(k kind, value []byte) (m measured, err error) {
-	in := varint.Scanner{Rest: value}
-	in.Uvarint() // see owned.load
-	in.Uvarint()
-	if k == groupKind {
+func (b *backlog) measure(ctx context.Context, key, state []byte) (m measured, err error) {
+	if kind(key[0]) == groupKind {
 		var g *rg.State
-		if g, err = rg.Load(in.Rest, 0); err == nil {
+		if g, err = rg.Load(state, 0); err == nil {
 			m.at = g.Cursor()
 		}
 		return m, err
 	}
-	q, err := rq.Load(in.Rest, 0, 0)
-	if err == nil {
-		m.at, m.open = q.Ahead()
+	parts, err := b.c.storedParts(ctx, key, state)
+	for i, q := range parts {
+		at, left := q.Ahead()
+		if m.cut = i > 0; m.cut {
+			at = m.at.With(at)
+		}
 		given := uint64(len(q.Dying())) // dead letters as soon as somebody coordinates the queue
-		m.open, m.dead = m.open+uint64(q.Open())-given+q.Scheduled, q.Dead+given
+		m.at, m.open, m.dead = at, m.open+left+uint64(q.Open())-given+q.Scheduled, m.dead+q.Dead+given
 	}
+	m.dead = rq.DeadTotal(m.dead)
 	return m, err
 }
 
@@ -145,6 +146,13 @@ func (b *backlog) tell(ctx context.Context, k kind, id ident.TopicID, list []mea
 		if k == groupKind {
 			gauge(b.lag, behind[i], m.name)
 			continue
+		}
+		if m.cut {
+			lag, err := b.c.unread(ctx, topic, m.at)
+			if err != nil {
+				return err
+			}
+			behind[i] = lag.Records
 		}
 		gauge(b.unsettled, behind[i]+m.open, m.name)
 		gauge(b.dead, m.dead, m.name)

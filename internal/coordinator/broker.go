@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/lineage"
 	"github.com/quirelog/quire/internal/node"
 	"github.com/quirelog/quire/internal/reading/keytable"
+	rq "github.com/quirelog/quire/internal/reading/queue"
 	"github.com/quirelog/quire/internal/stream"
 	"github.com/quirelog/quire/internal/topics"
 	"github.com/quirelog/quire/internal/wire"
@@ -26,6 +27,7 @@ type Broker interface {
 	Now() ident.Timestamp
 	Level() int
 	peers
+	nodes
 	sources
 	cursors
 	records
@@ -34,9 +36,17 @@ type Broker interface {
 // peers are the other brokers, and what this one shares with them.
 type peers interface {
 	Coordinate(node.Coordination)
-	Forward(ctx context.Context, to ident.StoreID, t wire.Type, request wire.Message) (wire.Message, error)
+	Forward(ctx context.Context, to ident.StoreID, part rq.Part, t wire.Type, request wire.Message) (wire.Message, error)
 	Ledger(ctx context.Context, name string) (*ledger.Ledger, error)
 	HasLedger(name string) bool
+}
+
+// nodes are those over which a busy queue is spread.
+type nodes interface {
+	BusyQueueRate() int
+	NodeCount() int
+	NodeName() string
+	PlanMove(ledgers []string, which int) func(context.Context)
 }
 
 // sources are the topics that are read.

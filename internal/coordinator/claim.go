@@ -38,35 +38,60 @@ func leaseOf(ms uint64) (time.Duration, error) {
 	return d, nil
 }
 
+// termsOf says how many records a claim wants, and for how long.
+func termsOf(m *quirev1.ClaimRequest) (n int, lease time.Duration, err error) {
+	if m.Max > maxClaim {
+		return 0, 0, status.New(status.InvalidArgument, "a claim of %d records, at most %d", m.Max, maxClaim)
+	}
+	lease, err = leaseOf(m.LeaseMs)
+	return int(max(m.Max, 1)), lease, err
+}
+
 // claim hands out records, and waits for the first one.
 func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.ClaimResponse, error) {
-	lease, err := leaseOf(m.LeaseMs)
+	n, lease, err := termsOf(m)
 	if err != nil {
 		return nil, err
 	}
-	n := int(max(m.Max, 1))
-	if n > maxClaim {
-		return nil, status.New(status.InvalidArgument, "a claim of %d records, at most %d", n, maxClaim)
-	}
 	until := time.Now().Add(time.Duration(m.WaitMs) * time.Millisecond)
+	for {
+		var leases []rq.Lease
+		var out []*quirev1.QueueRecord
+		ready, err := q.whenReady(ctx, until, n, func(now time.Duration) {
+			leases, out = q.lease(now, n, lease)
+			q.reader.note(len(leases), n)
+			q.readAhead()
+		})
+		if !ready {
+			return &quirev1.ClaimResponse{}, err
+		}
+		answer, err := q.hand(ctx, leases, out)
+		if err != nil || len(answer.Records) > 0 {
+			return answer, err
+		}
+		// They have all left the log, or the first one cannot be read.
+	}
+}
+
+// whenReady waits until a record can be claimed, by somebody who wants n, and calls take with the lock held. It
+// says false if there is none until a time.
+func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func(now time.Duration)) (bool, error) {
 	for look := uint64(0); ; {
 		q.mu.Lock()
 		if q.ended != nil || q.moving {
 			defer q.mu.Unlock()
-			return nil, cmp.Or(q.ended, error(errElsewhere))
+			return false, cmp.Or(q.ended, error(errElsewhere))
+		}
+		if q.state.Reorder() {
+			look = 0 // nothing was read while that waited
 		}
 		q.fire()
 		q.used = time.Now()
 		now := q.now()
-		if leases, out := q.lease(now, n, lease); len(leases) > 0 {
-			q.reader.note(len(leases), n)
-			q.readAhead()
-			q.mu.Unlock()
-			answer, err := q.hand(ctx, leases, out)
-			if err != nil || len(answer.Records) > 0 {
-				return answer, err
-			}
-			continue // they have all left the log, or the first one cannot be read
+		if q.state.Expire(now); q.state.Ready() > 0 {
+			defer q.mu.Unlock()
+			take(now)
+			return true, nil
 		}
 		if look == 0 {
 			look = q.lookFor(until, n)
@@ -74,7 +99,7 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 		left := time.Until(until)
 		if q.looked(look) && !q.firing && (left <= 0 || lasting(q.reader.err)) || left < -longestLook {
 			defer q.mu.Unlock()
-			return &quirev1.ClaimResponse{}, q.reader.err
+			return false, q.reader.err
 		}
 		wait := max(left, lookEvery)
 		if due, any := q.state.Next(); any {
@@ -86,7 +111,7 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 		changed := q.changed
 		q.mu.Unlock()
 		if err := q.c.await(ctx, changed, wait); err != nil {
-			return nil, err
+			return false, err
 		}
 	}
 }
@@ -94,6 +119,7 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 // lease leases as many records as fit into an answer, and takes those out of the stock that are
 // there: it has none that were handed out before. The caller has the lock.
 func (q *queue) lease(now time.Duration, n int, lease time.Duration) ([]rq.Lease, []*quirev1.QueueRecord) {
+	q.state.NameSlots = q.c.b.Level() >= cutLevel
 	size := 0
 	leases := q.state.Claim(now, n, lease, func(p keytable.Place) bool {
 		before := size
@@ -159,6 +185,7 @@ func (q *queue) hand(ctx context.Context, leases []rq.Lease, out []*quirev1.Queu
 		return nil, err
 	}
 	q.unsaved = true
+	q.measure(leases, out)
 	q.c.records.WithLabelValues("claimed").Add(float64(len(answer.Records)))
 	return answer, nil
 }

@@ -1,7 +1,7 @@
 // Package coordinator serves the readings of a log that several consumers share: groups, whose
 // members each read a part of a topic, and queues, which hand out records under leases. Each is
 // coordinated by one broker, the leader of the range of an internal cache in which its state
-// lies; others forward to that one.
+// lies; others forward to that one. A busy queue is cut into parts, each with its own coordinator.
 //
 // What is decided is decided by packages reading/group and reading/queue. This package writes
 // down what they have to remember, reads the log for queues, and keeps time.
@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -19,6 +20,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/ledger"
 	"github.com/quirelog/quire/internal/node"
+	rq "github.com/quirelog/quire/internal/reading/queue"
 	"github.com/quirelog/quire/internal/stream"
 	"github.com/quirelog/quire/internal/tasks"
 	"github.com/quirelog/quire/internal/wire"
@@ -28,7 +30,7 @@ import (
 )
 
 // stateTopic is where groups and queues keep what they have to remember.
-const stateTopic = "_quire.readers"
+const stateTopic = ledger.Readers
 
 // Config tunes a coordinator. The zero value of a field is its default.
 type Config struct {
@@ -54,6 +56,8 @@ type Config struct {
 	// MaxStored bounds a dead letter or a delayed record that is stored as one value. Default and most:
 	// what a value may have, record.MaxValueBound.
 	MaxStored int
+	// BusyFor is for how long a queue has to be busy before it is cut. Default 10 s.
+	BusyFor time.Duration
 }
 
 // Coordinator is that of a broker. It is safe for concurrent use.
@@ -63,14 +67,18 @@ type Coordinator struct {
 	log *slog.Logger
 	*metrics
 	ahead readAhead
+	// ledgers have the states, by the number of the part.
+	ledgers [rq.MaxParts]atomic.Pointer[ledger.Ledger]
+	// handing is held while states are handed over.
+	handing sync.Mutex
 
 	mu       sync.Mutex
-	ledger   *ledger.Ledger
-	sessions map[string]session
+	sessions map[sessionID]session
+	routes   map[string]*route
 	// swept is how many topics had been deleted when their groups and queues were removed last.
 	swept uint64
-	// moving: all states are handed over, and no others are taken.
-	moving bool
+	// moving, if not nil, says the states of which parts are handed over: no others of them are taken.
+	moving func(part int) bool
 
 	ctx   context.Context
 	stop  context.CancelFunc
@@ -95,19 +103,23 @@ func New(b Broker, cfg Config) *Coordinator {
 	if cfg.MaxStored == 0 {
 		cfg.MaxStored = record.MaxValueBound
 	}
+	if cfg.BusyFor == 0 {
+		cfg.BusyFor = 10 * time.Second
+	}
 	if cfg.RestAfter == 0 {
 		cfg.RestAfter = 10 * time.Second
 	}
 	if cfg.ReadAheadBytes == 0 {
 		cfg.ReadAheadBytes = 64 << 20
 	}
-	c := &Coordinator{cfg: cfg, b: b, log: b.Log(), sessions: map[string]session{}}
+	c := &Coordinator{cfg: cfg, b: b, log: b.Log(), sessions: map[sessionID]session{}, routes: map[string]*route{}}
 	c.ahead.limit, c.ahead.each = cfg.ReadAheadBytes, cfg.ReadAheadBytes/8
 	c.metrics = newMetrics(b.Registry(), c)
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	b.Coordinate(node.Coordination{Answer: c.here, Needs: c.needs, HandOver: c.HandOver})
 	c.tasks.Go(c.maintain)
 	c.tasks.Go(c.maintainTopics)
+	c.tasks.Go(c.place)
 	return c
 }
 
@@ -138,7 +150,17 @@ type subject struct {
 	// ledger has its state, as the value of key, see locate.
 	ledger *ledger.Ledger
 	key    []byte
+	// part is the one that is asked, if the sender knows that the queue is cut.
+	part rq.Part
 }
+
+// sessionID tells the sessions of a broker apart.
+type sessionID struct {
+	key  string
+	part int
+}
+
+func (s *subject) id() sessionID { return sessionID{string(s.key), s.part.Number} }
 
 // subjectOf says false for a request that any broker can answer.
 func subjectOf(m wire.Message) (s subject, ok bool) {
@@ -187,7 +209,7 @@ func (c *Coordinator) locate(ctx context.Context, s *subject) error {
 		return err
 	}
 	s.key = append(prefixOf(s.kind, id), s.name...)
-	s.ledger, err = c.stateLedger(ctx)
+	s.ledger, err = c.partLedger(ctx, s.part.Number)
 	return err
 }
 
@@ -229,10 +251,14 @@ func (c *Coordinator) Ask(ctx context.Context, t wire.Type, m wire.Message) (wir
 		if waits {
 			claim.WaitMs = uint32(min(max(time.Until(until), 0), farPoll).Milliseconds())
 		}
-		if to := s.ledger.Home(s.key); to.IsZero() {
-			answer, err = c.serve(ctx, &s, m)
+		var via *route
+		if routed(m) {
+			via = c.routeOf(s.key)
+		}
+		if via != nil {
+			answer, err = via.serve(ctx, m)
 		} else {
-			answer, err = c.b.Forward(ctx, to, t, m)
+			answer, err = c.send(ctx, &s, t, m)
 		}
 		if r, ok := answer.(*quirev1.ClaimResponse); ok && err == nil && len(r.Records) == 0 && time.Until(until) > 0 {
 			since = time.Now() // it is coordinated, and there is nothing yet
@@ -249,6 +275,8 @@ func (c *Coordinator) Ask(ctx context.Context, t wire.Type, m wire.Message) (wir
 			return nil, err
 		case time.Since(since) > homeless:
 			return nil, errNobody
+		case routed(m) && c.reroute(ctx, &s) != via:
+			continue
 		}
 		if err := c.await(ctx, nil, lookEvery); err != nil {
 			return nil, err
@@ -256,14 +284,23 @@ func (c *Coordinator) Ask(ctx context.Context, t wire.Type, m wire.Message) (wir
 	}
 }
 
+// send has the broker that coordinates answer a request, once.
+func (c *Coordinator) send(ctx context.Context, s *subject, t wire.Type, m wire.Message) (wire.Message, error) {
+	if to := s.ledger.Home(s.key); !to.IsZero() {
+		return c.b.Forward(ctx, to, s.part, t, m)
+	}
+	return c.serve(ctx, s, m)
+}
+
 var errNotCoordinated = status.New(status.ProtocolViolation, "a request that nobody coordinates")
 
 // here answers a request that another broker has forwarded.
-func (c *Coordinator) here(ctx context.Context, m wire.Message) (wire.Message, error) {
+func (c *Coordinator) here(ctx context.Context, part rq.Part, m wire.Message) (wire.Message, error) {
 	s, ok := subjectOf(m)
-	if !ok {
+	if !ok || !part.Valid() || part.IsCut() && s.kind != queueKind {
 		return nil, errNotCoordinated
 	}
+	s.part, s.creates = part, s.creates && !part.IsCut()
 	if err := c.locate(ctx, &s); err != nil {
 		return nil, err
 	}
@@ -276,28 +313,31 @@ func (c *Coordinator) serve(ctx context.Context, s *subject, m wire.Message) (wi
 	if err != nil {
 		return nil, err
 	}
-	if _, ok := m.(*quirev1.DeleteReaderRequest); ok {
-		return &quirev1.DeleteReaderResponse{}, c.remove(ctx, s.ledger, s.key)
-	}
 	h := d.base()
 	if !h.enter() {
 		return nil, errElsewhere
 	}
 	defer h.leave()
+	if _, ok := m.(*quirev1.DeleteReaderRequest); ok {
+		return &quirev1.DeleteReaderResponse{}, d.delete(ctx)
+	}
+	if err := d.admit(s.part, m); err != nil {
+		return nil, err
+	}
 	return d.serve(ctx, m)
 }
 
 // session gives the group or queue that this broker is to coordinate, and takes it over if need be.
 func (c *Coordinator) session(ctx context.Context, s *subject) (session, error) {
 	c.mu.Lock()
-	d := c.sessions[string(s.key)]
-	if d == nil && c.ctx.Err() == nil && !c.moving {
+	d := c.sessions[s.id()]
+	if d == nil && c.ctx.Err() == nil && (c.moving == nil || !c.moving(s.part.Number)) {
 		if d = newQueue(&c.ahead); s.kind == groupKind {
 			d = newGroup(s.start)
 		}
 		h := d.base()
 		h.c, h.subject, h.session, h.opened = c, *s, d, make(chan struct{})
-		c.sessions[string(s.key)] = d
+		c.sessions[s.id()] = d
 		c.tasks.Go(h.open)
 	}
 	c.mu.Unlock()
@@ -312,22 +352,9 @@ func (c *Coordinator) session(ctx context.Context, s *subject) (session, error) 
 	}
 }
 
-// stateLedger gives the cache of all states.
+// stateLedger gives the cache that has a state of each group and queue.
 func (c *Coordinator) stateLedger(ctx context.Context) (*ledger.Ledger, error) {
-	c.mu.Lock()
-	l := c.ledger
-	c.mu.Unlock()
-	if l != nil {
-		return l, nil
-	}
-	l, err := c.b.Ledger(ctx, stateTopic)
-	if err != nil {
-		return nil, err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.ledger = l
-	return l, nil
+	return c.partLedger(ctx, 0)
 }
 
 // errElsewhere: this broker does not coordinate, or not any more.

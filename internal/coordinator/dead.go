@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/ledger"
+	"github.com/quirelog/quire/internal/peer/peerpb"
 	"github.com/quirelog/quire/internal/producers"
 	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/topics"
@@ -139,13 +140,15 @@ func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest)
 		limit = few
 	}
 	var after []byte
+	var elsewhere uint64
+	var err error
 	if m.After != "" {
 		key, ok := q.letterKey(m.After)
 		if !ok {
 			return nil, status.New(status.InvalidArgument, "%q is not the id of a dead letter", m.After)
 		}
 		after = key
-	} else if err := q.reached(ctx, &q.burial); err != nil {
+	} else if elsewhere, err = q.awaitLetters(ctx); err != nil {
 		return nil, err
 	}
 	dead, err := q.c.b.Ledger(ctx, deadTopic)
@@ -177,9 +180,22 @@ func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest)
 	if list.after != nil {
 		out.Next = letterID(list.after)
 	} else if m.After == "" {
-		q.counted(uint64(len(out.Letters)))
+		q.counted(uint64(len(out.Letters)) - elsewhere)
 	}
 	return out, nil
+}
+
+// awaitLetters returns when all parts have written the dead letters that wait. It says how many the other parts
+// have counted.
+func (q *queue) awaitLetters(ctx context.Context) (elsewhere uint64, err error) {
+	if err := q.reached(ctx, &q.burial); err != nil {
+		return 0, err
+	}
+	others, err := q.askOthers(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_COUNT_DEAD))
+	for _, other := range others {
+		elsewhere += other.GetDead()
+	}
+	return elsewhere, err
 }
 
 // letter reads a dead letter, which is nil if it was settled before.
@@ -195,7 +211,7 @@ func (q *queue) letter(ctx context.Context, dead *ledger.Ledger, stored *keys.Ke
 	return letter, nil
 }
 
-// counted notes how many dead letters there are, all of which were seen.
+// counted notes how many dead letters this part has to count, when all were seen.
 func (q *queue) counted(n uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -216,6 +232,11 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 	if err := q.buried(ctx, m.Ids); err != nil {
 		return nil, err
 	}
+	release := q.partRequest(peerpb.QueuePartRequest_KIND_RELEASE_DEAD)
+	release.DeadLetters = m.Ids
+	if _, err := q.askOthers(ctx, release); err != nil {
+		return nil, err
+	}
 	out := &quirev1.SettleDeadLettersResponse{}
 	for i, id := range m.Ids {
 		key, ok := q.letterKey(id)
@@ -231,7 +252,7 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.state.Dead -= min(q.state.Dead, uint64(len(m.Ids)-len(out.Unknown)))
+	q.state.DeadSettled(uint64(len(m.Ids) - len(out.Unknown)))
 	q.unsaved = true
 	return out, nil
 }

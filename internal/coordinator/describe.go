@@ -3,37 +3,86 @@ package coordinator
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/lineage"
+	"github.com/quirelog/quire/internal/peer/peerpb"
+	rq "github.com/quirelog/quire/internal/reading/queue"
 	"github.com/quirelog/quire/internal/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
 
-// describe says how a queue is doing.
+// describe says how a queue is doing, all its parts together.
 func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, error) {
-	q.mu.Lock()
-	s := q.state
-	out := &quirev1.DescribeQueueResponse{
-		Settings: q.settings(), Depth: uint64(s.Open()) + s.Scheduled, InFlight: uint64(s.Leased()), Delayed: s.Delayed(), Missed: s.Missed, Dead: s.Dead, Full: s.Room() == 0,
-	}
-	oldest := s.Oldest()
-	at, left := s.Ahead()
-	q.mu.Unlock()
-	if err := q.sure(ctx); err != nil {
-		return nil, err
-	}
-	lag, err := q.c.b.Lag(ctx, q.topic, at)
-	out.Depth += lag.Records + left
-	out.OldestUs = int64(lag.Oldest)
+	out, at, err := q.describeOpen(ctx)
 	if err != nil {
 		return nil, err
+	}
+	others, err := q.askOthers(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_DESCRIBE))
+	if err != nil {
+		return nil, err
+	}
+	for _, other := range others {
+		if at, err = addPart(out, at, other); err != nil {
+			return nil, err
+		}
+	}
+	unread := q.c.b.Lag
+	if q.state.IsCut() {
+		unread = q.c.unread
+	}
+	lag, err := unread(ctx, q.topic, at)
+	out.Depth, out.Dead = out.Depth+lag.Records, rq.DeadTotal(out.Dead)
+	out.OldestUs = earlier(out.OldestUs, int64(lag.Oldest))
+	return out, err
+}
+
+// describeOpen describes the records before a cursor, of this part only.
+func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueResponse, lineage.Cursor, error) {
+	q.mu.Lock()
+	s := q.state
+	at, left := s.Ahead()
+	out := &quirev1.DescribeQueueResponse{
+		Settings: q.settings(), Depth: uint64(s.Open()) + s.Scheduled + left, InFlight: uint64(s.Leased()), Delayed: s.Delayed(),
+		Missed: s.Missed, Dead: s.Dead, Full: s.Room() == 0,
+	}
+	oldest := s.Oldest()
+	q.mu.Unlock()
+	if err := q.sure(ctx); err != nil {
+		return nil, at, err
+	}
+	if name := q.c.b.NodeName(); name != "" && q.c.b.Level() >= cutLevel {
+		out.Brokers = []string{name}
 	}
 	records, err := q.bodies(ctx, oldest, 0)
 	if status.CodeOf(err) == status.DataCorrupt {
 		err = nil // all but its age is known
 	}
 	for _, r := range records {
-		if r != nil {
-			out.OldestUs = r.AppendTimeUs
-		}
+		out.OldestUs = r.GetAppendTimeUs()
 	}
-	return out, err
+	return out, at, err
+}
+
+// addPart adds what another part says to a description, and to its cursor.
+func addPart(sum *quirev1.DescribeQueueResponse, at lineage.Cursor, part *peerpb.QueuePartResponse) (lineage.Cursor, error) {
+	var d quirev1.DescribeQueueResponse
+	if err := d.UnmarshalVT(part.Description); err != nil {
+		return at, err
+	}
+	sum.Depth += d.Depth
+	sum.InFlight += d.InFlight
+	sum.Delayed += d.Delayed
+	sum.Missed += d.Missed
+	sum.Dead += d.Dead
+	sum.Full, sum.OldestUs = sum.Full || d.Full, earlier(sum.OldestUs, d.OldestUs)
+	sum.Brokers = append(sum.Brokers, d.Brokers...)
+	share, err := lineage.Decode(part.Cursor)
+	return at.With(share), err
+}
+
+// earlier is the earlier of two times, where 0 is none.
+func earlier[T ~int64](a, b T) T {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
 }

@@ -103,10 +103,10 @@ func (q *queue) untilDone(e *errand, places []keytable.Place) (left []keytable.P
 		places = places[n:]
 		q.mu.Lock()
 		e.done += uint64(n)
-		over := q.ended
+		over := q.ended != nil || q.state.Deleting
 		q.tell() // others may be claimed now
 		q.mu.Unlock()
-		if over != nil || q.c.ctx.Err() != nil {
+		if over || q.c.ctx.Err() != nil {
 			return nil
 		}
 		if n > 0 {

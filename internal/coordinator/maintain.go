@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -39,6 +40,7 @@ func (c *Coordinator) maintainTopics() {
 		if c.await(c.ctx, nil, c.cfg.SweepEvery) != nil {
 			return
 		}
+		c.forgetRoutes()
 		if err := c.sweep(); err != nil && c.ctx.Err() == nil {
 			c.log.Warn("groups and queues of deleted topics are not removed yet", "err", err)
 		}
@@ -53,8 +55,9 @@ func (c *Coordinator) all() []session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	list := make([]session, 0, len(c.sessions))
-	for _, key := range slices.Sorted(maps.Keys(c.sessions)) {
-		d := c.sessions[key]
+	inOrder := func(a, b sessionID) int { return cmp.Or(cmp.Compare(a.key, b.key), a.part-b.part) }
+	for _, id := range slices.SortedFunc(maps.Keys(c.sessions), inOrder) {
+		d := c.sessions[id]
 		select {
 		case <-d.base().opened:
 			list = append(list, d)
@@ -65,10 +68,10 @@ func (c *Coordinator) all() []session {
 }
 
 // forget has a group or queue taken over again by whoever needs it.
-func (c *Coordinator) forget(key []byte) {
+func (c *Coordinator) forget(id sessionID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.sessions, string(key))
+	delete(c.sessions, id)
 }
 
 // maintain ends leases whose time is over, and writes down what is not written.
@@ -78,6 +81,10 @@ func (q *queue) maintain() {
 	if q.ended != nil {
 		return
 	}
+	if q.resume(); q.state.Deleting {
+		return
+	}
+	q.cutIfBusy()
 	ready := q.state.Ready()
 	q.state.Expire(q.now())
 	q.bury()

@@ -8,33 +8,35 @@ import (
 	"github.com/quirelog/quire/internal/lineage"
 	rg "github.com/quirelog/quire/internal/reading/group"
 	"github.com/quirelog/quire/internal/reading/keytable"
-	rq "github.com/quirelog/quire/internal/reading/queue"
-	"github.com/quirelog/quire/internal/varint"
 )
 
 // needs tells retention what the groups and queues of a topic have to read still, as they have
 // written it down: they may need less by now.
 func (c *Coordinator) needs(ctx context.Context, topic ident.TopicID) (behind []lineage.Cursor, open []keytable.Place, err error) {
-	for _, k := range []kind{groupKind, queueKind} {
-		err := c.eachState(ctx, k, topic, func(state []byte) error {
-			at, places, err := needsOf(k, state)
-			behind, open = append(behind, at), append(open, places...)
-			return err
-		})
-		if err != nil {
-			return nil, nil, err
+	err = c.eachState(ctx, groupKind, topic, func(state []byte) error {
+		g, err := rg.Load(state, 0)
+		if err == nil {
+			behind = append(behind, g.Cursor())
 		}
+		return err
+	})
+	if err != nil {
+		return nil, nil, err
 	}
-	return behind, open, nil
+	err = c.each(ctx, prefixOf(queueKind, topic), func(key, value []byte) error {
+		parts, err := c.storedParts(ctx, key, stateOf(value))
+		for _, q := range parts {
+			behind, open = append(behind, q.Cursor()), append(open, q.Logged()...)
+		}
+		return err
+	})
+	return behind, open, err
 }
 
 // eachState calls f for the state of each group, or queue, of a topic, as it is written down.
 func (c *Coordinator) eachState(ctx context.Context, k kind, topic ident.TopicID, f func(state []byte) error) error {
 	return c.each(ctx, prefixOf(k, topic), func(_, value []byte) error {
-		in := varint.Scanner{Rest: value}
-		in.Uvarint() // see owned.load
-		in.Uvarint()
-		return f(in.Rest)
+		return f(stateOf(value))
 	})
 }
 
@@ -57,19 +59,4 @@ func (c *Coordinator) each(ctx context.Context, prefix []byte, f func(key, value
 		}
 	}
 	return nil
-}
-
-func needsOf(k kind, state []byte) (lineage.Cursor, []keytable.Place, error) {
-	if k == groupKind {
-		g, err := rg.Load(state, 0)
-		if err != nil {
-			return lineage.Cursor{}, nil, err
-		}
-		return g.Cursor(), nil, nil
-	}
-	q, err := rq.Load(state, 0, 0)
-	if err != nil {
-		return lineage.Cursor{}, nil, err
-	}
-	return q.Cursor(), q.Logged(), nil
 }

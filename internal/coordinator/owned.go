@@ -9,6 +9,7 @@ import (
 
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/ledger"
+	rq "github.com/quirelog/quire/internal/reading/queue"
 	"github.com/quirelog/quire/internal/varint"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/status"
@@ -37,7 +38,9 @@ type owned struct {
 	unsaved bool
 	waiting []chan<- error
 	saving  bool
-	ended   error
+	// last: the session ends with the next write.
+	last  bool
+	ended error
 	// requests are under way. moving: the state is handed over, and takes no more; quiet is closed when
 	// there is none left then.
 	requests int
@@ -53,6 +56,12 @@ type session interface {
 	// encode appends the state, and stored says that it is durable. The lock is held.
 	encode(b []byte) []byte
 	stored()
+	// takenOver is called after the first write, before any request.
+	takenOver(ctx context.Context) error
+	// admit refuses a request for a part that this is not.
+	admit(part rq.Part, m wire.Message) error
+	// delete forgets the group or queue for good.
+	delete(ctx context.Context) error
 	// serve answers a request.
 	serve(ctx context.Context, m wire.Message) (wire.Message, error)
 	// maintain is called now and then.
@@ -65,6 +74,10 @@ func (h *owned) base() *owned { return h }
 
 func (h *owned) stored() {}
 
+func (h *owned) takenOver(context.Context) error { return nil }
+
+func (h *owned) admit(rq.Part, wire.Message) error { return nil }
+
 // open takes the state over.
 func (h *owned) open() {
 	defer close(h.opened)
@@ -75,7 +88,7 @@ func (h *owned) open() {
 		// Only who leads the range may be sure of a state that it read before, see sure.
 		err = errElsewhere
 	}
-	if err == nil && stored == nil && !h.creates {
+	if err == nil && stored == nil && !h.creates && h.part.Number == 0 {
 		err = status.New(status.ReaderNotFound, "topic %q has no group or queue %q", h.topic, h.name)
 	}
 	if err == nil {
@@ -95,7 +108,22 @@ func (h *owned) open() {
 	h.serial = binary.LittleEndian.Uint64(drawn[:]) >> 1
 	done := h.save()
 	h.mu.Unlock()
-	h.failed = h.saved(ctx, done)
+	if h.failed = h.saved(ctx, done); h.failed == nil {
+		h.failed = h.session.takenOver(ctx)
+	}
+	if h.failed != nil {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.end(h.failed) // so that the next request tries again
+	}
+}
+
+// stateOf is the state in a stored value, behind its term and its serial.
+func stateOf(value []byte) []byte {
+	in := varint.Scanner{Rest: value}
+	in.Uvarint()
+	in.Uvarint()
+	return in.Rest
 }
 
 // load reads the state, which is nil if there is none.
@@ -128,6 +156,12 @@ func (h *owned) save() <-chan error {
 	return done
 }
 
+// saveLast is save, and no write follows. The caller has the lock.
+func (h *owned) saveLast() <-chan error {
+	h.last = true
+	return h.save()
+}
+
 // saved waits for a save.
 func (h *owned) saved(ctx context.Context, done <-chan error) error {
 	var unknown error
@@ -151,7 +185,7 @@ func (h *owned) saved(ctx context.Context, done <-chan error) error {
 func (h *owned) end(err error) {
 	if h.ended == nil {
 		h.ended = err
-		h.c.forget(h.key)
+		h.c.forget(h.id())
 		h.session.tell()
 	}
 }
@@ -161,7 +195,7 @@ func (h *owned) saveAll() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for len(h.waiting) > 0 && h.ended == nil {
-		waiting := h.waiting
+		waiting, last := h.waiting, h.last
 		h.waiting, h.unsaved = nil, false
 		h.serial++
 		h.c.writes.Inc()
@@ -185,6 +219,9 @@ func (h *owned) saveAll() {
 		}
 		for _, done := range waiting {
 			done <- err
+		}
+		if last {
+			h.end(errElsewhere)
 		}
 	}
 	for _, done := range h.waiting {

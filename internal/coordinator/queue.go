@@ -8,6 +8,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/peer/peerpb"
 	"github.com/quirelog/quire/internal/reading/keytable"
 	rq "github.com/quirelog/quire/internal/reading/queue"
 	"github.com/quirelog/quire/internal/stream"
@@ -15,7 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// queue is one that this broker coordinates.
+// queue is one that this broker coordinates, or a part of one.
 type queue struct {
 	owned
 	began time.Time
@@ -24,6 +25,7 @@ type queue struct {
 	seal [8]byte
 	tag  uint32
 
+	// state is under the lock, but for its Part and its CutID, which stay as they are.
 	state *rq.State
 	// stock are records that were read and not claimed yet.
 	stock stock
@@ -44,6 +46,13 @@ type queue struct {
 	used  time.Time
 	// burial makes dead letters, parking copies records into the schedule.
 	burial, parking errand
+
+	meter rq.Meter
+	// cutting: a cut is under way. cutInto is how many parts the next write makes.
+	cutting bool
+	cutInto int
+	// resuming: the other parts are being told of a change.
+	resuming bool
 }
 
 // now is the queue's time.
@@ -65,6 +74,11 @@ func newQueue(memory *readAhead) session {
 // recall reads the state, or makes that of a new queue.
 func (q *queue) recall(ctx context.Context, stored []byte) (err error) {
 	q.tag = uint32(xxh3.Hash(q.key))
+	if q.part.Number > 0 {
+		if stored, err = q.partState(ctx, stored); err != nil {
+			return err
+		}
+	}
 	if stored != nil {
 		if seal, clock, handed := rq.Terms(stored, q.c.b.Now()); handed {
 			q.seal, q.began = seal, time.Now().Add(-clock)
@@ -79,7 +93,10 @@ func (q *queue) recall(ctx context.Context, stored []byte) (err error) {
 }
 
 func (q *queue) encode(b []byte) []byte {
-	if q.moving && q.c.b.Level() >= 2 {
+	if q.cutInto > 0 {
+		return q.encodeCut(b)
+	}
+	if q.last && q.c.b.Level() >= 2 {
 		return q.state.HandOver(b, q.now(), q.c.b.Now(), q.seal)
 	}
 	return q.state.Store(b, q.now(), q.c.b.Now(), q.c.b.Level())
@@ -133,6 +150,8 @@ func (q *queue) serve(ctx context.Context, m wire.Message) (wire.Message, error)
 		return q.listDead(ctx, m)
 	case *quirev1.SettleDeadLettersRequest:
 		return q.settleDead(ctx, m)
+	case *peerpb.QueuePartRequest:
+		return q.servePart(ctx, m)
 	}
 	return nil, errNotCoordinated
 }

@@ -401,7 +401,14 @@ func TestAQueueGoesWithItsTopic(t *testing.T) {
 	if err := d.DeleteTopic(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"_quire.readers", "_quire.dead", "_quire.delayed"} {
+	d.awaitEmpty("_quire.readers", "_quire.dead", "_quire.delayed")
+}
+
+// awaitEmpty returns when some ledgers have no keys.
+func (d *session) awaitEmpty(ledgers ...string) {
+	t := d.t
+	t.Helper()
+	for _, name := range ledgers {
 		keys, err := d.Ledger(t.Context(), name)
 		if err != nil {
 			t.Fatal(err)

@@ -221,6 +221,9 @@ func (q *queue) look(wait time.Duration) (more bool, err error) {
 		return false, err
 	}
 	r.more = !d.AtEnd || lagging
+	if q.state.IsCut() && d.Cursor != request.Start.Cursor {
+		q.unsaved = true // a part that only passes the records of others must not hold them in the log
+	}
 	err = q.take(&d, at)
 	if wait == 0 && (err != nil || q.state.Ready() > 0 || d.AtEnd && !lagging && !q.state.Hungry()) {
 		r.done = r.begun // otherwise the look goes on: there may be something to claim behind all this
@@ -308,12 +311,17 @@ func (q *queue) passed(gap *stream.Gap) uint64 {
 	return lost
 }
 
-// keyHash tells the keys of an ordered queue apart. A record without one is by itself.
+// keyHash tells the keys of an ordered queue apart.
 func (q *queue) keyHash(key []byte, p keytable.Place) uint64 {
-	switch {
-	case !q.state.Ordered:
+	if !q.state.Ordered {
 		return 0
-	case len(key) == 0:
+	}
+	return hashOf(key, p)
+}
+
+// hashOf is the hash of a record's key. A record without one is by itself.
+func hashOf(key []byte, p keytable.Place) uint64 {
+	if len(key) == 0 {
 		return xxh3.Hash(binary.LittleEndian.AppendUint64(binary.AppendUvarint(nil, uint64(p.Range)), uint64(p.Offset)))
 	}
 	return xxh3.Hash(key)

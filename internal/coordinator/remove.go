@@ -5,16 +5,25 @@ import (
 
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keys"
-	"github.com/quirelog/quire/internal/ledger"
+	rq "github.com/quirelog/quire/internal/reading/queue"
 	"github.com/quirelog/quire/status"
 )
 
 var errDeleted = status.New(status.Unavailable, "the group or queue was deleted a moment ago")
 
-// remove forgets a group or a queue, with its dead letters and its schedule.
-func (c *Coordinator) remove(ctx context.Context, ledger *ledger.Ledger, key []byte) error {
+func (h *owned) delete(ctx context.Context) error { return h.c.remove(ctx, h.key, 0) }
+
+func (q *queue) delete(ctx context.Context) error {
+	if q.state.IsCut() {
+		return q.deleteParts(ctx)
+	}
+	return q.owned.delete(ctx)
+}
+
+// remove ends the session of a group or a queue, and erases it.
+func (c *Coordinator) remove(ctx context.Context, key []byte, parts int) error {
 	c.mu.Lock()
-	d := c.sessions[string(key)]
+	d := c.sessions[sessionID{key: string(key)}]
 	c.mu.Unlock()
 	if d != nil {
 		h := d.base()
@@ -22,6 +31,12 @@ func (c *Coordinator) remove(ctx context.Context, ledger *ledger.Ledger, key []b
 		h.end(errDeleted)
 		h.mu.Unlock()
 	}
+	return c.erase(ctx, key, parts)
+}
+
+// erase deletes all that is stored of a group or a queue: dead letters, the schedule, the states of so many
+// parts, and last the state that leads to all of them.
+func (c *Coordinator) erase(ctx context.Context, key []byte, parts int) error {
 	if kind(key[0]) == queueKind {
 		for _, name := range []string{deadTopic, scheduleTopic} {
 			for _, prefix := range [][]byte{apartKey(queuePrefix(key)), queuePrefix(key)} {
@@ -31,7 +46,16 @@ func (c *Coordinator) remove(ctx context.Context, ledger *ledger.Ledger, key []b
 			}
 		}
 	}
-	return ledger.Delete(ctx, key)
+	for number := max(parts-1, 0); number >= 0; number-- {
+		ledger, err := c.partLedger(ctx, number)
+		if err != nil {
+			return err
+		}
+		if err := ledger.Delete(ctx, key); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // clear takes all keys with a prefix out of a ledger.
@@ -71,11 +95,15 @@ func (c *Coordinator) sweep() error {
 	if err != nil {
 		return err
 	}
-	err = c.each(c.ctx, nil, func(key, _ []byte) error {
+	err = c.each(c.ctx, nil, func(key, value []byte) error {
 		if !c.b.Deleted(ident.TopicID(key[1:])) || !ledger.Home(key).IsZero() {
 			return nil
 		}
-		return c.remove(c.ctx, ledger, key)
+		parts := 0
+		if kind(key[0]) == queueKind {
+			parts = rq.LayoutOf(stateOf(value)).Of
+		}
+		return c.remove(c.ctx, key, parts)
 	})
 	if err == nil {
 		c.swept = deletions

@@ -77,6 +77,7 @@ func (q *queue) copy(places []keytable.Place) (int, error) {
 		if r == nil {
 			continue
 		}
+		r.Attempt = q.state.Mark()
 		ok, err := q.pack(q.dueKey(due[i], places[i]), r, r, &values, &changes)
 		if err != nil {
 			return 0, err
@@ -154,26 +155,33 @@ func (q *queue) fireNow(from ident.Timestamp) error {
 	q.mu.Unlock()
 	prefix := queuePrefix(q.key)
 	list := pages{ledger: schedule, prefix: prefix, after: binary.BigEndian.AppendUint64(slices.Clip(prefix), uint64(from))}
-	var waiting, fired uint64
-	for more := true; more && waiting == 0; {
+	var seen scan
+	for more := true; more && !seen.over; {
 		var items []keys.KeyValue
 		if items, more, err = list.next(q.c.ctx, 2*mostAhead); err != nil {
 			return err
 		}
 		q.mu.Lock()
-		later, now := q.takeDue(items)
-		waiting, fired = waiting+later, fired+now
-		if !more && q.state.Scheduled == known-min(known, fired) {
-			q.state.Scheduled = waiting // that was all, and nothing has come meanwhile
+		q.takeDue(items, &seen)
+		if !more && q.state.Scheduled == known-min(known, seen.fired) {
+			q.state.Scheduled = seen.waiting // that was all, and nothing has come meanwhile
 		}
+		q.state.Scheduled = max(q.state.Scheduled, seen.waiting)
 		q.mu.Unlock()
 	}
 	return nil
 }
 
-// takeDue takes in those records of a page of the schedule that are due, as long as there is room. It
-// says how many they were, and how many others wait. The caller has the lock.
-func (q *queue) takeDue(items []keys.KeyValue) (waiting, fired uint64) {
+// scan is what a look at the schedule has seen of the records of this part.
+type scan struct {
+	waiting, fired uint64
+	// over: it has come to a record that has to wait, of any part.
+	over bool
+}
+
+// takeDue takes in those records of a page of the schedule that are due, as long as there is room. The caller
+// has the lock.
+func (q *queue) takeDue(items []keys.KeyValue, seen *scan) {
 	now, room := q.c.b.Now(), q.room()
 	var due []rq.Taken
 	for i := range items {
@@ -182,24 +190,28 @@ func (q *queue) takeDue(items []keys.KeyValue) (waiting, fired uint64) {
 		if _, settled := q.leaving[t.Place]; settled || q.state.Has(t.Place) {
 			continue
 		}
-		if t.Due > now || len(due) == room {
-			q.dueAt(t.Due)
-			waiting++
-			continue
-		}
 		record := &quirev1.QueueRecord{}
 		err := unpack(items[i].Value, record)
 		if err != nil {
 			record.Key = nil // whoever claims it finds out, and it holds up no others
 		}
-		t.Key = q.keyHash(record.Key, t.Place)
-		if err == nil && !q.stock.full() && !isApart(items[i].Value) { // the rest is read again when it is claimed
-			q.stock.own(t.Place, record)
+		own := q.state.Fires(record.Attempt, hashOf(record.Key, t.Place))
+		switch {
+		case t.Due > now || len(due) == room:
+			q.dueAt(t.Due)
+			if seen.over = true; own {
+				seen.waiting++
+			}
+		case own:
+			t.Key = q.keyHash(record.Key, t.Place)
+			if err == nil && !q.stock.full() && !isApart(items[i].Value) { // the rest is read again when it is claimed
+				q.stock.own(t.Place, record)
+			}
+			due = append(due, t)
 		}
-		due = append(due, t)
 	}
 	q.state.Fire(q.now(), due)
-	return waiting, uint64(len(due))
+	seen.fired += uint64(len(due))
 }
 
 // settled takes records out of the schedule that are settled.

@@ -11,8 +11,8 @@ import (
 
 // settle takes the verdicts of a consumer, and answers when they are durable (Q3).
 func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.SettleResponse, error) {
-	if len(m.Receipts) == 0 || len(m.Receipts) > maxClaim {
-		return nil, status.New(status.InvalidArgument, "%d receipts, at least 1 and at most %d", len(m.Receipts), maxClaim)
+	if err := checkReceipts(m); err != nil {
+		return nil, err
 	}
 	judge, err := q.verdict(m)
 	if err != nil {
@@ -69,6 +69,13 @@ func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.
 		return nil, err
 	}
 	return out, nil
+}
+
+func checkReceipts(m *quirev1.SettleRequest) error {
+	if len(m.Receipts) == 0 || len(m.Receipts) > maxClaim {
+		return status.New(status.InvalidArgument, "%d receipts, at least 1 and at most %d", len(m.Receipts), maxClaim)
+	}
+	return nil
 }
 
 // finish returns when records are settled for good, some of which are in the schedule.

@@ -11,12 +11,14 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/ledger"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/status"
 )
@@ -26,6 +28,7 @@ const (
 	seedVariable  = "QUIRE_READERS_SEED"
 	countVariable = "QUIRE_READERS_SEEDS"
 	usualSeeds    = 300
+	simBrokers    = 3
 	// faulty is for how long there are faults in a run, and patience how long it may take after
 	// that until everything is settled, in simulated time.
 	faulty   = 40 * time.Second
@@ -34,11 +37,19 @@ const (
 
 // Groups and queues keep their rules while brokers crash, are deposed and do not know it, writes
 // are made that nobody hears of, ranges are split and merged, and retention takes records.
-func TestReadersKeepTheirRulesUnderFaults(t *testing.T) {
+func TestReadersKeepTheirRulesUnderFaults(t *testing.T) { underFaults(t, false) }
+
+// Queues keep the same rules under the same faults while they are cut, and while their parts move.
+func TestCutQueuesKeepTheirRulesUnderFaults(t *testing.T) {
+	underFaults(t, true, "plain cut", "ordered cut", "parts moved", "deleted when cut")
+}
+
+// underFaults runs the seeds, in which the usual things have to happen and some more.
+func underFaults(t *testing.T, cuts bool, more ...string) {
 	first, last := seeds(t)
 	sum := map[string]int{}
 	for seed := first; seed <= last; seed++ {
-		w := run(t, seed, os.Getenv(seedVariable) != "")
+		w := run(t, seed, cuts, os.Getenv(seedVariable) != "")
 		for what, n := range w.counts {
 			sum[what] += n
 		}
@@ -51,9 +62,9 @@ func TestReadersKeepTheirRulesUnderFaults(t *testing.T) {
 		}
 	}
 	t.Log(sum)
-	for _, what := range []string{
+	for _, what := range append(more,
 		"claimed", "refused", "committed", "dead letters settled", "members fenced", ack.String(), nack.String(), "unknown outcomes", "records missed",
-	} {
+	) {
 		if sum[what] == 0 && last > first {
 			t.Errorf("in all the runs there were no %s", what)
 		}
@@ -63,7 +74,7 @@ func TestReadersKeepTheirRulesUnderFaults(t *testing.T) {
 // The race detector has goroutines run in an order of its own, so there is nothing to compare there.
 func TestTheSameSeedGivesTheSameRun(t *testing.T) {
 	for seed := uint64(1); seed <= usual(5); seed++ {
-		if a, b := run(t, seed, true), run(t, seed, true); !slices.Equal(a.trace, b.trace) {
+		if a, b := run(t, seed, false, true), run(t, seed, false, true); !slices.Equal(a.trace, b.trace) {
 			t.Errorf("seed %d gives two runs", seed)
 		}
 	}
@@ -71,14 +82,14 @@ func TestTheSameSeedGivesTheSameRun(t *testing.T) {
 
 // run is one run in a bubble. The order of goroutines is that of the seed if one runs at a time, and none
 // is interrupted.
-func run(t *testing.T, seed uint64, tracing bool) (w *world) {
+func run(t *testing.T, seed uint64, cuts, tracing bool) (w *world) {
 	runtime.GC()
 	threads, collects := runtime.GOMAXPROCS(1), debug.SetGCPercent(-1)
 	defer func() {
 		runtime.GOMAXPROCS(threads)
 		debug.SetGCPercent(collects)
 	}()
-	synctest.Test(t, func(*testing.T) { w = live(seed, tracing) })
+	synctest.Test(t, func(*testing.T) { w = live(seed, cuts, tracing) })
 	return w
 }
 
@@ -121,6 +132,9 @@ type world struct {
 	home   int
 	epoch  ident.Epoch
 	unsure bool
+	// cuts: the cluster is upgraded so far that queues are cut. level is the one that it has then.
+	cuts  bool
+	level atomic.Int32
 	// calm: there are no more faults.
 	calm   bool
 	broken []string
@@ -133,16 +147,31 @@ type world struct {
 	faults, users sync.WaitGroup
 }
 
-// live is one run.
-func live(seed uint64, tracing bool) *world {
+// newWorld starts the brokers.
+func newWorld(seed uint64, cuts, tracing bool) *world {
 	w := &world{
-		began: time.Now(), tracing: tracing, rng: rand.New(rand.NewPCG(seed, 0)), topic: newSimTopic(), epoch: 1, counts: map[string]int{},
-		caches: map[string]*simCache{"_quire.readers": newSimCache(), "_quire.dead": newSimCache(), "_quire.delayed": newSimCache()},
+		began: time.Now(), cuts: cuts, tracing: tracing, rng: rand.New(rand.NewPCG(seed, 0)), topic: newSimTopic(), epoch: 1, counts: map[string]int{},
+		caches: map[string]*simCache{"_quire.dead": newSimCache(), "_quire.delayed": newSimCache()},
 	}
-	for at := range 3 {
+	for _, name := range ledger.States() {
+		w.caches[name] = newSimCache()
+	}
+	for at := range simBrokers {
 		time.Sleep(draw(w.rng, time.Millisecond)) // what happens at one moment has no order
 		w.brokers = append(w.brokers, w.start(at))
 	}
+	return w
+}
+
+func (w *world) close() {
+	for _, b := range w.brokers {
+		b.c.Close()
+	}
+}
+
+// live is one run.
+func live(seed uint64, cuts, tracing bool) *world {
+	w := newWorld(seed, cuts, tracing)
 	queues, group := w.openQueues(), w.openGroup()
 	producer := w.user()
 	for range 3 {
@@ -152,6 +181,10 @@ func live(seed uint64, tracing bool) *world {
 	}
 	w.users.Go(producer.write)
 	w.faults.Go(w.misfortune)
+	if cuts {
+		w.faults.Go(w.upgrade)
+		w.users.Go(w.user().cutAndDelete)
+	}
 	w.faults.Wait()
 	w.users.Wait()
 	for _, q := range queues {
@@ -159,9 +192,7 @@ func live(seed uint64, tracing bool) *world {
 	}
 	w.checkLetters(queues)
 	group.settleAll(producer)
-	for _, b := range w.brokers {
-		b.c.Close()
-	}
+	w.close()
 	return w
 }
 
@@ -260,18 +291,22 @@ func (u *user) write() {
 		case 2, 3:
 			r.NotBefore = r.Time + ident.Timestamp(u.draw(30*time.Second).Microseconds())
 		}
-		b := batch.NewBuilder(batch.Options{})
-		err := b.Add(&r)
-		w.mu.Lock()
-		if err == nil {
-			_, err = w.topic.append(b.Finish())
-		}
-		if err != nil {
-			w.fail("%v", err)
-		}
-		w.note("%d is appended with key %s, not before %v", n, r.Key, max(r.NotBefore-r.Time, 0))
-		w.mu.Unlock()
+		w.append(&r)
 	}
+}
+
+func (w *world) append(r *batch.Record) {
+	b := batch.NewBuilder(batch.Options{})
+	err := b.Add(r)
+	w.mu.Lock()
+	if err == nil {
+		_, err = w.topic.append(b.Finish())
+	}
+	if err != nil {
+		w.fail("%v", err)
+	}
+	w.note("%s is appended with key %s, not before %v", r.Value, r.Key, max(r.NotBefore-r.Time, 0))
+	w.mu.Unlock()
 }
 
 // misfortune has something happen now and then, until it is calm.
@@ -313,7 +348,7 @@ func (w *world) depose(to int) {
 	for at := range w.brokers {
 		after := draw(w.rng, 8*time.Second)
 		w.faults.Go(func() {
-			time.Sleep(after)
+			<-time.After(after) // see world.travel
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.brokers[at].home = w.home

@@ -19,6 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/ledger"
 	"github.com/quirelog/quire/internal/node"
+	rq "github.com/quirelog/quire/internal/reading/queue"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/internal/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -33,7 +34,7 @@ type simBroker struct {
 	home int
 	// dead: nothing that it does has any effect, and nobody hears of it. Before, it is ending.
 	ending, dead bool
-	answer       func(context.Context, wire.Message) (wire.Message, error)
+	answer       func(context.Context, rq.Part, wire.Message) (wire.Message, error)
 	c            *coordinator.Coordinator
 }
 
@@ -42,6 +43,7 @@ func (w *world) start(at int) *simBroker {
 	b := &simBroker{w: w, rng: w.split(), at: at, home: w.home}
 	w.mu.Unlock()
 	cfg := coordinator.Config{SweepEvery: 20*time.Second + time.Second/3, RestAfter: time.Second} // no two clocks tick at once
+	cfg.BusyFor = time.Millisecond
 	if b.rng.IntN(2) == 0 {
 		cfg.ReadAheadBytes = 20_000 // room for a few records
 	}
@@ -68,6 +70,9 @@ func (b *simBroker) Now() ident.Timestamp            { return now() }
 
 // Level is that of a cluster that is upgraded on the way.
 func (b *simBroker) Level() int {
+	if b.w.cuts {
+		return max(int(b.w.level.Load()), 1)
+	}
 	if time.Since(b.w.began) < faulty/2 {
 		return 1
 	}
@@ -78,8 +83,11 @@ func (b *simBroker) Coordinate(c node.Coordination) { b.answer = c.Answer }
 
 func storeOf(at int) ident.StoreID { return ident.StoreID{byte(at + 1)} }
 
-func (b *simBroker) Forward(ctx context.Context, to ident.StoreID, _ wire.Type, m wire.Message) (wire.Message, error) {
-	u := ctx.Value(userKey{}).(*user)
+func (b *simBroker) Forward(ctx context.Context, to ident.StoreID, part rq.Part, _ wire.Type, m wire.Message) (wire.Message, error) {
+	u, ok := ctx.Value(userKey{}).(*user)
+	if !ok { // the broker asks for itself
+		u = &user{b.w, b.rng}
+	}
 	b.w.mu.Lock()
 	there := b.w.brokers[to[0]-1]
 	down := there.dead
@@ -87,7 +95,7 @@ func (b *simBroker) Forward(ctx context.Context, to ident.StoreID, _ wire.Type, 
 	if u.travel(b) != nil || down {
 		return nil, status.New(status.Unavailable, "it cannot be reached")
 	}
-	res, err := there.answer(ctx, m)
+	res, err := there.answer(ctx, part, m)
 	if u.travel(there) != nil || u.travel(b) != nil {
 		return nil, status.New(status.Unknown, "the connection broke")
 	}
@@ -95,7 +103,7 @@ func (b *simBroker) Forward(ctx context.Context, to ident.StoreID, _ wire.Type, 
 }
 
 func (b *simBroker) Ledger(_ context.Context, name string) (*ledger.Ledger, error) {
-	return ledger.New(simKeys{b, b.w.caches[name]}), nil
+	return ledger.New(simKeys{b, b.w.caches[name], max(slices.Index(ledger.States(), name), 0)}), nil
 }
 
 func (b *simBroker) HasLedger(name string) bool { return b.w.caches[name] != nil }
@@ -145,7 +153,12 @@ func (c *simCache) change(w *leader.KeyWrite) (keys.KeyResult, error) {
 type simKeys struct {
 	b *simBroker
 	*simCache
+	// part is that of the states in the cache.
+	part int
 }
+
+// leader is the broker that leads the cache while another one leads that of the first parts.
+func (k simKeys) leader(home int) int { return (home + k.part) % simBrokers }
 
 func (k simKeys) Change(w leader.KeyWrite, done func(keys.KeyResult, error)) {
 	world := k.b.w
@@ -243,16 +256,16 @@ func (k simKeys) Page(_ context.Context, q keys.KeyScan) (page keys.KeyPage, err
 func (k simKeys) Home([]byte) ident.StoreID {
 	k.b.w.mu.Lock()
 	defer k.b.w.mu.Unlock()
-	if k.b.home == k.b.at {
+	if k.leader(k.b.home) == k.b.at {
 		return ident.StoreID{}
 	}
-	return storeOf(k.b.home)
+	return storeOf(k.leader(k.b.home))
 }
 
 func (k simKeys) LeaderEpoch([]byte) ident.Epoch {
 	k.b.w.mu.Lock()
 	defer k.b.w.mu.Unlock()
-	if k.b.dead || k.b.w.home != k.b.at || k.b.w.unsure {
+	if k.b.dead || k.leader(k.b.w.home) != k.b.at || k.b.w.unsure {
 		return 0
 	}
 	return k.b.w.epoch

@@ -439,6 +439,9 @@ func (q *simQueue) settleAll(u *user) {
 			gone++
 		}
 	}
+	if len(left.Brokers) > 1 {
+		w.counts[q.name+" cut"]++
+	}
 	w.counts["records missed"] += int(left.Missed)
 	if left.Missed < missing || left.Missed > gone {
 		w.fail("retention: %s has missed %d records, and says %d", q.name, missing, left.Missed)

@@ -51,6 +51,7 @@ func Main(args []string, stderr io.Writer) int {
 	join := flags.String("join", "", "peer addresses of the cluster to join, separated by commas")
 	secret := flags.String("secret", "the secret of the faultnodes", "what all nodes know")
 	flags.BoolVar(&cluster.Secure, "secure-peers", false, "whether connections between nodes are encrypted")
+	flags.IntVar(&cfg.Node.BusyQueueRate, "busy-queue", 0, "records a second from which on a queue is cut; 0 is the default")
 	if flags.Parse(args) != nil {
 		return 2
 	}

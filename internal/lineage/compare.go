@@ -63,6 +63,26 @@ func (c Cursor) Later(o Cursor) Cursor {
 	return out
 }
 
+// Bounds gives c with all its entries in a range at the earliest of their places, and with all at the latest.
+func (c Cursor) Bounds() (earliest, latest Cursor) {
+	first, last := map[ident.RangeID]Place{}, map[ident.RangeID]Place{}
+	for _, e := range c.Entries {
+		id := e.Place.Range
+		if p, ok := first[id]; !ok || e.Place.Offset < p.Offset {
+			first[id] = e.Place
+		}
+		if e.Place.Offset >= last[id].Offset {
+			last[id] = e.Place
+		}
+	}
+	earliest.Topic, latest.Topic = c.Topic, c.Topic
+	for _, e := range c.Entries {
+		earliest.push(Entry{e.KeyRange, first[e.Place.Range]})
+		latest.push(Entry{e.KeyRange, last[e.Place.Range]})
+	}
+	return earliest, latest
+}
+
 // Has says whether a record was there when c was the end of its topic: one that stood at an epoch
 // and offset first, and whose key has a position.
 func (c Cursor) Has(at ident.Position, epoch ident.Epoch, offset ident.Offset) bool {

@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/peer"
 	"github.com/quirelog/quire/internal/peer/peerpb"
 	"github.com/quirelog/quire/internal/reading/keytable"
+	"github.com/quirelog/quire/internal/reading/queue"
 	"github.com/quirelog/quire/internal/topics"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/status"
@@ -20,7 +21,7 @@ import (
 // Coordination is what a broker knows of its coordinator.
 type Coordination struct {
 	// Answer answers what other brokers ask about groups and queues with Forward.
-	Answer func(ctx context.Context, request wire.Message) (wire.Message, error)
+	Answer func(ctx context.Context, part queue.Part, request wire.Message) (wire.Message, error)
 	// Needs is what retention asks.
 	Needs topics.Needs
 	// HandOver gives the groups and queues away, and calls move, which has others lead the ranges where
@@ -31,16 +32,29 @@ type Coordination struct {
 // Coordinate gives the broker its coordinator. Before, others are told that it has none.
 func (b *Broker) Coordinate(c Coordination) { b.coordinate.Store(&c) }
 
-// Forward has another broker answer a client's request of a type. It has leader.Patience for that.
-func (b *Broker) Forward(ctx context.Context, to ident.StoreID, t wire.Type, request wire.Message) (wire.Message, error) {
+// TypeQueuePart stands for a peerpb.QueuePartRequest. No request of a client has this type.
+const TypeQueuePart wire.Type = 0
+
+// messagesOf gives an empty request of a type, and an empty answer.
+func messagesOf(t wire.Type) (request, answer wire.Message) {
+	if t == TypeQueuePart {
+		return &peerpb.QueuePartRequest{}, &peerpb.QueuePartResponse{}
+	}
+	return wire.New(t), wire.New(t + 1)
+}
+
+// Forward has another broker answer a request of a type, maybe for a part of a queue. It has leader.Patience for that.
+func (b *Broker) Forward(ctx context.Context, to ident.StoreID, part queue.Part, t wire.Type, request wire.Message) (wire.Message, error) {
 	message, err := membership.Marshal(request)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, leader.Patience+topics.CallLimit)
 	defer cancel()
-	answer, number := wire.New(t+1), b.asked.number()
-	_, err = b.cluster.Call(ctx, to, peer.Bulk, membership.TypeCoordinate, &peerpb.CoordinateRequest{Type: uint32(t), Message: message}, answer, number)
+	_, answer := messagesOf(t)
+	q := &peerpb.CoordinateRequest{Type: uint32(t), Message: message, Part: uint32(part.Number), Parts: uint32(part.Of)}
+	number := b.asked.number()
+	_, err = b.cluster.Call(ctx, to, peer.Bulk, membership.TypeCoordinate, q, answer, number)
 	if ctx.Err() != nil {
 		b.cluster.Send(to, peer.Bulk, peer.Message{Type: membership.TypeGiveUp, Body: number})
 	}
@@ -49,14 +63,15 @@ func (b *Broker) Forward(ctx context.Context, to ident.StoreID, t wire.Type, req
 
 // coordinated answers another broker.
 func (b *Broker) coordinated(ctx context.Context, q *peerpb.CoordinateRequest) (wire.Message, error) {
-	h, request := b.coordinate.Load(), wire.New(wire.Type(q.Type))
+	h := b.coordinate.Load()
+	request, _ := messagesOf(wire.Type(q.Type))
 	if h == nil || request == nil {
 		return nil, leader.ErrNotLeader
 	}
 	if err := request.UnmarshalVT(q.Message); err != nil {
 		return nil, err
 	}
-	return h.Answer(ctx, request)
+	return h.Answer(ctx, queue.Part{Number: int(q.Part), Of: int(q.Parts)}, request)
 }
 
 var errNoCoordinator = errors.New("this broker does not know its groups and queues yet")

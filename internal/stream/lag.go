@@ -16,6 +16,8 @@ type Lag struct {
 	Records uint64
 	// Oldest is when the first of them was appended, 0 if there is none.
 	Oldest ident.Timestamp
+	// Estimated says that Records is not exact, as for a reader of a part of a range.
+	Estimated bool
 }
 
 // Lag says how far a reader with a cursor is behind all that was acknowledged before the call.
@@ -23,7 +25,8 @@ func (l *Log) Lag(ctx context.Context, c lineage.Cursor) (lag Lag, err error) {
 	if err := l.topic.Current(ctx); err != nil {
 		return lag, err
 	}
-	lag.Records, _ = l.usersAhead(c)
+	records, exact := l.usersAhead(c)
+	lag.Records, lag.Estimated = records, !exact && records > 0
 	if lag.Records == 0 {
 		return lag, nil
 	}

@@ -19,6 +19,7 @@ var ErrCorrupt = errors.New("corrupt state of a queue")
 const (
 	version1 = iota + 1
 	version2
+	version3
 )
 
 // level2 is that of a cluster whose nodes all read version 2.
@@ -44,6 +45,11 @@ const (
 // these, as all nodes of a cluster read it that has a level. Leases are not, unless it is handed over: whoever
 // loads it hands their records out again. Stored is to say that it is durable.
 func (s *State) Store(b []byte, now time.Duration, day ident.Timestamp, level int) []byte {
+	return s.store(s.Layout.appendTo(b), now, day, level)
+}
+
+// store appends what stands behind the layout.
+func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level int) []byte {
 	s.settling, s.settled = append(s.settling, s.settled...), nil
 	version, flags := byte(version1), byte(0)
 	if level >= level2 {
@@ -135,6 +141,19 @@ func (r *record) append(b []byte, now time.Duration, day ident.Timestamp) []byte
 
 // Load makes a queue of what Store wrote.
 func Load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
+	layout, b, ok := loadLayout(b)
+	if !ok {
+		return nil, fmt.Errorf("%w: its layout", ErrCorrupt)
+	}
+	s, err := load(b, now, day)
+	if err == nil {
+		s.Layout = layout
+	}
+	return s, err
+}
+
+// load reads what stands behind the layout.
+func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 	in := varint.Scanner{Rest: b}
 	head := in.Take(2)
 	day = max(day, ident.Timestamp(in.Uvarint())) // no delay is longer by a clock that is behind

@@ -15,8 +15,9 @@ const termsSize = 16
 // HandOver appends what Store does and the leases, for the next broker that coordinates: its receipts are to
 // have the same seal, and its clock is to go on from this one, see Terms. All nodes have to be of level 2.
 func (s *State) HandOver(b []byte, now time.Duration, day ident.Timestamp, seal [8]byte) []byte {
+	b = s.Layout.appendTo(b)
 	flags := len(b) + 1
-	b = s.Store(b, now, day, level2)
+	b = s.store(b, now, day, level2)
 	b[flags] |= hasLeases
 	b = binary.AppendUvarint(b, uint64(s.leased))
 	i, next := 0, 0
@@ -35,6 +36,7 @@ func (s *State) HandOver(b []byte, now time.Duration, day ident.Timestamp, seal 
 // Terms gives what the leases of a state that was handed over rest on: the seal of their receipts, and the
 // queue's clock as it is now. It says false of a state without leases.
 func Terms(b []byte, day ident.Timestamp) (seal [8]byte, clock time.Duration, ok bool) {
+	_, b, _ = loadLayout(b)
 	in := varint.Scanner{Rest: b}
 	head, written := in.Take(2), ident.Timestamp(in.Uvarint())
 	if in.Bad || head[0] < version2 || head[1]&hasLeases == 0 || len(in.Rest) < termsSize {

@@ -113,6 +113,9 @@ func (s *State) Lost(n uint64, known bool) uint64 {
 		n = min(n, s.left)
 		s.left -= n
 	}
+	if s.IsCut() && !known && n > 0 { // each part is told of all of them
+		n = max(s.share(n), 1)
+	}
 	return n
 }
 
@@ -140,9 +143,9 @@ func passed(from, to lineage.Cursor) (n uint64, all bool) {
 }
 
 // Ahead is where the queue is in the keys that do not lag, and how many records of the others are not
-// taken in, about.
+// taken in, about. A part cannot tell those from the records of other parts, and gives its whole cursor.
 func (s *State) Ahead() (lineage.Cursor, uint64) {
-	if len(s.lagging) == 0 {
+	if len(s.lagging) == 0 || s.IsCut() {
 		return s.cursor, 0
 	}
 	return s.cursor.Share(s.others()), s.left

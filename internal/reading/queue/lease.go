@@ -18,6 +18,8 @@ type Lease struct {
 	Due ident.Timestamp
 	// Receipt is a hash of what its consumer has for it, also after another broker has taken over.
 	Receipt uint64
+	// Slot leads to the part that has the record.
+	Slot Slot
 }
 
 // Claim hands out up to n records until a time from now, as long as they fit.
@@ -29,10 +31,11 @@ func (s *State) Claim(now time.Duration, n int, lease time.Duration, fits func(k
 		r := s.ready.pop()
 		s.touch(r)
 		r.attempts++
+		r.slotNamed = s.NameSlots
 		r.phase, r.until = leased, now+lease
 		s.timed.push(r)
 		s.leased++
-		out = append(out, Lease{Place: r.place, Attempt: r.attempts, Since: now, Due: r.due})
+		out = append(out, Lease{Place: r.place, Attempt: r.attempts, Since: now, Due: r.due, Slot: s.slot(r)})
 	}
 	return out
 }

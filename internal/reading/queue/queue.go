@@ -71,7 +71,9 @@ type record struct {
 	due      ident.Timestamp
 	attempts uint32
 	phase    phase
-	at       int32 // in its heap
+	// slotNamed: the receipt of its lease is known to name its slot.
+	slotNamed bool
+	at        int32 // in its heap
 	// before and after are its neighbours in the order of reading, ahead and behind those of
 	// its key.
 	before, after, ahead, behind *record
@@ -80,6 +82,12 @@ type record struct {
 // State is a queue. It is not safe for concurrent use.
 type State struct {
 	Settings
+	Layout
+	// NameSlots has leases name the slots of their keys, which only brokers understand that can cut a queue.
+	NameSlots bool
+	// reordering: the order changes as soon as no record is open.
+	reordering bool
+
 	cursor  lineage.Cursor
 	records map[keytable.Place]*record
 	// first and last of the records in the order of reading.
@@ -128,7 +136,12 @@ func New(s Settings, at lineage.Cursor) *State {
 func (s *State) Cursor() lineage.Cursor { return s.cursor }
 
 // Room is how many records Take may bring.
-func (s *State) Room() int { return max(Window-len(s.records), 0) }
+func (s *State) Room() int {
+	if s.reordering {
+		return 0
+	}
+	return max(Window-len(s.records), 0)
+}
 
 // Ready is how many records could be claimed now.
 func (s *State) Ready() int { return len(s.ready) }

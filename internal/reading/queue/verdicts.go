@@ -107,8 +107,10 @@ func (s *State) judge(now time.Duration, l Lease, v verdict) (*record, Answer) {
 		return r, Accepted
 	}
 	switch {
+	case v == acked && s.Due(l.Place) > 0 && s.verdicts.was(l, v):
+		// The schedule had it still when the next broker looked there. The one before may delete it yet.
+		return nil, Unknown
 	case v == acked && s.records[l.Place] != nil:
-		// Also if it was acked once, and the schedule had it still when the next broker looked there.
 		return nil, Refused
 	case s.verdicts.was(l, v):
 		return nil, Accepted
@@ -131,9 +133,9 @@ func (s *State) visible(l Lease, v verdict) bool {
 }
 
 // passed says whether the cursor is behind a place, as far as that can be seen of it: ranges that
-// continue others have higher ids.
+// continue others have higher ids. A part may have inherited records of any range.
 func (s *State) passed(p keytable.Place) bool {
-	later, here, behind := false, false, false
+	later, here, behind := s.IsCut(), false, false
 	for i := range s.cursor.Entries {
 		at := &s.cursor.Entries[i].Place
 		later = later || p.Range < at.Range

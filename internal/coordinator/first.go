@@ -1,0 +1,106 @@
+package coordinator
+
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/node"
+	"github.com/quirelog/quire/internal/peer/peerpb"
+	rq "github.com/quirelog/quire/internal/reading/queue"
+	"github.com/quirelog/quire/status"
+)
+
+// The first part of a queue answers all that is about the whole. It stores a change first, and then has the
+// others read it there, until all have. So a crash on the way and a late message do no harm.
+
+func (s *subject) partRequest(kind peerpb.QueuePartRequest_Kind) *peerpb.QueuePartRequest {
+	return &peerpb.QueuePartRequest{Topic: s.topic, Queue: s.name, Kind: kind}
+}
+
+// askOthers puts a request to all other parts, of which a whole queue has none. To repeat it does no harm.
+func (q *queue) askOthers(ctx context.Context, m *peerpb.QueuePartRequest) ([]*peerpb.QueuePartResponse, error) {
+	answers := make([]*peerpb.QueuePartResponse, max(q.state.Of-1, 0))
+	var asking errgroup.Group
+	for i := range answers {
+		asking.Go(func() error {
+			answer, err := q.c.askPart(ctx, q.subject, rq.Part{Number: i + 1, Of: q.state.Of}, node.TypeQueuePart, m)
+			switch code := status.CodeOf(err); {
+			case err == nil:
+				answers[i] = answer.(*peerpb.QueuePartResponse)
+			case code == status.ReaderNotFound && m.Kind == peerpb.QueuePartRequest_KIND_FOLLOW:
+				return nil // it has followed the deletion
+			case code == status.ReaderNotFound || code == status.Unknown:
+				return status.New(status.Unavailable, "a part of the queue does not answer: %w", err)
+			}
+			return err
+		})
+	}
+	return answers, asking.Wait()
+}
+
+// publish returns when the state is durable, and all parts have followed it.
+func (q *queue) publish(ctx context.Context) error {
+	q.mu.Lock()
+	revision, done := q.state.Revision, q.save()
+	q.mu.Unlock()
+	if err := q.saved(ctx, done); err != nil || !q.state.IsCut() {
+		return err
+	}
+	if _, err := q.askOthers(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_FOLLOW)); err != nil {
+		return err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.state.Followed(revision)
+	q.unsaved = true
+	return nil
+}
+
+// resume goes on with a change that not all parts have followed, or with the deletion. The caller has the lock.
+func (q *queue) resume() {
+	deleting := q.state.Deleting
+	if q.resuming || !q.state.Pending && !deleting {
+		return
+	}
+	q.resuming = true
+	q.c.tasks.Go(func() {
+		err := q.publish(q.c.ctx)
+		if err == nil && deleting {
+			if err = q.sure(q.c.ctx); err == nil {
+				err = q.c.erase(q.c.ctx, q.key, q.state.Of)
+			}
+		}
+		if lasting(err) && q.c.ctx.Err() == nil {
+			q.c.log.Warn("not all parts of a queue have followed a change yet", "topic", q.topic, "queue", q.name, "err", err)
+		}
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if q.resuming = false; err == nil && deleting {
+			q.end(errDeleted)
+		}
+	})
+}
+
+// deleteParts deletes a queue that is cut. From its first write on, whoever coordinates completes that.
+func (q *queue) deleteParts(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, homeless)
+	defer cancel()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.state.Deleting = true
+	for q.ended == nil {
+		q.resume()
+		changed := q.changed
+		q.mu.Unlock()
+		err := q.c.await(ctx, changed, lookEvery)
+		q.mu.Lock()
+		if err != nil {
+			return status.New(status.Unknown, "the queue is deleted as soon as all its brokers answer: %w", err)
+		}
+	}
+	if q.ended != error(errDeleted) {
+		return q.ended
+	}
+	return nil
+}

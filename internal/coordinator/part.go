@@ -1,0 +1,157 @@
+package coordinator
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/peer/peerpb"
+	rq "github.com/quirelog/quire/internal/reading/queue"
+	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/status"
+)
+
+var errNoPart = status.New(status.ReaderNotFound, "the queue has no such part any more")
+
+// storedPart reads the state of a part as it is written down. It is nil if there is none.
+func (c *Coordinator) storedPart(ctx context.Context, key []byte, number int) ([]byte, error) {
+	l, err := c.partLedger(ctx, number)
+	if err != nil {
+		return nil, err
+	}
+	v, err := l.Get(ctx, key)
+	if err != nil || !v.Found {
+		return nil, err
+	}
+	return stateOf(v.Value), nil
+}
+
+// storedParts reads the states of all parts of a queue, by that of the first one.
+func (c *Coordinator) storedParts(ctx context.Context, key, stored []byte) ([]*rq.State, error) {
+	first, err := rq.Load(stored, 0, 0)
+	if err != nil {
+		return nil, err
+	}
+	parts := []*rq.State{first}
+	for number := 1; number < first.Of; number++ {
+		if stored, err = c.storedPart(ctx, key, number); err != nil {
+			return nil, err
+		}
+		if stored = first.PartState(number, stored); stored == nil {
+			continue // the queue is being deleted
+		}
+		part, err := rq.Load(stored, 0, 0)
+		if err != nil {
+			return nil, err
+		}
+		parts = append(parts, part)
+	}
+	return parts, nil
+}
+
+// firstPart reads the state of the first part for another one.
+func (q *queue) firstPart(ctx context.Context) (*rq.State, error) {
+	stored, err := q.c.storedPart(ctx, q.key, 0)
+	if err != nil {
+		return nil, err
+	}
+	if l := rq.LayoutOf(stored); l.Of != q.part.Of || l.Deleting {
+		return nil, errNoPart
+	}
+	return rq.Load(stored, 0, 0)
+}
+
+// partState gives the state with which a part goes on, other than the first one.
+func (q *queue) partState(ctx context.Context, stored []byte) ([]byte, error) {
+	first, err := q.firstPart(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if state := first.PartState(q.part.Number, stored); state != nil {
+		return state, nil
+	}
+	if stored, err = q.c.storedPart(ctx, q.key, q.part.Number); err != nil || first.PartState(q.part.Number, stored) != nil {
+		return nil, errElsewhere // another broker has taken the seed meanwhile
+	}
+	return nil, status.New(status.DataCorrupt,
+		"a part of queue %q is missing, as in a backup that was made while it was deleted: `quire queue delete %s %s`", q.name, q.topic, q.name)
+}
+
+// takenOver has a part follow the first one before it serves. It looks after its own first write: a change that
+// it does not see then is told to this session.
+func (q *queue) takenOver(ctx context.Context) error {
+	if q.part.Number > 0 {
+		return q.follow(ctx)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.resume()
+	return nil
+}
+
+// follow takes over what the first part has stored for all.
+func (q *queue) follow(ctx context.Context) error {
+	first, err := q.firstPart(ctx)
+	gone := status.CodeOf(err) == status.ReaderNotFound || err == nil && first.CutID != q.state.CutID
+	if err == nil || gone {
+		err = q.sure(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if gone {
+		q.end(errElsewhere)
+		return errNoPart
+	}
+	q.state.Follow(first)
+	return nil
+}
+
+// admit refuses a request whose sender does not know how the queue is cut, and all while it is deleted.
+func (q *queue) admit(part rq.Part, m wire.Message) error {
+	if (routed(m) || part.IsCut()) && part != q.state.Part {
+		return errRerouted
+	}
+	if !q.state.IsCut() {
+		return nil
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.state.Deleting {
+		return errDeleted
+	}
+	return nil
+}
+
+// servePart answers another broker.
+func (q *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (*peerpb.QueuePartResponse, error) {
+	out := &peerpb.QueuePartResponse{}
+	switch m.Kind {
+	case peerpb.QueuePartRequest_KIND_WAIT:
+		_, err := q.whenReady(ctx, time.Now().Add(farPoll), 1, func(time.Duration) {})
+		return out, err
+	case peerpb.QueuePartRequest_KIND_FOLLOW:
+		return out, q.follow(ctx)
+	case peerpb.QueuePartRequest_KIND_DESCRIBE:
+		d, at, err := q.describeOpen(ctx)
+		if err == nil {
+			out.Cursor = at.Encode()
+			out.Description, err = d.MarshalVT()
+		}
+		return out, err
+	case peerpb.QueuePartRequest_KIND_CHECK_EMPTY:
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		return out, q.checkEmpty()
+	case peerpb.QueuePartRequest_KIND_COUNT_DEAD:
+		err := q.reached(ctx, &q.burial)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		out.Dead = q.state.Dead
+		return out, err
+	case peerpb.QueuePartRequest_KIND_RELEASE_DEAD:
+		return out, q.buried(ctx, m.DeadLetters)
+	}
+	return nil, errNotCoordinated
+}

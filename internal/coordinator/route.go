@@ -1,0 +1,261 @@
+package coordinator
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/node"
+	"github.com/quirelog/quire/internal/peer/peerpb"
+	rq "github.com/quirelog/quire/internal/reading/queue"
+	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+// route takes the claims and verdicts of this broker's clients to the parts of a queue. It is a hint: a part
+// refuses what is meant for another layout.
+type route struct {
+	c *Coordinator
+	subject
+	// used is under the coordinator's lock.
+	used time.Time
+
+	mu    sync.Mutex
+	parts []partHint
+	// next is the part whose turn it is.
+	next int
+	// changed is closed and replaced when a watch ends.
+	changed chan struct{}
+}
+
+// partHint is what is known of a part.
+type partHint struct {
+	// watched: it had nothing, and will say when that changes. err is why it did not answer last.
+	watched bool
+	err     error
+}
+
+var errRerouted = status.New(status.Unavailable, "the queue was cut or deleted a moment ago")
+
+// routed says whether a request may be for any part. All others are for the first one.
+func routed(m wire.Message) bool {
+	switch m.(type) {
+	case *quirev1.ClaimRequest, *quirev1.SettleRequest:
+		return true
+	}
+	return false
+}
+
+// routeOf gives the route of a queue, or nil if it is not known to be cut.
+func (c *Coordinator) routeOf(key []byte) *route {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r := c.routes[string(key)]
+	if r != nil {
+		r.used = time.Now()
+	}
+	return r
+}
+
+// rerouteFor bounds a look at how a queue is cut.
+const rerouteFor = time.Second
+
+// reroute looks how a queue is cut, and gives its route. That stays as it is if nobody can say.
+func (c *Coordinator) reroute(ctx context.Context, s *subject) *route {
+	ctx, cancel := context.WithTimeout(ctx, rerouteFor)
+	defer cancel()
+	stored, err := c.storedPart(ctx, s.key, 0)
+	key, parts := string(s.key), rq.LayoutOf(stored).Of
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch r := c.routes[key]; {
+	case err != nil:
+	case parts == 0:
+		delete(c.routes, key)
+	case r == nil || len(r.parts) != parts:
+		c.routes[key] = &route{c: c, subject: *s, used: time.Now(), parts: make([]partHint, parts), changed: make(chan struct{})}
+	}
+	return c.routes[key]
+}
+
+// forgetRoutes drops those that nobody uses.
+func (c *Coordinator) forgetRoutes() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.routes, func(_ string, r *route) bool { return time.Since(r.used) > idleFor })
+}
+
+// askPart puts a request to a part of a queue, once.
+func (c *Coordinator) askPart(ctx context.Context, s subject, part rq.Part, t wire.Type, m wire.Message) (_ wire.Message, err error) {
+	s.part, s.creates = part, false
+	if s.ledger, err = c.partLedger(ctx, part.Number); err != nil {
+		return nil, err
+	}
+	return c.send(ctx, &s, t, m)
+}
+
+func (r *route) ask(ctx context.Context, number int, t wire.Type, m wire.Message) (wire.Message, error) {
+	answer, err := r.c.askPart(ctx, r.subject, rq.Part{Number: number, Of: len(r.parts)}, t, m)
+	if status.CodeOf(err) == status.ReaderNotFound {
+		err = errRerouted
+	}
+	return answer, err
+}
+
+// serve answers a request that is routed.
+func (r *route) serve(ctx context.Context, m wire.Message) (wire.Message, error) {
+	if claim, ok := m.(*quirev1.ClaimRequest); ok {
+		return r.claim(ctx, claim)
+	}
+	return r.settle(ctx, m.(*quirev1.SettleRequest))
+}
+
+// claim gives records of one part. The parts take turns, so that none starves. A claim never waits at a part,
+// where it would miss the records of the others: one watch of each empty part wakes all who wait here.
+func (r *route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Message, error) {
+	if _, _, err := termsOf(m); err != nil {
+		return nil, err
+	}
+	until := time.Now().Add(time.Duration(m.WaitMs) * time.Millisecond)
+	now := &quirev1.ClaimRequest{Topic: m.Topic, Queue: m.Queue, Max: m.Max, LeaseMs: m.LeaseMs}
+	var asked [rq.MaxParts]bool
+	var failed error
+	for ctx.Err() == nil {
+		left := time.Until(until)
+		number, changed := r.choose(&asked, left <= 0)
+		switch {
+		case number >= 0:
+			answer, err := r.ask(ctx, number, wire.TypeClaimRequest, now)
+			if ctx.Err() != nil || err == nil && len(answer.(*quirev1.ClaimResponse).Records) > 0 {
+				return answer, err
+			}
+			if asked[number] = true; err != nil {
+				failed = err
+			}
+			r.empty(number, err)
+		case left <= 0 || failed != nil:
+			return &quirev1.ClaimResponse{}, failed
+		case r.c.routeOf(r.key) != r:
+			return nil, errRerouted
+		default:
+			if err := r.c.await(ctx, changed, left); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return nil, canceled(ctx)
+}
+
+// choose gives the part to ask next, or -1 and what to wait for. A claim that is over asks each part once before
+// it says that there is nothing: a watch may not have heard yet of a record that was acknowledged before.
+func (r *route) choose(asked *[rq.MaxParts]bool, over bool) (number int, changed <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	number = -1
+	for i := range r.parts {
+		n := (r.next + i) % len(r.parts)
+		p := &r.parts[n]
+		if p.err != nil {
+			r.watch(n) // so that no claim has to wait for a broker that is away
+		}
+		switch {
+		case over && asked[n]:
+		case !p.watched:
+			r.next = n + 1
+			return n, nil
+		case over && (number < 0 || p.err == nil):
+			number = n
+		}
+	}
+	return number, r.changed
+}
+
+// empty notes that a part has given nothing.
+func (r *route) empty(number int, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.parts[number].err = err
+	r.watch(number)
+}
+
+// watch has a part say when it has a record. The caller has the lock.
+func (r *route) watch(number int) {
+	if r.parts[number].watched {
+		return
+	}
+	r.parts[number].watched = true
+	r.c.tasks.Go(func() {
+		_, err := r.ask(r.c.ctx, number, node.TypeQueuePart, r.partRequest(peerpb.QueuePartRequest_KIND_WAIT))
+		if err != nil {
+			r.c.reroute(r.c.ctx, &r.subject)
+			_ = r.c.await(r.c.ctx, nil, lookEvery)
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.parts[number] = partHint{err: err}
+		close(r.changed)
+		r.changed = make(chan struct{})
+	})
+}
+
+// settle takes each receipt to its part.
+func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Message, error) {
+	if err := checkReceipts(m); err != nil {
+		return nil, err
+	}
+	var indexes, refused [rq.MaxParts][]uint32
+	for i, receipt := range m.Receipts {
+		number := slotOfReceipt(receipt).Part(len(r.parts))
+		indexes[number] = append(indexes[number], uint32(i))
+	}
+	var settling errgroup.Group
+	for number, some := range indexes {
+		if len(some) == len(m.Receipts) {
+			return r.ask(ctx, number, wire.TypeSettleRequest, m)
+		}
+		if len(some) > 0 {
+			settling.Go(func() (err error) {
+				refused[number], err = r.settleSome(ctx, number, m, some)
+				return err
+			})
+		}
+	}
+	switch err := settling.Wait(); {
+	case status.CodeOf(err) == status.InvalidArgument: // at each part
+		return nil, err
+	case err != nil:
+		return nil, status.New(status.Unknown, "only some of the records may be settled: %w", err)
+	}
+	out := &quirev1.SettleResponse{Refused: slices.Concat(refused[:]...)}
+	slices.Sort(out.Refused)
+	return out, nil
+}
+
+// settleSome takes the receipts at some indexes to a part, and gives the indexes of those that it refuses. It
+// tries again by itself, so that the other parts are not told twice.
+func (r *route) settleSome(ctx context.Context, number int, m *quirev1.SettleRequest, indexes []uint32) (refused []uint32, err error) {
+	some := &quirev1.SettleRequest{Topic: m.Topic, Queue: m.Queue, Verdict: m.Verdict, DelayMs: m.DelayMs, LeaseMs: m.LeaseMs, Reason: m.Reason}
+	for _, i := range indexes {
+		some.Receipts = append(some.Receipts, m.Receipts[i])
+	}
+	for since := time.Now(); ; {
+		answer, err := r.ask(ctx, number, wire.TypeSettleRequest, some)
+		if err == nil {
+			for _, i := range answer.(*quirev1.SettleResponse).Refused {
+				refused = append(refused, indexes[i])
+			}
+			return refused, nil
+		}
+		if status.CodeOf(err) != status.Unavailable || time.Since(since) > homeless || r.c.reroute(ctx, &r.subject) != r {
+			return nil, err
+		}
+		if err := r.c.await(ctx, nil, lookEvery); err != nil {
+			return nil, err
+		}
+	}
+}

@@ -1,0 +1,135 @@
+package coordinator_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quirelog/quire/internal/batch"
+	"github.com/quirelog/quire/internal/ledger"
+	rq "github.com/quirelog/quire/internal/reading/queue"
+	"github.com/quirelog/quire/internal/varint"
+	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+// BusyQueueRate has any queue be busy that hands out records.
+func (b *simBroker) BusyQueueRate() int { return 0 }
+func (b *simBroker) NodeCount() int     { return simBrokers }
+func (b *simBroker) NodeName() string   { return fmt.Sprint("n", b.at) }
+
+// PlanMove wants parts moved now and then.
+func (b *simBroker) PlanMove([]string, int) func(context.Context) {
+	w := b.w
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.calm || b.rng.IntN(5) < 3 {
+		return nil
+	}
+	return func(context.Context) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if !w.calm {
+			w.counts["parts moved"]++
+			w.depose(b.rng.IntN(simBrokers))
+		}
+	}
+}
+
+// upgrade raises the level while consumers have records. No queue is cut before.
+func (w *world) upgrade() {
+	w.level.Store(2)
+	<-time.After(w.user().draw(faulty / 4)) // see world.travel
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.isCut("plain") || w.isCut("ordered") {
+		w.fail("a queue is cut before all nodes know of that")
+	}
+	w.level.Store(3)
+}
+
+// isCut says whether it is stored that a queue is cut. The caller has the lock.
+func (w *world) isCut(queue string) bool {
+	for key, v := range w.caches[ledger.Readers].values {
+		if in := (varint.Scanner{Rest: v.Value}); strings.HasSuffix(key, queue) {
+			in.Uvarint()
+			in.Uvarint()
+			return rq.LayoutOf(in.Rest).IsCut()
+		}
+	}
+	return false
+}
+
+// cutAndDelete uses a queue until it is cut, and deletes it at once. No part of it is served afterwards.
+func (u *user) cutAndDelete() {
+	const name = "doomed"
+	w, ctx := u.w, context.Background()
+	extend := &quirev1.SettleRequest{Topic: "t", Queue: name, Verdict: quirev1.SettleRequest_VERDICT_EXTEND}
+	for more := 1 + u.rng.IntN(6); more > 0; {
+		if <-time.After(u.draw(time.Second)); w.isCalm() { // see world.travel
+			return
+		}
+		res, _ := request[*quirev1.ClaimResponse](ctx, u, wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: name, Max: 2, LeaseMs: 3_600_000})
+		for _, r := range res.GetRecords() {
+			extend.Receipts = append(extend.Receipts, r.Receipt)
+		}
+		w.mu.Lock()
+		if w.isCut(name) {
+			more--
+		}
+		w.mu.Unlock()
+	}
+	for {
+		_, err := request[*quirev1.DeleteReaderResponse](ctx, u, wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: "t", Queue: name})
+		if err == nil || status.CodeOf(err) == status.ReaderNotFound {
+			break
+		}
+		<-time.After(u.draw(time.Second))
+	}
+	served := false
+	for _, receipt := range extend.Receipts {
+		extend.Receipts = []string{receipt}
+		res, err := request[*quirev1.SettleResponse](ctx, u, wire.TypeSettleRequest, extend)
+		served = served || err == nil && len(res.Refused) == 0
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.counts["deleted when cut"]++; served || w.isCut(name) {
+		w.fail("a part of a deleted queue is still there")
+	}
+}
+
+// A claim that waits gets a record as soon as it is there, whichever part has it and whichever broker is asked.
+func TestAWaitingClaimGetsARecordOfAnyPartAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(1, true, false)
+		defer w.close()
+		w.mu.Lock()
+		w.calm = true
+		w.mu.Unlock()
+		w.level.Store(3)
+		u := w.user()
+		for n := range 60 {
+			after, key := u.draw(300*time.Millisecond), oneEach('a', "")[u.rng.IntN(3)]
+			if n > 30 { // it is cut by now, and watches end between the records
+				after = u.draw(20 * time.Second)
+			}
+			due := time.Now().Add(after)
+			time.AfterFunc(after, func() { w.append(&batch.Record{Key: []byte(key)}) })
+			res, err := request[*quirev1.ClaimResponse](t.Context(), u, wire.TypeClaimRequest,
+				&quirev1.ClaimRequest{Topic: "t", Queue: "q", WaitMs: 60_000, LeaseMs: 3_600_000})
+			if late := time.Since(due); err != nil || len(res.Records) != 1 || late > 200*time.Millisecond {
+				t.Fatalf("claim %d, %v after the record: %v, %v", n, late, res, err)
+			}
+		}
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if !w.isCut("q") {
+			t.Error("the queue is not cut")
+		}
+	})
+}

@@ -1,0 +1,76 @@
+package node
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/leader"
+	"github.com/quirelog/quire/internal/membership"
+	"github.com/quirelog/quire/internal/reconcile"
+	"github.com/quirelog/quire/internal/topics"
+)
+
+// What a coordinator needs to spread a queue over the nodes.
+
+// BusyQueueRate is that of the Config.
+func (b *Broker) BusyQueueRate() int { return cmp.Or(b.cfg.BusyQueueRate, 20_000) }
+
+// NodeCount is how many nodes stay in the cluster.
+func (b *Broker) NodeCount() int { return max(reconcile.Remaining(b.Nodes()), 1) }
+
+// NodeName is that of this node. It is empty if there is no other one.
+func (b *Broker) NodeName() string {
+	nodes := b.Nodes()
+	if len(nodes) < 2 {
+		return ""
+	}
+	return membership.NameOf(nodes, b.owner.Store)
+}
+
+// PlanMove looks for a node that leads at least two fewer of some ledgers than this one. If there is one and
+// this node leads ledgers[which], it gives what hands that over, and otherwise nil.
+func (b *Broker) PlanMove(ledgers []string, which int) func(context.Context) {
+	r := b.ledgerRange(ledgers[which])
+	if r == nil || !r.Elsewhere().IsZero() {
+		return nil
+	}
+	led := map[ident.StoreID]int{}
+	for _, name := range ledgers {
+		if other := b.ledgerRange(name); other != nil {
+			led[leader.Of(other.Catalog(), b.members.Alive)]++
+		}
+	}
+	to, ok := reconcile.Heir(b.Nodes(), func(s ident.StoreID) bool {
+		return led[s]+2 <= led[b.owner.Store] && b.members.Alive(s) && !b.members.Full(s)
+	}, r.Catalog())
+	if !ok {
+		return nil
+	}
+	return func(ctx context.Context) {
+		if err := r.HandOver(ctx, to); err != nil {
+			b.log.Warn("a range is not handed over", "topic", ledgers[which], "range", r.ID(), "err", err)
+			return
+		}
+		b.log.Info("another node serves a part of the busy queues", "topic", ledgers[which], "node", membership.NameOf(b.Nodes(), to.Store))
+	}
+}
+
+// ledgerRange is the one range of a ledger, or nil if this broker does not know it.
+func (b *Broker) ledgerRange(name string) *topics.Range {
+	n, err := catalog.ParseInternalName(name)
+	known := false
+	if err == nil { // LookupName would ask the other nodes about one that is not there
+		b.control.View(func(s *catalog.Catalog) { _, known = s.Lookup(n) })
+	}
+	if !known {
+		return nil
+	}
+	t, err := b.LookupName(n)
+	if err != nil {
+		return nil
+	}
+	t.Refresh()
+	return t.ActiveRange(0)
+}
