@@ -97,7 +97,7 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 			look = q.lookFor(until, n)
 		}
 		left := time.Until(until)
-		if q.looked(look) && !q.firing && (left <= 0 || lasting(q.reader.err)) || left < -longestLook {
+		if look > 0 && q.looked(look) && !q.firing && (left <= 0 || lasting(q.reader.err)) || left < -longestLook {
 			defer q.mu.Unlock()
 			return false, q.reader.err
 		}

@@ -51,7 +51,7 @@ type Config struct {
 	// Default 10 s.
 	RestAfter time.Duration
 	// MaxLine is how many records of a key a queue takes in at a time that keeps their order. What
-	// follows is read when few of them are left, and holds up no other keys until then. Default 1,000.
+	// follows is read when few of them are left, and holds up no other keys until then. Default 100.
 	MaxLine int
 	// MaxStored bounds a dead letter or a delayed record that is stored as one value. Default and most:
 	// what a value may have, record.MaxValueBound.
@@ -98,7 +98,7 @@ func New(b Broker, cfg Config) *Coordinator {
 		cfg.MaintenanceEvery = time.Second
 	}
 	if cfg.MaxLine == 0 {
-		cfg.MaxLine = 1000
+		cfg.MaxLine = 100
 	}
 	if cfg.MaxStored == 0 {
 		cfg.MaxStored = record.MaxValueBound

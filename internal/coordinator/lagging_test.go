@@ -2,6 +2,7 @@ package coordinator_test
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -78,4 +79,20 @@ func TestAQueueIsDrainedWithoutWaiting(t *testing.T) {
 		d.settle(ack, got...)
 		left -= len(got)
 	}
+}
+
+// A single worker always finds a record of the key that lags. Other keys get their turn all the same.
+func TestOtherKeysDoNotWaitForTheEndOfABacklog(t *testing.T) {
+	d := open(t, vfs.NewMem())
+	d.create("t")
+	d.set("order", "key")
+	d.produce("t", slices.Repeat([]string{"a"}, 5000)...)
+	d.produce("t", "b")
+	for range 2500 {
+		records := d.await(1)
+		if d.settle(ack, records...); string(records[0].Value) == "b" {
+			return
+		}
+	}
+	t.Error("half of the backlog is done, and the other key has not come")
 }

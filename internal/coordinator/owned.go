@@ -38,6 +38,8 @@ type owned struct {
 	unsaved bool
 	waiting []chan<- error
 	saving  bool
+	// size is that of the last value.
+	size int
 	// last: the session ends with the next write.
 	last  bool
 	ended error
@@ -199,7 +201,9 @@ func (h *owned) saveAll() {
 		h.waiting, h.unsaved = nil, false
 		h.serial++
 		h.c.writes.Inc()
-		value := h.session.encode(binary.AppendUvarint(binary.AppendUvarint(nil, h.term), h.serial))
+		value := binary.AppendUvarint(make([]byte, 0, h.size+h.size/8), h.term)
+		value = h.session.encode(binary.AppendUvarint(value, h.serial))
+		h.size = len(value)
 		version := h.version
 		h.mu.Unlock()
 		leaderEpoch := h.ledger.LeaderEpoch(h.key) // before the write, which shows that it has not ended

@@ -20,6 +20,9 @@ const (
 	// twice as many as were claimed in a second.
 	fewAhead  = 16
 	mostAhead = 1000
+	// orderedAhead bounds that for each record of a claim if the queue keeps the order of keys: each write of its
+	// state has the keys of all records that were read.
+	orderedAhead = 100
 	// readBytes is how much is read at a time, and wantedBytes how much more of it for each record that
 	// somebody waits for, up to what fits into an answer.
 	readBytes   = 1 << 20
@@ -35,6 +38,8 @@ type reader struct {
 	most   int
 	// ahead is how many records are to be ready, and claimed how many were since that was looked at.
 	ahead, claimed int
+	// lastClaim is how many records the last claim has asked for.
+	lastClaim int
 	// rests: what was read ahead is given back.
 	rests bool
 	// more: the last look has not come to the end. vain is how many looks have found nothing to claim.
@@ -54,7 +59,7 @@ type reader struct {
 func (r *reader) note(n, most int) {
 	r.claimed += n
 	r.ahead = min(max(r.ahead, most), mostAhead)
-	r.rests = false
+	r.rests, r.lastClaim = false, most
 }
 
 // awaited says whether somebody waits for what is read next.
@@ -68,8 +73,19 @@ func (q *queue) short() bool {
 		return false
 	case q.stock.full() || q.reader.rests:
 		return ready == 0 && q.reader.awaited()
+	case q.state.Ordered: // records that wait for their key are ready soon
+		few := ready < max(q.reader.lastClaim, 1) || q.state.Open()-q.state.Leased() < q.ahead()
+		return few || q.state.Hungry() || q.state.OthersDue(q.ahead())
 	}
-	return ready < q.reader.ahead
+	return ready < q.ahead()
+}
+
+// ahead is how many records are to be read before they are claimed. The caller has the lock.
+func (q *queue) ahead() int {
+	if q.state.Ordered {
+		return min(q.reader.ahead, orderedAhead*max(q.reader.lastClaim, 1))
+	}
+	return q.reader.ahead
 }
 
 // readAhead has records read before they are claimed. The caller has the lock.
@@ -92,11 +108,15 @@ func (q *queue) feed() {
 }
 
 // lookFor has the topic looked at once more from now on for some records, and names that look. The
-// reader waits for them until a time if there are none. The caller has the lock.
+// reader waits for them until a time if there are none. If it waits already, it hears of new records, and
+// no look is needed before that time: the name is 0. The caller has the lock.
 func (q *queue) lookFor(until time.Time, n int) uint64 {
 	r := &q.reader
 	if until.After(r.wanted) {
 		r.wanted = until
+	}
+	if r.wake != nil && time.Until(until) > 0 {
+		return 0
 	}
 	r.needed, r.most, r.rests = r.begun+1, max(r.most, n), false
 	if r.wake != nil {
@@ -183,7 +203,7 @@ func (q *queue) giveBack() error {
 // has the lock, which is free meanwhile.
 func (q *queue) look(wait time.Duration) (more bool, err error) {
 	r := &q.reader
-	at, lagging, ok := q.state.ReadFrom(q.state.Ready() == 0 && r.awaited())
+	at, lagging, ok := q.state.ReadFrom(q.state.Ready() == 0 && r.awaited() || q.state.OthersDue(q.ahead()))
 	if !ok {
 		r.more = false
 		return false, nil
@@ -235,7 +255,7 @@ func (q *queue) look(wait time.Duration) (more bool, err error) {
 func (q *queue) helping() (records, bytes int) {
 	r := &q.reader
 	wanted := max(r.most, 1)
-	records, bytes = max(2*r.ahead, wanted), max(readBytes, wanted*wantedBytes)
+	records, bytes = max(2*q.ahead(), wanted), max(readBytes, wanted*wantedBytes)
 	if q.stock.full() { // only what is claimed, and more if there was nothing to claim
 		records, bytes = wanted<<min(r.vain, 11), wanted*wantedBytes
 	}

@@ -22,7 +22,7 @@ func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.
 	var scheduled [][]byte
 	unknown := 0
 	q.mu.Lock()
-	now := q.now()
+	now, ready, crowded := q.now(), q.state.Ready(), q.room() < mostAhead
 	for i, receipt := range m.Receipts {
 		l, ok := q.leaseOfReceipt(receipt)
 		answer := rq.Refused
@@ -51,7 +51,9 @@ func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.
 	q.c.count(m.Verdict, taken, len(m.Receipts)-taken)
 	if m.Verdict != quirev1.SettleRequest_VERDICT_EXTEND {
 		q.bury()
-		q.tell() // what was given back may be claimed
+	}
+	if m.Verdict == quirev1.SettleRequest_VERDICT_NACK || q.state.Ready() > ready || crowded {
+		q.tell() // what was given back may be claimed, and what had no room
 	}
 	if m.Verdict == quirev1.SettleRequest_VERDICT_EXTEND || taken == 0 {
 		q.mu.Unlock()

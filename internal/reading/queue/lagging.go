@@ -164,6 +164,18 @@ func (s *State) Hungry() bool {
 	return false
 }
 
+// OthersDue says whether it is the turn of the keys that do not lag: those that do were read last, and fewer than
+// n records of the others are open. Without it they would wait as long as a key that lags has any record.
+func (s *State) OthersDue(n int) bool {
+	if !s.fed {
+		return false
+	}
+	for p := range s.lagging {
+		n += s.lines[uint64(p)].n
+	}
+	return s.Open() < n
+}
+
 // hungry are their positions.
 func (s *State) hungry() (keyRanges []keyspace.KeyRange) {
 	few := s.longest() / 2
