@@ -71,11 +71,12 @@ type WorkQueue interface {
 // quireQueue is Quire's.
 type quireQueue struct {
 	q        *client.Queue
+	wait     time.Duration
 	receipts []string
 }
 
 func (q *quireQueue) Claim(ctx context.Context, n int) ([]record.Record, error) {
-	jobs, err := q.q.Claim(ctx, n)
+	jobs, err := q.q.Claim(ctx, n, client.WaitFor(q.wait))
 	q.receipts = q.receipts[:0]
 	recs := make([]record.Record, len(jobs))
 	for i, job := range jobs {

@@ -93,6 +93,8 @@ type Settings struct {
 	Alternations int           `json:"alternations,omitempty"`
 	// Splits is how often the topic is split.
 	Splits int `json:"splits,omitempty"`
+	// Mixed has a reassignment and a merge follow each split, and a group and a queue read along.
+	Mixed bool `json:"mixed,omitempty"`
 	// ProbeBytes is how much a single fetch asks for when fetches are timed
 	// one by one, and Probes how many there are.
 	ProbeBytes int `json:"probe_bytes,omitempty"`

@@ -1,10 +1,13 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/quirelog/quire/internal/tasks"
 )
 
 // split measures what writers and a reader at the tail see of a topic that is
@@ -20,7 +23,14 @@ func (r *run) split(ctx context.Context) error {
 		return err
 	}
 	r.tell("writing, with a reader, and %d splits", r.Splits)
-	x := &splitter{fan: f, calls: NewLatencies(), writers: NewLatencies(), readers: NewLatencies()}
+	x := &splitter{fan: f, calls: NewLatencies(), watched: []*pauses{f.acked, f.took}}
+	if r.Mixed {
+		a, err := r.attach(ctx)
+		if err != nil {
+			return err
+		}
+		x.attached, x.watched = a, append(x.watched, a.group.pauses, a.queue.pauses)
+	}
 	spent, err := r.spend(ctx, func() error {
 		splitting, stop := context.WithCancel(ctx)
 		var splits sync.WaitGroup
@@ -28,10 +38,10 @@ func (r *run) split(ctx context.Context) error {
 		err := f.follow(ctx)
 		stop()
 		splits.Wait()
-		return err
+		return cmp.Or(err, x.err)
 	})
-	if err == nil {
-		err = x.err
+	if r.Mixed {
+		err = cmp.Or(err, x.attached.finish())
 	}
 	if err != nil {
 		return err
@@ -70,67 +80,97 @@ type SplitTimes struct {
 	ReaderPauseP50 float64 `json:"reader_pause_p50_us"`
 	ReaderPauseP99 float64 `json:"reader_pause_p99_us"`
 	ReaderPauseMax float64 `json:"reader_pause_max_us"`
+	// Changes counts splits, reassignments and merges together, and the pauses are around all of them.
+	// GroupPause* and QueuePause* are those in which no member, or no worker, had a record. Only if Mixed.
+	Changes       int     `json:"changes_made,omitempty"`
+	GroupPauseP50 float64 `json:"group_pause_p50_us,omitempty"`
+	GroupPauseP99 float64 `json:"group_pause_p99_us,omitempty"`
+	GroupPauseMax float64 `json:"group_pause_max_us,omitempty"`
+	QueuePauseP50 float64 `json:"queue_pause_p50_us,omitempty"`
+	QueuePauseP99 float64 `json:"queue_pause_p99_us,omitempty"`
+	QueuePauseMax float64 `json:"queue_pause_max_us,omitempty"`
 }
 
 // splitter splits the topic at even times while it is written.
 type splitter struct {
 	*fan
-	calls, writers, readers *Latencies
-	made                    int
-	err                     error
+	attached *attached
+	calls    *Latencies
+	watched  []*pauses
+	// made counts the splits, changed all changes.
+	made, changed int
+	err           error
 }
 
 // around is how long after a split its pauses are looked for.
 const around = 30 * time.Millisecond
 
 func (x *splitter) run(ctx context.Context) error {
-	every := x.Duration / time.Duration(x.Splits+1)
-	ticks := time.NewTicker(every)
-	defer ticks.Stop()
-	for x.made < x.Splits {
-		select {
-		case <-ticks.C:
-		case <-ctx.Done():
-			return nil
+	changes := []func(context.Context, string) error{x.splitOnce}
+	if x.Mixed {
+		changes = append(changes, x.clients[0].ReassignTopic, x.clients[0].MergeTopic)
+	}
+	all := x.Splits * len(changes)
+	began, every := time.Now(), x.Duration/time.Duration(all+1)
+	for x.changed < all {
+		tasks.Pause(ctx, time.Until(began.Add(time.Duration(x.changed+1)*every)))
+		for _, p := range x.watched {
+			p.reset()
 		}
-		x.acked.reset()
-		x.took.reset()
-		began := time.Now()
-		if err := x.clients[0].SplitTopic(ctx, x.names[0], nil); err != nil {
+		if err := changes[x.changed%len(changes)](ctx, x.names[0]); err != nil {
 			if ctx.Err() != nil {
 				return nil
 			}
 			return err
 		}
-		x.calls.Add(0, time.Since(began))
-		x.made++
-		select {
-		case <-time.After(min(around, every/2)):
-		case <-ctx.Done():
+		x.changed++
+		if tasks.Pause(ctx, min(around, every/2)); ctx.Err() != nil {
 			return nil
 		}
-		x.writers.Add(0, x.acked.worst())
-		x.readers.Add(0, x.took.worst())
+		for _, p := range x.watched {
+			p.each.Add(0, p.worst())
+		}
 	}
 	return nil
 }
 
-func (x *splitter) times() *SplitTimes {
-	calls, writers, readers := x.calls.Quantiles(), x.writers.Quantiles(), x.readers.Quantiles()
-	return &SplitTimes{
-		Splits: x.made, SplitP50: calls.P50, SplitP99: calls.P99,
-		WriterPauseP50: writers.P50, WriterPauseP99: writers.P99, WriterPauseMax: writers.Max,
-		ReaderPauseP50: readers.P50, ReaderPauseP99: readers.P99, ReaderPauseMax: readers.Max,
+func (x *splitter) splitOnce(ctx context.Context, topic string) error {
+	began := time.Now()
+	if err := x.clients[0].SplitTopic(ctx, topic, nil); err != nil {
+		return err
 	}
+	x.calls.Add(0, time.Since(began))
+	x.made++
+	return nil
+}
+
+func (x *splitter) times() *SplitTimes {
+	calls := x.calls.Quantiles()
+	t := &SplitTimes{Splits: x.made, SplitP50: calls.P50, SplitP99: calls.P99}
+	t.WriterPauseP50, t.WriterPauseP99, t.WriterPauseMax = x.acked.summary()
+	t.ReaderPauseP50, t.ReaderPauseP99, t.ReaderPauseMax = x.took.summary()
+	if x.Mixed {
+		t.Changes = x.changed
+		t.GroupPauseP50, t.GroupPauseP99, t.GroupPauseMax = x.attached.group.summary()
+		t.QueuePauseP50, t.QueuePauseP99, t.QueuePauseMax = x.attached.queue.summary()
+	}
+	return t
 }
 
 // pauses finds the longest time between two beats. A nil one does nothing.
 type pauses struct {
 	began         time.Time
 	last, longest atomic.Int64
+	// each has the longest one around each change.
+	each *Latencies
 }
 
-func newPauses() *pauses { return &pauses{began: time.Now()} }
+func newPauses() *pauses { return &pauses{began: time.Now(), each: NewLatencies()} }
+
+func (p *pauses) summary() (p50, p99, longest float64) {
+	q := p.each.Quantiles()
+	return q.P50, q.P99, q.Max
+}
 
 func (p *pauses) beat() {
 	if p == nil {

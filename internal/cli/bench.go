@@ -45,7 +45,7 @@ func (a *app) benchCommand() *cobra.Command {
 		a.benchShape(bench.Recovery, "Measure the start after kill -9",
 			"  quire bench recovery --bytes 2GiB --cold\n  quire bench recovery --topics 10000 --bytes 16MiB --unbatched --in-flight 64"),
 		a.benchShape(bench.Split, "Measure the pauses of splitting a topic under load",
-			"  quire bench split\n  quire bench split --splits 20 --rate 10000 --duration 10s"),
+			"  quire bench split\n  quire bench split --splits 20 --rate 10000 --duration 10s\n  quire bench split --mixed --nodes 3 --duration 60s"),
 		a.benchShape(bench.Failover, "Measure how long writers wait when a node of a cluster is killed",
 			"  quire bench failover\n  quire bench failover --topics 1000 --follower"),
 		a.benchShape(bench.Cache, "Measure a cache: puts, then gets",
@@ -138,7 +138,7 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 		flags.BoolVar(&f.noVerify, "no-verify", false, "do not read back and compare")
 		addProducerFlags(flags, shape, s, f)
 	}
-	if !is(bench.Fetch, bench.Recovery, bench.Split, bench.Topics) {
+	if !is(bench.Fetch, bench.Recovery, bench.Topics) {
 		flags.IntVar(&s.Nodes, "nodes", s.Nodes, "brokers to start; several are a cluster")
 	}
 	if is(bench.Produce, bench.Fetch, bench.Recovery, bench.Failover, bench.Topics) {
@@ -190,6 +190,7 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 		flags.BoolVar(&s.Follower, "follower", false, "kill a node that leads nothing")
 	case bench.Split:
 		flags.IntVar(&s.Splits, "splits", s.Splits, "how often the topic is split")
+		flags.BoolVar(&s.Mixed, "mixed", false, "reassign and merge after each split, while a group and a queue read too")
 	case bench.Recovery:
 		flags.Var(sizeOf(&s.Bytes), "bytes", "how much to write before the kill")
 	}
@@ -283,6 +284,12 @@ func (a *app) printBench(r *bench.Result) error {
 				us(t.WriterPauseP50), us(t.WriterPauseP99), us(t.WriterPauseMax))},
 			[]string{"pause of a reader", fmt.Sprintf("p50 %s, p99 %s, max %s",
 				us(t.ReaderPauseP50), us(t.ReaderPauseP99), us(t.ReaderPauseMax))})
+	}
+	if t := r.SplitTimes; t != nil && t.Changes > 0 {
+		rows = append(rows,
+			[]string{"pause of a group", fmt.Sprintf("p50 %s, p99 %s, max %s", us(t.GroupPauseP50), us(t.GroupPauseP99), us(t.GroupPauseMax))},
+			[]string{"pause of a queue", fmt.Sprintf("p50 %s, p99 %s, max %s", us(t.QueuePauseP50), us(t.QueuePauseP99), us(t.QueuePauseMax))},
+			[]string{"changes", fmt.Sprintf("%d splits, reassignments and merges", t.Changes)})
 	}
 	if t := r.FailoverTimes; t != nil {
 		rows = append(rows, []string{"first new record", fmt.Sprintf("p50 %s, p99 %s, max %s after the kill of the %s",

@@ -1,0 +1,126 @@
+package bench
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/record"
+)
+
+// attachedReaders is how many members the group has, and how many workers the queue.
+const attachedReaders = 2
+
+// attached are a group and an ordered queue that follow a topic while its ranges change.
+type attached struct {
+	*run
+	group, queue *follower
+	reading      errgroup.Group
+	// written: the writers are done.
+	written atomic.Bool
+}
+
+// follower is what all readers of the group, or of the queue, have had: each record once, each key in its order.
+type follower struct {
+	*pauses
+	mu  sync.Mutex
+	v   *Verifier
+	got time.Time
+}
+
+// attach starts their readers, which end with the context or with finish.
+func (r *run) attach(ctx context.Context) (*attached, error) {
+	follow := func() *follower {
+		return &follower{pauses: newPauses(), v: NewVerifier(r.content, r.ledger), got: time.Now()}
+	}
+	a := &attached{run: r, group: follow(), queue: follow()}
+	if _, err := r.clients[0].Queue(r.names[0], readerName).Set(ctx, map[string]string{"order": "key"}); err != nil {
+		return nil, err
+	}
+	for range attachedReaders {
+		if _, err := r.dial(ctx); err != nil {
+			return nil, err
+		}
+	}
+	for _, c := range r.clients[len(r.clients)-attachedReaders:] {
+		a.reading.Go(func() error { return a.poll(ctx, c) })
+		a.reading.Go(func() error { return a.claim(ctx, c.Queue(r.names[0], readerName)) })
+	}
+	return a, nil
+}
+
+// poll is the life of a member.
+func (a *attached) poll(ctx context.Context, c *client.Client) error {
+	m, err := c.Join(ctx, a.names[0], readerName, client.PollWait(pollWait))
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+	for a.more(a.group) {
+		recs, err := m.Poll(ctx)
+		if err != nil {
+			return err
+		}
+		if err := a.group.take(recs); err != nil {
+			return err
+		}
+	}
+	return m.Commit(ctx) // or the other member would get the last records again
+}
+
+// claim is the life of a worker.
+func (a *attached) claim(ctx context.Context, q *client.Queue) error {
+	worker := &quireQueue{q: q, wait: pollWait}
+	for a.more(a.queue) {
+		recs, err := worker.Claim(ctx, client.MaxClaim)
+		if err == nil {
+			err = a.queue.take(recs)
+		}
+		if err == nil && len(recs) > 0 {
+			err = worker.Ack(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// more says whether records are still to come.
+func (a *attached) more(f *follower) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return !a.written.Load() || f.v.Read() < a.ledger.Acked() && time.Since(f.got) < patience
+}
+
+func (f *follower) take(recs []record.Record) error {
+	if len(recs) == 0 {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.beat()
+	f.got = time.Now()
+	for i := range recs {
+		if err := f.v.Check(recs[i].Key, recs[i].Value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finish waits for the readers, and says whether both have had all that was written.
+func (a *attached) finish() error {
+	a.written.Store(true)
+	if err := a.reading.Wait(); err != nil {
+		return err
+	}
+	if err := a.group.v.Complete(); err != nil {
+		return err
+	}
+	return a.queue.v.Complete()
+}
