@@ -96,3 +96,29 @@ func TestAMemberThatWorksOnARecordLetsOthersHaveTheRest(t *testing.T) {
 		}
 	}
 }
+
+// A member joins and leaves in a loop. The others go on meanwhile, and no record comes twice or out of order.
+func TestAMemberThatJoinsAndLeavesInALoopHoldsUpNobody(t *testing.T) {
+	c := shared(t)
+	g := &crew{t: t, c: c, next: map[string]int{}, by: map[string]int{}}
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer g.over.Wait()
+	defer stop()
+	g.join(ctx, "stays")
+	g.join(ctx, "stays too")
+	const keys, rounds = 20, 30
+	for round := 0; g.count() < keys*rounds; round++ {
+		if ctx.Err() != nil {
+			t.Fatalf("%d records of %d were read", g.count(), keys*rounds)
+		}
+		m := join(t, c)
+		for key := 0; key < keys && round < rounds; key++ {
+			if _, err := c.Produce(ctx, "t", record.Record{Key: fmt.Append(nil, key), Value: fmt.Append(nil, round)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := m.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -131,8 +131,8 @@ func TestNoPartStarvesBehindTheBacklogOfAnother(t *testing.T) {
 		got = append(got, values(d.claim(1, time.Hour))...)
 		return slices.Contains(got, each[1]+"/1") && slices.Contains(got, each[2]+"/1")
 	})
-	if depth := d.describe().Depth; depth != 100_002 {
-		t.Errorf("the depth is %d", depth)
+	if depth := d.describe().Depth; depth != 100_002 || len(got) >= rq.Window {
+		t.Errorf("the depth is %d, after %d claims", depth, len(got))
 	}
 	// More than is counted lies between the parts.
 	flood()

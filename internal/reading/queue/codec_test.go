@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-var update = flag.Bool("update", false, "write version2.hex anew, as long as no release has it")
+var update = flag.Bool("update", false, "write the golden files anew that no release has")
 
 const day = 1_700_000_000_000_000
 
@@ -132,6 +132,8 @@ func FuzzLoad(f *testing.F) {
 	for _, level := range []int{1, 2} {
 		f.Add(example().Store(nil, 1, day, level))
 	}
+	cut, _ := cutExample(f, 1)
+	f.Add(cut)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := Load(b, 1, day)
 		if err != nil {
