@@ -169,7 +169,7 @@ func (r *Reading) fetchAhead() {
 	}
 	ahead, from := make(chan fetched, 1), Cursor(r.d.cursor)
 	fetch := func() {
-		d, err := r.c.fetch(r.ctx, r.topic, from, fetchConfig{filter: r.cfg.filter, maxBytes: readStep})
+		d, err := r.c.fetch(steady(r.ctx), r.topic, from, fetchConfig{filter: r.cfg.filter, maxBytes: readStep})
 		ahead <- fetched{d, err}
 	}
 	if !r.c.tasks.Go(fetch) {

@@ -35,11 +35,17 @@ func (c *Client) ThrottledUntil() time.Time {
 	return c.throttle.until
 }
 
+// steadyKey finds what steady has put into a context.
+type steadyKey struct{}
+
+// steady marks requests that give up in an outage as single calls do, but wait for a quota however long that takes.
+func steady(ctx context.Context) context.Context { return context.WithValue(ctx, steadyKey{}, true) }
+
 // awaitQuota waits as long as the broker has said, and says whether to try again. A single call that has less time
 // than that, by its deadline or else by limit, is told of the quota at once.
 func (p *patience) awaitQuota(ctx context.Context, wait, limit time.Duration) bool {
 	end, bounded := ctx.Deadline()
-	switch single := p.tries > 0; {
+	switch single := p.tries > 0 && ctx.Value(steadyKey{}) == nil; {
 	case single && bounded:
 		if time.Until(end) <= wait {
 			return false

@@ -39,11 +39,13 @@ func (d *daemon) certificates(ctx context.Context) error {
 	if !d.asks {
 		d.cfg.Node.Log.Warn("no address speaks TLS, so that the certificates are not used")
 	}
-	err := d.cfg.Node.Registry.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	d.fronts.Go(func() { d.certs.Follow(ctx, files, d.cfg.Node.Log) })
+	if files.Cert == "" {
+		return nil // a date of none would raise alarms
+	}
+	return d.cfg.Node.Registry.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "quire_certificate_expiry_timestamp_seconds", Help: "When the certificate of tls-cert ends.",
 	}, func() float64 { return float64(d.certs.Expires().Unix()) }))
-	d.fronts.Go(func() { d.certs.Follow(ctx, files, d.cfg.Node.Log) })
-	return err
 }
 
 // foundAgain is the pause after the catalog could not be changed.

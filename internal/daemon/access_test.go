@@ -303,6 +303,7 @@ func TestAClusterIsOneForItsClients(t *testing.T) {
 	admin := dial(t, <-firsts)
 	create(t, admin, "orders", "log")
 	shop := grant(t, admin, "shop", "read,write:orders")
+	var clients []*client.Client
 	for i, n := range nodes {
 		_, rest, _ := strings.Cut(shop, "?")
 		login, _, _ := strings.Cut(shop, "@")
@@ -321,6 +322,18 @@ func TestAClusterIsOneForItsClients(t *testing.T) {
 		if _, err := c.ClusterStatus(t.Context()); status.CodeOf(err) != status.NotPermitted {
 			t.Errorf("node %d: %v", i+1, err)
 		}
+		clients = append(clients, c)
+	}
+	// Each node counts the storage that was filled through another.
+	_, err = admin.SetQuota(t.Context(), "shop", client.Quota{"storage": 900_000})
+	must(t, err)
+	_, err = admin.Produce(t.Context(), "orders", record.Record{Value: make([]byte, 900_000)})
+	must(t, err)
+	for _, c := range clients {
+		eventually(t, func() bool {
+			_, err := c.Produce(t.Context(), "orders", record.Record{})
+			return status.CodeOf(err) == status.Quota
+		})
 	}
 }
 

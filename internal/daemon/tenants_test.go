@@ -39,8 +39,14 @@ func must(t *testing.T, err error) {
 // administrator is that of a new broker with all its servers.
 func administrator(t *testing.T) *user {
 	t.Helper()
+	return administratorOn(t, faultfs.New(faultfs.Config{}))
+}
+
+func administratorOn(t *testing.T, disk *faultfs.FS) *user {
+	t.Helper()
 	var first string
-	cfg := config(faultfs.New(faultfs.Config{}))
+	cfg := config(disk)
+	cfg.Node.Store.MinFreeBytes = 4 << 20
 	cfg.Secure, cfg.FirstAdmin = true, func(url string) (func(), error) { first = url; return func() {}, nil }
 	cfg.Redis, cfg.Audit = "127.0.0.1:0", filepath.Join(t.TempDir(), "audit.jsonl")
 	r := run(t, cfg)
@@ -168,6 +174,8 @@ func TestEachTenantHasARedisOfItsOwn(t *testing.T) {
 	acme.redis("PUBSUB CHANNELS", "*0")
 	acme.redis("PUBLISH news x", ":0")
 	acme.redis("FLUSHALL", "+OK")
+	other.redis("AUTH "+other.login, "+OK") // with a renewed token, say
+	other.redis("PUBSUB CHANNELS", "*1")
 	other.redis("GET k", "$6 theirs")
 
 	// The next tenant of a name inherits nothing, not from memory either.
@@ -198,6 +206,22 @@ func TestATenantThatIsFullStillReadsAndDeletes(t *testing.T) {
 	must(t, acme.Cache("redis").Delete(t.Context(), []byte("c")))
 	must(t, acme.DeleteTopic(t.Context(), "big"))
 	eventually(t, func() bool { return acme.produce("small", 1) == nil })
+}
+
+func TestATenantWithoutAQuotaFillsTheDisk(t *testing.T) {
+	disk := faultfs.New(faultfs.Config{})
+	disk.SetCapacity(48 << 20)
+	admin := administratorOn(t, disk)
+	acme := admin.tenant("acme", nil)
+	create(t, acme.Client, "big", "log")
+	create(t, admin.Client, "orders", "log")
+	must(t, acme.produce("big", 1<<20))
+	eventually(t, func() bool { return status.CodeOf(acme.produce("big", 1<<20)) == status.DiskFull })
+	_, err := admin.SetTenantQuota(t.Context(), "acme", client.Quota{"storage": 1 << 20})
+	must(t, err)
+	acme.http(200, "GET", "/v1/topics/big/records?max=1", "")
+	acme.http(204, "DELETE", "/v1/topics/big?confirm=big", "")
+	eventually(t, func() bool { return admin.produce("orders", 1<<20) == nil })
 }
 
 func TestEachServerTellsWhenToTryAgain(t *testing.T) {
@@ -246,6 +270,25 @@ func TestAProducerWaitsForItsQuotaAndGoesOn(t *testing.T) {
 	p := acme.NewProducer("orders")
 	must(t, p.Send(t.Context(), record.Record{Value: []byte("x")}, nil))
 	must(t, p.Close(t.Context()))
+	if took := time.Since(began); took < 1400*time.Millisecond {
+		t.Errorf("it took %v", took)
+	}
+}
+
+func TestASubscriptionIsSlowed(t *testing.T) {
+	acme := administrator(t).tenant("acme", client.Quota{"read-bytes": 10_000})
+	create(t, acme.Client, "orders", "log")
+	must(t, acme.produce("orders", 25_000))
+	began := time.Now()
+	sub, err := acme.Subscribe(t.Context(), "orders", client.Start())
+	must(t, err)
+	defer sub.Close()
+	for rec, err := range sub.All() {
+		if must(t, err); len(rec.Value) == 1 {
+			break
+		}
+		must(t, acme.produce("orders", 1))
+	}
 	if took := time.Since(began); took < 1400*time.Millisecond {
 		t.Errorf("it took %v", took)
 	}

@@ -81,7 +81,7 @@ type Guard struct {
 
 	running context.Context
 	stop    context.CancelFunc
-	tasks   sync.WaitGroup
+	tasks   tasks.Group
 }
 
 // Config is what a Guard is told.
@@ -129,7 +129,7 @@ func (g *Guard) Throttle() *transport.Throttle { return &g.throttle }
 // Close ends it, and the audit log. Clients stay as they are.
 func (g *Guard) Close() {
 	g.stop()
-	g.tasks.Wait()
+	g.tasks.Stop()
 	_ = g.audit.Close() // each line has gone to the system
 }
 

@@ -79,6 +79,20 @@ func (c *Certificates) Expires() time.Time {
 	return time.Time{}
 }
 
+// fault says what is wrong with the dates of the certificate of the files, if anything is.
+func (c *Certificates) fault() string {
+	switch own, now := c.own.Load(), c.clock(); {
+	case own == nil:
+	case now.Before(own.Leaf.NotBefore):
+		return "the certificate is not valid yet, and clients refuse it"
+	case now.After(own.Leaf.NotAfter):
+		return "the certificate has expired, and clients refuse it"
+	case now.Add(warnBefore).After(own.Leaf.NotAfter):
+		return "the certificate ends soon, and clients will not take it any more"
+	}
+	return ""
+}
+
 // Follow reads the files again and again, and warns of what is wrong with them, until ctx ends.
 func (c *Certificates) Follow(ctx context.Context, f Files, log *slog.Logger) {
 	ticker := time.NewTicker(lookAgain)
@@ -86,9 +100,9 @@ func (c *Certificates) Follow(ctx context.Context, f Files, log *slog.Logger) {
 	var told string
 	var warned time.Time
 	for {
-		if ends := c.Expires(); !ends.IsZero() && c.clock().Add(warnBefore).After(ends) && c.clock().Sub(warned) >= 24*time.Hour {
+		if fault := c.fault(); fault != "" && c.clock().Sub(warned) >= 24*time.Hour {
 			warned = c.clock()
-			log.Warn("the certificate ends soon, and clients will not take it any more", "file", f.Cert, "ends", ends)
+			log.Warn(fault, "file", f.Cert, "ends", c.Expires())
 		}
 		select {
 		case <-ctx.Done():

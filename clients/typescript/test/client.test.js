@@ -9,6 +9,11 @@ import { Broker } from './broker.js';
 
 const some = (n) => Array.from({ length: n }, (_, i) => ({ key: `k${i % 7}`, value: `v${i}` }));
 
+test('a quota says when to try again', async () => {
+	const refusal = new Response('{"code":"quota","again":true}', { status: 429, headers: { 'Retry-After': '3' } });
+	assert.equal((await QuireError.of(refusal)).retryAfter, 3000);
+});
+
 test('a client logs in where brokers ask for that', async (t) => {
 	const broker = await Broker.start(t, '--secure');
 	const url = `@${join(broker.dir, 'data', 'admin-url')}`;

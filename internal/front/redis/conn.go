@@ -92,8 +92,8 @@ func (c *conn) serve() {
 	defer func() { c.db.clients.Add(-1) }()
 	defer c.in.release()
 	defer c.endMessages()
-	defer c.end()
 	defer c.logout()
+	defer c.end()
 	if err := c.greet(); err != nil {
 		c.refuse(err)
 		return

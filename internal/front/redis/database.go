@@ -40,7 +40,7 @@ func (s *Server) newDatabase(tenant string) *database {
 	}
 	db.lanes.streams = s.streams
 	for _, p := range s.cfg.Prefixes {
-		if name, _ := catalog.ParseName(p.Topic); name.Tenant == tenant {
+		if name, _ := catalog.ParseName(p.Topic); name.Tenant == tenant || s.cfg.Login == nil {
 			db.prefixes = append(db.prefixes, p)
 		}
 	}

@@ -84,7 +84,9 @@ func (c *conn) identify(claim transport.Claim) error {
 	}
 	transport.Welcome(c.nc)
 	c.logout()
-	c.endMessages() // they were subscribed to with other rights
+	if c.sub != nil && (l.Tenant != c.db.tenant || l.May(false, c.db.hub.topic) != nil) {
+		c.endMessages()
+	}
 	c.enter(l.Tenant)
 	c.meter = l.Meter
 	c.in.stranger = false
@@ -99,7 +101,7 @@ func (c *conn) identify(claim transport.Claim) error {
 
 // logout forgets who the client is.
 func (c *conn) logout() {
-	if c.late != nil {
+	if c.late != nil && (c.known.Load() || c.open.Err() != nil) {
 		c.late.Stop() // somebody is known, or has left
 	}
 	if c.leave != nil {

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"errors"
+	"io"
 	"net"
 	"strings"
 	"testing"
@@ -19,7 +20,7 @@ func TestStrangersGetLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer s.stop()
-		for _, says := range []string{"", "*1\r\n$4\r\nauth\r\n", "*2\r\n$4\r\nauth\r\n$1000000\r\n"} {
+		for _, says := range []string{"", "RESET\r\n", "*1\r\n$4\r\nauth\r\n", "*2\r\n$4\r\nauth\r\n$1000000\r\n"} {
 			here, there := net.Pipe()
 			ended := make(chan struct{})
 			go func() {
@@ -44,6 +45,29 @@ func TestStrangersGetLittle(t *testing.T) {
 				t.Errorf("%q is answered with %q", says, heard[:n])
 			}
 			_ = here.Close()
+		}
+	})
+}
+
+// FuzzStranger sends any bytes without a valid login. None reaches the broker, which is nil.
+func FuzzStranger(f *testing.F) {
+	s, err := New(Config{Login: func(transport.Claim) (Login, error) { return Login{}, errors.New("nobody") }})
+	if err != nil {
+		f.Fatal(err)
+	}
+	defer s.stop()
+	close(s.ready)
+	f.Add("HELLO 3 AUTH a b SETNAME c\r\nRESET\r\n*2\r\n$4\r\nAUTH\r\n$1\r\nx\r\nGET k\r\nTIME\r\n")
+	f.Fuzz(func(t *testing.T, says string) {
+		here, there := net.Pipe()
+		go func() { _, _ = io.Copy(io.Discard, here) }()
+		go func() {
+			_, _ = io.WriteString(here, says)
+			_ = here.Close()
+		}()
+		newConn(s, there).serve()
+		if n := s.borrowed.Load(); n != 0 {
+			t.Errorf("%d bytes stay borrowed", n)
 		}
 	})
 }
