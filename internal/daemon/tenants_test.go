@@ -135,7 +135,7 @@ func TestATenantSeesNothingOfAnother(t *testing.T) {
 			for _, scope := range []string{"", "default/default/", "other/default/"} {
 				there, gone := ask(t.Context(), acme.Client, scope+"secret"), ask(t.Context(), acme.Client, scope+"nothing")
 				if status.CodeOf(there) != status.TopicNotFound || strings.ReplaceAll(there.Error(), "secret", "nothing") != gone.Error() {
-					t.Errorf("%s tells %ssecret (%v) from what is not there (%v)", name, scope, there, gone)
+					t.Fatalf("%s tells %ssecret (%v) from what is not there (%v)", name, scope, there, gone)
 				}
 			}
 		}
