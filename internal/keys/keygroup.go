@@ -1,8 +1,6 @@
 package keys
 
 import (
-	"bytes"
-
 	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/reading/keytable"
@@ -30,9 +28,9 @@ func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, landed func
 		}
 		if r := t.ActiveRange(keyspace.PositionOf(w.Key)); r != last {
 			if last != nil {
-				groups[last] = group
+				groups[last], group = group, groups[r]
 			}
-			last, group = r, groups[r]
+			last = r
 		}
 		group = append(group, w)
 	}
@@ -62,12 +60,15 @@ func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, landed func
 
 // wrote answers changes that were made together. What was written is often read next.
 func (k *Keys) wrote(r *topics.Range, writes []*leader.GroupWrite, res leader.Result, err error) {
+	k.values.mu.Lock()
 	for _, w := range writes {
 		if err == nil && w.Change == leader.KeyPut {
-			k.values.put(keytable.Place{Range: r.ID(), Offset: w.Version.Offset}, KeyValue{
-				Found: true, Value: bytes.Clone(w.Value), Expiry: w.Expiry, Written: res.AppendTime,
-			})
+			place := keytable.Place{Range: r.ID(), Offset: w.Version.Offset}
+			k.values.keep(keyspace.PositionOf(w.Key), place, &KeyValue{Value: w.Value, Expiry: w.Expiry, Written: res.AppendTime})
 		}
+	}
+	k.values.mu.Unlock()
+	for _, w := range writes {
 		w.Done(w.Version, err)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keyspace"
@@ -18,14 +20,15 @@ import (
 
 // Keys are those of a broker's topics. They are safe for concurrent use.
 type Keys struct {
-	base *topics.Base
-	// values are those of caches that were read lately.
+	base   *topics.Base
 	values values
+	// touching is the room for values that are written again.
+	touching *semaphore.Weighted
 }
 
 // New reads and writes keys, and keeps values of so many bytes in memory.
 func New(base *topics.Base, valueBytes int64) *Keys {
-	return &Keys{base: base, values: values{limit: valueBytes}}
+	return &Keys{base: base, values: values{limit: valueBytes}, touching: semaphore.NewWeighted(touchBytes)}
 }
 
 // KeyResult is the answer to a change of a key that was made.
@@ -46,6 +49,8 @@ type KeyRead struct {
 	Sum bool
 	// By is how much the answer may be relied on.
 	By topics.Freshness
+	// NoVersion: the answer may be without its version.
+	NoVersion bool
 }
 
 // check refuses a read that is not of the topic's type.
@@ -130,7 +135,8 @@ func (k *Keys) ReadKeyNow(q KeyRead) (KeyValue, bool) {
 	if err != nil || q.Version != "" || q.checkTopic(t.Info()) != nil {
 		return KeyValue{}, false
 	}
-	r := t.ActiveRange(keyspace.PositionOf(q.Key))
+	at := keyspace.PositionOf(q.Key)
+	r := t.ActiveRange(at)
 	part := r.Part()
 	if part == nil {
 		return KeyValue{}, false
@@ -151,10 +157,9 @@ func (k *Keys) ReadKeyNow(q KeyRead) (KeyValue, bool) {
 	case !f.Found:
 		return v, true
 	}
-	known, ok := k.values.get(f.Place)
-	if ok {
-		v = known
-		v.Key, v.Version = q.Key, f.Version.String()
+	ok := k.values.get(at, f.Place, &v)
+	if ok && !q.NoVersion {
+		v.Version = f.Version.String()
 	}
 	return v, ok
 }
@@ -235,7 +240,7 @@ func (k *Keys) readHere(ctx context.Context, r *topics.Range, key []byte, versio
 		return v, false, nil
 	}
 	if err == nil && v.Found && version.Epoch == 0 {
-		k.values.put(f.Place, v)
+		k.values.put(keyspace.PositionOf(key), f.Place, &v)
 	}
 	return v, true, err
 }

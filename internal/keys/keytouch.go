@@ -21,7 +21,7 @@ func (k *Keys) touch(t *topics.Topic, w leader.KeyWrite, done func(KeyResult, er
 	k.base.SpawnOr(func() {
 		ctx, cancel := context.WithTimeoutCause(k.base.Context(), topics.CurrentLimit, leader.ErrNoLeader)
 		defer cancel()
-		size, room := int64(t.Info().Settings.MaxValueBytes), k.values.touches()
+		size, room := int64(t.Info().Settings.MaxValueBytes), k.touching
 		if room.Acquire(ctx, size) != nil {
 			done(KeyResult{}, status.New(status.Overloaded, "too many values are written again"))
 			return

@@ -1,67 +1,116 @@
 package keys
 
 import (
+	"encoding/binary"
+	"math"
+	"slices"
 	"sync"
 
-	"golang.org/x/sync/semaphore"
-
+	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// values are the newest values of caches that were read lately, by their places: a place
-// names one record for ever, so that nothing in here is ever out of date.
+// values are those of caches that were written or read lately. Each is kept with its place, which names one
+// record for ever, so that nothing in here is ever out of date.
+//
+// They stand one behind the other in chunks, of which the oldest goes first, and a hash table has the newest of
+// each key. Neither has pointers: a map of values cost a third of a write, in allocations and collections.
 type values struct {
 	limit int64
 
-	mu sync.Mutex
-	// Two generations: what is read moves to the young one, and when that has half of the
-	// limit, the old one is let go of.
-	young, old map[keytable.Place]KeyValue
-	bytes      int64 // of the young ones
-	// touching has the values that are written again, see touches.
-	touching *semaphore.Weighted
+	mu      sync.Mutex
+	buckets []bucket
+	// chunks are only appended to, so that readers keep values without a copy. dropped counts those before them.
+	chunks  [][]byte
+	dropped uint32
+	bytes   int64
 }
 
-// valueOverhead is about what a value takes beside its bytes.
-const valueOverhead = 200
+// bucket is one line of the processor's cache. A new key takes the slot of the oldest value.
+type bucket [8]slot
 
-func (c *values) get(p keytable.Place) (KeyValue, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	v, ok := c.young[p]
-	if !ok {
-		if v, ok = c.old[p]; ok {
-			c.keep(p, v)
+// slot says where the value of a key is.
+type slot struct {
+	chunk  uint32 // from 1
+	offset uint16
+	tag    uint16 // of the key's hash
+}
+
+const (
+	chunkBytes = 1 << 16
+	// valueHead stands before a value: its range, offset, expiry and time with 8 bytes each, and its length with 4.
+	valueHead = 36
+	// bucketBytes is for how much of the limit there is a bucket, which takes a sixteenth of that.
+	bucketBytes = 1 << 10
+)
+
+// find gives the slot that a key has, or is to have, and its tag.
+func (c *values) find(key ident.Position, p keytable.Place) (*slot, uint16) {
+	if c.buckets == nil || c.dropped > math.MaxUint32/2 {
+		c.buckets, c.chunks, c.dropped, c.bytes = make([]bucket, c.limit/bucketBytes+1), nil, 0, c.limit/16
+	}
+	hash := (uint64(key) + uint64(p.Range)) * 0x9e3779b97f4a7c15 // the keys of a range have their high bits in common
+	b, tag := &c.buckets[hash>>32*uint64(len(c.buckets))>>32], uint16(hash>>16)
+	oldest := &b[0]
+	for i := range b {
+		if s := &b[i]; s.tag == tag {
+			return s, tag
+		} else if s.chunk < oldest.chunk {
+			oldest = s
 		}
 	}
-	return v, ok
+	return oldest, tag
 }
 
-func (c *values) put(p keytable.Place, v KeyValue) {
+// get fills in the value at a place, with its times. Its bytes are not to be changed.
+func (c *values) get(key ident.Position, p keytable.Place, v *KeyValue) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.keep(p, v)
+	s, _ := c.find(key, p)
+	if s.chunk <= c.dropped {
+		return false
+	}
+	chunk := int(s.chunk - c.dropped - 1)
+	b, le := c.chunks[chunk][s.offset:], binary.LittleEndian
+	if le.Uint64(b) != uint64(p.Range) || le.Uint64(b[8:]) != uint64(p.Offset) {
+		return false
+	}
+	v.Found, v.Expiry, v.Written = true, ident.Timestamp(le.Uint64(b[16:])), ident.Timestamp(le.Uint64(b[24:]))
+	v.Value = slices.Clip(b[valueHead:][:le.Uint32(b[32:])])
+	if c.bytes > c.limit*3/4 && chunk < len(c.chunks)/4 { // it would go soon
+		c.keep(key, p, v)
+	}
+	return true
 }
 
-func (c *values) keep(p keytable.Place, v KeyValue) {
-	size := int64(len(v.Value) + valueOverhead)
-	if size > c.limit/8 {
+// put keeps a copy of a value.
+func (c *values) put(key ident.Position, p keytable.Place, v *KeyValue) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.keep(key, p, v)
+}
+
+func (c *values) keep(key ident.Position, p keytable.Place, v *KeyValue) {
+	size := valueHead + len(v.Value)
+	if int64(size) > c.limit/8 {
 		return
 	}
-	if c.bytes+size > c.limit/2 || c.young == nil {
-		c.old, c.young, c.bytes = c.young, map[keytable.Place]KeyValue{}, 0
+	s, tag := c.find(key, p)
+	if n := len(c.chunks); n == 0 || len(c.chunks[n-1])+size > cap(c.chunks[n-1]) {
+		c.addChunk(max(size, int(min(chunkBytes, c.limit/8))))
 	}
-	v.Key = nil // whoever asks has it
-	c.young[p] = v
-	c.bytes += size
+	last := &c.chunks[len(c.chunks)-1]
+	*s = slot{chunk: c.dropped + uint32(len(c.chunks)), offset: uint16(len(*last)), tag: tag}
+	b, le := *last, binary.LittleEndian
+	b = le.AppendUint64(le.AppendUint64(b, uint64(p.Range)), uint64(p.Offset))
+	b = le.AppendUint64(le.AppendUint64(b, uint64(v.Expiry)), uint64(v.Written))
+	*last = append(le.AppendUint32(b, uint32(len(v.Value))), v.Value...)
 }
 
-// touches is the room for values that are written again.
-func (c *values) touches() *semaphore.Weighted {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.touching == nil {
-		c.touching = semaphore.NewWeighted(touchBytes)
+func (c *values) addChunk(size int) {
+	c.chunks = append(c.chunks, make([]byte, 0, size))
+	for c.bytes += int64(size); c.bytes > c.limit; c.dropped++ {
+		c.bytes -= int64(cap(c.chunks[0]))
+		c.chunks[0], c.chunks = nil, c.chunks[1:]
 	}
-	return c.touching
 }

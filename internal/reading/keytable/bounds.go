@@ -22,16 +22,16 @@ func newBounds(lows []string) bounds {
 
 func (b *bounds) clone() bounds { return bounds{slices.Clone(b.lows), slices.Clone(b.heads), b.skip} }
 
-// number writes the heads. What the first and the last key have in common, all
-// have.
+// number writes the heads. What the second and the last key have in common, all between
+// them have. The first one is never searched for, and may be the empty key.
 func (b *bounds) number() {
-	first, last := b.lows[0], b.lows[len(b.lows)-1]
+	first, last := b.lows[min(1, len(b.lows)-1)], b.lows[len(b.lows)-1]
 	b.skip = 0
 	for b.skip < len(first) && first[b.skip] == last[b.skip] {
 		b.skip++
 	}
-	for i, low := range b.lows {
-		b.heads[i] = head(low[b.skip:])
+	for i, low := range b.lows[1:] {
+		b.heads[i+1] = head(low[b.skip:])
 	}
 }
 
@@ -48,8 +48,11 @@ func head[K string | []byte](key K) uint64 {
 // find is the stretch that a key belongs to: the last one that does not begin
 // behind it, or the first.
 func (b *bounds) find(key []byte) int {
+	if len(b.lows) == 1 {
+		return 0
+	}
 	if b.skip > 0 {
-		start := b.lows[0][:b.skip]
+		start := b.lows[1][:b.skip]
 		if n := min(b.skip, len(key)); string(key[:n]) != start {
 			if string(key) < start {
 				return 0
@@ -58,7 +61,7 @@ func (b *bounds) find(key []byte) int {
 		}
 	}
 	h := head(key[b.skip:])
-	low, high := 0, len(b.heads)
+	low, high := 1, len(b.heads)
 	for low < high {
 		mid := int(uint(low+high) >> 1)
 		if at := b.heads[mid]; at < h || at == h && b.lows[mid] <= string(key) {
@@ -67,13 +70,13 @@ func (b *bounds) find(key []byte) int {
 			high = mid
 		}
 	}
-	return max(low-1, 0)
+	return low - 1
 }
 
 func (b *bounds) insert(i int, low string) {
 	b.lows = slices.Insert(b.lows, i, low)
 	b.heads = slices.Insert(b.heads, i, 0)
-	if i == 0 || i == len(b.lows)-1 {
+	if i <= 1 || i == len(b.lows)-1 {
 		b.number()
 	} else {
 		b.heads[i] = head(low[b.skip:])

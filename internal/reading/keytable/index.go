@@ -28,6 +28,8 @@ type Index struct {
 	sweep   []byte
 	// part are the keys that it has, see Parts.
 	part stretch
+	// before and next are what the reading is shown, here so that they are not allocated for each record.
+	before, next Entry
 }
 
 // New is the index of a range of which nothing has been replayed.
@@ -74,8 +76,9 @@ func (x *Index) Append(r *batch.Reader) error {
 		v := r.Record()
 		x.mark(h, v, &f)
 		if x.concerns(h, v) {
-			before, next := x.latest(v.Key), x.entry(h, v)
-			x.tail.change(v.Key, x.reading.Next(&before, &next, v))
+			at := keyspace.PositionOf(v.Key)
+			x.before, x.next = x.latest(v.Key, at), x.entry(h, v)
+			x.tail.change(v.Key, at, x.reading.Next(&x.before, &x.next, v))
 		}
 	}
 	x.tail.close(f)
@@ -96,9 +99,9 @@ func (x *Index) Replay(r *batch.Reader) error {
 		v := r.Record()
 		x.mark(h, v, &f)
 		if x.concerns(h, v) {
-			p, next := x.table.Set(v.Key, keyspace.PositionOf(v.Key)), x.entry(h, v)
-			before := x.seen(p)
-			x.put(p, x.reading.Next(&before, &next, v))
+			p := x.table.Set(v.Key, keyspace.PositionOf(v.Key))
+			x.before, x.next = x.seen(p), x.entry(h, v)
+			x.put(p, x.reading.Next(&x.before, &x.next, v))
 		}
 	}
 	x.passed(f)
@@ -112,9 +115,9 @@ func (x *Index) Commit(to ident.Offset, seen func(key string, e *Entry)) {
 		f, changes := x.tail.pop()
 		for i := range changes {
 			c := &changes[i]
-			x.put(x.table.Set([]byte(c.key), keyspace.PositionOf([]byte(c.key))), c.entry)
+			x.put(x.table.Set(c.key, c.at), c.entry)
 			if seen != nil {
-				seen(c.key, &c.entry)
+				seen(string(c.key), &c.entry)
 			}
 		}
 		x.passed(f)
@@ -128,18 +131,19 @@ func (x *Index) Discard(from ident.Offset) { x.tail.discard(from) }
 // Latest gives the entry of a key with what is not committed yet, which is what
 // conditions and adds see (K7). It is zero if there is none; a deleted or dead
 // one is there.
-func (x *Index) Latest(key []byte) Entry { return x.latest(key) }
+func (x *Index) Latest(key []byte) Entry { return x.latest(key, keyspace.PositionOf(key)) }
 
-func (x *Index) latest(key []byte) Entry {
-	if e, ok := x.tail.latest(key); ok {
+func (x *Index) latest(key []byte, at ident.Position) Entry {
+	if e, ok := x.tail.latest(key, at); ok {
 		return e
 	}
-	return x.Get(key)
+	return x.get(key, at)
 }
 
 // Get gives the entry of a key in the committed log, as Latest does.
-func (x *Index) Get(key []byte) Entry {
-	at := keyspace.PositionOf(key)
+func (x *Index) Get(key []byte) Entry { return x.get(key, keyspace.PositionOf(key)) }
+
+func (x *Index) get(key []byte, at ident.Position) Entry {
 	if !x.keyRange.Contains(at) {
 		return Entry{} // what an unswept table says of it is of no use
 	}

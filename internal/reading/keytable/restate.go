@@ -76,7 +76,7 @@ func (x *Index) Restate(s *Source, b *batch.Builder, budget int, add func(*Entry
 		if s.reader.Header().Kind == batch.Control || v.Key == nil {
 			continue
 		}
-		e := x.latest(v.Key)
+		e := x.Latest(v.Key)
 		if e.Size == 0 || x.PlaceOf(&e) != (Place{s.id, v.Offset}) {
 			continue
 		}

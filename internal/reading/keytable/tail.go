@@ -1,14 +1,23 @@
 package keytable
 
-import "github.com/quirelog/quire/internal/ident"
+import (
+	"bytes"
+
+	"github.com/quirelog/quire/internal/ident"
+)
 
 // tail is what was appended and is not committed: the batches, their changes in
-// order, and for each key its last one. Changes are numbered through.
+// order, and a hash table of those. Changes are numbered through, from 1. Nothing is
+// taken out of the table: a number below first stands for none.
 type tail struct {
 	batches []flight
 	changes []change
 	first   int // the number of changes[0]
-	last    map[string]int
+	// last has for each bucket its last change. Their count is a power of two.
+	last []int
+	// keys and room are the memory of the changes.
+	keys []byte
+	room []change
 }
 
 // flight is a batch that is not committed.
@@ -23,27 +32,67 @@ type flight struct {
 
 // change is what a record makes of its key.
 type change struct {
-	key    string
+	key    []byte
+	at     ident.Position
 	entry  Entry
-	before int // the number of the key's change before, or one that is committed
+	before int // the number of the bucket's change before, or one that is committed
 }
 
-func newTail() tail { return tail{last: map[string]int{}} }
+func newTail() tail { return tail{first: 1} }
 
-func (t *tail) latest(key []byte) (Entry, bool) {
-	if n, ok := t.last[string(key)]; ok {
-		return t.changes[n-t.first].entry, true
+// keptChanges bounds the changes whose memory an empty tail keeps, keyChunk that of their keys.
+const (
+	keptChanges = 1 << 10
+	keyChunk    = 16 << 10
+)
+
+func (t *tail) bucket(at ident.Position) *int { return &t.last[int(at)&(len(t.last)-1)] }
+
+func (t *tail) latest(key []byte, at ident.Position) (Entry, bool) {
+	if len(t.changes) == 0 {
+		return Entry{}, false
+	}
+	for n := *t.bucket(at); n >= t.first; {
+		c := &t.changes[n-t.first]
+		if c.at == at && bytes.Equal(c.key, key) {
+			return c.entry, true
+		}
+		n = c.before
 	}
 	return Entry{}, false
 }
 
-func (t *tail) change(key []byte, e Entry) {
-	c := change{string(key), e, -1}
-	if n, ok := t.last[c.key]; ok {
-		c.before = n
+func (t *tail) change(key []byte, at ident.Position, e Entry) {
+	if len(t.changes) == cap(t.changes) {
+		t.makeRoom()
 	}
-	t.last[c.key] = t.first + len(t.changes)
-	t.changes = append(t.changes, c)
+	if len(t.keys)+len(key) > cap(t.keys) {
+		t.keys = make([]byte, 0, max(len(key), min(2*cap(t.keys), keyChunk)))
+	}
+	t.keys = append(t.keys, key...)
+	t.changes = append(t.changes, change{key: t.keys[len(t.keys)-len(key):], at: at, entry: e})
+	t.link(len(t.changes) - 1)
+}
+
+// link makes a change the last of its bucket.
+func (t *tail) link(i int) {
+	c := &t.changes[i]
+	last := t.bucket(c.at)
+	c.before, *last = *last, t.first+i
+}
+
+// makeRoom moves the changes to the beginning of their memory, or to more of it.
+func (t *tail) makeRoom() {
+	if 2*len(t.changes) < len(t.room) {
+		t.changes = append(t.room[:0], t.changes...)
+		return
+	}
+	n := max(2*len(t.room), 1)
+	t.room, t.last = make([]change, n), make([]int, 2*n)
+	t.changes = append(t.room[:0], t.changes...)
+	for i := range t.changes {
+		t.link(i)
+	}
 }
 
 // close ends a batch, to which the changes since the one before belong.
@@ -52,16 +101,17 @@ func (t *tail) close(f flight) {
 	t.batches = append(t.batches, f)
 }
 
-// pop takes the first batch out, with its changes.
+// pop takes the first batch out, with its changes. Those are valid until the next one.
 func (t *tail) pop() (flight, []change) {
 	f := t.batches[0]
 	done := t.changes[:f.changes-t.first]
-	for i := range done {
-		if c := &done[i]; t.last[c.key] == t.first+i {
-			delete(t.last, c.key)
-		}
-	}
 	t.batches, t.changes, t.first = t.batches[1:], t.changes[len(done):], f.changes
+	if len(t.changes) == 0 {
+		if len(t.room) > keptChanges {
+			t.room, t.last = nil, nil
+		}
+		t.changes, t.keys = t.room[:0], t.keys[:0]
+	}
 	return f, done
 }
 
@@ -77,11 +127,8 @@ func (t *tail) discard(from ident.Offset) {
 		keep = t.batches[n-1].changes
 	}
 	for i := len(t.changes) - 1; t.first+i >= keep; i-- {
-		if c := &t.changes[i]; c.before >= t.first {
-			t.last[c.key] = c.before
-		} else {
-			delete(t.last, c.key)
-		}
+		c := &t.changes[i]
+		*t.bucket(c.at) = c.before
 	}
 	t.changes = t.changes[:keep-t.first]
 }
