@@ -39,6 +39,9 @@ func TestDirectoriesOfReleasedBuildsOpenWhole(t *testing.T) {
 				checkReleased(ctx, t, c, cursor, version)
 			})
 			visit(t, filepath.Join(dir, "data"), func(ctx context.Context, c *client.Client) {
+				if err := c.GrowVnodes(ctx, 4); err != nil {
+					t.Error(err)
+				}
 				if n := orders(ctx, t, c, client.Start()); n != 81 {
 					t.Errorf("after another start there are %d orders, want 81", n)
 				}

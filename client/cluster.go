@@ -25,6 +25,8 @@ type ClusterStatus struct {
 	Rebalancing bool
 	// Exposed are the nodes that others reach without TLS and without a login.
 	Exposed []string
+	// Vnodes are the shards of the catalog, by number.
+	Vnodes []Vnode
 
 	// Deprecated: AilingTopics is UnhealthyTopics, and Ailing is Unhealthy.
 	AilingTopics int
@@ -158,6 +160,9 @@ func (c *Client) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 			TooFewZones: int(h.NarrowRanges), Zones: int(h.Zones), ZonesWanted: int(h.ZonesWanted),
 			Thin: int(h.ThinRanges), ThinSegments: int(h.ThinSegments), Narrow: int(h.NarrowRanges),
 		})
+	}
+	for _, v := range m.Vnodes {
+		s.Vnodes = append(s.Vnodes, vnodeOf(v))
 	}
 	s.Ailing = s.Unhealthy
 	return s, err

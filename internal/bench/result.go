@@ -59,6 +59,7 @@ type Result struct {
 	*GroupTimes      `json:",omitempty"`
 	*BacklogTimes    `json:",omitempty"`
 	*GroupsTimes     `json:",omitempty"`
+	*VnodeTimes      `json:",omitempty"`
 	*TopicsTimes     `json:",omitempty"`
 }
 

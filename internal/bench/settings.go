@@ -28,6 +28,7 @@ const (
 	Group    = "group"
 	Groups   = "groups"
 	Topics   = "topics"
+	Vnodes   = "vnodes"
 )
 
 // Settings say what a run does. All of them are part of its result.

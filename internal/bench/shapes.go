@@ -81,6 +81,11 @@ func shapes() []shape {
 			return "--subscribers, a --rate, a --duration, and a --payload above the least",
 				s.Subscribers > 0 && s.Rate > 0 && s.Duration > 0 && s.Payload > MinPayload
 		}},
+		{name: Vnodes, run: (*run).vnodes, alone: true, defaults: func(s *Settings) {
+			s.Nodes, s.Topics, s.Connections, s.Duration = 3, 20_000, 3, 2*time.Second
+		}, needs: func(s *Settings) (string, bool) {
+			return "--topics of 8 to 24000, since more split a vnode by themselves", s.Topics >= usedTopics && s.Topics <= 24_000
+		}},
 		{name: Topics, run: (*run).idleTopics, alone: true, defaults: func(s *Settings) {
 			s.Topics, s.Keys, s.Duration = 100_000, 1, 0
 		}, needs: func(s *Settings) (string, bool) {

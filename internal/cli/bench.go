@@ -61,6 +61,8 @@ func (a *app) benchCommand() *cobra.Command {
 				"  quire bench group --ranges 1 --records 30000 --work 5ms"),
 		a.benchShape(bench.Groups, "Measure what many groups cost the writers of a topic",
 			"  quire bench groups\n  quire bench groups --groups 100 --poll-every 100ms"),
+		a.benchShape(bench.Vnodes, "Measure what clients notice while the catalog grows to 16 vnodes",
+			"  quire bench vnodes\n  quire bench vnodes --nodes 1"),
 		a.benchShape(bench.Topics, "Measure what many topics cost that nobody uses",
 			"  quire bench topics\n  quire bench topics --topics 10000"),
 		a.benchShape(bench.Rebuild, "Measure how long a cache is away when its broker is killed",
@@ -124,7 +126,7 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 	flags.DurationVar(&f.floor, "floor-time", time.Second, "how long to measure each part of what the machine does without a broker")
 	flags.StringVar(&f.metrics, "metrics", "", "HTTP address of the broker at --addr, for its CPU time and syncs")
 	switch {
-	case is(bench.Rebuild, bench.Topics):
+	case is(bench.Rebuild, bench.Topics, bench.Vnodes):
 	case is(bench.Watch):
 		flags.IntVar(&s.Connections, "connections", s.Connections, "connections that the watchers share")
 	case is(bench.Queue):
@@ -141,7 +143,7 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 	if !is(bench.Fetch, bench.Recovery, bench.Topics) {
 		flags.IntVar(&s.Nodes, "nodes", s.Nodes, "brokers to start; several are a cluster")
 	}
-	if is(bench.Produce, bench.Fetch, bench.Recovery, bench.Failover, bench.Topics) {
+	if is(bench.Produce, bench.Fetch, bench.Recovery, bench.Failover, bench.Topics, bench.Vnodes) {
 		flags.IntVar(&s.Topics, "topics", s.Topics, "topics, all written at once")
 	}
 	if !is(bench.Failover) {
@@ -151,6 +153,8 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 		flags.Uint64Var(&s.Records, "records", s.Records, "how many records to write")
 	}
 	switch {
+	case is(bench.Vnodes):
+		flags.DurationVar(&s.Duration, "duration", s.Duration, "how long to measure before the growth, and from its beginning on")
 	case is(bench.Cache, bench.Counter):
 		flags.DurationVar(&s.Duration, "duration", s.Duration, "how long to write, and then how long to read")
 	case is(bench.Produce, bench.Fanout, bench.Split, bench.Failover, bench.Group):
@@ -328,6 +332,13 @@ func (a *app) printBench(r *bench.Result) error {
 	}
 	if t := r.WatchTimes; t != nil {
 		rows = append(rows, []string{"told all values", us(t.Join)})
+	}
+	if t := r.VnodeTimes; t != nil {
+		both := func(before, growing bench.Quantiles) string {
+			return fmt.Sprintf("%s with one vnode, %s while they grow: %.2f times", us(before.P99), us(growing.P99), growing.P99/before.P99)
+		}
+		rows = append(rows, []string{"growth", us(t.Growth)}, []string{"produce, p99", both(t.Before.Produce, t.Growing.Produce)},
+			[]string{"fetch, p99", both(t.Before.Fetch, t.Growing.Fetch)}, []string{"create, p99", both(t.Before.Create, t.Growing.Create)})
 	}
 	if t := r.TopicsTimes; t != nil {
 		rows = append(rows,

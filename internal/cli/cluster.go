@@ -20,7 +20,7 @@ func (a *app) clusterCommand() *cobra.Command {
 		GroupID: groupBroker,
 	}
 	cmd.AddCommand(a.clusterDevCommand(), a.clusterStatusCommand(), a.clusterNodesCommand(),
-		a.clusterDrainCommand(), a.clusterRemoveCommand(), a.clusterRebalanceCommand(), a.clusterRecoverCommand())
+		a.clusterDrainCommand(), a.clusterRemoveCommand(), a.clusterRebalanceCommand(), a.clusterRecoverCommand(), a.clusterVnodesCommand())
 	return cmd
 }
 

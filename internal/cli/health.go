@@ -28,6 +28,7 @@ type summaryOut struct {
 	UnhealthyTopics int      `json:"unhealthy_topics"`
 	Rebalancing     bool     `json:"rebalancing"`
 	Exposed         []string `json:"exposed,omitempty"`
+	Leaderless      []int    `json:"leaderless_vnodes,omitempty"`
 }
 
 // unhealthyOut is a topic that lacks something, one a line.
@@ -151,6 +152,7 @@ func summary(s *client.ClusterStatus) summaryOut {
 	out := summaryOut{
 		Type: "cluster", Cluster: s.Cluster, Nodes: len(s.Nodes), Dead: []string{},
 		VotersWanted: s.VotersWanted, Topics: s.Topics, AilingTopics: s.UnhealthyTopics, UnhealthyTopics: s.UnhealthyTopics, Rebalancing: s.Rebalancing, Exposed: s.Exposed,
+		Leaderless: leaderless(s),
 	}
 	for _, n := range s.Nodes {
 		if !n.Alive {
@@ -202,6 +204,10 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	} else {
 		fmt.Fprintf(a.stdout, "control plane: no leader, %d of %d voters are alive; no topic is created or changed until a majority is\n",
 			out.Voters, out.VotersWanted)
+	}
+	if s.Led && len(out.Leaderless) > 0 {
+		fmt.Fprintf(a.stdout, "vnodes: %d of %d have no leader, so that their topics are not changed; see `quire cluster vnodes list`\n",
+			len(out.Leaderless), len(s.Vnodes))
 	}
 	if full := fullDisks(s); len(full) > 0 {
 		fmt.Fprintf(a.stdout, "disks: no room for records%s; free space, or lower retention\n", listed(" at ", full))

@@ -3,6 +3,7 @@ package guard
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -332,6 +333,14 @@ func (l *Broker) DrainNode(ctx context.Context, name string, drain bool) error {
 
 func (l *Broker) Rebalance(ctx context.Context, begin bool) error {
 	return l.operated(ctx, "rebalance", "", func(ctx context.Context, _ string) error { return l.b.Rebalance(ctx, begin) })
+}
+
+func (l *Broker) GrowVnodes(ctx context.Context, to int) error {
+	return l.operated(ctx, "grow vnodes", strconv.Itoa(to), func(ctx context.Context, _ string) error { return l.b.GrowVnodes(ctx, to) })
+}
+
+func (l *Broker) SplitVnode(ctx context.Context, number int) error {
+	return l.operated(ctx, "split vnode", strconv.Itoa(number), func(ctx context.Context, _ string) error { return l.b.SplitVnode(ctx, number) })
 }
 
 func (l *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error) {

@@ -35,3 +35,15 @@ type TopicHealth struct {
 	Zones         int    `json:"zones"`
 	ZonesWanted   int    `json:"zones_wanted"`
 }
+
+// Vnode is a shard of the catalog.
+type Vnode struct {
+	Number    int      `json:"vnode"`
+	Parts     int      `json:"parts"`
+	Topics    int      `json:"topics"`
+	Ranges    int      `json:"ranges"`
+	Led       bool     `json:"led"`
+	Splitting bool     `json:"splitting"`
+	Leader    string   `json:"leader,omitempty"`
+	Voters    []string `json:"voters,omitempty"`
+}

@@ -95,6 +95,9 @@ func TestAReleasedClusterIsUpgradedUnderLoad(t *testing.T) {
 		if status.CodeOf(err) != status.NotSupported {
 			t.Errorf("a setting that %d old nodes do not know: %v", 2-i, err)
 		}
+		if err := c.dial(m).GrowVnodes(ctx, 4); status.CodeOf(err) != status.NotSupported {
+			t.Errorf("vnodes beside %d old nodes: %v", 2-i, err)
+		}
 	}
 	eventually(t, "what is new is taken", func() bool {
 		_, err := cl.Produce(ctx, "work", message)
@@ -102,6 +105,7 @@ func TestAReleasedClusterIsUpgradedUnderLoad(t *testing.T) {
 	})
 	_, err := cl.AlterTopic(ctx, "t", map[string]string{"duplicate-window": "1m"})
 	must("a new setting", err)
+	must("further vnodes", cl.GrowVnodes(ctx, 4))
 	everybody()
 	// Then its nodes go over to TLS between each other, in the same way.
 	for _, m := range c.nodes {

@@ -54,6 +54,8 @@ type administration interface {
 	RemoveNode(ctx context.Context, name string) error
 	DrainNode(ctx context.Context, name string, drain bool) error
 	Rebalance(ctx context.Context, begin bool) error
+	GrowVnodes(ctx context.Context, to int) error
+	SplitVnode(ctx context.Context, number int) error
 }
 
 // Coordinator answers what is about groups and queues, each request by the message of the next type.

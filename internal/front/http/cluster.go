@@ -1,6 +1,12 @@
 package httpfront
 
-import "github.com/quirelog/quire/internal/jsonl"
+import (
+	"math"
+	"strconv"
+
+	"github.com/quirelog/quire/internal/jsonl"
+	"github.com/quirelog/quire/status"
+)
 
 // clusterInfo is how the cluster is. Its members have the names that `quire cluster status --json` gives them.
 type clusterInfo struct {
@@ -13,6 +19,7 @@ type clusterInfo struct {
 	Rebalancing     bool                `json:"rebalancing"`
 	Unhealthy       []jsonl.TopicHealth `json:"unhealthy"`
 	Exposed         []string            `json:"exposed,omitempty"`
+	Vnodes          []jsonl.Vnode       `json:"vnodes"`
 }
 
 func (q *request) describeCluster() error {
@@ -20,7 +27,10 @@ func (q *request) describeCluster() error {
 	if err != nil {
 		return err
 	}
-	out := clusterInfo{s.Cluster, s.Led, s.VotersWanted, s.Topics, s.UnhealthyTopics, []jsonl.Node{}, s.Rebalancing, []jsonl.TopicHealth{}, s.Exposed}
+	out := clusterInfo{s.Cluster, s.Led, s.VotersWanted, s.Topics, s.UnhealthyTopics, []jsonl.Node{}, s.Rebalancing, []jsonl.TopicHealth{}, s.Exposed, nil}
+	for _, v := range s.Vnodes {
+		out.Vnodes = append(out.Vnodes, jsonl.Vnode(v))
+	}
 	for _, n := range s.Nodes {
 		out.Nodes = append(out.Nodes, jsonl.Node{
 			Node: n.Name, Alive: n.Alive, Role: n.Role.String(), Listen: n.Listen, HTTP: n.HTTP, Peer: n.Peer, Attributes: n.Attributes,
@@ -56,4 +66,20 @@ func (q *request) rebalance() error {
 		return err
 	}
 	return q.done(q.broker.Rebalance(q.Context(), !stop))
+}
+
+func (q *request) growVnodes() error {
+	to, err := q.number("to", 0, math.MaxInt32)
+	if err != nil {
+		return err
+	}
+	return q.done(q.broker.GrowVnodes(q.Context(), to))
+}
+
+func (q *request) splitVnode() error {
+	number, err := strconv.Atoi(q.part("vnode"))
+	if err != nil {
+		return status.New(status.InvalidArgument, "%q is not the number of a vnode: /v1/cluster lists them", q.part("vnode"))
+	}
+	return q.done(q.broker.SplitVnode(q.Context(), number))
 }

@@ -215,7 +215,9 @@ func TestTopicsAreCreatedChangedAndDeleted(t *testing.T) {
 	s.refused(404, "topic_not_found", "GET", orders, "")
 	s.must("POST", "/v1/topics/log/split", "")
 	s.must("POST", "/v1/topics/log/merge", "")
-	if c := s.must("GET", "/v1/cluster", "").objects(t)[0]; c["led"] != true || c["topics"] == 0.0 {
+	s.must("POST", "/v1/cluster/vnodes/grow?to=2", "")
+	s.must("POST", "/v1/cluster/vnodes/1/split", "")
+	if c := s.must("GET", "/v1/cluster", "").objects(t)[0]; len(c["vnodes"].([]any)) != 3 || c["led"] != true || c["topics"] == 0.0 {
 		t.Errorf("the cluster is %v", c)
 	}
 }

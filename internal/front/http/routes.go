@@ -276,6 +276,11 @@ func ofTheCluster() []route {
 			method: http.MethodPost, path: "/v1/cluster/rebalance", does: administers, serve: (*request).rebalance,
 			what: "Move sealed segments to where new ones would be", query: []param{{name: "stop", what: "stop doing so"}},
 		},
+		{
+			method: http.MethodPost, path: "/v1/cluster/vnodes/grow", does: administers, serve: (*request).growVnodes,
+			what: "Split the largest vnodes until there are so many", query: []param{{name: "to", what: "how many"}},
+		},
+		{method: http.MethodPost, path: "/v1/cluster/vnodes/{vnode}/split", does: administers, serve: (*request).splitVnode, what: "Have a new vnode take half of the topics of one"},
 		{method: http.MethodGet, path: "/v1/errors/{code}", does: reads, serve: (*request).describeError, gives: []any{map[string]any{}}, what: "Explain the code of an error"},
 		{method: http.MethodGet, path: "/v1/openapi.json", does: reads, serve: (*request).describeAll, gives: []any{map[string]any{}}, what: "This document"},
 	}

@@ -70,6 +70,8 @@ type Topics interface {
 	RemoveNodeAndLose(ctx context.Context, name string) error
 	DrainNode(ctx context.Context, name string, drain bool) error
 	Rebalance(ctx context.Context, begin bool) error
+	GrowVnodes(ctx context.Context, to int) error
+	SplitVnode(ctx context.Context, number int) error
 	// Access is about who may do what.
 	Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error)
 	Backups

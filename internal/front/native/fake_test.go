@@ -188,6 +188,10 @@ func (b *fakeBroker) RemoveNodeAndLose(context.Context, string) error { return n
 
 func (b *fakeBroker) DrainNode(context.Context, string, bool) error { return nil }
 
+func (b *fakeBroker) GrowVnodes(context.Context, int) error { return nil }
+
+func (b *fakeBroker) SplitVnode(context.Context, int) error { return nil }
+
 func (b *fakeBroker) Rebalance(context.Context, bool) error { return nil }
 
 func (b *fakeBroker) RemoveNode(_ context.Context, name string) error {

@@ -108,6 +108,10 @@ func plan(ctx context.Context, b Topics, m *quirev1.PlanRequest) error {
 		return b.DrainNode(ctx, m.Node, !m.Cancel)
 	case quirev1.PlanRequest_PLAN_REBALANCE:
 		return b.Rebalance(ctx, !m.Cancel)
+	case quirev1.PlanRequest_PLAN_GROW_VNODES:
+		return b.GrowVnodes(ctx, int(m.Number))
+	case quirev1.PlanRequest_PLAN_SPLIT_VNODE:
+		return b.SplitVnode(ctx, int(m.Number))
 	}
 	return status.New(status.NotSupported, "this broker does not know the plan %v", m.Plan)
 }
@@ -140,19 +144,24 @@ func listTopics(ctx context.Context, b Topics, m *quirev1.ListTopicsRequest) (wi
 	topics, more, err := b.ListTopics(ctx, m.Internal, m.After, limit)
 	answer := &quirev1.ListTopicsResponse{Topics: make([]*quirev1.Topic, len(topics)), More: more}
 	for i := range topics {
-		answer.Topics[i] = topicInfo(&topics[i])
 		if i > 0 && topics[i].Settings == topics[i-1].Settings { // as most have
-			answer.Topics[i].Settings = answer.Topics[i-1].Settings
+			answer.Topics[i] = topicWith(&topics[i], answer.Topics[i-1].Settings)
+		} else {
+			answer.Topics[i] = topicInfo(&topics[i])
 		}
 	}
 	return answer, err
 }
 
 func topicInfo(t *topics.TopicInfo) *quirev1.Topic {
+	return topicWith(t, &quirev1.TopicSettings{Values: t.Settings.Values()})
+}
+
+func topicWith(t *topics.TopicInfo, settings *quirev1.TopicSettings) *quirev1.Topic {
 	return &quirev1.Topic{
 		Name:      t.Name,
 		Type:      t.Type.String(),
-		Settings:  &quirev1.TopicSettings{Values: t.Settings.Values()},
+		Settings:  settings,
 		CreatedUs: int64(t.Created),
 		Id:        t.ID.String(),
 	}
@@ -168,6 +177,12 @@ func clusterStatus(s *node.ClusterStatus) *quirev1.ClusterStatusResponse {
 			Name: n.Name, Store: n.Store.String(), Listen: n.Listen, Http: n.HTTP, Peer: n.Peer,
 			Attributes: n.Attributes, Alive: n.Alive, Role: n.Role.String(), DiskFull: n.DiskFull,
 			Draining: n.Draining, Leads: n.Leads, Copies: n.Copies, CopyBytes: n.CopyBytes, Missing: n.Missing, MissingBytes: n.MissingBytes, Written: n.Written,
+		})
+	}
+	for _, v := range s.Vnodes {
+		m.Vnodes = append(m.Vnodes, &quirev1.Vnode{
+			Number: uint32(v.Number), Parts: uint32(v.Parts), Topics: uint32(v.Topics), Ranges: uint32(v.Ranges),
+			Led: v.Led, Splitting: v.Splitting, Leader: v.Leader, Voters: v.Voters,
 		})
 	}
 	for _, h := range s.Unhealthy {

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/catalog"
@@ -17,19 +19,22 @@ import (
 
 // cluster is one without brokers: a catalog and its planners.
 type cluster struct {
-	state  *catalog.State
+	state  *catalog.Catalog
 	nodes  []*catalog.Node
 	topics []ident.TopicID
 	drawn  uint64
+	// splits are how long those of vnodes took.
+	splits []time.Duration
 }
 
 func main() {
 	topics := flag.Int("topics", catalog.MaxTopics, "how many topics")
 	ranges := flag.Int("ranges", 10, "into how many ranges each is split")
-	segments := flag.Int("segments", 3, "how many sealed segments each range has")
+	segments := flag.Int("segments", 1, "how many sealed segments each range has")
 	nodes := flag.Int("nodes", catalog.MaxNodes, "how many nodes")
 	flag.Parse()
-	c := &cluster{state: catalog.New()}
+	debug.SetGCPercent(40) // the default size keeps 8 GiB
+	c := &cluster{state: catalog.NewCatalog(catalog.New())}
 	if err := c.run(*topics, *ranges, *segments, *nodes); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -39,7 +44,7 @@ func main() {
 func (c *cluster) run(topics, ranges, segments, nodes int) error {
 	fmt.Printf("%d nodes, %d topics of %d ranges, each with %d sealed segments and one that is open\n\n", nodes, topics, ranges, segments)
 	fmt.Printf("%-44s %12s %14s\n", "each", "memory", "time")
-	if _, err := c.state.Apply(catalog.FoundCluster{ID: c.id()}); err != nil {
+	if _, err := c.apply(catalog.FoundCluster{ID: c.id()}); err != nil {
 		return err
 	}
 	for _, step := range []struct {
@@ -57,7 +62,11 @@ func (c *cluster) run(topics, ranges, segments, nodes int) error {
 		}
 		before, began := heap(), time.Now()
 		for i := range step.times {
-			if err := step.do(i); err != nil {
+			err := step.do(i)
+			if err == nil && i%1000 == 0 {
+				err = c.grow()
+			}
+			if err != nil {
 				return fmt.Errorf("%s %d: %w", step.what, i, err)
 			}
 		}
@@ -66,6 +75,25 @@ func (c *cluster) run(topics, ranges, segments, nodes int) error {
 	}
 	fmt.Println()
 	return c.plans()
+}
+
+// apply has the vnode of a command apply it.
+func (c *cluster) apply(cmd catalog.Command) (catalog.Result, error) {
+	return c.state.Apply(c.state.Route(cmd), cmd)
+}
+
+// grow splits the vnodes that have become large, as the leader of the root has them be.
+func (c *cluster) grow() error {
+	for _, v := range reconcile.Outgrown(c.state, reconcile.VnodeTopics) {
+		began := time.Now()
+		for _, cmd := range []catalog.Command{catalog.AddVnodes{Vnodes: []catalog.Vnode{v}}, catalog.SplitVnode{Child: v}} {
+			if _, err := c.apply(cmd); err != nil {
+				return err
+			}
+		}
+		c.splits = append(c.splits, time.Since(began))
+	}
+	return nil
 }
 
 // heap is what is in use.
@@ -86,8 +114,8 @@ func (c *cluster) id() (id ident.Incarnation) {
 func (c *cluster) node(i int) error {
 	n := catalog.Node{Store: c.id(), Process: c.id(), Name: fmt.Sprint("n", i), Peer: fmt.Sprintf("10.0.%d.%d:4601", i/250, i%250), Joined: 1}
 	n.Attrs = catalog.WithLevel(map[string]string{"zone": fmt.Sprint("z", i%3)})
-	_, err := c.state.Apply(catalog.PutNode{Node: n})
-	if got, ok := c.state.Node(n.Store); ok {
+	_, err := c.apply(catalog.PutNode{Node: n})
+	if got, ok := c.state.Root().Node(n.Store); ok {
 		c.nodes = append(c.nodes, got)
 	}
 	return err
@@ -105,10 +133,10 @@ func (c *cluster) topic(i int) error {
 	cmd := catalog.CreateTopic{
 		ID: c.id(), Name: catalog.Name{Tenant: "default", Namespace: "default", Topic: fmt.Sprintf("topic-%06d", i)}, Type: catalog.Log,
 		Settings: catalog.DefaultSettings(), Created: 1, Owner: catalog.Owner{Store: owner.Store, Process: owner.Process}, OwnEpochs: true,
-		Deletions: c.state.Deletions(), Replicas: c.place(uint64(i), owner.Store),
+		Replicas: c.place(uint64(i), owner.Store),
 	}
 	c.topics = append(c.topics, cmd.ID)
-	_, err := c.state.Apply(cmd)
+	_, err := c.apply(cmd)
 	return err
 }
 
@@ -137,21 +165,21 @@ func (c *cluster) split(topic int) error {
 		}
 	}
 	at, _ := r.KeyRange.Middle()
-	res, err := c.state.Apply(catalog.Split{
+	res, err := c.apply(catalog.Split{
 		Topic: t.ID, At: at, Below: r.Open.Replicas, Above: r.Open.Replicas,
 		Ending: catalog.Ending{Range: r.ID, Epoch: r.Epoch, Version: r.Version, Open: r.Open.ID, Seal: catalog.EmptySeal(*r.Open)},
 	})
 	if err != nil {
 		return err
 	}
-	_, err = c.state.Apply(catalog.ConfirmRetired{Retired: res.Retired})
+	_, err = c.apply(catalog.ConfirmRetired{Retired: res.Retired})
 	return err
 }
 
 func (c *cluster) roll(topic, which int) error {
 	t, open := c.open(topic)
 	r := open[which]
-	_, err := c.state.Apply(catalog.Roll{
+	_, err := c.apply(catalog.Roll{
 		Topic: t.ID, Range: r.ID, Epoch: r.Epoch, Version: r.Version, Open: r.Open.ID, Seal: full(r.Open), Replicas: r.Open.Replicas,
 	})
 	return err
@@ -165,15 +193,18 @@ func (c *cluster) plans() error {
 		f()
 		fmt.Printf("%-58s %14v\n", what, time.Since(began).Round(time.Microsecond))
 	}
-	took("a snapshot of the catalog is written", func() {
-		for chunk := range c.state.Snapshot() {
+	if slices.Sort(c.splits); len(c.splits) > 0 {
+		fmt.Printf("%-58s %14v\n", "a vnode is split, median", c.splits[len(c.splits)/2].Round(time.Microsecond))
+	}
+	took("a snapshot of one vnode is written", func() {
+		for chunk := range c.state.Root().Snapshot() {
 			bytes += len(chunk)
 		}
 	})
 	loader := catalog.NewLoader()
 	var err error
 	took("and read, as at a start", func() {
-		for chunk := range c.state.Snapshot() {
+		for chunk := range c.state.Root().Snapshot() {
 			if err == nil {
 				err = loader.Add(chunk)
 			}
@@ -185,7 +216,7 @@ func (c *cluster) plans() error {
 	gone := c.nodes[0]
 	took("the ranges that a dead node led are given to others", func() {
 		live := func(s ident.StoreID) bool { return s != gone.Store }
-		for t := range c.state.After(catalog.Name{}) {
+		for _, t := range c.state.Topics() {
 			for _, r := range t.Ranges {
 				if r.Open != nil && r.Owner.Store == gone.Store {
 					if _, ok := reconcile.Heir(c.nodes, live, r); ok {
@@ -196,7 +227,7 @@ func (c *cluster) plans() error {
 		}
 	})
 	took("it is looked which segments lack a replica", func() {
-		for t := range c.state.After(catalog.Name{}) {
+		for _, t := range c.state.Topics() {
 			for _, r := range t.Ranges {
 				for i := range r.Segments {
 					if r.Segments[i].On(gone.Store) {
@@ -206,6 +237,7 @@ func (c *cluster) plans() error {
 			}
 		}
 	})
-	fmt.Printf("\nThe snapshot has %d MiB. The dead node led %d ranges and had %d sealed segments.\n", bytes>>20, led, missing)
+	fmt.Printf("\nThe catalog takes %d MiB in %d vnodes; that snapshot has %d MiB. The dead node led %d ranges and had %d sealed segments.\n",
+		heap()>>20, len(c.state.Vnodes()), bytes>>20, led, missing)
 	return nil
 }

@@ -199,6 +199,9 @@ const (
 	PlanRequest_PLAN_UNSPECIFIED PlanRequest_Plan = 0
 	PlanRequest_PLAN_DRAIN       PlanRequest_Plan = 1
 	PlanRequest_PLAN_REBALANCE   PlanRequest_Plan = 2
+	// From level 3 on. They cannot be canceled.
+	PlanRequest_PLAN_GROW_VNODES PlanRequest_Plan = 3
+	PlanRequest_PLAN_SPLIT_VNODE PlanRequest_Plan = 4
 )
 
 // Enum value maps for PlanRequest_Plan.
@@ -207,11 +210,15 @@ var (
 		0: "PLAN_UNSPECIFIED",
 		1: "PLAN_DRAIN",
 		2: "PLAN_REBALANCE",
+		3: "PLAN_GROW_VNODES",
+		4: "PLAN_SPLIT_VNODE",
 	}
 	PlanRequest_Plan_value = map[string]int32{
 		"PLAN_UNSPECIFIED": 0,
 		"PLAN_DRAIN":       1,
 		"PLAN_REBALANCE":   2,
+		"PLAN_GROW_VNODES": 3,
+		"PLAN_SPLIT_VNODE": 4,
 	}
 )
 
@@ -371,7 +378,7 @@ func (x WriteKeyRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WriteKeyRequest_Change.Descriptor instead.
 func (WriteKeyRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{61, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{62, 0}
 }
 
 type SettleRequest_Verdict int32
@@ -430,7 +437,7 @@ func (x SettleRequest_Verdict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SettleRequest_Verdict.Descriptor instead.
 func (SettleRequest_Verdict) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{73, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{74, 0}
 }
 
 // HelloRequest is the first frame of a connection, from the client.
@@ -2207,13 +2214,15 @@ func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
 }
 
 // PlanRequest has a node give away what it leads and holds, or all sealed segments moved to
-// where new ones would be, or ends that. It is of level 2.
+// where new ones would be, or ends that; or has the catalog split. It is of level 2.
 type PlanRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Plan  PlanRequest_Plan       `protobuf:"varint,1,opt,name=plan,proto3,enum=quire.v1.PlanRequest_Plan" json:"plan,omitempty"`
 	// The node that is drained.
-	Node          string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	Cancel        bool   `protobuf:"varint,3,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	Node   string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	Cancel bool   `protobuf:"varint,3,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	// How many vnodes there are to be, or the one that is split.
+	Number        int64 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2267,6 +2276,13 @@ func (x *PlanRequest) GetCancel() bool {
 		return x.Cancel
 	}
 	return false
+}
+
+func (x *PlanRequest) GetNumber() int64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
 }
 
 type PlanResponse struct {
@@ -3108,7 +3124,9 @@ type ClusterStatusResponse struct {
 	// Sealed segments are moved to where new ones would be.
 	Rebalancing bool `protobuf:"varint,8,opt,name=rebalancing,proto3" json:"rebalancing,omitempty"`
 	// Nodes that others reach without TLS and without a login.
-	Exposed       []string `protobuf:"bytes,9,rep,name=exposed,proto3" json:"exposed,omitempty"`
+	Exposed []string `protobuf:"bytes,9,rep,name=exposed,proto3" json:"exposed,omitempty"`
+	// The shards of the catalog, by number.
+	Vnodes        []*Vnode `protobuf:"bytes,10,rep,name=vnodes,proto3" json:"vnodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3206,6 +3224,117 @@ func (x *ClusterStatusResponse) GetExposed() []string {
 	return nil
 }
 
+func (x *ClusterStatusResponse) GetVnodes() []*Vnode {
+	if x != nil {
+		return x.Vnodes
+	}
+	return nil
+}
+
+// Vnode is a shard of the catalog in an operator's view.
+type Vnode struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Number uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// It has one of so many equal parts of all names.
+	Parts  uint32 `protobuf:"varint,2,opt,name=parts,proto3" json:"parts,omitempty"`
+	Topics uint32 `protobuf:"varint,3,opt,name=topics,proto3" json:"topics,omitempty"`
+	Ranges uint32 `protobuf:"varint,4,opt,name=ranges,proto3" json:"ranges,omitempty"`
+	// A majority of its voters answers.
+	Led       bool `protobuf:"varint,5,opt,name=led,proto3" json:"led,omitempty"`
+	Splitting bool `protobuf:"varint,6,opt,name=splitting,proto3" json:"splitting,omitempty"`
+	// Names of nodes.
+	Leader        string   `protobuf:"bytes,7,opt,name=leader,proto3" json:"leader,omitempty"`
+	Voters        []string `protobuf:"bytes,8,rep,name=voters,proto3" json:"voters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Vnode) Reset() {
+	*x = Vnode{}
+	mi := &file_quire_v1_native_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Vnode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Vnode) ProtoMessage() {}
+
+func (x *Vnode) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Vnode.ProtoReflect.Descriptor instead.
+func (*Vnode) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *Vnode) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *Vnode) GetParts() uint32 {
+	if x != nil {
+		return x.Parts
+	}
+	return 0
+}
+
+func (x *Vnode) GetTopics() uint32 {
+	if x != nil {
+		return x.Topics
+	}
+	return 0
+}
+
+func (x *Vnode) GetRanges() uint32 {
+	if x != nil {
+		return x.Ranges
+	}
+	return 0
+}
+
+func (x *Vnode) GetLed() bool {
+	if x != nil {
+		return x.Led
+	}
+	return false
+}
+
+func (x *Vnode) GetSplitting() bool {
+	if x != nil {
+		return x.Splitting
+	}
+	return false
+}
+
+func (x *Vnode) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
+}
+
+func (x *Vnode) GetVoters() []string {
+	if x != nil {
+		return x.Voters
+	}
+	return nil
+}
+
 // Node is a node of a cluster in an operator's view. Addresses are host:port.
 type Node struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3238,7 +3367,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_v1_native_proto_msgTypes[44]
+	mi := &file_quire_v1_native_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3250,7 +3379,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[44]
+	mi := &file_quire_v1_native_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3263,7 +3392,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{44}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Node) GetName() string {
@@ -3404,7 +3533,7 @@ type TopicHealth struct {
 
 func (x *TopicHealth) Reset() {
 	*x = TopicHealth{}
-	mi := &file_quire_v1_native_proto_msgTypes[45]
+	mi := &file_quire_v1_native_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3416,7 +3545,7 @@ func (x *TopicHealth) String() string {
 func (*TopicHealth) ProtoMessage() {}
 
 func (x *TopicHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[45]
+	mi := &file_quire_v1_native_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3429,7 +3558,7 @@ func (x *TopicHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicHealth.ProtoReflect.Descriptor instead.
 func (*TopicHealth) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{45}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TopicHealth) GetTopic() string {
@@ -3526,7 +3655,7 @@ type ProduceRequest struct {
 
 func (x *ProduceRequest) Reset() {
 	*x = ProduceRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[46]
+	mi := &file_quire_v1_native_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3538,7 +3667,7 @@ func (x *ProduceRequest) String() string {
 func (*ProduceRequest) ProtoMessage() {}
 
 func (x *ProduceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[46]
+	mi := &file_quire_v1_native_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3551,7 +3680,7 @@ func (x *ProduceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceRequest.ProtoReflect.Descriptor instead.
 func (*ProduceRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{46}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ProduceRequest) GetTopic() string {
@@ -3603,7 +3732,7 @@ type ProduceResponse struct {
 
 func (x *ProduceResponse) Reset() {
 	*x = ProduceResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[47]
+	mi := &file_quire_v1_native_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3615,7 +3744,7 @@ func (x *ProduceResponse) String() string {
 func (*ProduceResponse) ProtoMessage() {}
 
 func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[47]
+	mi := &file_quire_v1_native_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3628,7 +3757,7 @@ func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceResponse.ProtoReflect.Descriptor instead.
 func (*ProduceResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{47}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ProduceResponse) GetAppendTimeUs() int64 {
@@ -3677,7 +3806,7 @@ type OpenProducerRequest struct {
 
 func (x *OpenProducerRequest) Reset() {
 	*x = OpenProducerRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[48]
+	mi := &file_quire_v1_native_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3689,7 +3818,7 @@ func (x *OpenProducerRequest) String() string {
 func (*OpenProducerRequest) ProtoMessage() {}
 
 func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[48]
+	mi := &file_quire_v1_native_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3702,7 +3831,7 @@ func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerRequest.ProtoReflect.Descriptor instead.
 func (*OpenProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{48}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *OpenProducerRequest) GetTopic() string {
@@ -3730,7 +3859,7 @@ type OpenProducerResponse struct {
 
 func (x *OpenProducerResponse) Reset() {
 	*x = OpenProducerResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[49]
+	mi := &file_quire_v1_native_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3742,7 +3871,7 @@ func (x *OpenProducerResponse) String() string {
 func (*OpenProducerResponse) ProtoMessage() {}
 
 func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[49]
+	mi := &file_quire_v1_native_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3755,7 +3884,7 @@ func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerResponse.ProtoReflect.Descriptor instead.
 func (*OpenProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{49}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *OpenProducerResponse) GetProducer() []byte {
@@ -3785,7 +3914,7 @@ type CloseProducerRequest struct {
 
 func (x *CloseProducerRequest) Reset() {
 	*x = CloseProducerRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[50]
+	mi := &file_quire_v1_native_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3797,7 +3926,7 @@ func (x *CloseProducerRequest) String() string {
 func (*CloseProducerRequest) ProtoMessage() {}
 
 func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[50]
+	mi := &file_quire_v1_native_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3810,7 +3939,7 @@ func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerRequest.ProtoReflect.Descriptor instead.
 func (*CloseProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{50}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CloseProducerRequest) GetTopic() string {
@@ -3842,7 +3971,7 @@ type CloseProducerResponse struct {
 
 func (x *CloseProducerResponse) Reset() {
 	*x = CloseProducerResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[51]
+	mi := &file_quire_v1_native_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3854,7 +3983,7 @@ func (x *CloseProducerResponse) String() string {
 func (*CloseProducerResponse) ProtoMessage() {}
 
 func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[51]
+	mi := &file_quire_v1_native_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3867,7 +3996,7 @@ func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerResponse.ProtoReflect.Descriptor instead.
 func (*CloseProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{51}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{52}
 }
 
 // Start says where a reading begins.
@@ -3886,7 +4015,7 @@ type Start struct {
 
 func (x *Start) Reset() {
 	*x = Start{}
-	mi := &file_quire_v1_native_proto_msgTypes[52]
+	mi := &file_quire_v1_native_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3898,7 +4027,7 @@ func (x *Start) String() string {
 func (*Start) ProtoMessage() {}
 
 func (x *Start) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[52]
+	mi := &file_quire_v1_native_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3911,7 +4040,7 @@ func (x *Start) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Start.ProtoReflect.Descriptor instead.
 func (*Start) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{52}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Start) GetAt() isStart_At {
@@ -3999,7 +4128,7 @@ type Filter struct {
 
 func (x *Filter) Reset() {
 	*x = Filter{}
-	mi := &file_quire_v1_native_proto_msgTypes[53]
+	mi := &file_quire_v1_native_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4011,7 +4140,7 @@ func (x *Filter) String() string {
 func (*Filter) ProtoMessage() {}
 
 func (x *Filter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[53]
+	mi := &file_quire_v1_native_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4024,7 +4153,7 @@ func (x *Filter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filter.ProtoReflect.Descriptor instead.
 func (*Filter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{53}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Filter) GetBy() isFilter_By {
@@ -4082,7 +4211,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[54]
+	mi := &file_quire_v1_native_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4094,7 +4223,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[54]
+	mi := &file_quire_v1_native_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4107,7 +4236,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{54}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *FetchRequest) GetTopic() string {
@@ -4167,7 +4296,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_quire_v1_native_proto_msgTypes[55]
+	mi := &file_quire_v1_native_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4179,7 +4308,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[55]
+	mi := &file_quire_v1_native_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4192,7 +4321,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{55}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Delivery) GetSlices() []*Slice {
@@ -4244,7 +4373,7 @@ type Slice struct {
 
 func (x *Slice) Reset() {
 	*x = Slice{}
-	mi := &file_quire_v1_native_proto_msgTypes[56]
+	mi := &file_quire_v1_native_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4256,7 +4385,7 @@ func (x *Slice) String() string {
 func (*Slice) ProtoMessage() {}
 
 func (x *Slice) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[56]
+	mi := &file_quire_v1_native_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4269,7 +4398,7 @@ func (x *Slice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slice.ProtoReflect.Descriptor instead.
 func (*Slice) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{56}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Slice) GetSize() uint32 {
@@ -4314,7 +4443,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_quire_v1_native_proto_msgTypes[57]
+	mi := &file_quire_v1_native_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4326,7 +4455,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[57]
+	mi := &file_quire_v1_native_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4339,7 +4468,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{57}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Gap) GetReason() GapReason {
@@ -4378,7 +4507,7 @@ type SubscribeRequest struct {
 
 func (x *SubscribeRequest) Reset() {
 	*x = SubscribeRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[58]
+	mi := &file_quire_v1_native_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4390,7 +4519,7 @@ func (x *SubscribeRequest) String() string {
 func (*SubscribeRequest) ProtoMessage() {}
 
 func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[58]
+	mi := &file_quire_v1_native_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4403,7 +4532,7 @@ func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
 func (*SubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{58}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SubscribeRequest) GetTopic() string {
@@ -4459,7 +4588,7 @@ type Credit struct {
 
 func (x *Credit) Reset() {
 	*x = Credit{}
-	mi := &file_quire_v1_native_proto_msgTypes[59]
+	mi := &file_quire_v1_native_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4471,7 +4600,7 @@ func (x *Credit) String() string {
 func (*Credit) ProtoMessage() {}
 
 func (x *Credit) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[59]
+	mi := &file_quire_v1_native_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4484,7 +4613,7 @@ func (x *Credit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credit.ProtoReflect.Descriptor instead.
 func (*Credit) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{59}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Credit) GetRecords() uint64 {
@@ -4510,7 +4639,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_quire_v1_native_proto_msgTypes[60]
+	mi := &file_quire_v1_native_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4522,7 +4651,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[60]
+	mi := &file_quire_v1_native_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4535,7 +4664,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{60}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{61}
 }
 
 // WriteKeyRequest changes one key of a cache or a counter. The value of a put is the
@@ -4563,7 +4692,7 @@ type WriteKeyRequest struct {
 
 func (x *WriteKeyRequest) Reset() {
 	*x = WriteKeyRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[61]
+	mi := &file_quire_v1_native_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4575,7 +4704,7 @@ func (x *WriteKeyRequest) String() string {
 func (*WriteKeyRequest) ProtoMessage() {}
 
 func (x *WriteKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[61]
+	mi := &file_quire_v1_native_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4588,7 +4717,7 @@ func (x *WriteKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteKeyRequest.ProtoReflect.Descriptor instead.
 func (*WriteKeyRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{61}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *WriteKeyRequest) GetTopic() string {
@@ -4669,7 +4798,7 @@ type WriteNumber struct {
 
 func (x *WriteNumber) Reset() {
 	*x = WriteNumber{}
-	mi := &file_quire_v1_native_proto_msgTypes[62]
+	mi := &file_quire_v1_native_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4681,7 +4810,7 @@ func (x *WriteNumber) String() string {
 func (*WriteNumber) ProtoMessage() {}
 
 func (x *WriteNumber) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[62]
+	mi := &file_quire_v1_native_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4694,7 +4823,7 @@ func (x *WriteNumber) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteNumber.ProtoReflect.Descriptor instead.
 func (*WriteNumber) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{62}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WriteNumber) GetProducer() []byte {
@@ -4736,7 +4865,7 @@ type WriteKeyResponse struct {
 
 func (x *WriteKeyResponse) Reset() {
 	*x = WriteKeyResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[63]
+	mi := &file_quire_v1_native_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4748,7 +4877,7 @@ func (x *WriteKeyResponse) String() string {
 func (*WriteKeyResponse) ProtoMessage() {}
 
 func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[63]
+	mi := &file_quire_v1_native_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4761,7 +4890,7 @@ func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteKeyResponse.ProtoReflect.Descriptor instead.
 func (*WriteKeyResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{63}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *WriteKeyResponse) GetVersion() string {
@@ -4794,7 +4923,7 @@ type ReadKeyRequest struct {
 
 func (x *ReadKeyRequest) Reset() {
 	*x = ReadKeyRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[64]
+	mi := &file_quire_v1_native_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4806,7 +4935,7 @@ func (x *ReadKeyRequest) String() string {
 func (*ReadKeyRequest) ProtoMessage() {}
 
 func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[64]
+	mi := &file_quire_v1_native_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4819,7 +4948,7 @@ func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyRequest.ProtoReflect.Descriptor instead.
 func (*ReadKeyRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{64}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ReadKeyRequest) GetTopic() string {
@@ -4872,7 +5001,7 @@ type ReadKeyResponse struct {
 
 func (x *ReadKeyResponse) Reset() {
 	*x = ReadKeyResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[65]
+	mi := &file_quire_v1_native_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4884,7 +5013,7 @@ func (x *ReadKeyResponse) String() string {
 func (*ReadKeyResponse) ProtoMessage() {}
 
 func (x *ReadKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[65]
+	mi := &file_quire_v1_native_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4897,7 +5026,7 @@ func (x *ReadKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyResponse.ProtoReflect.Descriptor instead.
 func (*ReadKeyResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{65}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReadKeyResponse) GetFound() bool {
@@ -4952,7 +5081,7 @@ type ScanKeysRequest struct {
 
 func (x *ScanKeysRequest) Reset() {
 	*x = ScanKeysRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[66]
+	mi := &file_quire_v1_native_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4964,7 +5093,7 @@ func (x *ScanKeysRequest) String() string {
 func (*ScanKeysRequest) ProtoMessage() {}
 
 func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[66]
+	mi := &file_quire_v1_native_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4977,7 +5106,7 @@ func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysRequest.ProtoReflect.Descriptor instead.
 func (*ScanKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{66}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ScanKeysRequest) GetTopic() string {
@@ -5027,7 +5156,7 @@ type ScanKeysResponse struct {
 
 func (x *ScanKeysResponse) Reset() {
 	*x = ScanKeysResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[67]
+	mi := &file_quire_v1_native_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5039,7 +5168,7 @@ func (x *ScanKeysResponse) String() string {
 func (*ScanKeysResponse) ProtoMessage() {}
 
 func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[67]
+	mi := &file_quire_v1_native_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5052,7 +5181,7 @@ func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysResponse.ProtoReflect.Descriptor instead.
 func (*ScanKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{67}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ScanKeysResponse) GetItems() []*KeyValue {
@@ -5084,7 +5213,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_quire_v1_native_proto_msgTypes[68]
+	mi := &file_quire_v1_native_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5096,7 +5225,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[68]
+	mi := &file_quire_v1_native_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5109,7 +5238,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{68}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -5165,7 +5294,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_quire_v1_native_proto_msgTypes[69]
+	mi := &file_quire_v1_native_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5177,7 +5306,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[69]
+	mi := &file_quire_v1_native_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5190,7 +5319,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{69}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Header) GetKey() string {
@@ -5229,7 +5358,7 @@ type QueueRecord struct {
 
 func (x *QueueRecord) Reset() {
 	*x = QueueRecord{}
-	mi := &file_quire_v1_native_proto_msgTypes[70]
+	mi := &file_quire_v1_native_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5241,7 +5370,7 @@ func (x *QueueRecord) String() string {
 func (*QueueRecord) ProtoMessage() {}
 
 func (x *QueueRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[70]
+	mi := &file_quire_v1_native_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5254,7 +5383,7 @@ func (x *QueueRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord.ProtoReflect.Descriptor instead.
 func (*QueueRecord) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{70}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *QueueRecord) GetReceipt() string {
@@ -5330,7 +5459,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[71]
+	mi := &file_quire_v1_native_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5342,7 +5471,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[71]
+	mi := &file_quire_v1_native_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5355,7 +5484,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{71}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ClaimRequest) GetTopic() string {
@@ -5402,7 +5531,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[72]
+	mi := &file_quire_v1_native_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5414,7 +5543,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[72]
+	mi := &file_quire_v1_native_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5427,7 +5556,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{72}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ClaimResponse) GetRecords() []*QueueRecord {
@@ -5457,7 +5586,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[73]
+	mi := &file_quire_v1_native_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5469,7 +5598,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[73]
+	mi := &file_quire_v1_native_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5482,7 +5611,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{73}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SettleRequest) GetTopic() string {
@@ -5545,7 +5674,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[74]
+	mi := &file_quire_v1_native_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5557,7 +5686,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[74]
+	mi := &file_quire_v1_native_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5570,7 +5699,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{74}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SettleResponse) GetRefused() []uint32 {
@@ -5590,7 +5719,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_quire_v1_native_proto_msgTypes[75]
+	mi := &file_quire_v1_native_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5602,7 +5731,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[75]
+	mi := &file_quire_v1_native_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5615,7 +5744,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{75}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *QueueSettings) GetValues() map[string]string {
@@ -5635,7 +5764,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[76]
+	mi := &file_quire_v1_native_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5647,7 +5776,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[76]
+	mi := &file_quire_v1_native_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5660,7 +5789,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{76}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *DescribeQueueRequest) GetTopic() string {
@@ -5700,7 +5829,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[77]
+	mi := &file_quire_v1_native_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5712,7 +5841,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[77]
+	mi := &file_quire_v1_native_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5725,7 +5854,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{77}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DescribeQueueResponse) GetSettings() *QueueSettings {
@@ -5803,7 +5932,7 @@ type AlterQueueRequest struct {
 
 func (x *AlterQueueRequest) Reset() {
 	*x = AlterQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[78]
+	mi := &file_quire_v1_native_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5815,7 +5944,7 @@ func (x *AlterQueueRequest) String() string {
 func (*AlterQueueRequest) ProtoMessage() {}
 
 func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[78]
+	mi := &file_quire_v1_native_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5828,7 +5957,7 @@ func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueRequest.ProtoReflect.Descriptor instead.
 func (*AlterQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{78}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *AlterQueueRequest) GetTopic() string {
@@ -5861,7 +5990,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5873,7 +6002,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5886,7 +6015,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -5911,7 +6040,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5923,7 +6052,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5936,7 +6065,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -5981,7 +6110,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5993,7 +6122,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6006,7 +6135,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -6049,7 +6178,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6061,7 +6190,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6074,7 +6203,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -6106,7 +6235,7 @@ type SettleDeadLettersRequest struct {
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6118,7 +6247,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6131,7 +6260,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -6172,7 +6301,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6184,7 +6313,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6197,7 +6326,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -6237,7 +6366,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6249,7 +6378,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6262,7 +6391,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -6371,7 +6500,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6383,7 +6512,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6396,7 +6525,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -6433,7 +6562,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6445,7 +6574,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6458,7 +6587,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -6492,7 +6621,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6504,7 +6633,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6517,7 +6646,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -6544,7 +6673,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6556,7 +6685,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6569,7 +6698,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -6598,7 +6727,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6610,7 +6739,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6623,7 +6752,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -6659,7 +6788,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6671,7 +6800,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6684,7 +6813,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -6714,7 +6843,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6726,7 +6855,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6739,7 +6868,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -6782,7 +6911,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6794,7 +6923,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6807,7 +6936,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -6840,7 +6969,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6852,7 +6981,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6865,7 +6994,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -6888,7 +7017,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6900,7 +7029,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6913,7 +7042,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -6945,7 +7074,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6957,7 +7086,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6970,7 +7099,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -7100,16 +7229,19 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vaccept_loss\x18\x02 \x01(\bR\n" +
 	"acceptLoss\"\x14\n" +
-	"\x12RemoveNodeResponse\"\xab\x01\n" +
+	"\x12RemoveNodeResponse\"\xef\x01\n" +
 	"\vPlanRequest\x12.\n" +
 	"\x04plan\x18\x01 \x01(\x0e2\x1a.quire.v1.PlanRequest.PlanR\x04plan\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x16\n" +
-	"\x06cancel\x18\x03 \x01(\bR\x06cancel\"@\n" +
+	"\x06cancel\x18\x03 \x01(\bR\x06cancel\x12\x16\n" +
+	"\x06number\x18\x04 \x01(\x03R\x06number\"l\n" +
 	"\x04Plan\x12\x14\n" +
 	"\x10PLAN_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
 	"PLAN_DRAIN\x10\x01\x12\x12\n" +
-	"\x0ePLAN_REBALANCE\x10\x02\"\x0e\n" +
+	"\x0ePLAN_REBALANCE\x10\x02\x12\x14\n" +
+	"\x10PLAN_GROW_VNODES\x10\x03\x12\x14\n" +
+	"\x10PLAN_SPLIT_VNODE\x10\x04\"\x0e\n" +
 	"\fPlanResponse\"\x90\x05\n" +
 	"\rAccessRequest\x126\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1e.quire.v1.AccessRequest.ActionR\x06action\x12\x12\n" +
@@ -7197,7 +7329,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x18\n" +
 	"\abatches\x18\x03 \x01(\fR\abatches\x12\x12\n" +
 	"\x04lost\x18\x04 \x01(\bR\x04lost\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xb6\x02\n" +
+	"\x14ClusterStatusRequest\"\xdf\x02\n" +
 	"\x15ClusterStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12$\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x0e.quire.v1.NodeR\x05nodes\x12\x10\n" +
@@ -7207,7 +7339,18 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\railing_topics\x18\x06 \x01(\rR\failingTopics\x12-\n" +
 	"\x06ailing\x18\a \x03(\v2\x15.quire.v1.TopicHealthR\x06ailing\x12 \n" +
 	"\vrebalancing\x18\b \x01(\bR\vrebalancing\x12\x18\n" +
-	"\aexposed\x18\t \x03(\tR\aexposed\"\xf8\x03\n" +
+	"\aexposed\x18\t \x03(\tR\aexposed\x12'\n" +
+	"\x06vnodes\x18\n" +
+	" \x03(\v2\x0f.quire.v1.VnodeR\x06vnodes\"\xc5\x01\n" +
+	"\x05Vnode\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12\x14\n" +
+	"\x05parts\x18\x02 \x01(\rR\x05parts\x12\x16\n" +
+	"\x06topics\x18\x03 \x01(\rR\x06topics\x12\x16\n" +
+	"\x06ranges\x18\x04 \x01(\rR\x06ranges\x12\x10\n" +
+	"\x03led\x18\x05 \x01(\bR\x03led\x12\x1c\n" +
+	"\tsplitting\x18\x06 \x01(\bR\tsplitting\x12\x16\n" +
+	"\x06leader\x18\a \x01(\tR\x06leader\x12\x16\n" +
+	"\x06voters\x18\b \x03(\tR\x06voters\"\xf8\x03\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x16\n" +
@@ -7541,7 +7684,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -7594,69 +7737,70 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*BackupRecordsResponse)(nil),     // 48: quire.v1.BackupRecordsResponse
 	(*ClusterStatusRequest)(nil),      // 49: quire.v1.ClusterStatusRequest
 	(*ClusterStatusResponse)(nil),     // 50: quire.v1.ClusterStatusResponse
-	(*Node)(nil),                      // 51: quire.v1.Node
-	(*TopicHealth)(nil),               // 52: quire.v1.TopicHealth
-	(*ProduceRequest)(nil),            // 53: quire.v1.ProduceRequest
-	(*ProduceResponse)(nil),           // 54: quire.v1.ProduceResponse
-	(*OpenProducerRequest)(nil),       // 55: quire.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),      // 56: quire.v1.OpenProducerResponse
-	(*CloseProducerRequest)(nil),      // 57: quire.v1.CloseProducerRequest
-	(*CloseProducerResponse)(nil),     // 58: quire.v1.CloseProducerResponse
-	(*Start)(nil),                     // 59: quire.v1.Start
-	(*Filter)(nil),                    // 60: quire.v1.Filter
-	(*FetchRequest)(nil),              // 61: quire.v1.FetchRequest
-	(*Delivery)(nil),                  // 62: quire.v1.Delivery
-	(*Slice)(nil),                     // 63: quire.v1.Slice
-	(*Gap)(nil),                       // 64: quire.v1.Gap
-	(*SubscribeRequest)(nil),          // 65: quire.v1.SubscribeRequest
-	(*Credit)(nil),                    // 66: quire.v1.Credit
-	(*Cancel)(nil),                    // 67: quire.v1.Cancel
-	(*WriteKeyRequest)(nil),           // 68: quire.v1.WriteKeyRequest
-	(*WriteNumber)(nil),               // 69: quire.v1.WriteNumber
-	(*WriteKeyResponse)(nil),          // 70: quire.v1.WriteKeyResponse
-	(*ReadKeyRequest)(nil),            // 71: quire.v1.ReadKeyRequest
-	(*ReadKeyResponse)(nil),           // 72: quire.v1.ReadKeyResponse
-	(*ScanKeysRequest)(nil),           // 73: quire.v1.ScanKeysRequest
-	(*ScanKeysResponse)(nil),          // 74: quire.v1.ScanKeysResponse
-	(*KeyValue)(nil),                  // 75: quire.v1.KeyValue
-	(*Header)(nil),                    // 76: quire.v1.Header
-	(*QueueRecord)(nil),               // 77: quire.v1.QueueRecord
-	(*ClaimRequest)(nil),              // 78: quire.v1.ClaimRequest
-	(*ClaimResponse)(nil),             // 79: quire.v1.ClaimResponse
-	(*SettleRequest)(nil),             // 80: quire.v1.SettleRequest
-	(*SettleResponse)(nil),            // 81: quire.v1.SettleResponse
-	(*QueueSettings)(nil),             // 82: quire.v1.QueueSettings
-	(*DescribeQueueRequest)(nil),      // 83: quire.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),     // 84: quire.v1.DescribeQueueResponse
-	(*AlterQueueRequest)(nil),         // 85: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 86: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 87: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 88: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 89: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 90: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 91: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 92: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 93: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 94: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 95: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 96: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 97: quire.v1.DescribeGroupResponse
-	(*Lag)(nil),                       // 98: quire.v1.Lag
-	(*GroupMember)(nil),               // 99: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 100: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 101: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 102: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 103: quire.v1.DeleteReaderResponse
-	nil,                               // 104: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 105: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 106: quire.v1.Tenant.QuotaEntry
-	nil,                               // 107: quire.v1.Identity.QuotaEntry
-	nil,                               // 108: quire.v1.Node.AttributesEntry
-	nil,                               // 109: quire.v1.QueueSettings.ValuesEntry
+	(*Vnode)(nil),                     // 51: quire.v1.Vnode
+	(*Node)(nil),                      // 52: quire.v1.Node
+	(*TopicHealth)(nil),               // 53: quire.v1.TopicHealth
+	(*ProduceRequest)(nil),            // 54: quire.v1.ProduceRequest
+	(*ProduceResponse)(nil),           // 55: quire.v1.ProduceResponse
+	(*OpenProducerRequest)(nil),       // 56: quire.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),      // 57: quire.v1.OpenProducerResponse
+	(*CloseProducerRequest)(nil),      // 58: quire.v1.CloseProducerRequest
+	(*CloseProducerResponse)(nil),     // 59: quire.v1.CloseProducerResponse
+	(*Start)(nil),                     // 60: quire.v1.Start
+	(*Filter)(nil),                    // 61: quire.v1.Filter
+	(*FetchRequest)(nil),              // 62: quire.v1.FetchRequest
+	(*Delivery)(nil),                  // 63: quire.v1.Delivery
+	(*Slice)(nil),                     // 64: quire.v1.Slice
+	(*Gap)(nil),                       // 65: quire.v1.Gap
+	(*SubscribeRequest)(nil),          // 66: quire.v1.SubscribeRequest
+	(*Credit)(nil),                    // 67: quire.v1.Credit
+	(*Cancel)(nil),                    // 68: quire.v1.Cancel
+	(*WriteKeyRequest)(nil),           // 69: quire.v1.WriteKeyRequest
+	(*WriteNumber)(nil),               // 70: quire.v1.WriteNumber
+	(*WriteKeyResponse)(nil),          // 71: quire.v1.WriteKeyResponse
+	(*ReadKeyRequest)(nil),            // 72: quire.v1.ReadKeyRequest
+	(*ReadKeyResponse)(nil),           // 73: quire.v1.ReadKeyResponse
+	(*ScanKeysRequest)(nil),           // 74: quire.v1.ScanKeysRequest
+	(*ScanKeysResponse)(nil),          // 75: quire.v1.ScanKeysResponse
+	(*KeyValue)(nil),                  // 76: quire.v1.KeyValue
+	(*Header)(nil),                    // 77: quire.v1.Header
+	(*QueueRecord)(nil),               // 78: quire.v1.QueueRecord
+	(*ClaimRequest)(nil),              // 79: quire.v1.ClaimRequest
+	(*ClaimResponse)(nil),             // 80: quire.v1.ClaimResponse
+	(*SettleRequest)(nil),             // 81: quire.v1.SettleRequest
+	(*SettleResponse)(nil),            // 82: quire.v1.SettleResponse
+	(*QueueSettings)(nil),             // 83: quire.v1.QueueSettings
+	(*DescribeQueueRequest)(nil),      // 84: quire.v1.DescribeQueueRequest
+	(*DescribeQueueResponse)(nil),     // 85: quire.v1.DescribeQueueResponse
+	(*AlterQueueRequest)(nil),         // 86: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 87: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 88: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 89: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 90: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 91: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 92: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 93: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 94: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 95: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 96: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 97: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 98: quire.v1.DescribeGroupResponse
+	(*Lag)(nil),                       // 99: quire.v1.Lag
+	(*GroupMember)(nil),               // 100: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 101: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 102: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 103: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 104: quire.v1.DeleteReaderResponse
+	nil,                               // 105: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 106: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 107: quire.v1.Tenant.QuotaEntry
+	nil,                               // 108: quire.v1.Identity.QuotaEntry
+	nil,                               // 109: quire.v1.Node.AttributesEntry
+	nil,                               // 110: quire.v1.QueueSettings.ValuesEntry
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	9,   // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
-	104, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	105, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	13,  // 2: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	13,  // 3: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
 	14,  // 4: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
@@ -7669,47 +7813,48 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	14,  // 11: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	3,   // 12: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	4,   // 13: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	105, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	106, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
 	43,  // 15: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
 	42,  // 16: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
-	106, // 17: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	107, // 17: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
 	44,  // 18: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	107, // 19: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
-	51,  // 20: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
-	52,  // 21: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
-	108, // 22: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
-	59,  // 23: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
-	60,  // 24: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
-	63,  // 25: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
-	64,  // 26: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
-	0,   // 27: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
-	59,  // 28: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
-	60,  // 29: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
-	1,   // 30: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
-	66,  // 31: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
-	5,   // 32: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
-	69,  // 33: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
-	2,   // 34: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
-	75,  // 35: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
-	76,  // 36: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
-	77,  // 37: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
-	6,   // 38: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	109, // 39: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
-	82,  // 40: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	82,  // 41: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	82,  // 42: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	77,  // 43: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	87,  // 44: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	59,  // 45: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	98,  // 46: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	99,  // 47: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	98,  // 48: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	59,  // 49: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	50,  // [50:50] is the sub-list for method output_type
-	50,  // [50:50] is the sub-list for method input_type
-	50,  // [50:50] is the sub-list for extension type_name
-	50,  // [50:50] is the sub-list for extension extendee
-	0,   // [0:50] is the sub-list for field type_name
+	108, // 19: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	52,  // 20: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
+	53,  // 21: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
+	51,  // 22: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
+	109, // 23: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	60,  // 24: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
+	61,  // 25: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
+	64,  // 26: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
+	65,  // 27: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
+	0,   // 28: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
+	60,  // 29: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
+	61,  // 30: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
+	1,   // 31: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
+	67,  // 32: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
+	5,   // 33: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
+	70,  // 34: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
+	2,   // 35: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
+	76,  // 36: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
+	77,  // 37: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
+	78,  // 38: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
+	6,   // 39: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
+	110, // 40: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	83,  // 41: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	83,  // 42: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	83,  // 43: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	78,  // 44: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	88,  // 45: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	60,  // 46: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	99,  // 47: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	100, // 48: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	99,  // 49: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	60,  // 50: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	51,  // [51:51] is the sub-list for method output_type
+	51,  // [51:51] is the sub-list for method input_type
+	51,  // [51:51] is the sub-list for extension type_name
+	51,  // [51:51] is the sub-list for extension extendee
+	0,   // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -7719,26 +7864,26 @@ func file_quire_v1_native_proto_init() {
 	}
 	file_quire_v1_native_proto_msgTypes[15].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[21].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[52].OneofWrappers = []any{
+	file_quire_v1_native_proto_msgTypes[53].OneofWrappers = []any{
 		(*Start_Beginning)(nil),
 		(*Start_End)(nil),
 		(*Start_TimeUs)(nil),
 		(*Start_Cursor)(nil),
 	}
-	file_quire_v1_native_proto_msgTypes[53].OneofWrappers = []any{
+	file_quire_v1_native_proto_msgTypes[54].OneofWrappers = []any{
 		(*Filter_Key)(nil),
 		(*Filter_KeyPrefix)(nil),
 	}
-	file_quire_v1_native_proto_msgTypes[66].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[67].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[70].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[68].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[71].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   103,
+			NumMessages:   104,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,116 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/jsonl"
+	"github.com/quirelog/quire/status"
+)
+
+func (a *app) clusterVnodesCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "vnodes",
+		Short: "List and split the shards of the catalog",
+		Long: "The catalog is sharded by the names of topics. Each shard, a vnode, is a Raft group with a\n" +
+			"leader of its own. One with 25,000 topics is split without a command. Vnodes are never merged.",
+		Example: "  quire cluster vnodes list",
+	}
+	cmd.AddCommand(&cobra.Command{
+		Use:     "list",
+		Short:   "List the vnodes with their topics, leaders and voters",
+		Example: "  quire cluster vnodes list --json",
+		Args:    cobra.NoArgs,
+		RunE:    a.run(func(ctx context.Context, _ []string) error { return a.health(ctx, a.printVnodes) }),
+	}, a.splitVnodeCommand(), a.growVnodesCommand())
+	return cmd
+}
+
+func (a *app) splitVnodeCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "split VNODE",
+		Short:   "Have a new vnode take half of the topics of one",
+		Example: "  quire cluster vnodes split 0",
+		Args:    cobra.ExactArgs(1),
+		RunE: a.run(func(ctx context.Context, args []string) error {
+			number, err := strconv.Atoi(args[0])
+			if err != nil {
+				return status.New(status.UsageError, "%q is not the number of a vnode: see `quire cluster vnodes list`", args[0])
+			}
+			return a.addVnodes(ctx, (*client.Client).SplitVnode, number)
+		}),
+	}
+}
+
+func (a *app) growVnodesCommand() *cobra.Command {
+	var to int
+	cmd := &cobra.Command{
+		Use:   "grow --to N",
+		Short: "Split the largest vnodes until there are so many",
+		Long: "Split the largest vnodes until there are so many, at most 64. Producers and readers go on.\n" +
+			"The command waits until that is done. It goes on without it, also after restarts.",
+		Example: "  quire cluster vnodes grow --to 16",
+		Args:    cobra.NoArgs,
+		RunE: a.run(func(ctx context.Context, _ []string) error {
+			if to == 0 {
+				return status.New(status.UsageError, "say how many vnodes there are to be, with --to")
+			}
+			return a.addVnodes(ctx, (*client.Client).GrowVnodes, to)
+		}),
+	}
+	cmd.Flags().IntVar(&to, "to", 0, "how many vnodes there are to be")
+	return cmd
+}
+
+// addVnodes asks for further vnodes, and lists all.
+func (a *app) addVnodes(ctx context.Context, add func(*client.Client, context.Context, int) error, n int) error {
+	if err := a.stay(ctx, func(ctx context.Context, c *client.Client) error { return add(c, ctx, n) }); err != nil {
+		return err
+	}
+	return a.health(ctx, a.printVnodes)
+}
+
+func (a *app) printVnodes(s *client.ClusterStatus) error {
+	if len(s.Vnodes) == 0 {
+		return status.New(status.NotSupported, "this broker does not know vnodes: upgrade it")
+	}
+	var rows [][]string
+	for _, v := range s.Vnodes {
+		if a.json {
+			if err := a.printJSON(jsonl.Vnode(v)); err != nil {
+				return err
+			}
+			continue
+		}
+		state := "ready"
+		if !v.Led {
+			state = "no leader"
+		} else if v.Splitting {
+			state = "splitting"
+		}
+		rows = append(rows, []string{
+			strconv.Itoa(v.Number), fmt.Sprint("1/", v.Parts), strconv.Itoa(v.Topics), strconv.Itoa(v.Ranges), state,
+			cmp.Or(v.Leader, "-"), cmp.Or(strings.Join(v.Voters, ","), "-"),
+		})
+	}
+	if a.json {
+		return nil
+	}
+	return a.table("VNODE SHARE TOPICS RANGES STATE LEADER VOTERS", rows)
+}
+
+// leaderless lists the vnodes that have no leader.
+func leaderless(s *client.ClusterStatus) (numbers []int) {
+	for _, v := range s.Vnodes {
+		if !v.Led {
+			numbers = append(numbers, v.Number)
+		}
+	}
+	return numbers
+}
