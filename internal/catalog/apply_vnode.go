@@ -44,6 +44,7 @@ func (c SplitVnode) apply(s *State) (Result, error) {
 
 // halve takes the state of the next child out of s. Both remember all deleted topics, so that a command which
 // was decided before the split is judged as it would have been. The files of those are left to s.
+// It writes to no map or slice that s had, see Catalog.Draft.
 func (s *State) halve() *State {
 	child := empty()
 	child.vnode = s.child()
@@ -52,22 +53,35 @@ func (s *State) halve() *State {
 	child.tombstones, child.gone, child.deletions = slices.Clip(s.tombstones), maps.Clone(s.gone), s.deletions
 	child.nextRange, child.nextSegment = ownID(child, s.nextRange), ownID(child, s.nextSegment)
 	s.nextRange, s.nextSegment = ownID(s, s.nextRange), ownID(s, s.nextSegment)
-	s.ordered = slices.DeleteFunc(s.ordered, func(t *Topic) bool {
-		if s.owns(t.Name.hash()) {
-			return false
-		}
-		s.unindex(t)
-		child.ordered = append(child.ordered, t)
-		child.index(t)
-		return true
-	})
-	for r, topic := range s.retired {
+	child.takeOwn(s.ordered, s.Ranges()/2)
+	s.takeOwn(s.ordered, s.Ranges()/2)
+	retired := s.retired
+	s.retired = map[retiredCopy]ident.TopicID{}
+	for r, topic := range retired {
 		if child.byID[topic] != nil {
 			child.retired[r] = topic
-			delete(s.retired, r)
+		} else {
+			s.retired[r] = topic
 		}
 	}
 	return child
+}
+
+// takeOwn gives the vnode new indexes, of its half of these topics, which has about so many ranges.
+func (s *State) takeOwn(topics []*Topic, ranges int) {
+	n := len(topics) / 2
+	s.ordered, s.byID, s.byName = make([]*Topic, 0, n), make(map[ident.TopicID]*Topic, n), make(map[Name]*Topic, n)
+	s.homes = make(map[ident.RangeID]ident.TopicID, ranges)
+	for _, t := range topics {
+		if !s.owns(t.Name.hash()) {
+			continue
+		}
+		s.ordered = append(s.ordered, t)
+		s.byID[t.ID], s.byName[t.Name] = t, t
+		for _, r := range t.Ranges {
+			s.homes[r.ID] = t.ID
+		}
+	}
 }
 
 // ownID is the first id from one on that a vnode may give out.

@@ -30,6 +30,19 @@ func NewCatalog(s *State) *Catalog {
 	return c
 }
 
+// Draft is a copy that takes a Restore or a SplitVnode, which walk a whole vnode, while others still read c. It
+// shares all else with c, and is to take its place.
+func (c *Catalog) Draft() *Catalog {
+	draft := &Catalog{}
+	for v, s := range c.states {
+		if s != nil {
+			draft.states[v] = new(*s)
+		}
+	}
+	draft.look()
+	return draft
+}
+
 // Restore replaces the state of a vnode by that of a snapshot.
 func (c *Catalog) Restore(s *State) {
 	before := c.states[s.vnode]

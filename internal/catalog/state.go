@@ -172,18 +172,6 @@ func (s *State) remove(t *Topic) {
 	if i, found := s.search(t.Name); found {
 		s.ordered = slices.Delete(s.ordered, i, i+1)
 	}
-	s.unindex(t)
-}
-
-// index has t and its ranges found by their ids and its name, and unindex ends that.
-func (s *State) index(t *Topic) {
-	s.byID[t.ID], s.byName[t.Name] = t, t
-	for _, r := range t.Ranges {
-		s.homes[r.ID] = t.ID
-	}
-}
-
-func (s *State) unindex(t *Topic) {
 	delete(s.byID, t.ID)
 	delete(s.byName, t.Name)
 	for _, r := range t.Ranges {

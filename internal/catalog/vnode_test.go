@@ -107,6 +107,17 @@ func TestSnapshotsOfVnodesComeInAnyOrder(t *testing.T) {
 	})
 }
 
+func TestASplitOfADraftLeavesTheCatalogToItsReaders(t *testing.T) {
+	c := lostNode(t)
+	routed(t, c, DeleteTopic{Topic: numbered(1)})
+	before := [][][]byte{snapshot(c.State(0)), snapshot(c.State(1))}
+	grow(t, c.Draft(), 8)
+	for v, s := range c.Vnodes() {
+		equal(t, s.Check(), nil)
+		equal(t, snapshot(s), before[v])
+	}
+}
+
 func TestOneVnodeTakesTheCommandsOfAName(t *testing.T) {
 	c := grow(t, NewCatalog(New()), 4)
 	create := createNumbered(1, 0)

@@ -21,10 +21,17 @@ type shards struct {
 
 func (s *shards) machine(id consensus.GroupID) Machine { return machine{s, VnodeOf(id)} }
 
-func (s *shards) set(state *catalog.State) {
+// replace makes a change that takes long beside the readers: each fetch is one.
+func (s *shards) replace(change func(*catalog.Catalog)) {
+	draft := s.catalog.Draft()
+	change(draft)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.catalog.Restore(state)
+	s.catalog = draft
+}
+
+func (s *shards) set(state *catalog.State) {
+	s.replace(func(c *catalog.Catalog) { c.Restore(state) })
 }
 
 // adopt takes the state of a log of before Raft.
@@ -68,9 +75,14 @@ func (m machine) Apply(command []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.mu.Lock()
-	res, err := m.catalog.Apply(m.vnode, cmd)
-	m.mu.Unlock()
+	var res catalog.Result
+	if _, splits := cmd.(catalog.SplitVnode); splits {
+		m.replace(func(c *catalog.Catalog) { res, err = c.Apply(m.vnode, cmd) })
+	} else {
+		m.mu.Lock()
+		res, err = m.catalog.Apply(m.vnode, cmd)
+		m.mu.Unlock()
+	}
 	if err == nil && !res.Repeated {
 		change := changeBy(cmd, res)
 		if res.Child != nil && res.Child != m.catalog.State(res.Child.Vnode()) {

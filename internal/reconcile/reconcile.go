@@ -91,7 +91,7 @@ func fill(nodes []*catalog.Node, live func(ident.StoreID) bool, l Layout, key ui
 	n := max(len(given), l.Slots)
 	slots := append(make([]ident.StoreID, 0, n), given...)
 	inZone := map[string]int{}
-	var left []candidate
+	left := make([]candidate, 0, len(nodes))
 	for _, node := range nodes {
 		switch {
 		case slices.Contains(given, node.Store):
@@ -121,10 +121,10 @@ func fill(nodes []*catalog.Node, live func(ident.StoreID) bool, l Layout, key ui
 func pick(left []candidate, inZone map[string]int, newZone bool) int {
 	best := -1
 	for i := range left {
-		if newZone && (left[i].zone == "" || inZone[left[i].zone] > 0) {
+		if left[i].chosen = inZone[left[i].zone]; newZone && (left[i].zone == "" || left[i].chosen > 0) {
 			continue
 		}
-		if best < 0 || left[i].compare(&left[best], inZone) < 0 {
+		if best < 0 || left[i].compare(&left[best]) < 0 {
 			best = i
 		}
 	}
@@ -145,10 +145,12 @@ type candidate struct {
 	zone  string
 	dead  bool
 	score uint64
+	// chosen counts the slots of its zone.
+	chosen int
 }
 
-// compare says which of two goes first, when so many of each zone are chosen.
-func (c *candidate) compare(d *candidate, inZone map[string]int) int {
+// compare says which of two goes first.
+func (c *candidate) compare(d *candidate) int {
 	if c.dead != d.dead {
 		if d.dead {
 			return -1
@@ -156,7 +158,7 @@ func (c *candidate) compare(d *candidate, inZone map[string]int) int {
 		return 1
 	}
 	return cmp.Or(
-		cmp.Compare(inZone[c.zone], inZone[d.zone]),
+		cmp.Compare(c.chosen, d.chosen),
 		cmp.Compare(d.score, c.score),
 		slices.Compare(c.store[:], d.store[:]),
 	)
