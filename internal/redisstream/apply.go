@@ -89,12 +89,12 @@ func (s *Stream) add(id ID, e Entry) {
 	if id.Compare(s.Last) <= 0 {
 		return
 	}
-	s.head()
-	s.undo = append(s.undo, func() {
-		if e, had := s.entries.remove(id); had {
-			s.bytes -= len(e.Fields)
-		}
-	})
+	// Entries that are added one after the other are taken back together.
+	if s.adding == 0 || s.adding != len(s.undo) {
+		s.head()
+		s.undo = append(s.undo, func() { s.entries.cut(id, func(e *Entry) { s.bytes -= len(e.Fields) }) })
+		s.adding = len(s.undo)
+	}
 	s.Exists, s.Last = true, id
 	s.Added++
 	s.bytes += len(e.Fields)

@@ -164,7 +164,7 @@ func (e *Event) Record(key []byte, now time.Time) record.Record {
 	r := record.Record{Key: key, Time: now, Value: e.Fields}
 	name := []byte(e.Name)
 	if e.Name == "" {
-		name = e.ID.Append(nil)
+		name = e.ID.Append(make([]byte, 0, 24))
 		if value, ok := plain(e.Fields); ok {
 			r.Value = value
 		} else {
@@ -194,6 +194,11 @@ var plainBegin = []byte("*2\r\n$5\r\n" + valueField + "\r\n")
 
 // AppendStrings writes strings as an array of the protocol of Redis.
 func AppendStrings(b []byte, list ...[]byte) []byte {
+	size := len("*10\r\n")
+	for _, s := range list {
+		size += len(s) + len("$100\r\n\r\n")
+	}
+	b = slices.Grow(b, size)
 	b = append(strconv.AppendInt(append(b, '*'), int64(len(list)), 10), '\r', '\n')
 	for _, s := range list {
 		b = append(strconv.AppendInt(append(b, '$'), int64(len(s)), 10), '\r', '\n')

@@ -24,7 +24,12 @@ func (s *sorted[T]) len() int { return len(s.slots) - s.holes }
 
 // from is the place of the first id that is not before id.
 func (s *sorted[T]) from(id ID) int {
-	return sort.Search(len(s.slots), func(i int) bool { return s.slots[i].id.Compare(id) >= 0 })
+	// Most are near the end: it looks there first, in steps that double.
+	low, high := len(s.slots), len(s.slots)
+	for step := 1; low > 0 && s.slots[low-1].id.Compare(id) >= 0; step *= 2 {
+		low, high = max(low-step, 0), low-1
+	}
+	return low + sort.Search(high-low, func(i int) bool { return s.slots[low+i].id.Compare(id) >= 0 })
 }
 
 // get finds the value of an id. It is valid until the next change.
@@ -46,6 +51,9 @@ func (s *sorted[T]) put(id ID, v T) {
 		s.slots[i] = slot[T]{id: id, value: v}
 		return
 	}
+	if len(s.slots) == cap(s.slots) { // by half: the usual quarter copies a long stream five times
+		s.slots = slices.Grow(s.slots, len(s.slots)/2)
+	}
 	s.slots = slices.Insert(s.slots, i, slot[T]{id: id, value: v})
 	s.begin = min(s.begin, i)
 }
@@ -66,6 +74,19 @@ func (s *sorted[T]) remove(id ID) (v T, had bool) {
 		s.begin++
 	}
 	return v, true
+}
+
+// cut removes the values from an id on, and calls f for each.
+func (s *sorted[T]) cut(from ID, f func(*T)) {
+	at := s.from(from)
+	for i := at; i < len(s.slots); i++ {
+		if s.slots[i].hole {
+			s.holes--
+		} else {
+			f(&s.slots[i].value)
+		}
+	}
+	s.slots, s.begin = slices.Delete(s.slots, at, len(s.slots)), min(s.begin, at)
 }
 
 // each calls f for the values from one id to another, both included, until it says false.

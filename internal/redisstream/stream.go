@@ -20,6 +20,8 @@ type Stream struct {
 	groups  map[string]*Group
 	// undo takes the events since the last Keep back, the last one first.
 	undo []func()
+	// adding is how long undo was when it last got a step that takes entries back.
+	adding int
 	// bytes are those of the entries in memory, forgotten is before which none are.
 	bytes     int
 	forgotten ID
@@ -118,7 +120,7 @@ func (g *Group) Consumers() map[string]*Consumer { return g.consumers }
 // Keep makes the events since the last one final.
 func (s *Stream) Keep() {
 	clear(s.undo)
-	s.undo = s.undo[:0]
+	s.undo, s.adding = s.undo[:0], 0
 }
 
 // Undo takes them back.
