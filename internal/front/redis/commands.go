@@ -266,11 +266,15 @@ func (c *conn) now(o *op) bool {
 	if o.call.command.does != reads || o.strings == "" || c.left.Load() > 1 && c.db.lanes.busy(o.args[1]) {
 		return false
 	}
-	v, ok := c.s.broker.ReadKeyNow(keys.KeyRead{Topic: o.strings, Key: o.key})
+	v, ok := c.s.broker.ReadKeyNow(keys.KeyRead{Topic: o.strings, Key: o.key, NoVersion: true})
 	if !ok || !v.Found && !c.s.streams.surelyNone(&o.home) {
 		return false
 	}
-	o.apply(o, &value{found: v.Found, bytes: v.Value, expiry: v.Expiry, now: c.s.broker.Now()})
+	if c.read = (value{found: v.Found, bytes: v.Value, expiry: v.Expiry}); v.Expiry != 0 {
+		c.read.now = c.s.broker.Now()
+	}
+	o.apply(o, &c.read)
+	c.read.bytes = nil
 	return true
 }
 

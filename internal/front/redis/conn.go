@@ -54,6 +54,8 @@ type conn struct {
 	// left counts what has to end before the round may be answered; answered gets a token then.
 	left     atomic.Int32
 	answered chan struct{}
+	// read is the value of a command that is answered at once.
+	read value
 	// size and reads are what the round has so far.
 	size, reads int
 	out         []byte

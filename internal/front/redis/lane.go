@@ -126,9 +126,9 @@ func (at *lane) run() {
 
 // look reads what the key has, and applies the commands to that.
 func (at *lane) look() {
-	of := at.running[0].home
+	of := &at.running[0].home
 	q := keys.KeyRead{Topic: of.strings, Key: of.key}
-	if v, ok := at.all.broker.ReadKeyNow(q); ok && (v.Found || at.all.streams.surelyNone(&of)) {
+	if v, ok := at.all.broker.ReadKeyNow(q); ok && (v.Found || at.all.streams.surelyNone(of)) {
 		at.read(&v, false)
 		return
 	}
@@ -138,7 +138,7 @@ func (at *lane) look() {
 		v, err := at.all.broker.ReadKey(ctx, q)
 		stream := false
 		if err == nil && !v.Found {
-			stream, err = at.all.streams.exists(ctx, &of)
+			stream, err = at.all.streams.exists(ctx, of)
 		}
 		if err != nil {
 			at.fail(err)
@@ -162,9 +162,9 @@ func (at *lane) read(v *keys.KeyValue, stream bool) {
 // apply applies the commands. Fresh says that the value was read for them: without that, who only reads would be
 // told what another broker may have changed.
 func (at *lane) apply(fresh bool) {
-	v := value{}
-	if at.known {
-		v = at.value
+	v := &at.next
+	if *v = (value{}); at.known {
+		*v = at.value
 	}
 	v.now, v.changed = at.all.broker.Now(), false
 	for _, o := range at.running {
@@ -176,11 +176,11 @@ func (at *lane) apply(fresh bool) {
 			o.out.fail(errWrongType)
 			continue
 		}
-		o.apply(o, &v)
+		o.apply(o, v)
 	}
 	switch {
 	case v.changed:
-		at.write(&v)
+		at.write()
 	case fresh || !at.known:
 		at.answer()
 	default:
@@ -189,8 +189,8 @@ func (at *lane) apply(fresh bool) {
 }
 
 // write stores what the commands have made of the value.
-func (at *lane) write(v *value) {
-	w := &at.change.KeyWrite
+func (at *lane) write() {
+	v, w := &at.next, &at.change.KeyWrite
 	*w = leader.KeyWrite{Topic: at.running[0].strings, Key: at.running[0].key, Change: leader.KeyDelete}
 	if at.known {
 		w.IfVersion, w.IfAbsent = at.version, at.version == ""
@@ -205,8 +205,7 @@ func (at *lane) write(v *value) {
 			w.TTL = ttlUntil(v.expiry, v.now)
 		}
 	}
-	at.next = *v
-	at.next.stream = false
+	v.stream = false
 	at.replaces = v.found && (!at.known || at.value.stream) && at.all.streams.mayHave(&at.running[0].home)
 	at.all.writer.write(&at.change)
 }

@@ -186,6 +186,14 @@ func printable(c byte) string {
 // number reads the number of a line that begins with its type.
 func (r *reader) number(line, what string) (n int, ok bool, err error) {
 	rest := r.buf[r.start+r.at : r.end]
+	for i := 1; i < min(len(rest)-1, 6); i++ { // as nearly all are
+		if c := rest[i]; c == '\r' && i > 1 {
+			r.at += i + 2
+			return n, true, nil
+		} else if n = 10*n + int(c-'0'); c < '0' || c > '9' {
+			break
+		}
+	}
 	i := bytes.IndexByte(rest, '\r')
 	if i < 0 || i+1 == len(rest) {
 		if len(rest) > maxInline {

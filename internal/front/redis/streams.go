@@ -115,15 +115,15 @@ func newStreams(b Broker, w *writer, serving context.Context) *streams {
 
 // at gives the queue of a stream.
 func (s *streams) at(topic string, key []byte) *streamKey {
-	name := topic + "\x00" + string(key)
+	var room [128]byte
+	name := append(append(append(room[:0], topic...), 0), key...)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	k := s.keys[name]
+	k := s.keys[string(name)]
 	if k == nil {
-		k = &streamKey{all: s, topic: topic, key: []byte(name)[len(topic)+1:], news: make(chan struct{})}
-		s.keys[name] = k
+		k = &streamKey{all: s, topic: topic, key: append([]byte{}, key...), news: make(chan struct{})}
+		s.keys[string(name)] = k
 	}
-	k.used = time.Now()
 	return k
 }
 
@@ -152,7 +152,7 @@ func (k *streamKey) run() {
 	for {
 		k.mu.Lock()
 		ops := k.waiting
-		k.waiting = nil
+		k.waiting, k.used = nil, time.Now()
 		if k.running = len(ops) > 0; !k.running {
 			k.mu.Unlock()
 			break
@@ -266,6 +266,8 @@ func (k *streamKey) apply(ops []*streamOp) (n int, events []redisstream.Event) {
 	if !k.state.Exists {
 		taken = k.isString()
 	}
+	var t turn
+	events = make([]redisstream.Event, 0, min(len(ops), maxEvents))
 	for n < len(ops) && len(events) < maxEvents && size < maxEventBytes {
 		o := ops[n]
 		n++
@@ -274,7 +276,7 @@ func (k *streamKey) apply(ops []*streamOp) (n int, events []redisstream.Event) {
 			o.out.fault(taken)
 			continue
 		}
-		t := turn{Stream: &k.state, streamOp: o, key: k, now: now, events: events}
+		t = turn{Stream: &k.state, streamOp: o, key: k, now: now, events: events}
 		o.run(&t)
 		for i := range t.events[len(events):] {
 			size += len(t.events[len(events)+i].Fields)
