@@ -3,7 +3,6 @@ package keys
 import (
 	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/leader"
-	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/tasks"
 	"github.com/quirelog/quire/internal/topics"
 )
@@ -63,8 +62,8 @@ func (k *Keys) wrote(r *topics.Range, writes []*leader.GroupWrite, res leader.Re
 	k.values.mu.Lock()
 	for _, w := range writes {
 		if err == nil && w.Change == leader.KeyPut {
-			place := keytable.Place{Range: r.ID(), Offset: w.Version.Offset}
-			k.values.keep(keyspace.PositionOf(w.Key), place, &KeyValue{Value: w.Value, Expiry: w.Expiry, Written: res.AppendTime})
+			id := valueOf(r.Topic(), keyspace.PositionOf(w.Key), w.Version)
+			k.values.keep(id, &KeyValue{Value: w.Value, Expiry: w.Expiry, Written: res.AppendTime})
 		}
 	}
 	k.values.mu.Unlock()

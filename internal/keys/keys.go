@@ -157,7 +157,7 @@ func (k *Keys) ReadKeyNow(q KeyRead) (KeyValue, bool) {
 	case !f.Found:
 		return v, true
 	}
-	ok := k.values.get(at, f.Place, &v)
+	ok := k.values.get(valueOf(t, at, f.Version), &v)
 	if ok && !q.NoVersion {
 		v.Version = f.Version.String()
 	}
@@ -240,7 +240,7 @@ func (k *Keys) readHere(ctx context.Context, r *topics.Range, key []byte, versio
 		return v, false, nil
 	}
 	if err == nil && v.Found && version.Epoch == 0 {
-		k.values.put(keyspace.PositionOf(key), f.Place, &v)
+		k.values.put(valueOf(r.Topic(), keyspace.PositionOf(key), f.Version), &v)
 	}
 	return v, true, err
 }

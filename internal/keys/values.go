@@ -8,9 +8,10 @@ import (
 
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/reading/keytable"
+	"github.com/quirelog/quire/internal/topics"
 )
 
-// values are those of caches that were written or read lately. Each is kept with its place, which names one
+// values are those of caches that were written or read lately. Each is kept with an id that names one
 // record for ever, so that nothing in here is ever out of date.
 //
 // They stand one behind the other in chunks, of which the oldest goes first, and a hash table has the newest of
@@ -26,6 +27,15 @@ type values struct {
 	bytes   int64
 }
 
+// valueID names a record, also after compaction has moved it: keys of one position are in the same ranges, and
+// have no version in common.
+type valueID [4]uint64
+
+func valueOf(t *topics.Topic, key ident.Position, v keytable.Version) valueID {
+	topic := t.ID() // which is drawn at random
+	return valueID{binary.LittleEndian.Uint64(topic[:]), uint64(key), uint64(v.Epoch), uint64(v.Offset)}
+}
+
 // bucket is one line of the processor's cache. A new key takes the slot of the oldest value.
 type bucket [8]slot
 
@@ -38,18 +48,18 @@ type slot struct {
 
 const (
 	chunkBytes = 1 << 16
-	// valueHead stands before a value: its range, offset, expiry and time with 8 bytes each, and its length with 4.
-	valueHead = 36
+	// valueHead stands before a value: its id, its expiry and time with 8 bytes each, and its length with 4.
+	valueHead = 52
 	// bucketBytes is for how much of the limit there is a bucket, which takes a sixteenth of that.
 	bucketBytes = 1 << 10
 )
 
 // find gives the slot that a key has, or is to have, and its tag.
-func (c *values) find(key ident.Position, p keytable.Place) (*slot, uint16) {
+func (c *values) find(id valueID) (*slot, uint16) {
 	if c.buckets == nil || c.dropped > math.MaxUint32/2 {
 		c.buckets, c.chunks, c.dropped, c.bytes = make([]bucket, c.limit/bucketBytes+1), nil, 0, c.limit/16
 	}
-	hash := (uint64(key) + uint64(p.Range)) * 0x9e3779b97f4a7c15 // the keys of a range have their high bits in common
+	hash := (id[0] + id[1]) * 0x9e3779b97f4a7c15 // the keys of a range have their high bits in common
 	b, tag := &c.buckets[hash>>32*uint64(len(c.buckets))>>32], uint16(hash>>16)
 	oldest := &b[0]
 	for i := range b {
@@ -62,47 +72,49 @@ func (c *values) find(key ident.Position, p keytable.Place) (*slot, uint16) {
 	return oldest, tag
 }
 
-// get fills in the value at a place, with its times. Its bytes are not to be changed.
-func (c *values) get(key ident.Position, p keytable.Place, v *KeyValue) bool {
+// get fills in a value with its times. Its bytes are not to be changed.
+func (c *values) get(id valueID, v *KeyValue) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s, _ := c.find(key, p)
+	s, _ := c.find(id)
 	if s.chunk <= c.dropped {
 		return false
 	}
 	chunk := int(s.chunk - c.dropped - 1)
 	b, le := c.chunks[chunk][s.offset:], binary.LittleEndian
-	if le.Uint64(b) != uint64(p.Range) || le.Uint64(b[8:]) != uint64(p.Offset) {
+	if id != (valueID{le.Uint64(b), le.Uint64(b[8:]), le.Uint64(b[16:]), le.Uint64(b[24:])}) {
 		return false
 	}
-	v.Found, v.Expiry, v.Written = true, ident.Timestamp(le.Uint64(b[16:])), ident.Timestamp(le.Uint64(b[24:]))
-	v.Value = slices.Clip(b[valueHead:][:le.Uint32(b[32:])])
+	v.Found, v.Expiry, v.Written = true, ident.Timestamp(le.Uint64(b[32:])), ident.Timestamp(le.Uint64(b[40:]))
+	v.Value = slices.Clip(b[valueHead:][:le.Uint32(b[48:])])
 	if c.bytes > c.limit*3/4 && chunk < len(c.chunks)/4 { // it would go soon
-		c.keep(key, p, v)
+		c.keep(id, v)
 	}
 	return true
 }
 
 // put keeps a copy of a value.
-func (c *values) put(key ident.Position, p keytable.Place, v *KeyValue) {
+func (c *values) put(id valueID, v *KeyValue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.keep(key, p, v)
+	c.keep(id, v)
 }
 
-func (c *values) keep(key ident.Position, p keytable.Place, v *KeyValue) {
+func (c *values) keep(id valueID, v *KeyValue) {
 	size := valueHead + len(v.Value)
 	if int64(size) > c.limit/8 {
 		return
 	}
-	s, tag := c.find(key, p)
+	s, tag := c.find(id)
 	if n := len(c.chunks); n == 0 || len(c.chunks[n-1])+size > cap(c.chunks[n-1]) {
 		c.addChunk(max(size, int(min(chunkBytes, c.limit/8))))
 	}
 	last := &c.chunks[len(c.chunks)-1]
 	*s = slot{chunk: c.dropped + uint32(len(c.chunks)), offset: uint16(len(*last)), tag: tag}
 	b, le := *last, binary.LittleEndian
-	b = le.AppendUint64(le.AppendUint64(b, uint64(p.Range)), uint64(p.Offset))
+	for _, n := range id {
+		b = le.AppendUint64(b, n)
+	}
 	b = le.AppendUint64(le.AppendUint64(b, uint64(v.Expiry)), uint64(v.Written))
 	*last = append(le.AppendUint32(b, uint32(len(v.Value))), v.Value...)
 }

@@ -8,24 +8,19 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-func TestAValueThatIsKeptIsThatOfItsPlace(t *testing.T) {
+func TestAValueThatIsKeptIsThatOfItsRecord(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := values{limit: rapid.SampledFrom([]int64{1, 500, 20_000, 1 << 20}).Draw(t, "limit")}
 		var written []KeyValue
-		at := func(i int) (ident.Position, keytable.Place) {
-			return ident.Position(i % 20), keytable.Place{Range: ident.RangeID(i % 2), Offset: ident.Offset(i / 2)}
-		}
+		id := func(i int) valueID { return valueID{uint64(i % 2), uint64(i / 2 % 10), 1, uint64(i / 20)} }
 		for i, size := range rapid.SliceOfN(rapid.SampledFrom([]int{0, 1, 900, chunkBytes - valueHead, 100_000}), 1, 200).Draw(t, "sizes") {
 			written = append(written, KeyValue{Found: true, Value: bytes.Repeat([]byte{byte(i)}, size), Expiry: ident.Timestamp(i), Written: 7})
-			key, place := at(i)
-			c.put(key, place, &written[i])
+			c.put(id(i), &written[i])
 			for _, j := range []int{i, i / 2} {
 				var v KeyValue
-				key, place := at(j)
-				if found := c.get(key, place, &v); found && !reflect.DeepEqual(v, written[j]) || !found && j == i && int64(valueHead+size) <= c.limit/8 {
+				if found := c.get(id(j), &v); found && !reflect.DeepEqual(v, written[j]) || !found && j == i && int64(valueHead+size) <= c.limit/8 {
 					t.Fatalf("value %d of %d: found %v with %d bytes", j, i, found, len(v.Value))
 				}
 			}
@@ -43,12 +38,12 @@ func TestAValueThatIsKeptIsThatOfItsPlace(t *testing.T) {
 func TestAValueThatIsReadStays(t *testing.T) {
 	c, v := values{limit: 1 << 20}, KeyValue{Value: make([]byte, 1000)}
 	for i := range 10_000 {
-		c.put(ident.Position(i), keytable.Place{Offset: ident.Offset(i)}, &v)
-		if !c.get(0, keytable.Place{}, new(KeyValue)) {
+		c.put(valueID{1: uint64(i)}, &v)
+		if !c.get(valueID{}, new(KeyValue)) {
 			t.Fatalf("it is gone after %d others", i)
 		}
 	}
-	if c.get(1, keytable.Place{Offset: 1}, &v) {
+	if c.get(valueID{1: 1}, &v) {
 		t.Error("one that nobody reads is still there")
 	}
 }
