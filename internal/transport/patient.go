@@ -29,6 +29,11 @@ type Patient struct {
 	// held gathers what is written while holding.
 	held    []byte
 	holding bool
+
+	// unread is what was read ahead, in a borrowed buffer. flowing: the last read got all that it had room for.
+	ahead   *[heldSize]byte
+	unread  []byte
+	flowing bool
 }
 
 // PatientOf is what lies below a connection that Listen has accepted or a client has made, nil if it is not TLS.
@@ -39,6 +44,26 @@ func PatientOf(nc net.Conn) *Patient {
 	}
 	p, _ := c.NetConn().(*Patient)
 	return p
+}
+
+// Read reads ahead while much comes: TLS asks for one record at a time, and a call for each costs more than a copy.
+func (p *Patient) Read(b []byte) (n int, err error) {
+	if p.ahead == nil && !p.flowing {
+		n, err = p.Conn.Read(b)
+		p.flowing = n == len(b) && n >= 8<<10
+		return n, err
+	}
+	if p.ahead == nil {
+		p.ahead = heldBuffers.Get().(*[heldSize]byte)
+		n, err = p.Conn.Read(p.ahead[:])
+		p.unread, p.flowing = p.ahead[:n], n == heldSize
+	}
+	n = copy(b, p.unread)
+	if p.unread = p.unread[n:]; len(p.unread) == 0 {
+		heldBuffers.Put(p.ahead)
+		p.ahead, p.unread = nil, nil
+	}
+	return n, err
 }
 
 // SetWriteDeadline sets one that ends a write for good.

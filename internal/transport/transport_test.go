@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -378,5 +379,30 @@ func TestWhoeverIsRefusedAgainAndAgainGetsFewHandshakes(t *testing.T) {
 	}
 	if len(slow.hosts) > maxThrottled {
 		t.Errorf("%d hosts are remembered", len(slow.hosts))
+	}
+}
+
+// countedConn has bytes that have all come already.
+type countedConn struct {
+	net.Conn
+	rest  *bytes.Reader
+	reads int
+}
+
+func (c *countedConn) Read(b []byte) (int, error) {
+	c.reads++
+	return c.rest.Read(b)
+}
+
+func TestManyRecordsAreReadWithFewCalls(t *testing.T) {
+	want := bytes.Repeat([]byte("0123456"), 150_000)
+	nc := &countedConn{rest: bytes.NewReader(want)}
+	p := &Patient{Conn: nc}
+	var got bytes.Buffer
+	if _, err := io.CopyBuffer(struct{ io.Writer }{&got}, p, make([]byte, 16<<10)); err != nil || !bytes.Equal(got.Bytes(), want) {
+		t.Fatalf("%d bytes of %d: %v", got.Len(), len(want), err)
+	}
+	if nc.reads > 12 || p.ahead != nil {
+		t.Errorf("%d calls for 65 records; a buffer is kept: %v", nc.reads, p.ahead != nil)
 	}
 }
