@@ -152,6 +152,7 @@ type queueInfo struct {
 	Missed   uint64            `json:"missed"`
 	Oldest   float64           `json:"oldest_seconds"`
 	Settings map[string]string `json:"settings"`
+	Brokers  []string          `json:"brokers,omitempty"`
 }
 
 func (q *request) describeQueue() error {
@@ -161,7 +162,7 @@ func (q *request) describeQueue() error {
 	if err != nil {
 		return err
 	}
-	return q.tell(queueInfo{d.Depth, d.InFlight, d.Delayed, d.Dead, d.Missed, since(d.OldestUs), named(d.GetSettings().GetValues())})
+	return q.tell(queueInfo{d.Depth, d.InFlight, d.Delayed, d.Dead, d.Missed, since(d.OldestUs), named(d.GetSettings().GetValues()), d.Brokers})
 }
 
 // changes are settings that are to be changed.
