@@ -82,7 +82,7 @@ func shapes() []shape {
 				s.Subscribers > 0 && s.Rate > 0 && s.Duration > 0 && s.Payload > MinPayload
 		}},
 		{name: Vnodes, run: (*run).vnodes, alone: true, defaults: func(s *Settings) {
-			s.Nodes, s.Topics, s.Connections, s.Duration = 3, 20_000, 3, 2*time.Second
+			s.Nodes, s.Topics, s.Connections, s.Duration = 3, 20_000, 3, 3*time.Second
 		}, needs: func(s *Settings) (string, bool) {
 			return "--topics of 8 to 24000, since more split a vnode by themselves", s.Topics >= usedTopics && s.Topics <= 24_000
 		}},

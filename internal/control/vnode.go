@@ -3,12 +3,14 @@ package control
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/consensus"
 	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/tasks"
 )
 
 // Vnode is the Raft group of one vnode, as this store sees it.
@@ -81,9 +83,12 @@ func (v Vnode) Follow(ctx context.Context) error {
 		if v.c.View(func(all *catalog.Catalog) { due = all.Due(v.Number) }); due == nil {
 			return nil
 		}
+		began := time.Now()
 		if _, err := v.c.Propose(ctx, due); err != nil {
 			return fmt.Errorf("vnode %d: %w", v.Number, err)
 		}
+		// A split is work for every node. Clients get most of the time.
+		tasks.Pause(ctx, min(8*time.Since(began), time.Second))
 	}
 }
 
