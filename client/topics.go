@@ -1,8 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"iter"
+	"maps"
 	"time"
 
 	"github.com/quirelog/quire/internal/ident"
@@ -142,7 +144,7 @@ func (c *Client) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic
 			var resp quirev1.ListTopicsResponse
 			_, err := c.do(ctx, call{
 				typ:   wire.TypeListTopicsRequest,
-				req:   &quirev1.ListTopicsRequest{Internal: l.internal, After: after, Limit: topicsAtATime},
+				req:   &quirev1.ListTopicsRequest{Internal: l.internal, After: after, Limit: topicsAtATime, SharedSettings: true},
 				want:  wire.TypeListTopicsResponse,
 				resp:  &resp,
 				again: always,
@@ -152,8 +154,12 @@ func (c *Client) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic
 				yield(Topic{}, err)
 				return
 			}
+			var settings *quirev1.TopicSettings
 			for _, t := range resp.Topics {
-				if !yield(topicOf(t), nil) {
+				settings = cmp.Or(t.Settings, settings)
+				topic := topicOf(t)
+				topic.Settings = maps.Clone(settings.GetValues())
+				if !yield(topic, nil) {
 					return
 				}
 				after = t.Name

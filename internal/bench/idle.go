@@ -17,6 +17,8 @@ type TopicsTimes struct {
 	ListP99     float64 `json:"list_page_p99_us"`
 	// Idle is what part of a core the broker takes while nobody uses the topics.
 	Idle float64 `json:"idle_cores"`
+	// BusyMemory is what it has resident when all were just written.
+	BusyMemory uint64 `json:"memory_after_work_bytes"`
 	// StartMemory is what it has resident after a start.
 	StartMemory uint64 `json:"memory_after_start_bytes"`
 	// Stopped and Killed are how long a start takes after a stop and after kill -9.
@@ -44,7 +46,13 @@ func (r *run) idleTopics(ctx context.Context) error {
 		return err
 	}
 	took, times := time.Since(began), &TopicsTimes{}
-	if err := r.probeTopics(ctx, times, write); err != nil {
+	busy, err := scrape(ctx, r.meters)
+	if err != nil {
+		return err
+	}
+	times.BusyMemory = uint64(busy[meterMemory])
+	tasks.Pause(ctx, 2*idleFor) // until it has come to rest
+	if err := r.probeTopics(ctx, times); err != nil {
 		return err
 	}
 	r.tell("waiting")
@@ -68,49 +76,41 @@ func (r *run) idleTopics(ctx context.Context) error {
 	return r.restartTopics(ctx, times)
 }
 
-// probeTopics times requests, one after the other. What it creates anew gets its record by write.
-func (r *run) probeTopics(ctx context.Context, times *TopicsTimes, write func(context.Context, string) error) error {
+// probeTopics times requests, one after the other.
+func (r *run) probeTopics(ctx context.Context, times *TopicsTimes) error {
 	c := r.clients[0]
-	nothing := func(context.Context, string) error { return nil }
-	probe := func(what string, before, f, after func(context.Context, string) error) (float64, error) {
-		r.tell("timing %s", what)
+	for _, probe := range []struct {
+		what string
+		p99  *float64
+		ask  func(name string) error
+	}{
+		{"descriptions", &times.DescribeP99, func(name string) error {
+			_, err := c.DescribeTopic(ctx, name)
+			return err
+		}},
+		{"pages of a listing", &times.ListP99, func(string) error {
+			for _, err := range c.Topics(ctx) {
+				return err // the first one comes with its page
+			}
+			return nil
+		}},
+		{"creations", &times.CreateP99, func(name string) error {
+			_, err := c.CreateTopic(ctx, name+"-more", client.TopicConfig{Settings: map[string]string{"fsync": r.Fsync}})
+			return err
+		}},
+	} {
+		r.tell("timing %s", probe.what)
 		l := NewLatencies()
 		for i := range topicProbes {
-			name := r.names[i*len(r.names)/topicProbes]
-			if err := before(ctx, name); err != nil {
-				return 0, err
-			}
 			began := time.Now()
-			if err := f(ctx, name); err != nil {
-				return 0, err
+			if err := probe.ask(r.names[i*len(r.names)/topicProbes]); err != nil {
+				return err
 			}
 			l.Add(0, time.Since(began))
-			if err := after(ctx, name); err != nil {
-				return 0, err
-			}
 		}
-		return l.Quantiles().P99, nil
+		*probe.p99 = l.Quantiles().P99
 	}
-	var err error
-	if times.DescribeP99, err = probe("descriptions", nothing, func(ctx context.Context, name string) error {
-		_, err := c.DescribeTopic(ctx, name)
-		return err
-	}, nothing); err != nil {
-		return err
-	}
-	if times.ListP99, err = probe("pages of a listing", nothing, func(ctx context.Context, _ string) error {
-		for _, err := range c.Topics(ctx) {
-			return err // the first one comes with its page
-		}
-		return nil
-	}, nothing); err != nil {
-		return err
-	}
-	times.CreateP99, err = probe("creations", c.DeleteTopic, func(ctx context.Context, name string) error {
-		_, err := c.CreateTopic(ctx, name, client.TopicConfig{Settings: map[string]string{"fsync": r.Fsync}})
-		return err
-	}, write)
-	return err
+	return nil
 }
 
 // restartTopics starts the broker after a stop, and after a kill.

@@ -93,7 +93,9 @@ func (f Fsync) String() string {
 }
 
 // DefaultSettings are the settings of a topic for which nothing was said.
-func DefaultSettings() Settings {
+func DefaultSettings() Settings { return defaultSettings }
+
+var defaultSettings = func() Settings {
 	var s Settings
 	for i := range settingsTable {
 		row := &settingsTable[i]
@@ -102,7 +104,7 @@ func DefaultSettings() Settings {
 		}
 	}
 	return s
-}
+}()
 
 // ParseSettings is DefaultSettings with the changes that values name.
 func ParseSettings(values map[string]string) (Settings, error) {
@@ -148,6 +150,9 @@ func (s Settings) spreadsAs(t Settings) bool {
 
 // Check says whether every setting is within its bounds.
 func (s Settings) Check() error {
+	if s == DefaultSettings() { // as those of most topics are, which a start checks
+		return nil
+	}
 	for i := range settingsTable {
 		row := &settingsTable[i]
 		text, scratch := row.get(&s), s

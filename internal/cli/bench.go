@@ -343,7 +343,7 @@ func (a *app) printBench(r *bench.Result) error {
 	if t := r.TopicsTimes; t != nil {
 		rows = append(rows,
 			[]string{"requests, p99", fmt.Sprintf("create %s, describe %s, list a page %s", us(t.CreateP99), us(t.DescribeP99), us(t.ListP99))},
-			[]string{"at rest", fmt.Sprintf("%.1f%% of a core", 100*t.Idle)},
+			[]string{"at rest", fmt.Sprintf("%.1f%% of a core; %.1f MiB when all were just written", 100*t.Idle, float64(t.BusyMemory)/(1<<20))},
 			[]string{"next start", fmt.Sprintf("%s after a stop, %s after kill -9, then %.1f MiB", us(t.Stopped), us(t.Killed), float64(t.StartMemory)/(1<<20))})
 	}
 	if t := r.RecoveryTimes; t != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -65,6 +66,11 @@ func (a *app) serve(ctx context.Context, cfg serveConfig) error {
 	if cfg.insecure {
 		log.exposed(cfg.listen, cfg.http, cfg.redis)
 	}
+	serving, served := context.WithCancel(ctx)
+	var releasing sync.WaitGroup
+	defer releasing.Wait()
+	defer served()
+	releasing.Go(func() { daemon.ReleaseMemory(serving) })
 	err := daemon.Run(ctx, daemon.Config{
 		Node:      node.Config{Dir: cfg.data, Log: log.log, Registry: registry},
 		Name:      "quire/" + buildVersion().Version,

@@ -2,7 +2,6 @@ package control
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/batch"
@@ -16,7 +15,7 @@ const logBit ident.SegmentID = 1 << 63
 
 // logSegments lists the store's logs, oldest first.
 func logSegments(store *segment.Store) []segment.Info {
-	return slices.DeleteFunc(store.Segments(), func(i segment.Info) bool { return i.ID&logBit == 0 })
+	return store.SegmentsFrom(logBit)
 }
 
 // segmentLog appends records to one segment. It keeps the tail by itself: when

@@ -41,6 +41,13 @@ func (f *pendings) take(token uint64) (x pending, resting []pending, ok bool) {
 	return x, resting, true
 }
 
+// Shrink gives back memory that an idle range does not need.
+func (r *Range) Shrink() {
+	if len(r.pending) == 0 {
+		r.pending = nil
+	}
+}
+
 // rest answers an append that the log does not get, when what it rests on is committed. With a
 // rule that is not kept it is told at once.
 func (r *Range) rest(p pending, unless rule) {

@@ -104,7 +104,7 @@ func (m *Metrics) Watch(store *segment.Store, topics func() int) {
 		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, f))
 	}
 	gauge("quire_topics", "Topics that this broker serves.", func() float64 { return float64(topics()) })
-	gauge("quire_segments", "Segments in the store.", func() float64 { return float64(len(store.Segments())) })
+	gauge("quire_segments", "Segments in the store.", func() float64 { return float64(store.Len()) })
 	gauge("quire_segment_bytes", "Bytes in the store's segments.", func() float64 {
 		sum := int64(0)
 		for _, s := range store.Segments() {

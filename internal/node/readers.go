@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/catalog"
@@ -150,6 +151,7 @@ func (b *Broker) ListTopics(ctx context.Context, internal bool, after string, li
 	var list []topics.TopicInfo
 	more := false
 	b.control.View(func(s *catalog.Catalog) {
+		list = slices.Grow(list, min(limit, s.Len()))
 		for t := range s.After(from) {
 			if t.Name.IsInternal() && !internal {
 				continue

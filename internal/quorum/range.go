@@ -52,7 +52,7 @@ type Range struct {
 	local    fifo[Message] // to this store itself
 	dirty    bool
 	next     Ready
-	previous Ready
+	previous *Ready // for its memory; nil in an idle range
 }
 
 // Disk is what a store knows of a range when it starts.
@@ -130,7 +130,7 @@ func (r *Range) Resting() bool {
 
 // Shrink gives back memory that an idle range does not need. Nobody uses its last Ready any more.
 func (r *Range) Shrink() {
-	r.previous = Ready{}
+	r.previous = nil
 	if r.next.Empty() {
 		r.next = Ready{}
 	}
@@ -211,14 +211,19 @@ func (r *Range) Ready() Ready {
 			r.dirty = true
 		}
 	}
-	out := r.next
-	p := &r.previous
+	if r.next.Empty() {
+		return Ready{}
+	}
+	if r.previous == nil {
+		r.previous = new(Ready)
+	}
+	out, p := r.next, r.previous
 	clear(p.Writes)
 	clear(p.Messages)
 	r.next = Ready{
 		Writes: p.Writes[:0], Messages: p.Messages[:0], Loads: p.Loads[:0], Results: p.Results[:0],
 		Reads: p.Reads[:0], Incomplete: p.Incomplete[:0], Faults: p.Faults[:0],
 	}
-	r.previous = out
+	*p = out
 	return out
 }

@@ -41,7 +41,7 @@ func openPromises(store *segment.Store, clock func() time.Time) (*promises, erro
 		builder: batch.NewBuilder(batch.Options{Kind: batch.Control}),
 	}
 	var old []ident.SegmentID
-	for _, info := range store.Segments() {
+	for _, info := range store.SegmentsFrom(promiseBit) {
 		if info.ID&promiseBit == 0 || info.ID&^promiseBit >= promiseBit {
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sync/errgroup"
@@ -25,17 +26,17 @@ func (r *recoverer) finish() error {
 	}
 	var mu sync.Mutex
 	workers, ctx := errgroup.WithContext(context.Background())
-	workers.SetLimit(r.s.cfg.SyncWorkers)
-	for _, g := range r.inOrder() {
-		workers.Go(func() error {
-			if ctx.Err() != nil {
-				return nil // another one failed
+	all, next := r.inOrder(), atomic.Int64{}
+	for range r.s.cfg.SyncWorkers {
+		workers.Go(func() (err error) {
+			for i := next.Add(1); i <= int64(len(all)) && err == nil && ctx.Err() == nil; i = next.Add(1) {
+				var kept, torn int64
+				kept, torn, err = r.finishSegment(all[i-1])
+				mu.Lock()
+				r.report.Kept += kept
+				r.report.Torn += torn
+				mu.Unlock()
 			}
-			kept, torn, err := r.finishSegment(g)
-			mu.Lock()
-			defer mu.Unlock()
-			r.report.Kept += kept
-			r.report.Torn += torn
 			return err
 		})
 	}

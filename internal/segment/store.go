@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -335,24 +336,35 @@ func (s *Store) Segment(id ident.SegmentID) (*Segment, bool) {
 }
 
 // Segments lists all segments by their ids.
-func (s *Store) Segments() []Info {
+func (s *Store) Segments() []Info { return s.SegmentsFrom(0) }
+
+// SegmentsFrom lists those from an id on.
+func (s *Store) SegmentsFrom(first ident.SegmentID) []Info {
+	type entry struct {
+		id ident.SegmentID
+		g  *Segment
+	}
+	var all []entry
 	s.mu.Lock()
-	all := make([]*Segment, 0, len(s.segments))
-	for _, g := range s.segments {
-		all = append(all, g)
+	for id, g := range s.segments {
+		if id >= first {
+			all = append(all, entry{id, g})
+		}
 	}
 	s.mu.Unlock()
+	slices.SortFunc(all, func(a, b entry) int { return cmp.Compare(a.id, b.id) })
 	infos := make([]Info, len(all))
-	for i, g := range all {
-		infos[i] = g.Info()
+	for i, e := range all {
+		infos[i] = e.g.Info()
 	}
-	slices.SortFunc(infos, func(a, b Info) int {
-		if a.ID < b.ID {
-			return -1
-		}
-		return 1
-	})
 	return infos
+}
+
+// Len counts the segments.
+func (s *Store) Len() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.segments)
 }
 
 // Delete removes segments for ever, on the word of a committed command. It

@@ -121,8 +121,8 @@ func (b *Base) bury(t *Topic) {
 	t.gone.CompareAndSwap(nil, status.New(status.CursorTopicGone, "topic %q was deleted", t.name.Short()))
 	b.mu.Lock()
 	delete(b.topics, t.id)
-	for name, other := range b.names {
-		if other == t {
+	for _, name := range []string{t.name.Short(), t.name.String()} {
+		if b.names[name] == t {
 			delete(b.names, name)
 		}
 	}

@@ -50,4 +50,5 @@ func (r *Range) settleDown(part *replica.Range, topic *catalog.Topic, nodes uint
 	}
 	r.settled = l
 	part.Shrink()
+	r.Shrink()
 }

@@ -144,8 +144,8 @@ func listTopics(ctx context.Context, b Topics, m *quirev1.ListTopicsRequest) (wi
 	topics, more, err := b.ListTopics(ctx, m.Internal, m.After, limit)
 	answer := &quirev1.ListTopicsResponse{Topics: make([]*quirev1.Topic, len(topics)), More: more}
 	for i := range topics {
-		if i > 0 && topics[i].Settings == topics[i-1].Settings { // as most have
-			answer.Topics[i] = topicWith(&topics[i], answer.Topics[i-1].Settings)
+		if m.SharedSettings && i > 0 && topics[i].Settings == topics[i-1].Settings { // as most have
+			answer.Topics[i] = topicWith(&topics[i], nil)
 		} else {
 			answer.Topics[i] = topicInfo(&topics[i])
 		}

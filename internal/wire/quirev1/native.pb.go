@@ -1081,9 +1081,11 @@ type ListTopicsRequest struct {
 	// Names after this one, in order; empty begins.
 	After string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
 	// At most so many; 0 is 1,000, which is also the most.
-	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	// A topic may come without settings if it has those of the one before it in the answer.
+	SharedSettings bool `protobuf:"varint,4,opt,name=shared_settings,json=sharedSettings,proto3" json:"shared_settings,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListTopicsRequest) Reset() {
@@ -1135,6 +1137,13 @@ func (x *ListTopicsRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *ListTopicsRequest) GetSharedSettings() bool {
+	if x != nil {
+		return x.SharedSettings
+	}
+	return false
 }
 
 type ListTopicsResponse struct {
@@ -7153,11 +7162,12 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x123\n" +
 	"\bsettings\x18\x03 \x01(\v2\x17.quire.v1.TopicSettingsR\bsettings\"<\n" +
 	"\x13CreateTopicResponse\x12%\n" +
-	"\x05topic\x18\x01 \x01(\v2\x0f.quire.v1.TopicR\x05topic\"[\n" +
+	"\x05topic\x18\x01 \x01(\v2\x0f.quire.v1.TopicR\x05topic\"\x84\x01\n" +
 	"\x11ListTopicsRequest\x12\x1a\n" +
 	"\binternal\x18\x01 \x01(\bR\binternal\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"Q\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12'\n" +
+	"\x0fshared_settings\x18\x04 \x01(\bR\x0esharedSettings\"Q\n" +
 	"\x12ListTopicsResponse\x12'\n" +
 	"\x06topics\x18\x01 \x03(\v2\x0f.quire.v1.TopicR\x06topics\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\"*\n" +
