@@ -23,7 +23,7 @@ import (
 const (
 	busyLooks  = 2
 	quietLooks = 60
-	// sampleLooks is how often it is looked again whether a busy range has one hot key only.
+	// sampleLooks is how often it is looked again whether a busy or large range has one hot key only.
 	sampleLooks = 12
 	// searchLooks is how often topics are looked for that were split for a load of which this process has not heard.
 	searchLooks = 60
@@ -111,8 +111,10 @@ func (b *Balancer) look(ctx context.Context) {
 		switch {
 		case l.topic.Info().Name.IsInternal() || b.cfg.Topics.Level() < level:
 		case l.load.Busy >= busyLooks:
-			changed = b.split(ctx, l) || changed
-		case l.load.Quiet >= quietLooks:
+			changed = (l.load.Busy-busyLooks)%sampleLooks == 0 && b.split(ctx, l, "much is written to it") || changed
+		case b.looks%sampleLooks == 0 && l.load.Rate > 0 && reconcile.Large(&l.topic.Info().Settings, l.r.Catalog()):
+			changed = b.split(ctx, l, "it is large") || changed
+		case l.load.Quiet >= quietLooks && !reconcile.Full(l.topic.Info()):
 			changed = b.merge(ctx, l) || changed
 		}
 		if l.r.Load().HotKey != nil {
@@ -190,9 +192,9 @@ func (b *Balancer) most() int {
 }
 
 // split says whether it has split the range.
-func (b *Balancer) split(ctx context.Context, l led) bool {
+func (b *Balancer) split(ctx context.Context, l led, why string) bool {
 	info := l.topic.Info()
-	if (l.load.Busy-busyLooks)%sampleLooks != 0 || info.ActiveRanges() >= b.most() || info.RoomToSplit() != nil {
+	if info.ActiveRanges() >= b.most() || info.RoomToSplit() != nil {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, changeLimit)
@@ -200,13 +202,15 @@ func (b *Balancer) split(ctx context.Context, l led) bool {
 	key, percent, err := l.topic.SplitByLoad(ctx, l.r)
 	switch {
 	case err != nil:
-		b.cfg.Log.Warn("a range to which much is written is not split yet", "topic", l.topic.Name(), "range", l.r.ID(), "err", err)
+		b.cfg.Log.Warn("a range is not split yet, though "+why, "topic", l.topic.Name(), "range", l.r.ID(), "err", err)
 		return false
 	case key != nil:
-		l.r.SetLoad(topics.Load{Rate: l.load.Rate, HotKey: key, HotPercent: percent})
+		if l.load.Busy > 0 {
+			l.r.SetLoad(topics.Load{Rate: l.load.Rate, HotKey: key, HotPercent: percent})
+		}
 		return false
 	}
-	b.done("split", "a range was split, since much is written to it", l)
+	b.done("split", "a range was split, since "+why, l)
 	return true
 }
 

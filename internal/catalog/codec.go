@@ -127,6 +127,9 @@ func since(c Command) uint32 {
 
 // sinceSettings is the first version that can say settings.
 func sinceSettings(s Settings) uint32 {
+	if s.SplitBytes != defaultSplitBytes {
+		return 7
+	}
 	if s.DuplicateWindow != defaultDuplicateWindow || s.SplitRate != defaultSplitRate {
 		return 6
 	}

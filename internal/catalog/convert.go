@@ -97,13 +97,7 @@ func settingsToPB(s Settings) *pb.Settings {
 	default:
 		m.DuplicateWindowMs = s.DuplicateWindow.Milliseconds()
 	}
-	switch s.SplitRate {
-	case defaultSplitRate:
-	case 0:
-		m.SplitRate = -1
-	default:
-		m.SplitRate = int64(s.SplitRate)
-	}
+	m.SplitRate, m.SplitBytes = sizeToPB(s.SplitRate, defaultSplitRate), sizeToPB(s.SplitBytes, defaultSplitBytes)
 	switch interval, ok := s.Fsync.Interval(); {
 	case ok:
 		m.Fsync, m.FsyncIntervalMs = pb.Fsync_FSYNC_INTERVAL, interval.Milliseconds()
@@ -136,13 +130,7 @@ func settingsFromPB(m *pb.Settings) Settings {
 	default:
 		s.DuplicateWindow = millis(ms)
 	}
-	switch rate := m.GetSplitRate(); rate {
-	case 0:
-		s.SplitRate = defaultSplitRate
-	case -1:
-	default:
-		s.SplitRate = uint64(rate)
-	}
+	s.SplitRate, s.SplitBytes = sizeFromPB(m.GetSplitRate(), defaultSplitRate), sizeFromPB(m.GetSplitBytes(), defaultSplitBytes)
 	switch m.GetFsync() {
 	case pb.Fsync_FSYNC_INTERVAL:
 		s.Fsync = Fsync(millis(m.GetFsyncIntervalMs()))
@@ -308,4 +296,25 @@ func numbers[To, From ~uint32](from []From) (to []To) {
 		to = append(to, To(n))
 	}
 	return to
+}
+
+// sizeToPB writes a size that older versions lack: its default as 0, and none as -1.
+func sizeToPB(size, standard uint64) int64 {
+	switch size {
+	case standard:
+		return 0
+	case 0:
+		return -1
+	}
+	return int64(size)
+}
+
+func sizeFromPB(size int64, standard uint64) uint64 {
+	switch size {
+	case 0:
+		return standard
+	case -1:
+		return 0
+	}
+	return uint64(size)
 }

@@ -91,8 +91,12 @@ func TestEarlierCommandsAreRead(t *testing.T) {
 // asOf is the command as an earlier version could say it.
 func asOf(version uint32, c Command) Command {
 	if create, ok := c.(CreateTopic); ok {
-		create.AnyNamespace = false
+		create.AnyNamespace, create.Settings.SplitBytes = false, 64<<30
 		c = create
+	}
+	if alter, ok := c.(AlterTopic); ok {
+		alter.Settings.SplitBytes = 64 << 30
+		c = alter
 	}
 	if version >= 6 {
 		return c

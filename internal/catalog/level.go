@@ -76,7 +76,10 @@ func (s *State) Level() int {
 
 // Level is the one that all nodes must have before a topic has these settings.
 func (s Settings) Level() int {
-	if sinceSettings(s) > releasedVersion {
+	switch sinceSettings(s) {
+	case 7:
+		return 3
+	case 6:
 		return 2
 	}
 	return 1

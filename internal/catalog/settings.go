@@ -40,6 +40,8 @@ type Settings struct {
 	MaxRanges uint32
 	// SplitRate is how many bytes a second are written to a range before it is split; 0 is never.
 	SplitRate uint64
+	// SplitBytes is how much the sealed segments of a range have before it is split; 0 is never.
+	SplitBytes uint64
 	// DuplicateWindow is for how long a message is recognized by its identity; 0 is never.
 	DuplicateWindow time.Duration
 	// KeyIndex has a log find its keys. It is fixed when the topic is created.

@@ -107,6 +107,9 @@ var settingsTable = []Setting{
 		"a range to which this much is written each second is split, and merged again when little is written; 0 leaves "+
 			"the ranges as they are",
 		func(s *Settings) *uint64 { return &s.SplitRate }),
+	size("split-bytes", "64GiB", 64<<10, 1<<50, true,
+		"a range whose sealed segments have this much is split, unless split-rate is 0; 0 is never",
+		func(s *Settings) *uint64 { return &s.SplitBytes }),
 	span("duplicate-window", "2m", time.Second, time.Hour, true,
 		"for how long a message that is written again is recognized by its identity, the header "+record.MessageIDHeader+
 			"; 0 takes each",
@@ -123,8 +126,11 @@ var settingsTable = []Setting{
 // setting.
 const defaultMaxRanges = 512
 
-// defaultSplitRate is also what topics have that were made before there was the setting.
-const defaultSplitRate = 32 << 20
+// These are also what topics have that were made before there were the settings.
+const (
+	defaultSplitRate  = 32 << 20
+	defaultSplitBytes = 64 << 30
+)
 
 // defaultDuplicateWindow is also what topics have that were made before there was the
 // setting.

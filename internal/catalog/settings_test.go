@@ -13,7 +13,7 @@ import (
 
 func TestDefaultsAreDurable(t *testing.T) {
 	want := Settings{
-		Ack: AckQuorum, Fsync: FsyncAlways, Replicas: 0, Spread: "zone", SegmentBytes: 1 << 30, SegmentAge: time.Hour, DuplicateWindow: 2 * time.Minute, SplitRate: 32 << 20,
+		Ack: AckQuorum, Fsync: FsyncAlways, Replicas: 0, Spread: "zone", SegmentBytes: 1 << 30, SegmentAge: time.Hour, DuplicateWindow: 2 * time.Minute, SplitRate: 32 << 20, SplitBytes: 64 << 30,
 		RetentionBytes: 0, RetentionAge: 0, MaxValueBytes: record.MaxValue, MaxRanges: 512,
 	}
 	if got := DefaultSettings(); got != want || got.Weak() {
@@ -24,7 +24,7 @@ func TestDefaultsAreDurable(t *testing.T) {
 	}
 	values := map[string]string{
 		"ack": "quorum", "fsync": "always", "replicas": "auto", "spread": "zone", "spread-min": "0", "spread-mode": "hard", "segment-bytes": "1073741824", "segment-age": "1h",
-		"retention-bytes": "0", "retention-hold-bytes": "0", "retention-age": "0", "max-value-bytes": "1048576", "max-ranges": "512", "split-rate": "33554432",
+		"retention-bytes": "0", "retention-hold-bytes": "0", "retention-age": "0", "max-value-bytes": "1048576", "max-ranges": "512", "split-rate": "33554432", "split-bytes": "68719476736",
 		"duplicate-window": "2m", "key-index": "false",
 	}
 	if got := DefaultSettings().Values(); !maps.Equal(got, values) {
@@ -126,6 +126,8 @@ var settingValues = []struct{ name, in, out string }{
 	{"max-ranges", "99999999999999999999", ""},
 	{"max-ranges", "0", ""},
 	{"max-ranges", "many", ""},
+	{"split-bytes", "0", "0"},
+	{"split-bytes", "1KiB", ""},
 	{"split-rate", "0", "0"},
 	{"split-rate", "1MiB", "1048576"},
 	{"split-rate", "1KiB", ""},
@@ -177,7 +179,7 @@ func TestSettingErrorsNameSettingValueAndWhatIsAllowed(t *testing.T) {
 		{
 			"color", "red",
 			`there is no setting "color", the settings are ack, fsync, replicas, spread, spread-min, spread-mode, ` +
-				`segment-bytes, segment-age, retention-bytes, retention-age, retention-hold-bytes, max-value-bytes, max-ranges, split-rate, duplicate-window, key-index`,
+				`segment-bytes, segment-age, retention-bytes, retention-age, retention-hold-bytes, max-value-bytes, max-ranges, split-rate, split-bytes, duplicate-window, key-index`,
 		},
 	} {
 		_, err := DefaultSettings().With(map[string]string{tc.name: tc.value})
@@ -260,6 +262,7 @@ func drawSettings(t *rapid.T) Settings {
 		Replicas:        rapid.Uint8Max(MaxReplicas).Draw(t, "replicas"),
 		Spread:          rapid.SampledFrom([]string{"zone", "rack"}).Draw(t, "spread"),
 		SplitRate:       rapid.SampledFrom([]uint64{0, 64 << 10, 32 << 20}).Draw(t, "split rate"),
+		SplitBytes:      rapid.SampledFrom([]uint64{0, 1 << 30, 64 << 30}).Draw(t, "split bytes"),
 		DuplicateWindow: rapid.SampledFrom([]time.Duration{0, time.Second, 2 * time.Minute}).Draw(t, "window"),
 		SpreadMin:       rapid.SampledFrom([]uint8{0, 2, 3, 7}).Draw(t, "spread min"),
 		SpreadSoft:      rapid.Bool().Draw(t, "spread soft"),

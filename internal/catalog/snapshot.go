@@ -34,11 +34,11 @@ func (s *State) since() uint32 {
 		}
 		version = max(version, sinceSettings(t.Settings))
 		if slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.ByLoad }) {
-			version = 6
+			version = max(version, 6)
 		}
 	}
 	if s.rebalance > 0 || !s.accessToken.IsZero() || slices.ContainsFunc(s.nodes, func(n *Node) bool { return n.Draining || n.Written > 0 }) {
-		version = 6
+		version = max(version, 6)
 	}
 	return version
 }

@@ -166,7 +166,7 @@ func loadOf(r *client.RangeInfo) string {
 		notes = append(notes, rate(r))
 	}
 	if r.ByLoad {
-		notes = append(notes, "split by load")
+		notes = append(notes, "split by load or size")
 	}
 	if r.HotKey != nil {
 		notes = append(notes, hotKey(r))

@@ -79,6 +79,7 @@ func (a *app) topicCreateCommand() *cobra.Command {
 		{"retention-age", "how long records are kept; 0 keeps them"},
 		{"retention-hold-bytes", "how much is kept beyond that for groups and queues that are behind"},
 		{"max-value-bytes", "largest value of a record"},
+		{"split-bytes", "how much a range stores before it is split; 0 is never"},
 		{"split-rate", "how much is written to a range each second before it is split; 0 leaves the ranges as they are"},
 		{"duplicate-window", "for how long a message is recognized by its identity, and taken once; 0 takes each"},
 	}

@@ -51,7 +51,12 @@ func TestNobodyNoticesThatVnodesAreSplit(t *testing.T) {
 		c.must(t, late.catalog.Barrier(t.Context()))
 		c.hold(late)
 		began := time.Now()
-		c.must(t, grow(t.Context(), leader.catalog, 4))
+		for v := catalog.Vnode(1); v < 4; v++ {
+			for _, cmd := range []catalog.Command{catalog.AddVnodes{Vnodes: []catalog.Vnode{v}}, catalog.SplitVnode{Child: v}} {
+				_, err := leader.catalog.Propose(t.Context(), cmd)
+				c.must(t, err)
+			}
+		}
 		c.createMany(t, leader, "early", 20)
 		var wg sync.WaitGroup
 		for i := range 20 {

@@ -1,14 +1,15 @@
 package node_test
 
 import (
-	"bytes"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quirelog/quire/internal/batch"
+	"github.com/quirelog/quire/internal/faultfs"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/node"
@@ -16,22 +17,25 @@ import (
 	"github.com/quirelog/quire/internal/topics"
 )
 
+// produceLarge appends a record of 10 kB.
+func produceLarge(b *node.Broker, topic string, key int) error {
+	build := batch.NewBuilder(batch.Options{})
+	if err := build.Add(&batch.Record{Key: fmt.Append(nil, "k", key), Value: make([]byte, 10_000), Time: 1}); err != nil {
+		return err
+	}
+	done := make(chan error, 1)
+	b.Produce(topics.ProduceRequest{Topic: topic, Batch: build.Finish()}, func(_ leader.Result, err error) { done <- err })
+	return <-done
+}
+
 // load writes to a topic until it is stopped: records of 10 kB, whose keys are as many, one after the other.
 func load(t *testing.T, b *node.Broker, topic string, keys int) (stop func() (records int)) {
-	value := bytes.Repeat([]byte{'x'}, 10_000)
 	var over atomic.Bool
 	var writing sync.WaitGroup
 	n := 0
 	writing.Go(func() {
 		for !over.Load() {
-			build := batch.NewBuilder(batch.Options{})
-			if err := build.Add(&batch.Record{Key: []byte(fmt.Sprint("k", n%keys)), Value: value, Time: 1}); err != nil {
-				t.Error(err)
-				return
-			}
-			done := make(chan error, 1)
-			b.Produce(topics.ProduceRequest{Topic: topic, Batch: build.Finish()}, func(_ leader.Result, err error) { done <- err })
-			if err := <-done; err != nil {
+			if err := produceLarge(b, topic, n%keys); err != nil {
 				t.Errorf("a producer meets %v", err)
 				return
 			}
@@ -116,5 +120,34 @@ func TestAHotKeyIsNamedAndNotSplit(t *testing.T) {
 	eventually(t, "it is over", func() bool {
 		ranges := active(t, b, "t")
 		return len(ranges) == 1 && ranges[0].HotKey == nil && ranges[0].Rate == 0
+	})
+}
+
+func TestALargeRangeIsSplitAndStaysSoWhileItsRecordsDo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := open(t, faultfs.New(faultfs.Config{}))
+		create(t, b, "t", map[string]string{"split-bytes": "1MiB", "segment-bytes": "64KiB"})
+		has := func(when string, ranges int) {
+			t.Helper()
+			if n := len(active(t, b, "t")); n != ranges {
+				t.Fatalf("%s there are %d ranges", when, n)
+			}
+		}
+		for i := range 200 { // 10 kB a second, far below the split-rate
+			if err := produceLarge(b, "t", i); err != nil {
+				t.Fatal(err)
+			}
+			if i == 90 {
+				has("below the size", 1)
+			}
+			<-time.After(time.Second)
+		}
+		<-time.After(15 * time.Minute)
+		has("above the size, and idle for long,", 2)
+		if _, err := b.AlterTopic(t.Context(), "t", map[string]string{"retention-bytes": "128KiB"}); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(time.Minute)
+		has("after retention", 1)
 	})
 }

@@ -152,7 +152,7 @@ func (b *Base) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType
 // supports refuses settings that this cluster cannot keep, or that a topic of a type must not
 // have.
 func (b *Base) supports(typ catalog.TopicType, s catalog.Settings) error {
-	if err := b.Needs(s.Level(), "the setting duplicate-window or split-rate"); err != nil {
+	if err := b.Needs(s.Level(), "the setting duplicate-window, split-rate or split-bytes"); err != nil {
 		return err
 	}
 	if typ == catalog.Counter && (s.RetentionAge > 0 || s.RetentionBytes > 0) {

@@ -2956,7 +2956,9 @@ type Settings struct {
 	// From version 6 on; 0 is two minutes, -1 is none.
 	DuplicateWindowMs int64 `protobuf:"varint,16,opt,name=duplicate_window_ms,json=duplicateWindowMs,proto3" json:"duplicate_window_ms,omitempty"`
 	// From version 6 on; 0 is 32 MiB, -1 is none.
-	SplitRate     int64 `protobuf:"varint,17,opt,name=split_rate,json=splitRate,proto3" json:"split_rate,omitempty"`
+	SplitRate int64 `protobuf:"varint,17,opt,name=split_rate,json=splitRate,proto3" json:"split_rate,omitempty"`
+	// From version 7 on; 0 is 64 GiB, -1 is none.
+	SplitBytes    int64 `protobuf:"varint,18,opt,name=split_bytes,json=splitBytes,proto3" json:"split_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3106,6 +3108,13 @@ func (x *Settings) GetDuplicateWindowMs() int64 {
 func (x *Settings) GetSplitRate() int64 {
 	if x != nil {
 		return x.SplitRate
+	}
+	return 0
+}
+
+func (x *Settings) GetSplitBytes() int64 {
+	if x != nil {
+		return x.SplitBytes
 	}
 	return 0
 }
@@ -3965,7 +3974,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x04Name\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x14\n" +
-	"\x05topic\x18\x03 \x01(\tR\x05topic\"\x85\x05\n" +
+	"\x05topic\x18\x03 \x01(\tR\x05topic\"\xa6\x05\n" +
 	"\bSettings\x12'\n" +
 	"\x03ack\x18\x01 \x01(\x0e2\x15.quire.catalog.v1.AckR\x03ack\x12-\n" +
 	"\x05fsync\x18\x02 \x01(\x0e2\x17.quire.catalog.v1.FsyncR\x05fsync\x12*\n" +
@@ -3988,7 +3997,9 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x14retention_hold_bytes\x18\x0f \x01(\x04R\x12retentionHoldBytes\x12.\n" +
 	"\x13duplicate_window_ms\x18\x10 \x01(\x03R\x11duplicateWindowMs\x12\x1d\n" +
 	"\n" +
-	"split_rate\x18\x11 \x01(\x03R\tsplitRate\"7\n" +
+	"split_rate\x18\x11 \x01(\x03R\tsplitRate\x12\x1f\n" +
+	"\vsplit_bytes\x18\x12 \x01(\x03R\n" +
+	"splitBytes\"7\n" +
 	"\x05Owner\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\fR\aprocess\"\x97\x02\n" +

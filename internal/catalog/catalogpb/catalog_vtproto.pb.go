@@ -2676,6 +2676,13 @@ func (m *Settings) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.SplitBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SplitBytes))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x90
+	}
 	if m.SplitRate != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SplitRate))
 		i--
@@ -4586,6 +4593,9 @@ func (m *Settings) SizeVT() (n int) {
 	}
 	if m.SplitRate != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.SplitRate))
+	}
+	if m.SplitBytes != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.SplitBytes))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -11552,6 +11562,25 @@ func (m *Settings) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.SplitRate |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 18:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SplitBytes", wireType)
+			}
+			m.SplitBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SplitBytes |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
