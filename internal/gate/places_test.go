@@ -19,7 +19,7 @@ var places = []string{"partition", "offset", "range", "epoch", "segment", "posit
 var operatorTypes = []string{
 	"Description", "RangeInfo", "SegmentInfo", // client
 	"Range", "Segment", "DescribeTopicResponse", // proto
-	"TopicHealth", // both
+	"TopicHealth", "Vnode", // both
 }
 
 // TestNoDataPlaneNameTellsAPlace holds the client, the embedded broker, the

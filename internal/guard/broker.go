@@ -223,29 +223,14 @@ func (l *Broker) ListTopics(ctx context.Context, internal bool, after string, li
 	if l.who.Admin {
 		return l.b.ListTopics(ctx, internal, after, limit)
 	}
-	if limit <= 0 || limit > maxList {
-		limit = maxList
-	}
 	var from catalog.Name
 	if after != "" {
 		if from, err = catalog.ParseName(l.who.Resolve(after)); err != nil {
 			return nil, false, err
 		}
 	}
-	for _, t := range l.b.TopicsOf(l.who.Tenant) {
-		if t.Name.Compare(from) <= 0 || !l.who.Knows(t.Name.Short()) {
-			continue
-		}
-		if len(list) == limit {
-			return list, true, nil
-		}
-		list = append(list, topics.TopicInfo{Name: t.Name.Short(), ID: t.ID, Type: t.Type, Settings: t.Settings, Created: t.Created})
-	}
-	return list, false, nil
+	return l.b.ListTopicsOf(ctx, l.who.Tenant, from, limit, func(n catalog.Name) bool { return !n.IsInternal() && l.who.Knows(n.Short()) })
 }
-
-// maxList is the most topics that one listing gives.
-const maxList = 1000
 
 func (l *Broker) DescribeTopic(ctx context.Context, name string) (topics.TopicDescription, error) {
 	if err := l.knows(&name); err != nil {

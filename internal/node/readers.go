@@ -135,15 +135,23 @@ const maxList = 1000
 // most limit of them (0: 1,000, which is the most). It says whether there are
 // more. Internal topics are listed only if asked for.
 func (b *Broker) ListTopics(ctx context.Context, internal bool, after string, limit int) ([]topics.TopicInfo, bool, error) {
-	if limit <= 0 || limit > maxList {
-		limit = maxList
-	}
 	var from catalog.Name
 	if after != "" {
 		var err error
 		if from, err = catalog.ParseInternalName(after); err != nil {
 			return nil, false, err
 		}
+	}
+	return b.ListTopicsOf(ctx, "", from, limit, func(n catalog.Name) bool { return internal || !n.IsInternal() })
+}
+
+// ListTopicsOf is ListTopics for some of the topics of a tenant, or of all tenants if that is empty.
+func (b *Broker) ListTopicsOf(ctx context.Context, tenant string, from catalog.Name, limit int, shown func(catalog.Name) bool) ([]topics.TopicInfo, bool, error) {
+	if limit <= 0 || limit > maxList {
+		limit = maxList
+	}
+	if from.Tenant < tenant {
+		from = catalog.Name{Tenant: tenant}
 	}
 	if err := b.control.Complete(ctx); err != nil {
 		return nil, false, err
@@ -153,7 +161,10 @@ func (b *Broker) ListTopics(ctx context.Context, internal bool, after string, li
 	b.control.View(func(s *catalog.Catalog) {
 		list = slices.Grow(list, min(limit, s.Len()))
 		for t := range s.After(from) {
-			if t.Name.IsInternal() && !internal {
+			if tenant != "" && t.Name.Tenant != tenant {
+				return
+			}
+			if !shown(t.Name) {
 				continue
 			}
 			if len(list) == limit {
