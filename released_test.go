@@ -22,7 +22,7 @@ import (
 // What a released build stored is there whole, and what it gave its clients goes on: the
 // brokers of these directories were killed while they had all that tools/released.sh wrote.
 func TestDirectoriesOfReleasedBuildsOpenWhole(t *testing.T) {
-	archives, err := filepath.Glob("testdata/released/*.tar.gz")
+	archives, err := filepath.Glob("testdata/*/*.tar.gz")
 	if err != nil || len(archives) == 0 {
 		t.Fatal("there is no directory of a released build:", err)
 	}

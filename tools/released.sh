@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
 # Writes a small data directory with a released build, for the test that later builds open it:
 #
-#   tools/released.sh COMMIT     writes testdata/released/COMMIT.tar.gz
+#   tools/released.sh COMMIT          writes testdata/released/COMMIT.tar.gz
+#   tools/released.sh COMMIT formats  writes testdata/formats/COMMIT.tar.gz, for a format between releases
 #
 # The broker is killed while it has all that it was told, as after a crash.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 commit=$(git rev-parse --short "$1")
+out=testdata/${2:-released}
 dir=$(mktemp -d)
 broker=
 finish() {
@@ -35,6 +37,7 @@ records() { # records FROM TO: numbers as values, each with one of five keys
 	q topic merge orders
 	records 61 80 | q produce orders --format jsonl
 	q consume orders --group billing --max 30
+	if [[ $(q cluster --help) == *vnodes* ]]; then q cluster vnodes grow --to 3; fi
 	q topic create accounts --key-index
 	q topic create sessions --type cache
 	q cache put sessions ada here
@@ -58,6 +61,6 @@ records() { # records FROM TO: numbers as values, each with one of five keys
 } >"$dir/kept"
 kill -9 "$broker"
 wait "$broker" 2>/dev/null || true
-mkdir -p testdata/released
-tar -C "$dir" -S --owner 0 --group 0 -cf - data kept | gzip -9n >"testdata/released/$commit.tar.gz"
-ls -l "testdata/released/$commit.tar.gz"
+mkdir -p "$out"
+tar -C "$dir" -S --owner 0 --group 0 -cf - data kept | gzip -9n >"$out/$commit.tar.gz"
+ls -l "$out/$commit.tar.gz"
