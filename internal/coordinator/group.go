@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -122,8 +123,6 @@ func (g *group) hear(m *quirev1.SyncGroupRequest, share *lineage.Cursor) (done <
 	}
 	if errors.Is(err, rg.ErrFenced) && member != nil {
 		g.state.Leave(m.Member) // it has to join again anyway
-		g.tell()
-		_ = g.save()
 	}
 	if err != nil {
 		return nil, fenced(err)
@@ -164,6 +163,19 @@ func fenced(err error) error {
 		return status.New(status.MemberFenced, "%w", err)
 	}
 	return err
+}
+
+// confirmFenced makes the state durable before a member hears that it is fenced. A broker that wakes from a pause
+// takes all members for silent, while they may still have their keys at the one that coordinates the group now.
+func (g *group) confirmFenced(ctx context.Context, err error) error {
+	if status.CodeOf(err) != status.MemberFenced {
+		return err
+	}
+	g.mu.Lock()
+	g.tell()
+	done := g.save()
+	g.mu.Unlock()
+	return cmp.Or(g.saved(ctx, done), err)
 }
 
 // commit takes over how far a member is, which may let go of that. The caller has the lock.
@@ -254,7 +266,8 @@ func (g *group) maintain() {
 func (g *group) serve(ctx context.Context, m wire.Message) (wire.Message, error) {
 	switch m := m.(type) {
 	case *quirev1.SyncGroupRequest:
-		return g.sync(ctx, m)
+		res, err := g.sync(ctx, m)
+		return res, g.confirmFenced(ctx, err)
 	case *quirev1.DescribeGroupRequest:
 		return g.describe(ctx)
 	case *quirev1.ResetGroupRequest:

@@ -46,7 +46,8 @@ type member struct {
 	at    lineage.Cursor
 	// pending are the records that it has read and not committed.
 	pending []*reading
-	gone    bool
+	// gone: it has to join again. fenced: the group has said so.
+	gone, fenced bool
 }
 
 func (w *world) openGroup() *simGroup {
@@ -64,11 +65,14 @@ func (m *member) sync(req *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse
 	defer m.w.mu.Unlock()
 	m.w.note("member %x, turn %d, has %d, commits %v: %v %v", m.id, m.turn, len(m.pending), req.Cursor != "", res.GetTurn(), err)
 	if status.CodeOf(err) == status.MemberFenced {
-		m.gone = true
+		m.gone, m.fenced = true, true
 		m.w.counts["members fenced"]++
 	}
 	if err != nil {
 		return nil, err
+	}
+	if m.fenced {
+		m.w.fail("I10: member %x was told that it is fenced, and still has its keys", m.id)
 	}
 	if res.Cursor != "" && res.Turn != m.turn {
 		to, err := lineage.Decode(res.Cursor)
@@ -230,6 +234,8 @@ func (g *simGroup) share(u *user) {
 	for m := g.join(u); !u.w.isCalm(); {
 		time.Sleep(u.draw(500 * time.Millisecond))
 		switch what := u.rng.IntN(20); {
+		case m.fenced && what < 10:
+			m.live()
 		case m.gone:
 			m = g.join(u)
 		case m.next && m.may && what < 10:
