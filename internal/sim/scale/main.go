@@ -33,7 +33,7 @@ func main() {
 	segments := flag.Int("segments", 1, "how many sealed segments each range has")
 	nodes := flag.Int("nodes", catalog.MaxNodes, "how many nodes")
 	flag.Parse()
-	debug.SetGCPercent(40) // the default size keeps 8 GiB
+	debug.SetGCPercent(40) // the default size keeps 7 GiB
 	c := &cluster{state: catalog.NewCatalog(catalog.New())}
 	if err := c.run(*topics, *ranges, *segments, *nodes); err != nil {
 		fmt.Fprintln(os.Stderr, err)
