@@ -86,7 +86,8 @@ func Session(d time.Duration) MemberOption { return func(cfg *memberConfig) { cf
 func BeginAt(from From) MemberOption { return func(cfg *memberConfig) { cfg.from = from } }
 
 // PollWait has a [Member.Poll] return without records when there were none for so long, also because
-// no broker could be reached. By default it waits for ever.
+// no broker could be reached. By default it waits for ever. A poll that has something to commit waits for
+// the broker as long as its context allows.
 func PollWait(d time.Duration) MemberOption {
 	return func(cfg *memberConfig) { cfg.patient, cfg.wait = false, max(d, 0) }
 }

@@ -196,7 +196,7 @@ func TestAnOutageEndsWhatIsToEnd(t *testing.T) {
 }
 
 // A poll that does not wait for ever ends in its time, also without a broker, and also if that is longer than
-// one request waits.
+// one request waits. Only what it has to commit holds it up.
 func TestAPollEndsInItsTimeWithoutABroker(t *testing.T) {
 	for _, wait := range []time.Duration{2 * time.Second, 3 * pollWait} {
 		t.Run(wait.String(), func(t *testing.T) {
@@ -220,6 +220,21 @@ func pollsWithoutABroker(t *testing.T, wait time.Duration) {
 	m := <-joined
 	if recs, err := m.Poll(t.Context()); err != nil || len(recs) != 1 {
 		t.Fatalf("%v, %v", recs, err)
+	}
+	s.away.Store(true)
+	p.hangUp()
+	polled := background(func() error {
+		_, err := m.Poll(t.Context())
+		if s.committed.Load() != 1 {
+			t.Error("a poll has returned, and the record of the last one is not committed")
+		}
+		return err
+	})
+	time.Sleep(2 * wait)
+	s.away.Store(false)
+	p = s.serve()
+	if err := <-polled; err != nil {
+		t.Fatal(err)
 	}
 	s.away.Store(true)
 	p.hangUp()

@@ -44,7 +44,7 @@ func (m *Member) ended() error {
 // Poll waits for records that are this member's to read, and gives some of them: as many as the program
 // is done with in about a second, since no other member can work on them meanwhile. To call it again
 // says that the program is done with those of the call before: they are committed first, as
-// [Member.Commit] does, also if ctx has ended.
+// [Member.Commit] does, also if ctx has ended. If the member was fenced, they come again, and it joins anew.
 //
 // It goes on through outages for as long as ctx allows. Where records are missing it gives a
 // [*GapError], and the next call goes on behind them. Any other error ends the work: the context, a
@@ -83,7 +83,7 @@ func (m *Member) PollMax(ctx context.Context, n int) ([]record.Record, error) {
 
 // poll commits what the program is done with, does what the last turn wants, and reads.
 func (m *Member) poll(ctx context.Context, n int, until time.Time) ([]record.Record, error) {
-	if err := m.commit(m.within(ctx, until)); err != nil && status.CodeOf(err) != status.MemberFenced {
+	if err := m.commit(lasting(ctx, 0)); err != nil && status.CodeOf(err) != status.MemberFenced {
 		return nil, err
 	}
 	changed, err := m.follow(m.within(ctx, until))
