@@ -18,7 +18,7 @@ import (
 // group is one that this broker coordinates.
 type group struct {
 	owned
-	began time.Time
+	clock sessionClock
 	state *rg.State
 	// start is where the group begins if it is new.
 	start stream.Start
@@ -36,12 +36,13 @@ type waiter struct {
 }
 
 func newGroup(start stream.Start) session {
-	return &group{began: time.Now(), used: time.Now(), start: start, waiters: map[*waiter]struct{}{}}
+	return &group{used: time.Now(), start: start, waiters: map[*waiter]struct{}{}}
 }
 
-func (g *group) now() time.Duration { return time.Since(g.began) }
+func (g *group) now() time.Duration { return g.clock.now() }
 
 func (g *group) recall(ctx context.Context, stored []byte) (err error) {
+	g.clock = newSessionClock(g.c.cfg.MaintenanceEvery)
 	if stored != nil {
 		if g.state, err = rg.Load(stored, g.now()); err != nil {
 			return err
@@ -252,6 +253,7 @@ func (g *group) maintain() {
 	if g.ended != nil {
 		return
 	}
+	g.clock.tick()
 	g.relieve()
 	switch {
 	case g.state.Expire(g.now()), g.state.Upgrade(g.parts()):
