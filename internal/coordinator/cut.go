@@ -66,10 +66,14 @@ func (q *queue) cut(parts int) error {
 		return nil
 	}
 	q.mu.Lock()
-	if q.requests > 0 { // they would lose their answers: another time
+	busy := q.requests > 0 // they would lose their answers: another time
+	q.mu.Unlock()
+	err := q.flush(ctx)
+	q.mu.Lock()
+	if busy || err != nil {
 		q.moving = false
 		q.mu.Unlock()
-		return nil
+		return err
 	}
 	q.cutInto = parts
 	done := q.saveLast()

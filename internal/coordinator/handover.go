@@ -80,10 +80,12 @@ func (h *owned) handOver(ctx context.Context) {
 	if !h.quiesce(ctx) {
 		return
 	}
-	h.mu.Lock()
-	done := h.saveLast()
-	h.mu.Unlock()
-	_ = h.saved(ctx, done) // without it the next one hands out again what consumers have
+	if h.session.flush(ctx) == nil {
+		h.mu.Lock()
+		done := h.saveLast()
+		h.mu.Unlock()
+		_ = h.saved(ctx, done) // without it the next one hands out again what consumers have
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.end(errElsewhere)

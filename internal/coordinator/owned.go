@@ -60,6 +60,8 @@ type session interface {
 	stored()
 	// takenOver is called after the first write, before any request.
 	takenOver(ctx context.Context) error
+	// flush finishes what only this session knows of, before it hands the state over.
+	flush(ctx context.Context) error
 	// admit refuses a request for a part that this is not.
 	admit(part rq.Part, m wire.Message) error
 	// delete forgets the group or queue for good.
@@ -77,6 +79,8 @@ func (h *owned) base() *owned { return h }
 func (h *owned) stored() {}
 
 func (h *owned) takenOver(context.Context) error { return nil }
+
+func (h *owned) flush(context.Context) error { return nil }
 
 func (h *owned) admit(rq.Part, wire.Message) error { return nil }
 

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"maps"
@@ -250,4 +251,29 @@ func (q *queue) settled(ctx context.Context, keys [][]byte) error {
 		}
 	}
 	return nil
+}
+
+// flush takes the records out of the schedule whose acks were cut short. The next session would hand them out
+// again.
+func (q *queue) flush(ctx context.Context) error {
+	q.mu.Lock()
+	if len(q.leaving) == 0 {
+		q.mu.Unlock()
+		return nil
+	}
+	done := q.save()
+	q.mu.Unlock()
+	if err := q.saved(ctx, done); err != nil {
+		return err
+	}
+	var left [][]byte
+	q.mu.Lock()
+	for p, due := range q.leaving {
+		if due > 0 && !q.state.Has(p) { // an open one waits for its dead letter
+			left = append(left, q.dueKey(due, p))
+		}
+	}
+	q.mu.Unlock()
+	slices.SortFunc(left, bytes.Compare) // so that a seed gives one run
+	return q.settled(ctx, left)
 }

@@ -44,6 +44,14 @@ func TestCutQueuesKeepTheirRulesUnderFaults(t *testing.T) {
 	underFaults(t, true, "plain cut", "ordered cut", "parts moved", "deleted when cut")
 }
 
+// In this run a consumer gives up the ack of a delayed record before that has left the schedule, and the queue
+// is cut afterwards.
+func TestAnAckThatWasCutShortOutlivesAHandOver(t *testing.T) {
+	for _, broken := range run(t, 1846, true, false).broken {
+		t.Error(broken)
+	}
+}
+
 // underFaults runs the seeds, in which the usual things have to happen and some more.
 func underFaults(t *testing.T, cuts bool, more ...string) {
 	first, last := seeds(t)
