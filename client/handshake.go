@@ -6,6 +6,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/internal/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -31,7 +32,7 @@ func greet(ctx context.Context, cfg *config, addr string, timeout time.Duration)
 	if err != nil {
 		return nil, err
 	}
-	if nc, err = cfg.secure(ctx, nc, addr); err != nil {
+	if nc, err = cfg.secure(ctx, transport.Fast(nc), addr); err != nil {
 		return nil, err
 	}
 	login := cfg.login

@@ -33,7 +33,7 @@ const (
 // outbox gathers frames for a connection's writer.
 type outbox struct {
 	wake   chan struct{} // has a token when there is something to send
-	atOnce *wire.AtOnce
+	socket *transport.Socket
 	// moved says that the broker took a part of what it does not take at once. A
 	// write that is through at once says nothing: the system took it.
 	moved atomic.Bool
@@ -64,7 +64,7 @@ type frame struct {
 
 func (o *outbox) init(nc net.Conn) {
 	o.wake = make(chan struct{}, 1)
-	o.atOnce = wire.NewAtOnce(nc)
+	o.socket = transport.SocketOf(nc)
 	if o.patient = transport.PatientOf(nc); o.patient != nil {
 		o.patient.Tick, o.patient.Waited = writeTick, func(stalled time.Duration) error {
 			if stalled >= writeStall {
@@ -134,7 +134,7 @@ func (o *outbox) put(
 // that was all. The rest is left for the writer.
 func (o *outbox) writeAtOnce() bool {
 	p := &o.waiting
-	n := o.atOnce.Write(p.Buf)
+	n := o.socket.TryWrite(p.Buf)
 	if n < len(p.Buf) {
 		p.Drop(n)
 		p.frames[0].end = p.Size()
@@ -197,6 +197,13 @@ func (o *outbox) writePiece(w net.Conn, piece net.Buffers) (sent int, err error)
 		n, err := o.patient.WriteBuffers(w, &piece)
 		return int(n), err
 	}
+	if len(piece) == 1 {
+		if sent = o.socket.TryWrite(piece[0]); sent == len(piece[0]) {
+			return sent, nil
+		}
+		piece[0] = piece[0][sent:]
+	}
+	defer func() { _ = w.SetWriteDeadline(time.Time{}) }() // TryWrite takes nothing after one has passed
 	for stalled := time.Duration(0); stalled < writeStall; stalled += writeTick {
 		if err = w.SetWriteDeadline(time.Now().Add(writeTick)); err != nil {
 			return sent, err

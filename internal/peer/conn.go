@@ -9,7 +9,6 @@ import (
 
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/transport"
-	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/status"
 )
 
@@ -46,7 +45,7 @@ func (m *Mesh) newConn(n *node, nc net.Conn, lane Lane, theirs *hello, dialed bo
 		mesh: m, node: n, lane: lane, remote: theirs.Remote, cluster: theirs.cluster, dialed: dialed, nc: nc,
 		ended: make(chan struct{}), calls: map[uint64]*call{},
 	}
-	c.out.nc, c.out.atOnce = nc, wire.NewAtOnce(nc)
+	c.out.nc, c.out.socket = nc, transport.SocketOf(nc)
 	c.out.limit = uint64([lanes]int{m.cfg.SmallBytes, m.cfg.BulkBytes}[lane])
 	c.out.heard, c.out.count, c.out.broke = &n.heard, &m.metrics.lanes[lane], c.cut
 	c.out.idle.L = &c.out.mu

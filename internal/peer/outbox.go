@@ -36,7 +36,7 @@ var (
 // heard of the other node, and not after frames that did gather.
 type outbox struct {
 	nc     net.Conn
-	atOnce *wire.AtOnce
+	socket *transport.Socket
 	limit  uint64
 	heard  *atomic.Int64 // changes whenever something arrives
 	count  *laneMetrics
@@ -105,7 +105,7 @@ func (o *outbox) add(f *frame, more [][]byte, c *call) error {
 	}
 	o.writing = true
 	heard := o.heard.Load()
-	if o.atOnce == nil || !o.queue[0].Plain() || heard == o.spoke || o.gathered {
+	if o.socket == nil || !o.queue[0].Plain() || heard == o.spoke || o.gathered {
 		o.mu.Unlock()
 		go o.write()
 		return nil
@@ -113,7 +113,7 @@ func (o *outbox) add(f *frame, more [][]byte, c *call) error {
 	o.spoke = heard
 	l := o.pop()
 	o.mu.Unlock()
-	if o.leftOver(l, o.atOnce.Write(l.Buf)) {
+	if o.leftOver(l, o.socket.TryWrite(l.Buf)) {
 		go o.write()
 	}
 	return nil

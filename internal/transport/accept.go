@@ -21,7 +21,7 @@ func Accept(serving context.Context, ln net.Listener, log *slog.Logger, admit fu
 		switch {
 		case err == nil:
 			pause = 0
-			admit(nc)
+			admit(Fast(nc))
 		case serving.Err() != nil:
 			return nil
 		case errors.Is(err, net.ErrClosed):

@@ -83,6 +83,7 @@ func (l *listener) accept() {
 			}
 			continue
 		}
+		nc = Fast(nc)
 		l.mu.Lock()
 		if len(l.begun) >= l.most {
 			_ = l.begun[0].Close()

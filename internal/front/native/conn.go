@@ -35,6 +35,7 @@ type conn struct {
 	requests requests
 	topics   chan struct{}  // a token for each request about topics that runs
 	tasks    sync.WaitGroup // requests that have a goroutine
+	worker   chan func()    // takes a request while the goroutine that stays is idle, see work
 	notices  bool           // the client takes frames that it has not asked for
 	small    int64          // requests in a row that were small writes, see leads
 	leading  atomic.Int64   // which of them the reader leads with, 0 for none
@@ -64,7 +65,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 		requests: requests{limit: s.cfg.MaxInFlight},
 		topics:   make(chan struct{}, topicRequests),
 	}
-	c.out = newOutbox(c.answers.release, wire.NewAtOnce(nc))
+	c.out = newOutbox(c.answers.release, transport.SocketOf(nc))
 	if c.patient = transport.PatientOf(nc); c.patient != nil {
 		c.patient.Tick, c.patient.Waited = min(writeTick, s.cfg.WriteStall), c.waited
 	}

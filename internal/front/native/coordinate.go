@@ -18,7 +18,7 @@ func (c *conn) coordinate(f wire.Frame) error {
 		return err
 	}
 	t, id := f.Type, f.ID
-	c.tasks.Go(func() {
+	c.work(func() {
 		defer cancel(nil)
 		stop := context.AfterFunc(c.stopping, func() { cancel(context.Cause(c.stopping)) })
 		answer, err := c.metered(ctx, t, func() (wire.Message, error) { return c.broker.Ask(ctx, t, m) })
@@ -34,4 +34,28 @@ func (c *conn) coordinate(f wire.Frame) error {
 		c.answer(t, id, t+1, answer, nil, held, nil)
 	})
 	return nil
+}
+
+// work runs a request in another goroutine. The first one stays for later requests, since a new one spends a tenth of a
+// claim on growing its stack. Only the reader calls it.
+func (c *conn) work(request func()) {
+	if c.worker != nil {
+		select {
+		case c.worker <- request:
+		default:
+			c.tasks.Go(request)
+		}
+		return
+	}
+	c.worker = make(chan func())
+	c.tasks.Go(func() {
+		for {
+			request()
+			select {
+			case request = <-c.worker:
+			case <-c.stopping.Done():
+				return
+			}
+		}
+	})
 }

@@ -87,7 +87,12 @@ func producerOf(b []byte) (id batch.ProducerID, err error) {
 const maxTTL = 100 * 365 * 24 * 3600 * 1_000_000
 
 // keyOf is a key of a message: an empty one is a key.
-func keyOf(b []byte) []byte { return append([]byte{}, b...) }
+func keyOf(b []byte) []byte {
+	if b == nil {
+		return []byte{}
+	}
+	return b
+}
 
 // readKey answers at once what the broker has at hand, and has a goroutine wait for the
 // rest.

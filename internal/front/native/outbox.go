@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/internal/wire"
 )
 
@@ -31,7 +32,7 @@ type outbox struct {
 	closed  bool // no more is taken; what there is will be written
 	dead    bool // nothing more will be written
 	release func(int64)
-	atOnce  *wire.AtOnce
+	socket  *transport.Socket
 }
 
 // load is a run of frames, and what was borrowed for them.
@@ -67,8 +68,8 @@ func (l *load) reset() {
 	l.loans, l.frames = l.loans[:0], 0
 }
 
-func newOutbox(release func(int64), atOnce *wire.AtOnce) *outbox {
-	o := &outbox{release: release, atOnce: atOnce}
+func newOutbox(release func(int64), socket *transport.Socket) *outbox {
+	o := &outbox{release: release, socket: socket}
 	o.more.L, o.room.L = &o.mu, &o.mu
 	return o
 }
@@ -140,7 +141,7 @@ func (o *outbox) push() (n int) {
 		o.more.Signal()
 		return 0
 	}
-	if n = o.atOnce.Write(l.Buf); n < len(l.Buf) {
+	if n = o.socket.TryWrite(l.Buf); n < len(l.Buf) {
 		l.Drop(n)
 		for i := range l.loans {
 			l.loans[i].end -= n
@@ -169,7 +170,7 @@ func (o *outbox) addAlone(t wire.Type, id uint64, m wire.Message) (n int, err er
 		return 0, err
 	}
 	if o.frames == 0 {
-		n = o.atOnce.Write(buf)
+		n = o.socket.TryWrite(buf)
 		if n == len(buf) {
 			l.Buf = buf[:0]
 			return n, nil

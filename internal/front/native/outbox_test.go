@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
@@ -77,7 +78,7 @@ func TestGatheredAnswersLeaveTogether(t *testing.T) {
 	}
 	defer here.Close()
 	var back int64
-	o := newOutbox(func(n int64) { back += n }, wire.NewAtOnce(here))
+	o := newOutbox(func(n int64) { back += n }, transport.SocketOf(here))
 	gather := func() {
 		t.Helper()
 		if err := o.gather(wire.TypeReadKeyResponse, 1, &quirev1.ReadKeyResponse{}, [][]byte{make([]byte, 100)}, 100, nil); err != nil {
