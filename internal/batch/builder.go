@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/quirelog/quire/record"
 )
@@ -40,6 +41,22 @@ func NewBuilder(o Options) *Builder {
 	b := &Builder{}
 	b.Reset(o)
 	return b
+}
+
+var builders = sync.Pool{New: func() any { return new(Builder) }}
+
+// Borrow is NewBuilder with the working memory of one that was released.
+func Borrow(o Options) *Builder {
+	b := builders.Get().(*Builder)
+	b.Reset(o)
+	return b
+}
+
+// Release ends the use of a Builder.
+func (b *Builder) Release() {
+	if cap(b.raw) <= 256<<10 {
+		builders.Put(b)
+	}
 }
 
 // Reset forgets the records that were added since the last Finish, and sets

@@ -1,6 +1,8 @@
 package keys
 
 import (
+	"runtime"
+
 	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/tasks"
@@ -43,8 +45,9 @@ func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, landed func
 			left = r.AppendGroup(group, func(taken []*leader.GroupWrite, res leader.Result, err error) {
 				// Whoever calls this writes to the disk, and goes on with that.
 				answer := func() {
-					end() // so that the next ones are on their way
 					k.wrote(r, taken, res, err)
+					runtime.Gosched() // those who were answered come first: more of them are in the next group then
+					end()
 				}
 				k.base.SpawnOr(answer, answer)
 			})

@@ -25,6 +25,8 @@ type values struct {
 	chunks  [][]byte
 	dropped uint32
 	bytes   int64
+	// loaded is a sum that keeps the loads of prefetch.
+	loaded byte
 }
 
 // valueID names a record, also after compaction has moved it: keys of one position are in the same ranges, and
@@ -56,20 +58,28 @@ const (
 
 // find gives the slot that a key has, or is to have, and its tag.
 func (c *values) find(id valueID) (*slot, uint16) {
+	b, tag := c.bucket(id)
+	return b.find(tag), tag
+}
+
+func (c *values) bucket(id valueID) (*bucket, uint16) {
 	if c.buckets == nil || c.dropped > math.MaxUint32/2 {
 		c.buckets, c.chunks, c.dropped, c.bytes = make([]bucket, c.limit/bucketBytes+1), nil, 0, c.limit/16
 	}
 	hash := (id[0] + id[1]) * 0x9e3779b97f4a7c15 // the keys of a range have their high bits in common
-	b, tag := &c.buckets[hash>>32*uint64(len(c.buckets))>>32], uint16(hash>>16)
+	return &c.buckets[hash>>32*uint64(len(c.buckets))>>32], uint16(hash >> 16)
+}
+
+func (b *bucket) find(tag uint16) *slot {
 	oldest := &b[0]
 	for i := range b {
 		if s := &b[i]; s.tag == tag {
-			return s, tag
+			return s
 		} else if s.chunk < oldest.chunk {
 			oldest = s
 		}
 	}
-	return oldest, tag
+	return oldest
 }
 
 // get fills in a value with its times. Its bytes are not to be changed.

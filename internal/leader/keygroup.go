@@ -39,9 +39,13 @@ func (r *Range) AppendGroup(writes []*GroupWrite, done func([]*GroupWrite, Resul
 	if r.snapshot.due(&tail) && r.writeSnapshot(at) != nil {
 		return writes
 	}
-	b := batch.NewBuilder(batch.Options{})
+	b := batch.Borrow(batch.Options{})
+	defer b.Release()
 	taken := make([]*GroupWrite, 0, len(writes))
-	for _, w := range writes {
+	for i, w := range writes {
+		if i%keytable.PrefetchKeys == 0 && (w.IfAbsent || w.IfVersion != "") {
+			r.keys.Prefetch(len(writes)-i, func(n int) []byte { return writes[i+n].Key })
+		}
 		d, err := r.draft(&w.KeyWrite, at)
 		full := b.Count() > 0 && b.Size()+len(w.Key)+len(w.Value) > GroupBytes
 		if err != nil || d.refused != nil || full || b.Add(&d.record) != nil {

@@ -49,7 +49,10 @@ func (r *Range) FindKey(key []byte, version keytable.Version) Found {
 		e := r.keys.Latest(key)
 		return Found{Found: e.Size > 0, Version: e.Version, Place: r.keys.PlaceOf(&e)}
 	}
-	f := r.keys.Find(key, version, r.cfg.World.Now())
+	f := r.keys.Find(key, version, 0)
+	if f.Expiry != 0 { // others need no look at the clock
+		f = r.keys.Find(key, version, r.cfg.World.Now())
+	}
 	if f.Tick && r.breaks(ruleKeyTick) {
 		return Found{}
 	}

@@ -118,7 +118,8 @@ func (r *Range) prepare(a *Append, at ident.Timestamp) (res Result, answered boo
 		d.record.Sequence = w.Number.First
 		a.numbered.records[0].Sum = d.sum
 	}
-	one := batch.NewBuilder(batch.Options{Producer: w.Number})
+	one := batch.Borrow(batch.Options{Producer: w.Number})
+	defer one.Release()
 	if err := one.Add(&d.record); err != nil {
 		return res, false, InvalidBatch(err)
 	}

@@ -160,7 +160,7 @@ func find(entries []entry, at ident.Position) int {
 // a sequence that does not follow all those before it in the entry's key range, and
 // continues would be wrong.
 func cut(entries []entry, h *batch.Producer) []entry {
-	pieces := make([]entry, 0, len(entries)+2)
+	pieces := make([]entry, 0, len(entries))
 	for _, e := range entries {
 		part, some := e.keyRange.Intersect(h.KeyRange)
 		if !some || part == e.keyRange {
@@ -233,13 +233,13 @@ func (e *entry) add(runs []run) {
 
 func (e *entry) runs() []run { return e.set.decode(e.floor) }
 
-// join makes one entry of equal neighbours in the key range of h. This is how the
+// join makes one entry of equal neighbours in the key range of h, in place. This is how the
 // entries of a merge end: a client that speaks for the merged key range has settled
 // all that was outstanding, so its floor empties both sets. Sets that differ
 // stay apart, even above one floor: that of the one says nothing about what came
 // before in the key range of the other.
 func join(entries []entry, h *batch.Producer) []entry {
-	joined := make([]entry, 0, len(entries))
+	joined := entries[:0]
 	for _, e := range entries {
 		if n := len(joined); n > 0 && e.inside(h) && joined[n-1].inside(h) &&
 			joined[n-1].floor == e.floor && bytes.Equal(joined[n-1].set, e.set) {

@@ -49,7 +49,8 @@ func (d *disk) write(w quorum.Write) {
 		d.answer(w.Serial, quorum.Durable)
 	default:
 		d.alone = true
-		d.r.h.tasks.Go(func() { d.perform(&w) })
+		own := w // so that an append stays on the stack
+		d.r.h.tasks.Go(func() { d.perform(&own) })
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/quota"
+	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
 // Bounds of what a connection takes before it answers. More is read when the client has had its answers.
@@ -35,6 +36,7 @@ type conn struct {
 	late  *time.Timer
 	known atomic.Bool
 	in    *reader
+	ahead lookahead
 	id    int64
 	name  string
 	// libName and libVersion are what the client says of itself.
@@ -145,6 +147,9 @@ func (c *conn) round() error {
 		if whole {
 			c.pause(false)
 			if len(k.args) > 0 {
+				if c.used%keytable.PrefetchKeys == 0 {
+					c.prefetch(k)
+				}
 				c.used++
 				c.run(k)
 				if k.left.Load() == 0 { // else somebody is writing the answer

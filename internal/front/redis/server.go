@@ -53,6 +53,8 @@ type Broker interface {
 	// WriteGroup makes changes of different keys together. Those that end with unavailable had no effect, and are for
 	// WriteKey. landed is called when all have ended.
 	WriteGroup(topic string, writes []*leader.GroupWrite, landed func())
+	// Prefetch makes the reads of a few keys cheaper that follow at once.
+	Prefetch(topic string, keys [][]byte)
 	// ReadKeyNow answers ReadKey if that has to wait for nothing.
 	ReadKeyNow(q keys.KeyRead) (keys.KeyValue, bool)
 	ReadKey(ctx context.Context, q keys.KeyRead) (keys.KeyValue, error)

@@ -327,9 +327,9 @@ func (k *streamKey) current(ctx context.Context) (bool, error) {
 
 // append writes events, if nobody else has changed the stream.
 func (k *streamKey) append(events []redisstream.Event) error {
-	b := batch.NewBuilder(batch.Options{})
 	by, as := k.all.writer.numbers.next(uint64(len(events)))
-	b.Reset(batch.Options{Producer: as})
+	b := batch.Borrow(batch.Options{Producer: as})
+	defer b.Release()
 	now := time.Now()
 	for i := range events {
 		r := events[i].Record(k.key, now)

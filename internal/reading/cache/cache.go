@@ -42,6 +42,9 @@ type reading struct{}
 
 func (reading) Takes(k batch.RecordKind) bool { return k == batch.Value || k == batch.Tombstone }
 
+// Replaces is true of all but copies, which may be of an older version than the key has (K1).
+func (reading) Replaces(v *batch.View) bool { return v.Original.Epoch == 0 }
+
 // Next keeps the highest version. A copy has that of its original, and moves the
 // entry to where it stands itself.
 func (reading) Next(before, next *keytable.Entry, v *batch.View) keytable.Entry {

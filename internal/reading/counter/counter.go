@@ -42,6 +42,8 @@ type reading struct{}
 
 func (reading) Takes(k batch.RecordKind) bool { return k != batch.Value }
 
+func (reading) Replaces(*batch.View) bool { return false }
+
 // Next adds a delta, and takes a checkpoint for all that was appended before it
 // (K4); one behind a delta that is not in it says nothing. A tombstone takes the counter away,
 // and so does its expiry, which each record says anew: the next delta begins at zero. What the

@@ -28,6 +28,8 @@ type reading struct{}
 
 func (reading) Takes(batch.RecordKind) bool { return true }
 
+func (reading) Replaces(*batch.View) bool { return true }
+
 func (reading) Next(_, next *keytable.Entry, _ *batch.View) keytable.Entry { return *next }
 
 // Condition is what must hold of a key for an append. One of the two is set.

@@ -2,6 +2,7 @@ package keytable
 
 import (
 	"encoding/binary"
+	"math/bits"
 	"slices"
 )
 
@@ -61,7 +62,16 @@ func (b *bounds) find(key []byte) int {
 		}
 	}
 	h := head(key[b.skip:])
-	low, high := 1, len(b.heads)
+	// The last head that is not above h, without a branch: the processor would guess each second one wrong.
+	last := 0
+	for n := len(b.heads); n > 1; n -= n / 2 {
+		_, above := bits.Sub64(h, b.heads[last+n/2], 0)
+		last += n / 2 & int(above-1)
+	}
+	if last == 0 || b.heads[last] < h {
+		return last
+	}
+	low, high := 1, last+1
 	for low < high {
 		mid := int(uint(low+high) >> 1)
 		if at := b.heads[mid]; at < h || at == h && b.lows[mid] <= string(key) {

@@ -77,7 +77,9 @@ func (x *Index) Append(r *batch.Reader) error {
 		x.mark(h, v, &f)
 		if x.concerns(h, v) {
 			at := keyspace.PositionOf(v.Key)
-			x.before, x.next = x.latest(v.Key, at), x.entry(h, v)
+			if x.before, x.next = (Entry{}), x.entry(h, v); !x.reading.Replaces(v) {
+				x.before = x.latest(v.Key, at)
+			}
 			x.tail.change(v.Key, at, x.reading.Next(&x.before, &x.next, v))
 		}
 	}
@@ -115,6 +117,9 @@ func (x *Index) Commit(to ident.Offset, seen func(key string, e *Entry)) {
 		f, changes := x.tail.pop()
 		for i := range changes {
 			c := &changes[i]
+			if i%PrefetchKeys == 0 && i+1 < len(changes) && changes[i+1].at != c.at {
+				x.Prefetch(len(changes)-i, func(n int) []byte { return changes[i+n].key })
+			}
 			x.put(x.table.Set(c.key, c.at), c.entry)
 			if seen != nil {
 				seen(string(c.key), &c.entry)

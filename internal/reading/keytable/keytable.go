@@ -85,6 +85,8 @@ func (e *Entry) StayAt(before *Entry) { e.extent, e.behind = before.extent, befo
 type Reading interface {
 	// Takes says whether records of a kind change their keys.
 	Takes(batch.RecordKind) bool
+	// Replaces says that Next need not know what the key of v had before.
+	Replaces(v *batch.View) bool
 	// Next gives the entry of a key after the record v. The entry next has the
 	// version, the place and the size of the record; before is zero if the key
 	// is new.
