@@ -60,6 +60,7 @@ type Result struct {
 	*BacklogTimes    `json:",omitempty"`
 	*GroupsTimes     `json:",omitempty"`
 	*VnodeTimes      `json:",omitempty"`
+	*SecureTimes     `json:",omitempty"`
 	*TopicsTimes     `json:",omitempty"`
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/client"
@@ -198,9 +199,11 @@ const (
 )
 
 // launch starts the run's own broker.
-func (r *run) launch(ctx context.Context) (*fleet.Broker, error) {
-	line := append(r.Program[:len(r.Program):len(r.Program)], "--data", r.data, "--http", "127.0.0.1:0", "--log-level", "warn")
-	return fleet.Launch(ctx, fleet.Command{Line: line, Env: r.Env, Log: filepath.Join(r.home, "log")}, startLimit)
+func (r *run) launch(ctx context.Context) (*fleet.Broker, error) { return r.launchOn(ctx, r.data) }
+
+func (r *run) launchOn(ctx context.Context, data string, flags ...string) (*fleet.Broker, error) {
+	line := slices.Concat(r.Program, []string{"--data", data, "--http", "127.0.0.1:0", "--log-level", "warn"}, flags)
+	return fleet.Launch(ctx, fleet.Command{Line: line, Env: r.Env, Log: data + ".log"}, startLimit)
 }
 
 // stop ends it as a supervisor does.

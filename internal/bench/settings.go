@@ -29,6 +29,7 @@ const (
 	Groups   = "groups"
 	Topics   = "topics"
 	Vnodes   = "vnodes"
+	Secure   = "secure"
 )
 
 // Settings say what a run does. All of them are part of its result.
@@ -92,6 +93,8 @@ type Settings struct {
 	PollEvery    time.Duration `json:"-"`
 	PollEveryUS  float64       `json:"poll_every_us,omitempty"`
 	Alternations int           `json:"alternations,omitempty"`
+	// Logins is how many a second are refused, beside so many Writers.
+	Logins int `json:"logins,omitempty"`
 	// Splits is how often the topic is split.
 	Splits int `json:"splits,omitempty"`
 	// Mixed has a reassignment and a merge follow each split, and a group and a queue read along.
@@ -179,6 +182,7 @@ func (s *Settings) complete(x *shape) error {
 		{"groups", int64(s.Groups), 0, maxGroups},
 		{"poll-every", int64(s.PollEvery), 0, int64(maxDuration)},
 		{"alternations", int64(s.Alternations), 0, maxTurns},
+		{"logins", int64(s.Logins), 0, maxConnections},
 		{"splits", int64(s.Splits), 0, maxSplits},
 		{"probe-bytes", int64(s.ProbeBytes), 0, client.MaxFetchBytes},
 		{"probes", int64(s.Probes), 0, 1 << 20},

@@ -63,6 +63,8 @@ func (a *app) benchCommand() *cobra.Command {
 			"  quire bench groups\n  quire bench groups --groups 100 --poll-every 100ms"),
 		a.benchShape(bench.Vnodes, "Measure what clients notice while the catalog grows to 16 vnodes",
 			"  quire bench vnodes\n  quire bench vnodes --nodes 1"),
+		a.benchShape(bench.Secure, "Measure what TLS costs, and what writers notice of refused logins",
+			"  quire bench secure\n  quire bench secure --writers 64"),
 		a.benchShape(bench.Topics, "Measure what many topics cost that nobody uses",
 			"  quire bench topics\n  quire bench topics --topics 10000"),
 		a.benchShape(bench.Rebuild, "Measure how long a cache is away when its broker is killed",
@@ -126,7 +128,7 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 	flags.DurationVar(&f.floor, "floor-time", time.Second, "how long to measure each part of what the machine does without a broker")
 	flags.StringVar(&f.metrics, "metrics", "", "HTTP address of the broker at --addr, for its CPU time and syncs")
 	switch {
-	case is(bench.Rebuild, bench.Topics, bench.Vnodes):
+	case is(bench.Rebuild, bench.Topics, bench.Vnodes, bench.Secure):
 	case is(bench.Watch):
 		flags.IntVar(&s.Connections, "connections", s.Connections, "connections that the watchers share")
 	case is(bench.Queue):
@@ -140,7 +142,7 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 		flags.BoolVar(&f.noVerify, "no-verify", false, "do not read back and compare")
 		addProducerFlags(flags, shape, s, f)
 	}
-	if !is(bench.Fetch, bench.Recovery, bench.Topics) {
+	if !is(bench.Fetch, bench.Recovery, bench.Topics, bench.Secure) {
 		flags.IntVar(&s.Nodes, "nodes", s.Nodes, "brokers to start; several are a cluster")
 	}
 	if is(bench.Produce, bench.Fetch, bench.Recovery, bench.Failover, bench.Topics, bench.Vnodes) {
@@ -173,6 +175,11 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 		flags.Uint64Var(&s.Records, "records", s.Records, "write so many before the members join, and none meanwhile")
 		flags.DurationVar(&s.Work, "work", s.Work, "with --records: how long a member works on each of them")
 		flags.BoolVar(&s.Keyless, "keyless", s.Keyless, "with --records: write them without keys")
+	case bench.Secure:
+		flags.DurationVar(&s.Duration, "duration", s.Duration, "how long each turn writes")
+		flags.IntVar(&s.Alternations, "alternations", s.Alternations, "how often each comparison is made")
+		flags.IntVar(&s.Logins, "logins", s.Logins, "bad logins a second")
+		flags.IntVar(&s.Writers, "writers", s.Writers, "records under way beside them")
 	case bench.Groups:
 		flags.DurationVar(&s.Duration, "duration", s.Duration, "how long each turn writes")
 		flags.Float64Var(&s.Rate, "rate", s.Rate, "records a second in all; 0 is as fast as it goes")
@@ -339,6 +346,15 @@ func (a *app) printBench(r *bench.Result) error {
 		}
 		rows = append(rows, []string{"growth", us(t.Growth)}, []string{"produce, p99", both(t.Before.Produce, t.Growing.Produce)},
 			[]string{"fetch, p99", both(t.Before.Fetch, t.Growing.Fetch)}, []string{"create, p99", both(t.Before.Create, t.Growing.Create)})
+	}
+	if t := r.SecureTimes; t != nil {
+		spread := func(s bench.Spread, unit string) string {
+			return fmt.Sprintf("%.2f %s (%.2f to %.2f)", s.Median, unit, s.Min, s.Max)
+		}
+		rows = append(rows, []string{"batches", spread(t.Batches, "of the rate without TLS")},
+			[]string{"lone record, p50", spread(t.LoneRecord, "us more")},
+			[]string{"bad logins", fmt.Sprintf("%.0f a second: p99 of writers %s", t.Refused, spread(t.Refusals, "times"))},
+			[]string{"least server", "when it refuses them: " + spread(t.LeastRefusals, "times")})
 	}
 	if t := r.TopicsTimes; t != nil {
 		rows = append(rows,

@@ -15,8 +15,8 @@ const (
 	refusalsForgiven = 20
 	// slowHandshakes is how many handshakes a second a host gets after more.
 	slowHandshakes = 20
-	// slowRefusal is how long each refusal too many takes.
-	slowRefusal = time.Second
+	// SlowRefusal is how long each refusal too many takes.
+	SlowRefusal = time.Second
 	// slowFor is how long that lasts after the last refusal too many.
 	slowFor = 10 * time.Second
 	// maxThrottled bounds the hosts that are remembered.
@@ -50,7 +50,7 @@ func (t *Throttle) Refused(addr string, now time.Time) time.Duration {
 	}
 	if !h.refusals.AllowN(now, 1) {
 		h.until = now.Add(slowFor)
-		return slowRefusal
+		return SlowRefusal
 	}
 	return 0
 }
