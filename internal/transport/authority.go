@@ -1,6 +1,6 @@
 // Package transport has the TLS of a broker: the authority that a cluster makes for itself, the certificates that
 // its nodes issue to themselves, listeners that tell TLS by its first byte, and what a client needs to trust a
-// cluster: the pin of its authority.
+// cluster: the pin of its authority. Below that, and without it, connections are Sockets.
 //
 // All cryptography is that of the standard library.
 package transport
