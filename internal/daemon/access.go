@@ -21,7 +21,8 @@ func (d *daemon) clock() func() time.Time {
 
 // certificates makes those of this node and finds out who else says who clients are. It reads the files of the configuration as long as ctx goes on.
 func (d *daemon) certificates(ctx context.Context) error {
-	d.certs = transport.NewCertificates(d.clock())
+	advertised, _ := d.cfg.advertised()
+	d.certs = transport.NewCertificates(d.clock(), advertised)
 	if cfg := d.cfg.Provider; cfg.Issuer != "" || cfg.Audience != "" {
 		cfg.Clock = d.clock()
 		var err error

@@ -396,3 +396,18 @@ func TestAClientLogsInByItsCertificate(t *testing.T) {
 		t.Errorf("a certificate gives another one's rights: %v", err)
 	}
 }
+
+// Behind NAT a client dials an address that the broker does not see, and TLS does not tell it.
+func TestTheCertificateNamesTheAdvertisedAddress(t *testing.T) {
+	cfg := config(faultfs.New(faultfs.Config{}))
+	cfg.Secure, cfg.Advertise = true, "127.0.0.77:31460"
+	cfg.FirstAdmin = func(string) (func(), error) { return func() {}, nil }
+	c, err := tls.Dial("tcp", run(t, cfg).http, &tls.Config{InsecureSkipVerify: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := c.ConnectionState().PeerCertificates[0].VerifyHostname("127.0.0.77"); err != nil {
+		t.Error(err)
+	}
+}

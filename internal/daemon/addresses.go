@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net"
 	"os"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -85,11 +86,7 @@ func (d *daemon) told(l net.Listener, addr string) string {
 	if err != nil {
 		return l.Addr().String()
 	}
-	if d.cfg.Advertise != "" {
-		known, own, err := net.SplitHostPort(d.cfg.Advertise)
-		if err != nil {
-			known = d.cfg.Advertise
-		}
+	if known, own := d.cfg.advertised(); known != "" {
 		if l == d.nativeListener {
 			port = cmp.Or(own, port)
 		}
@@ -102,6 +99,15 @@ func (d *daemon) told(l net.Listener, addr string) string {
 		return net.JoinHostPort(name, port) // it may lead elsewhere tomorrow
 	}
 	return net.JoinHostPort(host, port)
+}
+
+// advertised splits Advertise. What it does not say is empty.
+func (cfg *Config) advertised() (host, port string) {
+	host, port, err := net.SplitHostPort(cfg.Advertise)
+	if err != nil {
+		return strings.Trim(cfg.Advertise, "[]"), ""
+	}
+	return host, port
 }
 
 // outward is an address of this host that others reach, or its name.

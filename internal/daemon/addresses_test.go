@@ -72,6 +72,7 @@ func TestOthersAreToldWhereABrokerIs(t *testing.T) {
 		{one, "quire-1.example.com:0", "", "quire-1.example.com:" + portOf(one)},
 		{all, "0.0.0.0:0", "quire.example.com", "quire.example.com:" + portOf(all)},
 		{all, "0.0.0.0:0", "quire.example.com:31460", "quire.example.com:31460"},
+		{all, "0.0.0.0:0", "[2001:db8::1]", "[2001:db8::1]:" + portOf(all)},
 		{all, "0.0.0.0:0", "[2001:db8::1]:31460", "[2001:db8::1]:31460"},
 	} {
 		d := &daemon{cfg: Config{Advertise: tt.advertise}, nativeListener: tt.l}

@@ -16,6 +16,7 @@ import (
 // the old one is anywhere near its end. Nothing has to run for that.
 type Certificates struct {
 	clock func() time.Time
+	hosts []string
 
 	// own are those of the configuration, nil for none.
 	own atomic.Pointer[ownCertificate]
@@ -36,9 +37,10 @@ type issued struct {
 // maxIssued bounds the certificates that are kept. Who asks for more names gets one for each.
 const maxIssued = 100
 
-// NewCertificates has none before Use. clock tells the time.
-func NewCertificates(clock func() time.Time) *Certificates {
-	return &Certificates{clock: clock, issued: map[string]*issued{}}
+// NewCertificates has none before Use. clock tells the time. Each also names the hosts: a client does not
+// say which address it has dialed, and behind NAT that is none of the node.
+func NewCertificates(clock func() time.Time, hosts ...string) *Certificates {
+	return &Certificates{clock: clock, hosts: hosts, issued: map[string]*issued{}}
 }
 
 // Use has the certificates issued by an authority from now on.
@@ -66,7 +68,7 @@ func (c *Certificates) get(hello *tls.ClientHelloInfo) (*tls.Certificate, error)
 		return &own.Certificate, nil
 	}
 	hosts := []string{"localhost", "127.0.0.1", "::1"}
-	more := []string{strings.ToLower(hello.ServerName)}
+	more := append([]string{strings.ToLower(hello.ServerName)}, c.hosts...)
 	if hello.Conn != nil {
 		host, _, _ := net.SplitHostPort(hello.Conn.LocalAddr().String())
 		more = append(more, host)
