@@ -27,7 +27,7 @@ const (
 	// seedVariable names the one seed to run, countVariable how many instead of the default.
 	seedVariable  = "QUIRE_READERS_SEED"
 	countVariable = "QUIRE_READERS_SEEDS"
-	usualSeeds    = 300
+	usualSeeds    = 450
 	simBrokers    = 3
 	// faulty is for how long there are faults in a run, and patience how long it may take after
 	// that until everything is settled, in simulated time.
