@@ -19,6 +19,9 @@ type moving struct {
 	write, happen func()
 	looked        int
 	seen          bool
+	// late: it happens when the open segment is copied already.
+	late bool
+	open uint64
 }
 
 func (m *moving) BackupCatalog(ctx context.Context, topic, after string) (client.BackupCatalog, error) {
@@ -32,7 +35,10 @@ func (m *moving) BackupCatalog(ctx context.Context, topic, after string) (client
 }
 
 func (m *moving) BackupRecords(ctx context.Context, p client.BackupPart) (client.BackupRecords, error) {
-	if m.seen && m.happen != nil {
+	if p.End == 0 { // only that of an open segment is not known
+		m.open = p.File
+	}
+	if m.seen && m.happen != nil && (!m.late || p.File != m.open) {
 		m.happen()
 		m.happen = nil
 	}
@@ -91,6 +97,11 @@ func TestABackupGoesWithoutWhatRetentionTook(t *testing.T) {
 // TestABackupHasWhatACompactionMoved: the values of a cache leave the oldest segments while those are copied, and
 // stand in new ones.
 func TestABackupHasWhatACompactionMoved(t *testing.T) {
+	t.Run("before the open segment is copied", func(t *testing.T) { backUpBesideCompaction(t, false) })
+	t.Run("after it", func(t *testing.T) { backUpBesideCompaction(t, true) })
+}
+
+func backUpBesideCompaction(t *testing.T, late bool) {
 	c := newCluster(t)
 	settings := map[string]string{"segment-bytes": "65536"}
 	if _, err := c.CreateTopic(t.Context(), "cache", client.TopicConfig{Type: "cache", Settings: settings}); err != nil {
@@ -113,7 +124,7 @@ func TestABackupHasWhatACompactionMoved(t *testing.T) {
 			}
 		}
 	}
-	from := &moving{cluster: c, write: write, happen: func() {
+	from := &moving{cluster: c, write: write, late: late, happen: func() {
 		first := uint64(0)
 		c.until("a compaction", func(d *client.Description) bool {
 			if first == 0 {
