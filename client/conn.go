@@ -46,8 +46,7 @@ type conn struct {
 	mu      sync.Mutex
 	waiting map[uint64]*request
 	lastID  uint64
-	// peak is the most requests that were in flight since there was none.
-	peak    int
+	crowded bool // the last request found others in flight
 	watched bool // the watch need not be woken
 	beats   int  // of the watch
 	refused refusals
@@ -175,11 +174,8 @@ func (cn *conn) start(
 	id = cn.lastID + 1
 	r := &request{handler: h, began: cn.beats, due: cn.beats + patienceWith(typ, msg)}
 	// Callers that were answered together ask again together, and share a write.
-	alone := len(cn.waiting) == 0 && cn.peak <= 1
-	if len(cn.waiting) == 0 {
-		cn.peak = 0
-	}
-	cn.peak = max(cn.peak, len(cn.waiting)+1)
+	alone := len(cn.waiting) == 0 && !cn.crowded
+	cn.crowded = len(cn.waiting) > 0
 	// Within the lock, so that frames are sent in the order of their ids.
 	if err := cn.out.put(typ, id, msg, payload, r, len(payload), alone); err != nil {
 		<-cn.slots

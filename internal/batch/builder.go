@@ -43,6 +43,9 @@ func NewBuilder(o Options) *Builder {
 	return b
 }
 
+// keptBytes is the most working memory with which a Builder is used again.
+const keptBytes = 256 << 10
+
 var builders = sync.Pool{New: func() any { return new(Builder) }}
 
 // Borrow is NewBuilder with the working memory of one that was released.
@@ -54,7 +57,7 @@ func Borrow(o Options) *Builder {
 
 // Release ends the use of a Builder.
 func (b *Builder) Release() {
-	if cap(b.raw) <= 256<<10 {
+	if cap(b.raw) <= keptBytes {
 		builders.Put(b)
 	}
 }

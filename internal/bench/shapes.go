@@ -86,11 +86,11 @@ func shapes() []shape {
 		}, needs: func(s *Settings) (string, bool) {
 			return "--topics of 8 to 24000, since more split a vnode by themselves", s.Topics >= usedTopics && s.Topics <= 24_000
 		}},
-		{name: Secure, run: (*run).secure, alone: true, defaults: func(s *Settings) {
+		{name: Secure, run: (*run).secure, defaults: func(s *Settings) {
 			s.Logins, s.Writers, s.Alternations, s.Duration = 1000, 1, 15, time.Second
 		}, needs: func(s *Settings) (string, bool) {
-			return "--logins, --writers and --alternations of at least 1, and a --duration of at most 10s",
-				s.Logins > 0 && s.Writers > 0 && s.Alternations > 0 && s.Duration <= 10*time.Second
+			return "--logins, --writers and --alternations of at least 1, a --duration of at most 10s, and no --addr",
+				s.OwnBroker && s.Logins > 0 && s.Writers > 0 && s.Alternations > 0 && s.Duration <= 10*time.Second
 		}},
 		{name: Topics, run: (*run).idleTopics, alone: true, defaults: func(s *Settings) {
 			s.Topics, s.Keys, s.Duration = 100_000, 1, 0

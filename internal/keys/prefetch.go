@@ -1,6 +1,8 @@
 package keys
 
 import (
+	"runtime"
+
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/reading/keytable"
@@ -43,13 +45,14 @@ func (c *values) prefetch(t *topics.Topic, at []ident.Position) {
 	var buckets [keytable.PrefetchKeys]*bucket
 	var tags [keytable.PrefetchKeys]uint16
 	var slots [keytable.PrefetchKeys]slot
+	var sum byte
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range at {
 		buckets[i], tags[i] = c.bucket(valueOf(t, at[i], keytable.Version{}))
 	}
 	for i := range at {
-		c.loaded += byte(buckets[i][0].tag)
+		sum += byte(buckets[i][0].tag)
 	}
 	for i := range at {
 		slots[i] = *buckets[i].find(tags[i])
@@ -57,7 +60,8 @@ func (c *values) prefetch(t *topics.Topic, at []ident.Position) {
 	for _, s := range slots[:len(at)] {
 		if s.chunk > c.dropped {
 			b := c.chunks[s.chunk-c.dropped-1][s.offset:]
-			c.loaded += b[0] + b[valueHead-1]
+			sum += b[0] + b[valueHead-1]
 		}
 	}
+	runtime.KeepAlive(sum)
 }

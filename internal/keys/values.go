@@ -25,8 +25,6 @@ type values struct {
 	chunks  [][]byte
 	dropped uint32
 	bytes   int64
-	// loaded is a sum that keeps the loads of prefetch.
-	loaded byte
 }
 
 // valueID names a record, also after compaction has moved it: keys of one position are in the same ranges, and

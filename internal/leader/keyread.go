@@ -50,9 +50,7 @@ func (r *Range) FindKey(key []byte, version keytable.Version) Found {
 		return Found{Found: e.Size > 0, Version: e.Version, Place: r.keys.PlaceOf(&e)}
 	}
 	f := r.keys.Find(key, version, 0)
-	if f.Expiry != 0 { // others need no look at the clock
-		f = r.keys.Find(key, version, r.cfg.World.Now())
-	}
+	f.Tick = f.Expiry != 0 && f.Expiry <= r.cfg.World.Now() // most keys need no look at the clock
 	if f.Tick && r.breaks(ruleKeyTick) {
 		return Found{}
 	}
