@@ -151,3 +151,22 @@ func TestALargeRangeIsSplitAndStaysSoWhileItsRecordsDo(t *testing.T) {
 		has("after retention", 1)
 	})
 }
+
+func TestWhatAUserHasSplitStaysSoUnderALightLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := open(t, faultfs.New(faultfs.Config{}))
+		create(t, b, "t", map[string]string{"split-bytes": "0"}) // so that its size does not keep it split
+		if err := b.SplitTopic(t.Context(), "t", nil); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 600 { // nobody looks at an idle topic
+			if err := produceLarge(b, "t", i); err != nil {
+				t.Fatal(err)
+			}
+			<-time.After(time.Second)
+		}
+		if n := len(active(t, b, "t")); n != 2 {
+			t.Errorf("there are %d ranges, want 2", n)
+		}
+	})
+}
