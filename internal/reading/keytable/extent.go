@@ -103,6 +103,7 @@ func (x *Index) drop() {
 		n++
 	}
 	x.extents, x.dropped = slices.Delete(x.extents, 0, n), x.dropped+uint32(n)
+	x.replaced = slices.Delete(x.replaced, 0, min(n, len(x.replaced)))
 }
 
 // PlaceOf is where the record of an entry stands.

@@ -18,8 +18,10 @@ type Index struct {
 	extents  []Extent
 	// dropped is how many extents there were before the first that is kept.
 	dropped uint32
-	clock   ident.Timestamp // of the committed log
-	tail    tail
+	// replaced is for the first extents.
+	replaced []replaced
+	clock    ident.Timestamp // of the committed log
+	tail     tail
 	// told is the last place that a control record of Emptied's has named.
 	told Place
 	// unswept says that the table has keys that are not the range's any more,
@@ -186,6 +188,9 @@ const recordSize = 12
 
 // put changes an entry of the table.
 func (x *Index) put(p *Entry, e Entry) {
+	if p.Size > 0 && (p.extent != e.extent || p.behind != e.behind) {
+		x.replace(p)
+	}
 	x.count(p, -1)
 	x.count(&e, 1)
 	e.keyEnd = p.keyEnd

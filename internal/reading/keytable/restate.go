@@ -66,6 +66,7 @@ func (s *Source) End() ident.Offset { return s.reader.Header().End() }
 // anything else: it is the truth as of End, and a put that slips in between
 // would be followed by its predecessor (K2).
 func (x *Index) Restate(s *Source, b *batch.Builder, budget int, add func(*Entry, *batch.View) error) (more bool, err error) {
+	replaced, base := x.replacedAt(Place{s.id, s.reader.Header().Base})
 	for looked := 0; s.held || s.reader.Next(); looked++ {
 		if looked == restateStep {
 			s.held = true
@@ -73,7 +74,7 @@ func (x *Index) Restate(s *Source, b *batch.Builder, budget int, add func(*Entry
 		}
 		s.held = false
 		v := s.reader.Record()
-		if s.reader.Header().Kind == batch.Control || v.Key == nil {
+		if s.reader.Header().Kind == batch.Control || v.Key == nil || replaced.has(v.Offset-base) {
 			continue
 		}
 		e := x.Latest(v.Key)

@@ -26,6 +26,8 @@ type Table struct {
 	nodes  []*node // never empty, and no node is
 	len    int
 	bytes  int // of the keys
+	// hints are nil until keys of a large table are prefetched.
+	hints *[hintCount]hint
 }
 
 // owner tells whose a node or a leaf is: others copy it before they write.
@@ -42,7 +44,7 @@ type node struct {
 // NewTable makes an empty Table.
 func NewTable() *Table {
 	o := new(owner)
-	return &Table{o, newBounds([]string{""}), []*node{{o, newBounds([]string{""}), []*leaf{{owner: o}}}}, 0, 0}
+	return &Table{o, newBounds([]string{""}), []*node{{o, newBounds([]string{""}), []*leaf{{owner: o}}}}, 0, 0, nil}
 }
 
 // Len is the number of keys.
@@ -57,7 +59,7 @@ func (t *Table) Memory() int64 { return int64(t.len*keyMemory + t.bytes) }
 // Clone gives a table of the same content that goes its own way.
 func (t *Table) Clone() *Table {
 	t.owner = new(owner)
-	return &Table{new(owner), t.bounds.clone(), slices.Clone(t.nodes), t.len, t.bytes}
+	return &Table{new(owner), t.bounds.clone(), slices.Clone(t.nodes), t.len, t.bytes, nil}
 }
 
 // seek finds the leaf that a key belongs to.
@@ -69,6 +71,9 @@ func (t *Table) seek(key []byte) (n, l int) {
 // Get gives the entry of a key at a position, nil if there is none. It is valid
 // until the next Set or Sweep, and not to be written to.
 func (t *Table) Get(key []byte, at ident.Position) *Entry {
+	if leaf, i := t.hinted(at); leaf != nil && bytes.Equal(leaf.key(i), key) {
+		return &leaf.cells[i]
+	}
 	n, l := t.seek(key)
 	leaf := t.nodes[n].leaves[l]
 	if i := leaf.find(byte(at), key); i >= 0 {
@@ -80,6 +85,9 @@ func (t *Table) Get(key []byte, at ident.Position) *Entry {
 // Set gives the entry of a key to write to, a zero one if the key is new. It is
 // valid until the next Set, Clone or Sweep.
 func (t *Table) Set(key []byte, at ident.Position) *Entry {
+	if leaf, i := t.hinted(at); leaf != nil && leaf.owner == t.owner && bytes.Equal(leaf.key(i), key) {
+		return &leaf.cells[i]
+	}
 	n, l := t.seek(key)
 	leaf := t.own(n, l)
 	if i := leaf.find(byte(at), key); i >= 0 {

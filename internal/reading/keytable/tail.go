@@ -18,6 +18,8 @@ type tail struct {
 	// keys and room are the memory of the changes.
 	keys []byte
 	room []change
+	// flights is that of the batches.
+	flights []flight
 }
 
 // flight is a batch that is not committed.
@@ -98,7 +100,13 @@ func (t *tail) makeRoom() {
 // close ends a batch, to which the changes since the one before belong.
 func (t *tail) close(f flight) {
 	f.changes = t.first + len(t.changes)
-	t.batches = append(t.batches, f)
+	if len(t.batches) == 0 {
+		t.batches = t.flights
+	}
+	grows := len(t.batches) == cap(t.batches)
+	if t.batches = append(t.batches, f); grows && len(t.batches) <= keptChanges {
+		t.flights = t.batches[:0]
+	}
 }
 
 // pop takes the first batch out, with its changes. Those are valid until the next one.
