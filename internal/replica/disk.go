@@ -21,6 +21,9 @@ type disk struct {
 	// overtook others.
 	answered uint64
 	early    []answer
+	// handed is the last append that the store took. untold are durable, see done.
+	handed uint64
+	untold []uint64
 	// created is the highest epoch of a segment that is durable here: it promises as
 	// much as a promise of that epoch.
 	created ident.Epoch
@@ -55,15 +58,18 @@ func (d *disk) write(w quorum.Write) {
 }
 
 func (d *disk) append(w *quorum.Write) {
-	serial := w.Serial
+	serial, end := w.Serial, w.Tail.End
 	err := error(segment.ErrSealed)
 	if d.seg = d.segment(w.Segment.ID); d.seg != nil {
-		err = d.seg.Append(w.Batch, func(err error) { d.done(serial, err) })
+		seg := d.seg
+		err = seg.Append(w.Batch, func(err error) { d.done(serial, err, err == nil && seg.DurableEnd() > end) })
 	}
 	if err != nil {
 		// One before it was refused, and its answer is on the way.
 		d.answer(serial, d.outcome(err))
+		return
 	}
+	d.handed = serial
 }
 
 func (d *disk) segment(id ident.SegmentID) *segment.Segment {
@@ -138,10 +144,20 @@ func (d *disk) outcome(err error) quorum.Done {
 	return quorum.Failed
 }
 
-// done is called by the store.
-func (d *disk) done(serial uint64, err error) {
+// done is called by the store. more says that its commit round has another append of the range, which is answered next: the core
+// hears of them together.
+func (d *disk) done(serial uint64, err error, more bool) {
 	d.r.Lock()
+	if more && serial < d.handed {
+		d.untold = append(d.untold, serial)
+		d.r.Leave()
+		return
+	}
 	defer d.r.Unlock()
+	for _, before := range d.untold {
+		d.answer(before, quorum.Durable)
+	}
+	d.untold = d.untold[:0]
 	d.answer(serial, d.outcome(err))
 }
 

@@ -126,13 +126,21 @@ func (j *journalFiles) removeObsolete() error {
 
 const journalName = journalDir + "/%06d.journal"
 
+const zeroStep = 1 << 20
+
 // zero writes the file full of zeros, so that a round that is written later
-// changes no metadata and its sync is as cheap as can be.
+// changes no metadata and its sync is as cheap as can be. It syncs as it goes: the rounds of
+// the file in use wait for all that the disk has been given.
 func (j *journalFiles) zero(jf *journalFile) error {
-	zeros := make([]byte, min(jf.size, 1<<20))
+	zeros := make([]byte, min(jf.size, 64<<10))
 	for at := int64(0); at < jf.size; at += int64(len(zeros)) {
 		if _, err := jf.f.WriteAt(zeros[:min(int64(len(zeros)), jf.size-at)], at); err != nil {
 			return err
+		}
+		if at > 0 && at%zeroStep == 0 {
+			if err := jf.f.SyncData(); err != nil {
+				return asSyncError(err)
+			}
 		}
 	}
 	return asSyncError(jf.f.Sync())

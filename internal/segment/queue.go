@@ -89,6 +89,13 @@ func (q *queue) signal() {
 	}
 }
 
+// led says that somebody is handing in a round, and will run it or wake the writer.
+func (q *queue) led() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.leaders > 0
+}
+
 // Lead calls f, which hands in what the caller will wait for anyway, and has the
 // caller run the commit round for it. That saves the way to the writer's goroutine and
 // back, which takes longer than many a disk. If a round is running, the next one is

@@ -205,6 +205,13 @@ func (g *Segment) Tail() Tail {
 	return g.submitted.tail
 }
 
+// DurableEnd is the offset behind the last commit round. It moves before that is answered.
+func (g *Segment) DurableEnd() ident.Offset {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.durable.tail.Base
+}
+
 // Append hands in one stamped batch, which must continue the tail; it is
 // refused with ErrNotAtTail or ErrSealed otherwise. When Append returns nil,
 // done is called once, from the store's writer: with nil when the batch is

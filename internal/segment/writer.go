@@ -80,7 +80,7 @@ func (w *writer) run() {
 func (w *writer) next() (rest time.Duration, ended bool) {
 	w.turn.take()
 	defer w.turn.give()
-	if w.serve() {
+	if (!w.s.queue.led() || w.s.closing()) && w.serve() {
 		return 0, false
 	}
 	if w.s.Err() != nil || w.s.closing() {
