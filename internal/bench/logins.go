@@ -9,23 +9,20 @@ import (
 	"net"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/tasks"
 	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/status"
 )
 
-// badLogins are HTTPS connections of which each tries a wrong token once a second. They are kept, since a host that is
-// refused so often gets few handshakes.
+// badLogins are HTTPS connections that try a wrong token in turn. They are kept, since a host that is refused so often gets few
+// handshakes.
 type badLogins struct {
 	conns []net.Conn
-	// refused are the logins of all turns, which took so long.
-	refused uint64
-	took    time.Duration
+	in    bufio.Reader
+	// tried are the logins that were sent, refused those whose answer was read.
+	tried, refused int
 }
 
 const badLogin = "GET /v1/topics HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer admin.quire_wrong\r\n\r\n"
@@ -48,42 +45,34 @@ func (l *badLogins) close() {
 	}
 }
 
-// beside runs f while logins are refused.
-func (l *badLogins) beside(ctx context.Context, f func() error) error {
-	trying, stop := context.WithCancel(ctx)
-	var all errgroup.Group
-	var refused atomic.Uint64
-	began := time.Now()
-	for i, nc := range l.conns {
-		all.Go(func() error {
-			in, pace := bufio.NewReaderSize(nc, 1024), paceOf(i, len(l.conns), float64(len(l.conns)))
-			for n := uint64(0); ; n++ {
-				if pace.wait(trying.Done(), n, time.Since(began)); trying.Err() != nil {
-					return nil
-				}
-				if err := tryLogin(nc, in); err != nil {
-					return err
-				}
-				refused.Add(1)
-			}
-		})
+// try sends a login on the next connection.
+func (l *badLogins) try() error {
+	if l.tried-l.refused == len(l.conns) {
+		if err := l.readRefusal(); err != nil {
+			return err
+		}
 	}
-	tasks.Pause(ctx, transport.SlowRefusal) // until answers come as fast as requests
-	before, from := refused.Load(), time.Now()
-	err := f()
-	l.refused, l.took = l.refused+refused.Load()-before, l.took+time.Since(from)
-	stop()
-	return errors.Join(err, all.Wait())
+	_, err := io.WriteString(l.conns[l.tried%len(l.conns)], badLogin)
+	l.tried++
+	return err
 }
 
-func tryLogin(nc net.Conn, in *bufio.Reader) error {
-	if err := nc.SetDeadline(time.Now().Add(patience)); err != nil {
+// drain reads the answers that are left.
+func (l *badLogins) drain() (err error) {
+	for err == nil && l.refused < l.tried {
+		err = l.readRefusal()
+	}
+	return err
+}
+
+func (l *badLogins) readRefusal() error {
+	nc := l.conns[l.refused%len(l.conns)]
+	l.refused++
+	if err := nc.SetReadDeadline(time.Now().Add(patience)); err != nil {
 		return err
 	}
-	if _, err := io.WriteString(nc, badLogin); err != nil {
-		return err
-	}
-	res, err := http.ReadResponse(in, nil)
+	l.in.Reset(nc)
+	res, err := http.ReadResponse(&l.in, nil)
 	if err != nil {
 		return err
 	}

@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
-
-	"github.com/quirelog/quire/internal/fleet"
 )
 
 // SecureTimes are what TLS and logins cost, over pairs of turns.
@@ -18,8 +16,8 @@ type SecureTimes struct {
 	LoneRecord Spread `json:"lone_record_added_us"`
 	// Refusals is the p99 of a writer while the broker refuses logins, in that while nobody tries any. LeastRefusals is the
 	// same while a minimal server on this machine refuses them.
-	Refusals      Spread `json:"p99_beside_refusals"`
-	LeastRefusals Spread `json:"p99_beside_least_refusals"`
+	Refusals      float64 `json:"p99_beside_refusals"`
+	LeastRefusals float64 `json:"p99_beside_least_refusals"`
 	// Refused is how many the broker did refuse.
 	Refused float64 `json:"refused_per_second"`
 }
@@ -78,41 +76,4 @@ func (r *run) pairs(ctx context.Context, url string, s Settings, compare func(pl
 		all = append(all, compare(plain, secure))
 	}
 	return SpreadOf(all), nil
-}
-
-// refusals measures what others notice of bad logins.
-func (r *run) refusals(ctx context.Context, b *fleet.Broker, url string, times *SecureTimes) error {
-	r.tell("writing beside %d bad logins a second, and without", r.Logins)
-	least, err := newRefuser(ctx)
-	if err != nil {
-		return err
-	}
-	defer least.close()
-	var atBroker, atLeast badLogins
-	defer atBroker.close()
-	defer atLeast.close()
-	_, pin, _ := strings.Cut(url, "?pin=")
-	if err := errors.Join(atLeast.dial(ctx, least.ln.Addr().String(), least.pin, r.Logins), atBroker.dial(ctx, b.HTTP, pin, r.Logins)); err != nil {
-		return err
-	}
-	s := r.Settings
-	s.Batched, s.InFlight = false, r.Writers
-	var p99, broker, minimal []float64
-	write := func() error {
-		res, err := r.writeTo(ctx, url, s)
-		if err == nil {
-			p99 = append(p99, res.P99)
-		}
-		return err
-	}
-	for range r.Alternations {
-		p99 = nil
-		if err := errors.Join(atBroker.beside(ctx, write), write(), atLeast.beside(ctx, write)); err != nil {
-			return err
-		}
-		broker, minimal = append(broker, p99[0]/p99[1]), append(minimal, p99[2]/p99[1])
-	}
-	times.Refusals, times.LeastRefusals = SpreadOf(broker), SpreadOf(minimal)
-	times.Refused = float64(atBroker.refused) / atBroker.took.Seconds()
-	return nil
 }

@@ -125,8 +125,10 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 	flags.StringVar(&s.Fsync, "fsync", s.Fsync, "setting of the topics: always, never, or an interval")
 	flags.Uint64Var(&s.Seed, "seed", 0, "what keys and values follow from (default a new one each run)")
 	flags.StringVar(&f.dir, "dir", "", "where to make the temporary directory (default the system's)")
-	flags.DurationVar(&f.floor, "floor-time", time.Second, "how long to measure each part of what the machine does without a broker")
-	flags.StringVar(&f.metrics, "metrics", "", "HTTP address of the broker at --addr, for its CPU time and syncs")
+	if !is(bench.Secure) {
+		flags.DurationVar(&f.floor, "floor-time", time.Second, "how long to measure each part of what the machine does without a broker")
+		flags.StringVar(&f.metrics, "metrics", "", "HTTP address of the broker at --addr, for its CPU time and syncs")
+	}
 	switch {
 	case is(bench.Rebuild, bench.Topics, bench.Vnodes, bench.Secure):
 	case is(bench.Watch):
@@ -353,8 +355,8 @@ func (a *app) printBench(r *bench.Result) error {
 		}
 		rows = append(rows, []string{"batches", spread(t.Batches, "of the rate without TLS")},
 			[]string{"lone record, p50", spread(t.LoneRecord, "us more")},
-			[]string{"bad logins", fmt.Sprintf("%.0f a second: p99 of writers %s", t.Refused, spread(t.Refusals, "times"))},
-			[]string{"least server", "when it refuses them: " + spread(t.LeastRefusals, "times")})
+			[]string{"bad logins", fmt.Sprintf("%.0f a second: p99 of writers %.2f times", t.Refused, t.Refusals)},
+			[]string{"least server", fmt.Sprintf("when it refuses them: %.2f times", t.LeastRefusals)})
 	}
 	if t := r.TopicsTimes; t != nil {
 		rows = append(rows,
