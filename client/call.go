@@ -106,10 +106,8 @@ func (call *call) on(ctx context.Context, cn *conn) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	select {
-	case <-r.done:
+	if cn.await(ctx, r) {
 		return r.payload, r.err
-	case <-ctx.Done():
 	}
 	if call.cancel {
 		cn.cancel(id)
@@ -146,6 +144,8 @@ type reply struct {
 	payload []byte
 	err     error
 	done    chan struct{}
+	// lent is that of the connection, for a call that has found no other.
+	lent <-chan error
 }
 
 func (r *reply) answer(f wire.Frame) (bool, error) {
@@ -160,4 +160,13 @@ func (r *reply) answer(f wire.Frame) (bool, error) {
 func (r *reply) fail(err error) {
 	r.err = err
 	close(r.done)
+}
+
+func (r *reply) ended() bool {
+	select {
+	case <-r.done:
+		return true
+	default:
+		return false
+	}
 }

@@ -42,11 +42,16 @@ type conn struct {
 	ended chan struct{}
 	// asked has a token when the watch has something to do.
 	asked chan struct{}
+	// lent has a token while a caller may read, see lend: nil, or why the connection ends. recall has one when the reader is
+	// to take that back, interrupted when a caller was told to stop.
+	lent                chan error
+	recall, interrupted chan struct{}
 
 	mu      sync.Mutex
 	waiting map[uint64]*request
 	lastID  uint64
 	crowded bool // the last request found others in flight
+	lone    int  // calls in a row that found none
 	watched bool // the watch need not be woken
 	beats   int  // of the watch
 	refused refusals
@@ -62,8 +67,8 @@ type request struct {
 	began, due int
 }
 
-// handler gets what comes back for a request. The methods are called by the
-// connection's reader, one after the other, and must not block.
+// handler gets what comes back for a request. The methods are called by whoever
+// reads the connection, one after the other, and must not block.
 type handler interface {
 	// answer takes a frame and says whether it was the last one. The frame's
 	// message is valid during the call, its payload for ever. An error says
@@ -81,18 +86,21 @@ func newConn(g *greeted, l *link) *conn {
 		inFlight = wire.MaxInFlight
 	}
 	cn := &conn{
-		nc:      g.nc,
-		reader:  g.reader,
-		ear:     g.ear,
-		addrs:   []string{g.addr, g.hello.GetBrokers().GetSelf()},
-		level:   g.hello.Level,
-		learn:   l.learn,
-		slots:   make(chan struct{}, inFlight),
-		ended:   make(chan struct{}),
-		asked:   make(chan struct{}, 1),
-		waiting: make(map[uint64]*request),
-		lastID:  helloID,
-		watched: !g.hello.Pings, // a broker that knows no pings may be silent
+		nc:          g.nc,
+		reader:      g.reader,
+		ear:         g.ear,
+		addrs:       []string{g.addr, g.hello.GetBrokers().GetSelf()},
+		level:       g.hello.Level,
+		learn:       l.learn,
+		slots:       make(chan struct{}, inFlight),
+		ended:       make(chan struct{}),
+		asked:       make(chan struct{}, 1),
+		lent:        make(chan error, 1),
+		recall:      make(chan struct{}, 1),
+		interrupted: make(chan struct{}, 1),
+		waiting:     make(map[uint64]*request),
+		lastID:      helloID,
+		watched:     !g.hello.Pings, // a broker that knows no pings may be silent
 	}
 	cn.doubted = func() { l.tasks.Go(func() { l.inquire(cn) }) }
 	cn.out.init(g.nc)
@@ -176,6 +184,7 @@ func (cn *conn) start(
 	// Callers that were answered together ask again together, and share a write.
 	alone := len(cn.waiting) == 0 && !cn.crowded
 	cn.crowded = len(cn.waiting) > 0
+	cn.countLone(h)
 	// Within the lock, so that frames are sent in the order of their ids.
 	if err := cn.out.put(typ, id, msg, payload, r, len(payload), alone); err != nil {
 		<-cn.slots
@@ -229,9 +238,8 @@ func (cn *conn) write(written chan<- struct{}) {
 func (cn *conn) read(written <-chan struct{}) {
 	var err error
 	for err == nil {
-		var f wire.Frame
-		if f, err = cn.reader.Next(); err == nil {
-			err = cn.dispatch(f)
+		if err = cn.readFrame(); err == nil {
+			err = cn.lend()
 		}
 	}
 	cn.end(err)
@@ -245,6 +253,14 @@ func (cn *conn) read(written <-chan struct{}) {
 	for _, r := range left {
 		r.fail(&brokenError{cause: cn.cause, sent: r.sent && !answered})
 	}
+}
+
+func (cn *conn) readFrame() error {
+	f, err := cn.reader.Next()
+	if err != nil {
+		return err
+	}
+	return cn.dispatch(f)
 }
 
 // goodbyeError is how a broker ends a connection in order: it has answered all

@@ -33,7 +33,7 @@ const (
 // outbox gathers frames for a connection's writer.
 type outbox struct {
 	wake   chan struct{} // has a token when there is something to send
-	socket *transport.Socket
+	socket transport.TryWriter
 	// moved says that the broker took a part of what it does not take at once. A
 	// write that is through at once says nothing: the system took it.
 	moved atomic.Bool
@@ -64,7 +64,7 @@ type frame struct {
 
 func (o *outbox) init(nc net.Conn) {
 	o.wake = make(chan struct{}, 1)
-	o.socket = transport.SocketOf(nc)
+	o.socket = transport.TryWriterOf(nc)
 	if o.patient = transport.PatientOf(nc); o.patient != nil {
 		o.patient.Tick, o.patient.Waited = writeTick, func(stalled time.Duration) error {
 			if stalled >= writeStall {
@@ -209,7 +209,7 @@ func (o *outbox) writePiece(w net.Conn, piece net.Buffers) (sent int, err error)
 			return sent, err
 		}
 		var n int64
-		n, err = piece.WriteTo(w)
+		n, err = transport.Write(w, &piece)
 		sent += int(n)
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return sent, err

@@ -58,9 +58,7 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 		var leases []rq.Lease
 		var out []*quirev1.QueueRecord
 		ready, err := q.whenReady(ctx, until, n, func(now time.Duration) {
-			leases, out = q.lease(now, n, lease)
-			q.reader.note(len(leases), n)
-			q.readAhead()
+			leases, out = q.lease(now, n, lease, q.fitsAnswer())
 		})
 		if !ready {
 			return &quirev1.ClaimResponse{}, err
@@ -116,21 +114,28 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 	}
 }
 
-// lease leases as many records as fit into an answer, and takes those out of the stock that are
+// lease leases as many records as fit, and takes those out of the stock that are
 // there: it has none that were handed out before. The caller has the lock.
-func (q *queue) lease(now time.Duration, n int, lease time.Duration) ([]rq.Lease, []*quirev1.QueueRecord) {
+func (q *queue) lease(now time.Duration, n int, lease time.Duration, fits func(keytable.Place) bool) ([]rq.Lease, []*quirev1.QueueRecord) {
 	q.state.NameSlots = q.c.b.Level() >= cutLevel
-	size := 0
-	leases := q.state.Claim(now, n, lease, func(p keytable.Place) bool {
-		before := size
-		size += q.stock.size(p)
-		return before == 0 || size <= claimBytes
-	})
+	leases := q.state.Claim(now, n, lease, fits)
 	out := make([]*quirev1.QueueRecord, len(leases))
 	for i, l := range leases {
 		out[i] = q.stock.take(l.Place)
 	}
+	q.reader.note(len(leases), n)
+	q.readAhead()
 	return leases, out
+}
+
+// fitsAnswer says of one record after the other whether an answer has room for it.
+func (q *queue) fitsAnswer() func(keytable.Place) bool {
+	size := 0
+	return func(p keytable.Place) bool {
+		before := size
+		size += q.stock.size(p)
+		return before == 0 || size <= claimBytes
+	}
 }
 
 // hand gives out records when it is sure that this broker may. What it does not give is not leased
@@ -150,13 +155,7 @@ func (q *queue) hand(ctx context.Context, leases []rq.Lease, out []*quirev1.Queu
 		q.c.log.Error("a record cannot be read, and is not handed out", "topic", q.topic, "queue", q.name, "record", leases[0].Place, "err", err)
 		err = nil
 	}
-	answer := &quirev1.ClaimResponse{Records: make([]*quirev1.QueueRecord, 0, len(out))}
-	for i, r := range out {
-		if r != nil {
-			r.Receipt, r.Attempt, r.Id = q.receipt(leases[i]), leases[i].Attempt, q.recordID(leases[i].Place, r)
-			answer.Records = append(answer.Records, r)
-		}
-	}
+	answer := q.answerOf(leases, out)
 	if err == nil {
 		err = q.sure(ctx)
 	}
@@ -184,8 +183,24 @@ func (q *queue) hand(ctx context.Context, leases []rq.Lease, out []*quirev1.Queu
 	if err != nil {
 		return nil, err
 	}
+	q.given(leases, out, answer)
+	return answer, nil
+}
+
+func (q *queue) answerOf(leases []rq.Lease, out []*quirev1.QueueRecord) *quirev1.ClaimResponse {
+	answer := &quirev1.ClaimResponse{Records: make([]*quirev1.QueueRecord, 0, len(out))}
+	for i, r := range out {
+		if r != nil {
+			r.Receipt, r.Attempt, r.Id = q.receipt(leases[i]), leases[i].Attempt, q.recordID(leases[i].Place, r)
+			answer.Records = append(answer.Records, r)
+		}
+	}
+	return answer
+}
+
+// given notes that records were handed out. The caller has the lock.
+func (q *queue) given(leases []rq.Lease, out []*quirev1.QueueRecord, answer *quirev1.ClaimResponse) {
 	q.unsaved = true
 	q.measure(leases, out)
 	q.c.records.WithLabelValues("claimed").Add(float64(len(answer.Records)))
-	return answer, nil
 }

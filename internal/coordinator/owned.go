@@ -149,17 +149,36 @@ func (h *owned) load(ctx context.Context) ([]byte, error) {
 
 // save has the state written as it is now. The caller has the lock.
 func (h *owned) save() <-chan error {
-	done := make(chan error, 1)
-	if h.ended != nil {
-		done <- h.ended
-		return done
-	}
-	h.waiting = append(h.waiting, done)
-	if !h.saving {
-		h.saving = true
+	done, first := h.awaitWrite()
+	if first {
 		h.c.tasks.Go(h.saveAll)
 	}
 	return done
+}
+
+// saveByCaller is save. If no write is on its way the caller has to make it, without the lock.
+func (h *owned) saveByCaller() (done <-chan error, write func()) {
+	done, first := h.awaitWrite()
+	if !first {
+		return done, nil
+	}
+	return done, func() {
+		if h.saveOnce() {
+			h.c.tasks.Go(h.saveAll)
+		}
+	}
+}
+
+// awaitWrite gives the outcome of the next write, and says whether somebody has to begin writing. The caller has the lock.
+func (h *owned) awaitWrite() (_ <-chan error, first bool) {
+	done := make(chan error, 1)
+	if h.ended != nil {
+		done <- h.ended
+		return done, false
+	}
+	h.waiting = append(h.waiting, done)
+	first, h.saving = !h.saving, true
+	return done, first
 }
 
 // saveLast is save, and no write follows. The caller has the lock.
@@ -198,9 +217,15 @@ func (h *owned) end(err error) {
 
 // saveAll writes as long as somebody waits for it.
 func (h *owned) saveAll() {
+	for h.saveOnce() {
+	}
+}
+
+// saveOnce writes for those who wait, and says whether more have come.
+func (h *owned) saveOnce() (more bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for len(h.waiting) > 0 && h.ended == nil {
+	if h.ended == nil {
 		waiting, last := h.waiting, h.last
 		h.waiting, h.unsaved = nil, false
 		h.serial++
@@ -232,10 +257,20 @@ func (h *owned) saveAll() {
 			h.end(errElsewhere)
 		}
 	}
+	if len(h.waiting) > 0 && h.ended == nil {
+		return true
+	}
 	for _, done := range h.waiting {
 		done <- h.ended
 	}
 	h.waiting, h.saving = nil, false
+	return false
+}
+
+// leased says that sure need not write. The caller has the lock.
+func (h *owned) leased() bool {
+	now := h.ledger.LeaderEpoch(h.key)
+	return now != 0 && now == h.leaderEpoch
 }
 
 // sure returns when it is sure that nobody else has had the state since it was saved last. What
@@ -246,7 +281,7 @@ func (h *owned) sure(ctx context.Context) error {
 		defer h.mu.Unlock()
 		return h.ended
 	}
-	if now := h.ledger.LeaderEpoch(h.key); now != 0 && now == h.leaderEpoch {
+	if h.leased() {
 		h.mu.Unlock()
 		return nil
 	}

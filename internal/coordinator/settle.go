@@ -14,27 +14,40 @@ func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.
 	if err := checkReceipts(m); err != nil {
 		return nil, err
 	}
-	judge, err := q.verdict(m)
+	verdict, err := q.verdict(m)
 	if err != nil {
 		return nil, err
 	}
-	out := &quirev1.SettleResponse{}
-	var scheduled [][]byte
-	unknown := 0
+	s := q.judge(m, verdict, q.save)
+	return q.conclude(ctx, m, &s)
+}
+
+// settling are verdicts that the state has taken.
+type settling struct {
+	refused []uint32
+	unknown int
+	// scheduled are the keys of those that are in the schedule. saved is nil if there is nothing to write.
+	scheduled [][]byte
+	saved     <-chan error
+}
+
+// judge gives the verdicts to the state, and has that saved.
+func (q *queue) judge(m *quirev1.SettleRequest, verdict func(time.Duration, rq.Lease) rq.Answer, save func() <-chan error) (s settling) {
 	q.mu.Lock()
+	defer q.mu.Unlock()
 	now, ready, crowded := q.now(), q.state.Ready(), q.room() < mostAhead
 	for i, receipt := range m.Receipts {
 		l, ok := q.leaseOfReceipt(receipt)
 		answer := rq.Refused
 		if ok {
-			answer = judge(now, l)
+			answer = verdict(now, l)
 		}
 		if answer == rq.Unknown {
-			unknown++
+			s.unknown++
 			continue
 		}
 		if answer == rq.Refused {
-			out.Refused = append(out.Refused, uint32(i))
+			s.refused = append(s.refused, uint32(i))
 			continue
 		}
 		if m.Verdict != quirev1.SettleRequest_VERDICT_ACK {
@@ -43,11 +56,11 @@ func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.
 		if l.Due > 0 { // also if the first try has not deleted it, whoever coordinated then
 			q.leaving[l.Place] = l.Due
 			q.apart[l.Place] = q.apart[l.Place] || l.Since == 0 // another coordinator may have known that
-			scheduled = append(scheduled, q.dueKey(l.Due, l.Place))
+			s.scheduled = append(s.scheduled, q.dueKey(l.Due, l.Place))
 		}
 	}
 	q.used = time.Now()
-	taken := len(m.Receipts) - len(out.Refused) - unknown
+	taken := len(m.Receipts) - len(s.refused) - s.unknown
 	q.c.count(m.Verdict, taken, len(m.Receipts)-taken)
 	if m.Verdict != quirev1.SettleRequest_VERDICT_EXTEND {
 		q.bury()
@@ -55,22 +68,27 @@ func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.
 	if m.Verdict == quirev1.SettleRequest_VERDICT_NACK || q.state.Ready() > ready || crowded {
 		q.tell() // what was given back may be claimed, and what had no room
 	}
-	if m.Verdict == quirev1.SettleRequest_VERDICT_EXTEND || taken == 0 {
-		q.mu.Unlock()
+	if m.Verdict != quirev1.SettleRequest_VERDICT_EXTEND && taken > 0 {
+		s.saved = save()
+	}
+	return s
+}
+
+// conclude answers verdicts when they are durable.
+func (q *queue) conclude(ctx context.Context, m *quirev1.SettleRequest, s *settling) (_ *quirev1.SettleResponse, err error) {
+	if s.saved == nil {
 		err = q.sure(ctx)
 	} else {
-		done := q.save()
-		q.mu.Unlock()
-		err = q.finish(ctx, done, scheduled)
+		err = q.finish(ctx, s.saved, s.scheduled)
 	}
-	if err == nil && unknown > 0 {
+	if err == nil && s.unknown > 0 {
 		err = status.New(status.Unknown, "%d of %d receipts are of leases that ended with a broker, which may have settled their records",
-			unknown, len(m.Receipts))
+			s.unknown, len(m.Receipts))
 	}
 	if err != nil {
 		return nil, err
 	}
-	return out, nil
+	return &quirev1.SettleResponse{Refused: s.refused}, nil
 }
 
 func checkReceipts(m *quirev1.SettleRequest) error {
@@ -101,7 +119,7 @@ func (q *queue) verdict(m *quirev1.SettleRequest) (func(time.Duration, rq.Lease)
 	reason := rq.ReasonOf(m.Reason)
 	switch m.Verdict {
 	case quirev1.SettleRequest_VERDICT_ACK:
-		return func(now time.Duration, l rq.Lease) rq.Answer { return q.state.Ack(now, l) }, nil
+		return q.ack, nil
 	case quirev1.SettleRequest_VERDICT_NACK:
 		delay := time.Duration(min(m.DelayMs, 1<<40)) * time.Millisecond
 		return func(now time.Duration, l rq.Lease) rq.Answer { return q.state.Nack(now, l, delay, reason) }, nil
@@ -118,3 +136,5 @@ func (q *queue) verdict(m *quirev1.SettleRequest) (func(time.Duration, rq.Lease)
 	}
 	return nil, status.New(status.InvalidArgument, "no verdict about the records")
 }
+
+func (q *queue) ack(now time.Duration, l rq.Lease) rq.Answer { return q.state.Ack(now, l) }

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/quirelog/quire/internal/access"
@@ -371,15 +372,33 @@ func (l *Broker) Ask(ctx context.Context, t wire.Type, m wire.Message) (wire.Mes
 	if err := l.May(right, about.GetTopic()); err != nil {
 		return nil, err
 	}
-	if name := l.who.Resolve(about.GetTopic()); name != about.GetTopic() {
-		fields := m.ProtoReflect()
-		fields.Set(fields.Descriptor().Fields().ByName("topic"), protoreflect.ValueOfString(name))
-	}
+	l.resolveIn(m, about.GetTopic())
 	answer, err := l.coord.Ask(ctx, t, m)
 	if right == access.Manage {
 		_ = l.note(actionOf(t), about.GetTopic(), err)
 	}
 	return answer, l.discreet(err)
+}
+
+// Begin begins a claim or a verdict. Ask tells who may not.
+func (l *Broker) Begin(m wire.Message) *wire.Begun {
+	about, ok := m.(interface{ GetTopic() string })
+	if !ok || !l.who.May(access.Share, about.GetTopic()) {
+		return nil
+	}
+	if l.who.Resolve(about.GetTopic()) != about.GetTopic() {
+		m = proto.Clone(m).(wire.Message) // Ask may get it yet
+		l.resolveIn(m, about.GetTopic())
+	}
+	return l.coord.Begin(m)
+}
+
+// resolveIn replaces the client's name of the topic of a request by the broker's.
+func (l *Broker) resolveIn(m wire.Message, topic string) {
+	if name := l.who.Resolve(topic); name != topic {
+		fields := m.ProtoReflect()
+		fields.Set(fields.Descriptor().Fields().ByName("topic"), protoreflect.ValueOfString(name))
+	}
 }
 
 // actionOf is what a request that changes a group or a queue does.

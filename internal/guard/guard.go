@@ -52,6 +52,8 @@ type Provider interface {
 // Coordinator answers what is about groups and queues.
 type Coordinator interface {
 	Ask(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
+	// Begin waits for nothing. Nil says that the request is for Ask.
+	Begin(request wire.Message) *wire.Begun
 }
 
 // Guard knows who there is. Close it.

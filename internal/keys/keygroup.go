@@ -1,10 +1,12 @@
 package keys
 
 import (
-	"runtime"
+	"slices"
 
+	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/leader"
+	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/tasks"
 	"github.com/quirelog/quire/internal/topics"
 )
@@ -43,13 +45,8 @@ func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, landed func
 		left := group
 		if r.Elsewhere().IsZero() {
 			left = r.AppendGroup(group, func(taken []*leader.GroupWrite, res leader.Result, err error) {
-				// Whoever calls this writes to the disk, and goes on with that.
-				answer := func() {
-					k.wrote(r, taken, res, err)
-					runtime.Gosched() // those who were answered come first: more of them are in the next group then
-					end()
-				}
-				k.base.SpawnOr(answer, answer)
+				k.wrote(r, taken, res, err)
+				end()
 			})
 		}
 		leader.LeaveGroup(left)
@@ -62,15 +59,27 @@ func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, landed func
 
 // wrote answers changes that were made together. What was written is often read next.
 func (k *Keys) wrote(r *topics.Range, writes []*leader.GroupWrite, res leader.Result, err error) {
-	k.values.mu.Lock()
-	for _, w := range writes {
-		if err == nil && w.Change == leader.KeyPut {
-			id := valueOf(r.Topic(), keyspace.PositionOf(w.Key), w.Version)
-			k.values.keep(id, &KeyValue{Value: w.Value, Expiry: w.Expiry, Written: res.AppendTime})
+	for some := range slices.Chunk(writes, keytable.PrefetchKeys) {
+		if err == nil {
+			k.values.putAll(r.Topic(), some, res.AppendTime)
+		}
+		for _, w := range some {
+			w.Done(w.Version, err)
 		}
 	}
-	k.values.mu.Unlock()
-	for _, w := range writes {
-		w.Done(w.Version, err)
+}
+
+func (c *values) putAll(t *topics.Topic, writes []*leader.GroupWrite, written ident.Timestamp) {
+	var at [keytable.PrefetchKeys]ident.Position
+	for i, w := range writes {
+		at[i] = keyspace.PositionOf(w.Key)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.prefetchBuckets(t, at[:len(writes)])
+	for i, w := range writes {
+		if w.Change == leader.KeyPut {
+			c.keep(valueOf(t, at[i], w.Version), &KeyValue{Value: w.Value, Expiry: w.Expiry, Written: written})
+		}
 	}
 }

@@ -49,8 +49,6 @@ type KeyRead struct {
 	Sum bool
 	// By is how much the answer may be relied on.
 	By topics.Freshness
-	// NoVersion: the answer may be without its version.
-	NoVersion bool
 }
 
 // check refuses a read that is not of the topic's type.
@@ -132,20 +130,16 @@ func (k *Keys) readKey(ctx context.Context, t *topics.Topic, q KeyRead) (KeyValu
 // ReadKeyNow answers ReadKey if that needs neither another broker nor the disk.
 func (k *Keys) ReadKeyNow(q KeyRead) (KeyValue, bool) {
 	t, err := k.base.Lookup(q.Topic)
-	if err != nil || q.Version != "" || q.checkTopic(t.Info()) != nil {
+	if err != nil || q.Version != "" || q.By != topics.ByLease || q.checkTopic(t.Info()) != nil {
 		return KeyValue{}, false
 	}
 	at := keyspace.PositionOf(q.Key)
 	r := t.ActiveRange(at)
-	part := r.Part()
+	part := lockLeased(r)
 	if part == nil {
 		return KeyValue{}, false
 	}
-	part.Lock()
 	defer part.Leave()
-	if r.Keys() == nil || r.Ended() != nil || !part.Leased() || q.By != topics.ByLease {
-		return KeyValue{}, false
-	}
 	v := KeyValue{Key: q.Key}
 	f := r.FindKey(q.Key, keytable.Version{})
 	switch {
@@ -158,7 +152,7 @@ func (k *Keys) ReadKeyNow(q KeyRead) (KeyValue, bool) {
 		return v, true
 	}
 	ok := k.values.get(valueOf(t, at, f.Version), &v)
-	if ok && !q.NoVersion {
+	if ok {
 		v.Version = f.Version.String()
 	}
 	return v, ok
@@ -172,15 +166,11 @@ func (k *Keys) VersionNow(topic string, key []byte) (version string, ok bool) {
 		return "", false
 	}
 	r := t.ActiveRange(keyspace.PositionOf(key))
-	part := r.Part()
+	part := lockLeased(r)
 	if part == nil {
 		return "", false
 	}
-	part.Lock()
 	defer part.Leave()
-	if r.Keys() == nil || r.Ended() != nil || !part.Leased() {
-		return "", false
-	}
 	f := r.FindKey(key, keytable.Version{})
 	if !f.Found {
 		return "", !f.Tick

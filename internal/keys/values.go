@@ -84,6 +84,10 @@ func (b *bucket) find(tag uint16) *slot {
 func (c *values) get(id valueID, v *KeyValue) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.read(id, v)
+}
+
+func (c *values) read(id valueID, v *KeyValue) bool {
 	s, _ := c.find(id)
 	if s.chunk <= c.dropped {
 		return false

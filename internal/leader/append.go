@@ -113,6 +113,9 @@ func Refuse(a *Append, err error) Answer { return Answer{Append: *a, Err: err} }
 
 // answer tells an append its outcome when the lock is free.
 func (r *Range) answer(a *Append, res Result, err error) {
+	if r.answers == nil {
+		r.answers = make([]Answer, 0, min(r.answered, len(r.pending)+1))
+	}
 	r.answers = append(r.answers, Answer{*a, res, err})
 }
 

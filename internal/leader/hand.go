@@ -115,7 +115,7 @@ func (r *Range) put(b []byte, records int, at ident.Timestamp, p pending) (ident
 		return base, err
 	}
 	r.token++
-	r.pending = append(r.pending, p)
+	r.addPending(&p)
 	if r.keys != nil {
 		if err := r.keys.append(r.cfg.Maps, b); err != nil {
 			r.cfg.World.Fault("the keys of a range are read again", err)

@@ -20,14 +20,14 @@ type draft struct {
 	current keytable.Version
 }
 
-// draft makes the record of a change that is appended at a time of the log.
-func (r *Range) draft(w *KeyWrite, at ident.Timestamp) (d draft, err error) {
+// draft makes the record of a change that is appended at a time of the log. version is that of its condition.
+func (r *Range) draft(w *KeyWrite, version keytable.Version, at ident.Timestamp) (d draft, err error) {
 	d.record = batch.Record{Key: w.Key, Time: at}
 	if r.keys.Counter.Index != nil {
 		err = r.draftCount(&d, w)
 		return d, err
 	}
-	now, err := r.judgeKey(w, at)
+	now, err := r.judgeKey(w, version, at)
 	if err != nil {
 		return d, err
 	}
@@ -52,10 +52,9 @@ func (r *Range) draft(w *KeyWrite, at ident.Timestamp) (d draft, err error) {
 
 // judgeKey says what a key of a cache has, if the change has to know, and whether its condition
 // holds.
-func (r *Range) judgeKey(w *KeyWrite, at ident.Timestamp) (now cache.Verdict, err error) {
-	version, err := ParseVersion(w.IfVersion)
-	if err != nil || !w.IfAbsent && w.IfVersion == "" && !w.KeepTTL {
-		return cache.Verdict{Holds: true}, err
+func (r *Range) judgeKey(w *KeyWrite, version keytable.Version, at ident.Timestamp) (now cache.Verdict, err error) {
+	if !w.IfAbsent && version == (keytable.Version{}) && !w.KeepTTL {
+		return cache.Verdict{Holds: true}, nil
 	}
 	cond := cache.Condition{Absent: w.IfAbsent, Version: version}
 	if r.breaks(ruleKeyAppended) {

@@ -12,11 +12,20 @@ const GroupBytes = KeyedBatchBytes
 // GroupWrite is a change of a key that is appended with others.
 type GroupWrite struct {
 	KeyWrite
+	// If stands in place of IfVersion, whose text costs as much as to judge it.
+	If keytable.Version
 	// Version and Expiry are those that the key gets.
 	Version keytable.Version
 	Expiry  ident.Timestamp
 	// Done is called once if the change was taken, and is quick.
 	Done func(keytable.Version, error)
+}
+
+// Alone is the change as it is appended by itself.
+func (w *GroupWrite) Alone() KeyWrite {
+	alone := w.KeyWrite
+	alone.IfVersion = w.If.String()
+	return alone
 }
 
 // LeaveGroup tells changes that they were not made here: each is to be appended by itself.
@@ -43,10 +52,10 @@ func (r *Range) AppendGroup(writes []*GroupWrite, done func([]*GroupWrite, Resul
 	defer b.Release()
 	taken := make([]*GroupWrite, 0, len(writes))
 	for i, w := range writes {
-		if i%keytable.PrefetchKeys == 0 && (w.IfAbsent || w.IfVersion != "") {
+		if i%keytable.PrefetchKeys == 0 && (w.IfAbsent || w.If != keytable.Version{}) {
 			r.keys.Prefetch(len(writes)-i, func(n int) []byte { return writes[i+n].Key })
 		}
-		d, err := r.draft(&w.KeyWrite, at)
+		d, err := r.draft(&w.KeyWrite, w.If, at)
 		full := b.Count() > 0 && b.Size()+len(w.Key)+len(w.Value) > GroupBytes
 		if err != nil || d.refused != nil || full || b.Add(&d.record) != nil {
 			left = append(left, w)

@@ -105,7 +105,11 @@ func (w *KeyWrite) expiry(at ident.Timestamp) ident.Timestamp {
 // then it is answered when what that rests on is committed.
 func (r *Range) prepare(a *Append, at ident.Timestamp) (res Result, answered bool, err error) {
 	w := a.Write
-	d, err := r.draft(w, at)
+	version, err := ParseVersion(w.IfVersion)
+	if err != nil {
+		return res, false, err
+	}
+	d, err := r.draft(w, version, at)
 	if err != nil {
 		return res, false, err
 	}

@@ -115,6 +115,8 @@ type Range struct {
 	// pending are the appends that the log has, and what is answered when those before it are
 	// committed; former are those of an earlier time as the leader.
 	pending, former pendings
+	pendingRoom     pendings // see addPending
+	answered        int      // for how many answers room is made
 	token           uint64
 	// returned are those of waiting that the log had and gave back: they come first.
 	returned int
@@ -220,7 +222,9 @@ func (r *Range) Answers() []Answer {
 		r.answerEarly()
 	}
 	answers := r.answers
-	r.answers = nil
+	if r.answers = nil; len(answers) > 0 {
+		r.answered = 2 * len(answers)
+	}
 	return answers
 }
 

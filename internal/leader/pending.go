@@ -41,10 +41,21 @@ func (f *pendings) take(token uint64) (x pending, resting []pending, ok bool) {
 	return x, resting, true
 }
 
+// addPending appends to r.pending, in the same memory again whenever all was taken.
+func (r *Range) addPending(p *pending) {
+	if len(r.pending) == 0 {
+		r.pending = r.pendingRoom
+	}
+	grows := len(r.pending) == cap(r.pending)
+	if r.pending = append(r.pending, *p); grows {
+		r.pendingRoom = r.pending[:0]
+	}
+}
+
 // Shrink gives back memory that an idle range does not need.
 func (r *Range) Shrink() {
 	if len(r.pending) == 0 {
-		r.pending = nil
+		r.pending, r.pendingRoom = nil, nil
 	}
 }
 
@@ -55,7 +66,7 @@ func (r *Range) rest(p pending, unless rule) {
 		r.settle(&p, p.err)
 		return
 	}
-	r.pending = append(r.pending, p)
+	r.addPending(&p)
 }
 
 // OnceCommitted calls done when all that the log has now is committed, or not known to be.

@@ -105,7 +105,7 @@ func (r *Range) stepDown(why quorum.Why) {
 	}
 	r.producers, r.keys, r.whenIdle, r.ending = nil, nil, nil, nil
 	r.former = append(r.former, r.pending...)
-	r.pending = nil
+	r.pending, r.pendingRoom = nil, nil
 	switch {
 	case len(r.waiting) == 0:
 	case why == quorum.HandedOver:

@@ -44,6 +44,16 @@ func (b *Base) Produce(req ProduceRequest, done func(leader.Result, error)) {
 	t.Append(a)
 }
 
+// LeadAlone calls f, which hands in a write, and on a single node runs its commit round. In a cluster a disk that hangs must not
+// hold the caller: the others may commit without it.
+func (b *Base) LeadAlone(f func()) {
+	if b.cluster != nil {
+		f()
+		return
+	}
+	b.store.Lead(f)
+}
+
 // Accept validates a batch and notes what its range has to know of it.
 func (t *Topic) Accept(raw []byte, done func(leader.Result, error)) (leader.Append, error) {
 	state := t.state.Load()
@@ -57,8 +67,12 @@ func (t *Topic) Accept(raw []byte, done func(leader.Result, error)) (leader.Appe
 // Append hands an append to the ranges that have its keys.
 func (t *Topic) Append(a leader.Append) {
 	state := t.state.Load()
+	if len(state.activeRanges) == 1 {
+		t.appendPart(state.activeRanges[0], &a)
+		return
+	}
 	turn := uint64(0)
-	if len(state.activeRanges) > 1 && !a.Span.Valid() {
+	if !a.Span.Valid() {
 		turn = t.turn.Add(1)
 	}
 	parts, err := state.routes.Route(&a, turn)

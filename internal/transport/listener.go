@@ -193,9 +193,4 @@ func (p *peeked) Read(b []byte) (int, error) {
 }
 
 // CloseWrite ends one direction, if the connection can.
-func (p *peeked) CloseWrite() error {
-	if half, ok := p.Conn.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
-	}
-	return nil
-}
+func (p *peeked) CloseWrite() error { return closeWrite(p.Conn) }

@@ -3,6 +3,7 @@ package transport
 import (
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"sync"
@@ -139,15 +140,20 @@ func (p *Patient) WriteBuffers(c net.Conn, bufs *net.Buffers) (n int64, err erro
 	p.hold()
 	n, err = bufs.WriteTo(c)
 	p.writing.Lock()
-	defer p.writing.Unlock()
-	if p.holding = false; err == nil {
+	defer p.endHold()
+	if err == nil {
 		err = p.release()
 	}
+	return n, err
+}
+
+// endHold drops what is held, and gives the lock back.
+func (p *Patient) endHold() {
 	if p.held != nil {
 		heldBuffers.Put((*[heldSize]byte)(p.held[:heldSize]))
-		p.held = nil
 	}
-	return n, err
+	p.held, p.holding = nil, false
+	p.writing.Unlock()
 }
 
 // release writes what is held.
@@ -173,6 +179,9 @@ func Write(nc net.Conn, bufs *net.Buffers) (int64, error) {
 	if p := PatientOf(nc); p != nil {
 		return p.WriteBuffers(nc, bufs)
 	}
+	if s, ok := nc.(*Socket); ok {
+		return s.writeBuffers(bufs)
+	}
 	return bufs.WriteTo(nc)
 }
 
@@ -185,8 +194,10 @@ func Cut(nc net.Conn) error {
 }
 
 // CloseWrite ends one direction, if the connection can.
-func (p *Patient) CloseWrite() error {
-	if half, ok := p.Conn.(interface{ CloseWrite() error }); ok {
+func (p *Patient) CloseWrite() error { return closeWrite(p.Conn) }
+
+func closeWrite(c io.Closer) error {
+	if half, ok := c.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
 	return nil

@@ -1,20 +1,38 @@
 package transport
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"net"
 	"os"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // Socket is a TCP connection whose small reads and writes bypass the Go scheduler. They never block, and to tell the
 // scheduler of a system call wakes its monitor thread, which costs more than the call.
 type Socket struct {
-	*net.TCPConn
-	raw     syscall.RawConn
-	in, out attempt
+	local, remote net.Addr
+	in, out       attempt
+	// reader is the member of a loop that reads. Only who reads touches it.
+	reader *Member
+
+	mu sync.Mutex
+	// conn and raw are closed while member has the socket, see detach.
+	conn            stream
+	raw             syscall.RawConn
+	member          *Member
+	readBy, writeBy time.Time
+}
+
+// stream is a descriptor that Go's poller watches.
+type stream interface {
+	io.ReadWriteCloser
+	syscall.Conn
+	SetReadDeadline(time.Time) error
+	SetWriteDeadline(time.Time) error
 }
 
 // attempt is a system call, kept so that none allocates.
@@ -39,7 +57,7 @@ func Fast(nc net.Conn) net.Conn {
 	if err != nil {
 		return nc
 	}
-	s := &Socket{TCPConn: tcp, raw: raw}
+	s := &Socket{local: tcp.LocalAddr(), remote: tcp.RemoteAddr(), conn: tcp, raw: raw}
 	s.in.call = func(fd uintptr) bool {
 		s.in.n, s.in.err = sysRead(fd, s.in.b)
 		return s.in.err != syscall.EAGAIN
@@ -53,20 +71,26 @@ func Fast(nc net.Conn) net.Conn {
 
 // Read is that of the connection, with the same errors.
 func (s *Socket) Read(b []byte) (int, error) {
+	if s.reader != nil && len(b) > 0 {
+		if n, err := s.reader.read(b[:min(len(b), smallIO)]); n > 0 || err != nil {
+			return n, err
+		}
+	}
+	conn, raw := s.attach()
 	if len(b) == 0 || len(b) > smallIO {
-		return s.TCPConn.Read(b)
+		return conn.Read(b)
 	}
 	in := &s.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.b = b
-	err := s.raw.Read(in.call)
+	err := raw.Read(in.call)
 	in.b = nil
 	switch {
 	case err != nil:
-		return 0, s.readError(errors.Unwrap(err))
+		return 0, s.readError(cmp.Or(errors.Unwrap(err), err))
 	case in.err == syscall.EINTR:
-		return s.TCPConn.Read(b)
+		return conn.Read(b)
 	case in.err != nil:
 		return 0, s.readError(os.NewSyscallError("read", in.err))
 	case in.n == 0:
@@ -87,12 +111,23 @@ func (s *Socket) Write(b []byte) (int, error) {
 	if n == len(b) {
 		return n, nil
 	}
-	rest, err := s.TCPConn.Write(b[n:])
+	conn, _ := s.attach()
+	rest, err := conn.Write(b[n:])
 	return n + rest, err
 }
 
-// TryWrite writes what the kernel takes without waiting, so that a lone frame need not be handed to the goroutine that
-// writes. Why it takes no more is for a Write of the rest to find out. A nil Socket takes nothing.
+// writeBuffers is bufs.WriteTo with as few calls as a TCP connection needs.
+func (s *Socket) writeBuffers(bufs *net.Buffers) (int64, error) {
+	if len(*bufs) == 1 {
+		return bufs.WriteTo(s)
+	}
+	s.out.mu.Lock()
+	defer s.out.mu.Unlock()
+	conn, _ := s.attach()
+	return bufs.WriteTo(conn)
+}
+
+// TryWrite is that of TryWriter. A nil Socket takes nothing.
 func (s *Socket) TryWrite(b []byte) int {
 	if s == nil {
 		return 0
@@ -106,13 +141,66 @@ func (s *Socket) try(b []byte) int {
 	if len(b) == 0 || len(b) > smallIO {
 		return 0
 	}
-	out := &s.out
+	s.mu.Lock()
+	if s.member != nil {
+		defer s.mu.Unlock()
+		n, _ := sysWrite(s.member.fd, b)
+		return max(n, 0)
+	}
+	raw, out := s.raw, &s.out
+	s.mu.Unlock()
 	out.b = b
-	err := s.raw.Write(out.call)
+	err := raw.Write(out.call)
 	if out.b = nil; err != nil || out.err != nil {
 		return 0
 	}
 	return out.n
+}
+
+// Close is that of the connection.
+func (s *Socket) Close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.attachLocked()
+	return s.conn.Close()
+}
+
+// CloseWrite ends one direction.
+func (s *Socket) CloseWrite() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.attachLocked()
+	return closeWrite(s.conn)
+}
+
+// LocalAddr is that of the connection.
+func (s *Socket) LocalAddr() net.Addr { return s.local }
+
+// RemoteAddr is that of the connection.
+func (s *Socket) RemoteAddr() net.Addr { return s.remote }
+
+// SetDeadline is SetReadDeadline and SetWriteDeadline.
+func (s *Socket) SetDeadline(t time.Time) error {
+	return cmp.Or(s.SetReadDeadline(t), s.SetWriteDeadline(t))
+}
+
+// SetReadDeadline takes the socket out of a loop, which keeps no time.
+func (s *Socket) SetReadDeadline(t time.Time) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.attachLocked()
+	s.readBy = t
+	return s.conn.SetReadDeadline(t)
+}
+
+// SetWriteDeadline is that of the connection. In a loop it counts only for a write that has to wait.
+func (s *Socket) SetWriteDeadline(t time.Time) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.writeBy = t; s.member != nil {
+		return nil
+	}
+	return s.conn.SetWriteDeadline(t)
 }
 
 // SocketOf is nil for a connection that is no plain TCP.

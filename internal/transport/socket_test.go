@@ -67,7 +67,11 @@ func TestASocketFailsAsAConnectionDoes(t *testing.T) {
 		io.EOF:                 func(_, there *transport.Socket) error { return there.Close() },
 		net.ErrClosed:          func(here, _ *transport.Socket) error { return here.Close() },
 		os.ErrDeadlineExceeded: func(here, _ *transport.Socket) error { return here.SetReadDeadline(time.Unix(1, 0)) },
-		syscall.ECONNRESET:     func(_, there *transport.Socket) error { return errors.Join(there.SetLinger(0), there.Close()) },
+		syscall.ECONNRESET: func(here, there *transport.Socket) error {
+			here.TryWrite([]byte("unread"))
+			_, err := there.Read(make([]byte, 1))
+			return errors.Join(err, there.Close())
+		},
 	} {
 		here, there := sockets(t)
 		if err := cause(here, there); err != nil {

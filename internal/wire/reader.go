@@ -112,6 +112,16 @@ func (r *Reader) Header() (Header, error) {
 	return h, nil
 }
 
+// Peek gives the header of the next frame, if Next would neither wait nor fail.
+func (r *Reader) Peek() (h Header, whole bool) {
+	if r.Buffered() < HeaderSize {
+		return h, false
+	}
+	b, _ := r.buf.Peek(HeaderSize) // it is there
+	h, err := parseHeader(b, r.limit)
+	return h, err == nil && r.Buffered() >= HeaderSize+h.Message+h.Payload
+}
+
 // cut is the error for a stream that ended inside the header b.
 func (r *Reader) cut(b []byte, err error) error {
 	if !r.begun && len(b) >= 2 && b[0] == tlsAlert && b[1] == tlsMajor {

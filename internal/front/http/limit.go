@@ -3,6 +3,8 @@ package httpfront
 import (
 	"net"
 	"sync"
+
+	"github.com/quirelog/quire/internal/transport"
 )
 
 // limit makes l accept a connection only while fewer than n are open.
@@ -28,7 +30,7 @@ func (l *limited) Accept() (net.Conn, error) {
 		<-l.slots
 		return nil, err
 	}
-	return &limitedConn{Conn: c, release: sync.OnceFunc(func() { <-l.slots })}, nil
+	return &limitedConn{Conn: transport.Fast(c), release: sync.OnceFunc(func() { <-l.slots })}, nil
 }
 
 func (l *limited) Close() error {

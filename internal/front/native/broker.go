@@ -44,6 +44,8 @@ type Broker interface {
 // of the next type.
 type Coordinator interface {
 	Ask(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
+	// Begin waits for nothing. Nil says that the request is for Ask.
+	Begin(request wire.Message) *wire.Begun
 }
 
 // Topics is the part of Broker that is about topics.

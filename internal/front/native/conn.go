@@ -43,6 +43,10 @@ type conn struct {
 	writer   sync.WaitGroup // the goroutine that writes answers
 	unwatch  func() bool    // ends the watch on cut
 
+	// streak says when it joins a loop. gathering: that will send the acknowledgements.
+	streak    transport.Streak
+	gathering atomic.Bool
+
 	// cut ends when the connection is cut: everything stops. stopping ends
 	// before that, when no more requests are read; what waits for something to
 	// happen stops, and the rest finishes. Its cause says why.
@@ -59,13 +63,13 @@ func newConn(s *Server, nc net.Conn) *conn {
 		srv:      s,
 		nc:       nc,
 		broker:   s.broker,
-		reader:   wire.NewReader(nc, wire.MaxHandshakeFrame),
+		reader:   wire.NewReader(transport.ReaderOf(nc), wire.MaxHandshakeFrame),
 		produces: allowance{newBudget(s.cfg.ProduceBytes), s.produces},
 		answers:  allowance{newBudget(s.cfg.QueuedBytes), s.answers},
 		requests: requests{limit: s.cfg.MaxInFlight},
 		topics:   make(chan struct{}, topicRequests),
 	}
-	c.out = newOutbox(c.answers.release, transport.SocketOf(nc))
+	c.out = newOutbox(c.answers.release, transport.TryWriterOf(nc))
 	if c.patient = transport.PatientOf(nc); c.patient != nil {
 		c.patient.Tick, c.patient.Waited = min(writeTick, s.cfg.WriteStall), c.waited
 	}
@@ -222,6 +226,13 @@ func (c *conn) answered(t wire.Type, id uint64, err error) {
 // server, its answer is written by the caller: there is nothing to gather it
 // with, and handing it over to the writer would cost more than writing it.
 func (c *conn) acknowledge(t wire.Type, id uint64, m wire.Message, alone bool) {
+	if c.gathering.Load() {
+		c.requests.end(id)
+		if c.answered(t, id, c.out.gather(t+1, id, m, nil, 0, nil)); !c.gathering.Load() {
+			c.sendGathered()
+		}
+		return
+	}
 	if !alone {
 		c.answer(t, id, t+1, m, nil, 0, nil)
 		return

@@ -32,7 +32,7 @@ type outbox struct {
 	closed  bool // no more is taken; what there is will be written
 	dead    bool // nothing more will be written
 	release func(int64)
-	socket  *transport.Socket
+	socket  transport.TryWriter
 }
 
 // load is a run of frames, and what was borrowed for them.
@@ -68,7 +68,7 @@ func (l *load) reset() {
 	l.loans, l.frames = l.loans[:0], 0
 }
 
-func newOutbox(release func(int64), socket *transport.Socket) *outbox {
+func newOutbox(release func(int64), socket transport.TryWriter) *outbox {
 	o := &outbox{release: release, socket: socket}
 	o.more.L, o.room.L = &o.mu, &o.mu
 	return o
@@ -194,6 +194,13 @@ func (o *outbox) wait(n int) bool {
 		o.room.Wait()
 	}
 	return !o.dead
+}
+
+// full says whether wait would.
+func (o *outbox) full(n int) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.frames >= n
 }
 
 // take waits for something to write. It is false when no more will come.

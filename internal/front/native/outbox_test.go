@@ -18,7 +18,7 @@ func add(t *testing.T, o *outbox, n int) error {
 
 func TestOutboxGivesBackWhatItDoesNotTake(t *testing.T) {
 	var back int64
-	o := newOutbox(func(n int64) { back += n }, nil)
+	o := newOutbox(func(n int64) { back += n }, transport.TryWriterOf(nil))
 	if err := add(t, o, wire.MaxFrame); err == nil || back != wire.MaxFrame {
 		t.Errorf("a frame over the limit: %v, %d bytes back", err, back)
 	}
@@ -44,7 +44,7 @@ func TestOutboxGivesBackWhatItDoesNotTake(t *testing.T) {
 }
 
 func TestOutboxWritesWhatItTookBeforeItEnds(t *testing.T) {
-	o := newOutbox(func(int64) {}, nil)
+	o := newOutbox(func(int64) {}, transport.TryWriterOf(nil))
 	for range 3 {
 		if err := add(t, o, 100); err != nil {
 			t.Fatal(err)

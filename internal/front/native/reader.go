@@ -84,6 +84,9 @@ func (c *conn) readRequests() error {
 		if err != nil {
 			return &violation{f.ID, err}
 		}
+		if err := c.joinLoop(&f); err != nil {
+			return err
+		}
 	}
 }
 

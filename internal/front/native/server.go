@@ -30,6 +30,9 @@ type Server struct {
 	tasks   sync.WaitGroup // connections
 	refused chan struct{}  // a token for each connection that is being refused
 	warnTLS sync.Once
+	// writers and the workers of queues have loops for the busy connections.
+	writers, workers transport.Loops
+	saves            saves
 	// announcing is done once there is somebody to tell.
 	announcing sync.Once
 
@@ -61,6 +64,8 @@ func New(broker Broker, cfg Config) (*Server, error) {
 		listeners: map[net.Listener]struct{}{},
 		conns:     map[*conn]struct{}{},
 	}
+	s.writers.Commit, s.workers.Commit = s.commit, s.saves.commit
+	s.workers.Linger = workersLinger
 	s.over, s.end = context.WithCancel(context.Background())
 	s.open, s.shut = context.WithCancel(s.over)
 	brokers, _ := broker.Brokers()

@@ -6,6 +6,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/status"
 )
 
@@ -79,7 +80,7 @@ func (c *conn) writeAll(bufs *net.Buffers) error {
 		if err := c.nc.SetWriteDeadline(time.Now().Add(tick)); err != nil {
 			return err
 		}
-		n, err := bufs.WriteTo(c.nc)
+		n, err := transport.Write(c.nc, bufs)
 		c.srv.metrics.bytesOut.Add(float64(n))
 		if err == nil {
 			return nil

@@ -7,8 +7,6 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/quirelog/quire/internal/keys"
 )
 
 // action is what a command does to a topic.
@@ -119,7 +117,7 @@ func commands(m *metrics) map[string]*command {
 
 // run begins a command. Its answer may come later.
 func (c *conn) run(k *call) {
-	if k.command = c.find(k.args[0]); k.command == nil {
+	if k.command == nil {
 		k.reply.fail(unknown(k.args))
 		return
 	}
@@ -235,7 +233,7 @@ func (c *conn) keyed(k *call) {
 			continue
 		}
 		o.blind = cmd.blind != nil && cmd.blind(k.args)
-		c.db.lanes.submit(o)
+		c.db.lanes.submit(o, c.ahead.value())
 	}
 }
 
@@ -266,15 +264,18 @@ func (c *conn) now(o *op) bool {
 	if o.call.command.does != reads || o.strings == "" || c.left.Load() > 1 && c.db.lanes.busy(o.args[1]) {
 		return false
 	}
-	v, ok := c.s.broker.ReadKeyNow(keys.KeyRead{Topic: o.strings, Key: o.key, NoVersion: true})
-	if !ok || !v.Found && !c.s.streams.surelyNone(&o.home) {
+	v := c.ahead.value()
+	if v == nil {
+		v = peek(c.s.broker, &o.home, &c.peeked)
+	}
+	if !v.Known || !v.Found && !c.s.streams.surelyNone(&o.home) {
 		return false
 	}
 	if c.read = (value{found: v.Found, bytes: v.Value, expiry: v.Expiry}); v.Expiry != 0 {
 		c.read.now = c.s.broker.Now()
 	}
 	o.apply(o, &c.read)
-	c.read.bytes = nil
+	c.read.bytes, v.Value = nil, nil
 	return true
 }
 

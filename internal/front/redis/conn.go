@@ -10,8 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quirelog/quire/internal/keys"
 	"github.com/quirelog/quire/internal/quota"
-	"github.com/quirelog/quire/internal/reading/keytable"
+	"github.com/quirelog/quire/internal/transport"
 )
 
 // Bounds of what a connection takes before it answers. More is read when the client has had its answers.
@@ -57,13 +58,21 @@ type conn struct {
 	left     atomic.Int32
 	answered chan struct{}
 	// read is the value of a command that is answered at once.
-	read value
+	read   value
+	peeked [1]keys.Peeked
 	// size and reads are what the round has so far.
 	size, reads int
 	out         []byte
 	// stalls is when a write would be given up, partial since when a part of a command waits for the rest.
 	stalls  time.Time
 	partial bool
+
+	// streak says when it joins a loop, and member is its place there.
+	streak transport.Streak
+	member atomic.Pointer[transport.Member]
+	// takeFunc is take. mayWait: that has stopped before a command which is not for its loop.
+	takeFunc func()
+	mayWait  bool
 }
 
 // call is one command of a connection.
@@ -82,10 +91,11 @@ type call struct {
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
-	in := newReader(nc)
+	in := newReader(transport.ReaderOf(nc))
 	in.borrow = s.borrow
 	c := &conn{s: s, nc: nc, db: s.main, prepared: true, in: in, id: s.ids.Add(1), answered: make(chan struct{}, 1)}
 	c.open, c.end = context.WithCancel(context.Background())
+	c.takeFunc = c.take
 	c.db.clients.Add(1)
 	return c
 }
@@ -102,19 +112,23 @@ func (c *conn) serve() {
 		c.refuse(err)
 		return
 	}
-	for {
-		err := c.round()
-		if e := c.answer(); e != nil || c.quits {
-			return
-		}
-		if err != nil {
-			c.refuse(err)
-			return
-		}
-		if c.s.serving.Err() != nil {
-			return
+	for !c.quits {
+		if c.step(); c.wantsLoop() {
+			c.serveInLoop()
 		}
 	}
+}
+
+// step takes a round of commands and answers it.
+func (c *conn) step() {
+	err := c.round()
+	if c.answer() != nil {
+		c.quits = true
+	}
+	if err != nil && !c.quits {
+		c.refuse(err)
+	}
+	c.quits = c.quits || err != nil || c.s.serving.Err() != nil
 }
 
 // refuse tells a client why its connection ends, if it can be told.
@@ -137,40 +151,45 @@ func (c *conn) refuse(err error) {
 // round takes the commands that have come, and waits for some if there are none.
 func (c *conn) round() error {
 	c.left.Store(1) // for taking commands
-	for c.used < maxRound && c.size < maxRoundBytes && c.reads < maxRoundReads && !c.quits {
-		k := c.call()
-		var whole bool
-		var err error
-		if k.args, whole, err = c.in.next(k.args[:0]); err != nil {
-			return err
-		}
-		if whole {
-			c.pause(false)
-			if len(k.args) > 0 {
-				if c.used%keytable.PrefetchKeys == 0 {
-					c.prefetch(k)
-				}
-				c.used++
-				c.run(k)
-				if k.left.Load() == 0 { // else somebody is writing the answer
-					c.size += len(k.reply.buf)
-				}
+	for m := c.member.Load(); ; {
+		if a := &c.ahead; c.in.start < c.in.end || a.next < a.end {
+			if m.Commit(c.takeFunc); c.mayWait {
+				m.Leave()
+				c.take()
 			}
-			continue
+			if a.fault != nil && a.next == a.end {
+				return a.fault
+			}
+			if c.used > 0 {
+				return nil
+			}
+			c.pause(c.in.start < c.in.end)
 		}
-		if c.used > 0 {
-			return nil
+		if !m.InLoop() {
+			// Others first: the next command has often come then, and the connection need not be waited for.
+			runtime.Gosched()
 		}
-		if c.in.start < c.in.end {
-			c.pause(true)
-		}
-		// Others first: the next command has often come then, and the connection need not be waited for.
-		runtime.Gosched()
 		if err := c.in.fill(); err != nil {
 			return err
 		}
 	}
-	return nil
+}
+
+// take begins the commands that have come whole. In a loop it stops before one that is not for a loop.
+func (c *conn) take() {
+	for c.used < maxRound && c.size < maxRoundBytes && c.reads < maxRoundReads && !c.quits && c.readAhead() {
+		loops := c.s.loopsFor(c.ahead.commands[c.ahead.next])
+		if c.mayWait = !c.streak.Add(loops) && c.member.Load().InLoop(); c.mayWait {
+			return
+		}
+		k := c.call()
+		c.ahead.pop(k)
+		c.used++
+		c.run(k)
+		if k.left.Load() == 0 { // else somebody is writing the answer
+			c.size += len(k.reply.buf)
+		}
+	}
 }
 
 // pause notes whether the client has sent a part of a command, the rest of which has to come in time.
@@ -220,8 +239,9 @@ func (c *conn) answer() error {
 
 // await waits until all that was begun has its outcome.
 func (c *conn) await() {
+	c.ahead.forgetValues()
 	if c.left.Add(-1) != 0 {
-		<-c.answered
+		c.member.Load().Await(c.answered)
 	}
 	c.left.Store(1)
 }
@@ -306,6 +326,7 @@ func (k *call) settle() {
 	}
 	if c := k.conn; c.left.Add(-1) == 0 {
 		c.answered <- struct{}{}
+		c.member.Load().Wake()
 	}
 }
 

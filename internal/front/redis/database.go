@@ -36,7 +36,7 @@ func stringsBeside(topic string) (string, bool) {
 func (s *Server) newDatabase(tenant string) *database {
 	db := &database{
 		Server: s, tenant: tenant, stringTopic: topicOf(tenant, StringTopic), streamTopic: topicOf(tenant, StreamTopic),
-		lanes: newLanes(s.broker), hub: newHub(s.broker, topicOf(tenant, MessageTopic), s.serving),
+		lanes: newLanes(s.broker, &s.gathered), hub: newHub(s.broker, topicOf(tenant, MessageTopic), s.serving),
 	}
 	db.lanes.streams = s.streams
 	for _, p := range s.cfg.Prefixes {

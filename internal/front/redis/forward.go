@@ -19,7 +19,7 @@ import (
 // plain says whether a change needs no judgement of the leader: it has no condition, and no expiry, which is counted by the
 // leader's clock.
 func plain(g *leader.GroupWrite) bool {
-	return g.IfVersion == "" && !g.IfAbsent && g.TTL == 0 && !g.KeepTTL
+	return g.If == keytable.Version{} && !g.IfAbsent && g.TTL == 0 && !g.KeepTTL
 }
 
 // forward sends what it can of a group to other brokers, and gives the rest. landed is called when all that was sent has

@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/zeebo/xxh3"
-
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keys"
 	"github.com/quirelog/quire/internal/leader"
@@ -49,23 +47,20 @@ type lanes struct {
 	spare   sync.Pool // lanes that have ended
 }
 
-type shard struct {
-	mu    sync.Mutex
-	lanes map[string]*lane
-}
-
 // lane is the queue of one key.
 type lane struct {
 	all   *lanes
 	shard *shard
-	key   string
+	hash  uint64
+	// chained is the next lane in its bucket.
+	chained *lane
 	// waiting are the commands that have come since; the shard's lock guards it.
 	waiting []*op
 	running []*op
 	first   [1]*op // the memory of running for a single one
-	// version is that of the value which was read or written last, empty for none, if known.
+	// version is that of the value which was read or written last, zero for none, if known.
 	known   bool
-	version string
+	version keytable.Version
 	value   value
 	// change is the write on its way, which makes the key have next. began is when one was refused first.
 	change leader.GroupWrite
@@ -73,21 +68,18 @@ type lane struct {
 	began  time.Time
 	// replaces: the key may be a stream, which ends with the write.
 	replaces bool
+	peeked   [1]keys.Peeked
 }
 
-func newLanes(b Broker) *lanes {
-	l := &lanes{broker: b, writer: writer{broker: b}}
-	for i := range l.shards {
-		l.shards[i].lanes = map[string]*lane{}
-	}
-	return l
+func newLanes(b Broker, g *gathered) *lanes {
+	return &lanes{broker: b, writer: writer{broker: b, gathered: g}}
 }
 
-// submit has a command applied behind all that came before it for its key.
-func (l *lanes) submit(o *op) {
-	s := &l.shards[xxh3.Hash(o.args[1])%uint64(len(l.shards))]
+// submit has a command applied behind all that came before it for its key. had, if not nil, is what that had a moment ago.
+func (l *lanes) submit(o *op, had *keys.Peeked) {
+	s, hash := l.shardOf(o.args[1])
 	s.mu.Lock()
-	if at := s.lanes[string(o.args[1])]; at != nil {
+	if at := s.find(hash, o.args[1]); at != nil {
 		at.waiting = append(at.waiting, o)
 		s.mu.Unlock()
 		return
@@ -97,19 +89,22 @@ func (l *lanes) submit(o *op) {
 		at = new(lane)
 		at.change.Done = at.wrote
 	}
-	at.all, at.shard, at.key, at.first[0] = l, s, string(o.args[1]), o
+	at.all, at.shard, at.hash, at.first[0] = l, s, hash, o
 	at.running = at.first[:]
-	s.lanes[at.key] = at
+	s.add(at)
 	s.mu.Unlock()
+	if had != nil && had.Found {
+		at.learn(had, false)
+	}
 	at.run()
 }
 
 // busy says whether somebody is changing a key.
 func (l *lanes) busy(key []byte) bool {
-	s := &l.shards[xxh3.Hash(key)%uint64(len(l.shards))]
+	s, hash := l.shardOf(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.lanes[string(key)] != nil
+	return s.find(hash, key) != nil
 }
 
 // patience is how long a command is tried while others change its key or no leader can be found.
@@ -127,15 +122,15 @@ func (at *lane) run() {
 // look reads what the key has, and applies the commands to that.
 func (at *lane) look() {
 	of := &at.running[0].home
-	q := keys.KeyRead{Topic: of.strings, Key: of.key}
-	if v, ok := at.all.broker.ReadKeyNow(q); ok && (v.Found || at.all.streams.surelyNone(of)) {
-		at.read(&v, false)
+	if v := peek(at.all.broker, of, &at.peeked); v.Known && (v.Found || at.all.streams.surelyNone(of)) {
+		at.learn(v, false)
+		at.apply(true)
 		return
 	}
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
-		v, err := at.all.broker.ReadKey(ctx, q)
+		v, err := at.all.broker.ReadKey(ctx, keys.KeyRead{Topic: of.strings, Key: of.key})
 		stream := false
 		if err == nil && !v.Found {
 			stream, err = at.all.streams.exists(ctx, of)
@@ -144,19 +139,32 @@ func (at *lane) look() {
 			at.fail(err)
 			return
 		}
-		at.read(&v, stream)
+		at.learn(&keys.Peeked{Found: v.Found, Value: v.Value, Version: versionOf(v.Version), Expiry: v.Expiry}, stream)
+		at.apply(true)
 	}()
 }
 
-// read takes what the key has.
-func (at *lane) read(v *keys.KeyValue, stream bool) {
-	at.known, at.version = true, ""
+// peek reads one key into some memory.
+func peek(b Broker, of *home, into *[1]keys.Peeked) *keys.Peeked {
+	into[0] = keys.Peeked{Key: of.key}
+	b.Peek(of.strings, into[:])
+	return &into[0]
+}
+
+// versionOf reads a version that a broker gave.
+func versionOf(text string) keytable.Version {
+	v, _ := keytable.ParseVersion(text)
+	return v
+}
+
+// learn takes what the key has.
+func (at *lane) learn(v *keys.Peeked, stream bool) {
+	at.known, at.version = true, keytable.Version{}
 	at.value = value{stream: stream}
 	if v.Found {
 		at.version = v.Version
 		at.value = value{found: true, bytes: v.Value, expiry: v.Expiry}
 	}
-	at.apply(true)
 }
 
 // apply applies the commands. Fresh says that the value was read for them: without that, who only reads would be
@@ -192,14 +200,14 @@ func (at *lane) apply(fresh bool) {
 func (at *lane) write() {
 	v, w := &at.next, &at.change.KeyWrite
 	*w = leader.KeyWrite{Topic: at.running[0].strings, Key: at.running[0].key, Change: leader.KeyDelete}
-	if at.known {
-		w.IfVersion, w.IfAbsent = at.version, at.version == ""
+	if at.change.If = (keytable.Version{}); at.known {
+		at.change.If, w.IfAbsent = at.version, at.version == keytable.Version{}
 	}
 	if v.found {
 		w.Change, w.Value = leader.KeyPut, v.bytes
 		switch {
 		case v.expiry == 0:
-		case w.IfVersion != "" && v.expiry == at.value.expiry:
+		case at.change.If != keytable.Version{} && v.expiry == at.value.expiry:
 			w.KeepTTL = true
 		default:
 			w.TTL = ttlUntil(v.expiry, v.now)
@@ -213,17 +221,14 @@ func (at *lane) write() {
 // wrote takes the outcome of a write that went with others. What had no effect goes alone.
 func (at *lane) wrote(version keytable.Version, err error) {
 	if status.CodeOf(err) == status.Unavailable {
-		at.all.writer.alone(at.change.KeyWrite, func(res keys.KeyResult, err error) { at.ended(res.Version, err) })
+		at.all.writer.alone(at.change.Alone(), func(res keys.KeyResult, err error) { at.ended(versionOf(res.Version), err) })
 		return
 	}
-	if err == nil && !at.replaces && !at.answerLast() {
-		return
-	}
-	at.ended(version.String(), err)
+	at.ended(version, err)
 }
 
 // ended takes the outcome of a write.
-func (at *lane) ended(version string, err error) {
+func (at *lane) ended(version keytable.Version, err error) {
 	code := status.CodeOf(err)
 	if code == status.ConditionFailed && at.began.IsZero() {
 		at.began = time.Now()
@@ -233,7 +238,7 @@ func (at *lane) ended(version string, err error) {
 		if of := &at.running[0].home; at.replaces {
 			at.all.streams.submit(of.streams, of.key, &streamOp{run: dropStream, out: &reply{}})
 		}
-		at.known, at.version, at.value = true, "", at.next
+		at.known, at.version, at.value = true, keytable.Version{}, at.next
 		if at.next.found {
 			at.version = version
 		}
@@ -286,7 +291,7 @@ func (at *lane) answerLast() (more bool) {
 		at.shard.mu.Unlock()
 		return true
 	}
-	delete(at.shard.lanes, at.key)
+	at.shard.remove(at)
 	at.shard.mu.Unlock()
 	for _, o := range at.running {
 		o.call.settle()

@@ -53,10 +53,12 @@ type Broker interface {
 	// WriteGroup makes changes of different keys together. Those that end with unavailable had no effect, and are for
 	// WriteKey. landed is called when all have ended.
 	WriteGroup(topic string, writes []*leader.GroupWrite, landed func())
-	// Prefetch makes the reads of a few keys cheaper that follow at once.
-	Prefetch(topic string, keys [][]byte)
-	// ReadKeyNow answers ReadKey if that has to wait for nothing.
-	ReadKeyNow(q keys.KeyRead) (keys.KeyValue, bool)
+	// Lead calls f, which hands in writes, and runs their commit round unless one is running.
+	Lead(f func())
+	// LeadAlone does so only on a single node.
+	LeadAlone(f func())
+	// Peek reads a few keys, as far as that has to wait for nothing.
+	Peek(topic string, list []keys.Peeked)
 	ReadKey(ctx context.Context, q keys.KeyRead) (keys.KeyValue, error)
 	// VersionNow is the version of a key's newest record, if that has to wait for nothing.
 	VersionNow(topic string, key []byte) (version string, ok bool)
@@ -95,6 +97,9 @@ type Server struct {
 	main    *database
 	streams *streams
 	cursors cursors
+	// loops serve the connections that only write.
+	loops    transport.Loops
+	gathered gathered
 	// table has the commands in their order, and commands finds them.
 	table    []command
 	commands map[string]*command
@@ -137,6 +142,7 @@ func New(cfg Config) (*Server, error) {
 		conns: map[*conn]struct{}{}, ready: make(chan struct{}), table: commandTable(), commands: commands(m),
 	}
 	s.serving, s.stop = context.WithCancel(context.Background())
+	s.loops.Commit = s.commit
 	s.main = s.newDatabase(catalog.DefaultTenant)
 	s.streams = newStreams(cfg.Broker, &s.main.lanes.writer, s.serving)
 	s.main.lanes.streams = s.streams

@@ -143,35 +143,51 @@ func (k *streamKey) take(o *streamOp) bool {
 	k.waiting = append(k.waiting, o)
 	if !k.running {
 		k.running = true
-		go k.run()
+		if g := k.all.writer.gathered; o.call == nil || o.call.command.does == reads || !gather(g, &g.streams, k) {
+			go k.run()
+		}
 	}
 	return true
 }
 
 func (k *streamKey) run() {
-	for {
-		k.mu.Lock()
-		ops := k.waiting
-		k.waiting, k.used = nil, time.Now()
-		if k.running = len(ops) > 0; !k.running {
-			k.mu.Unlock()
-			break
-		}
-		k.mu.Unlock()
-		until := time.Now().Add(patience)
-		for len(ops) > 0 {
-			n := k.round(ops, until)
-			for _, o := range ops[:n] {
-				if o.call != nil {
-					o.call.settle()
-				} else if o.done != nil {
-					o.done(o.err)
-				}
-			}
-			ops = ops[n:]
-		}
+	for k.runWaiting() {
 	}
-	k.all.weigh(k)
+}
+
+// runOnce is run for a caller that has more to do.
+func (k *streamKey) runOnce() {
+	if k.runWaiting() {
+		go k.run()
+	}
+}
+
+// runWaiting applies the commands that wait, and says whether more have come.
+func (k *streamKey) runWaiting() (more bool) {
+	now := time.Now()
+	k.mu.Lock()
+	ops := k.waiting
+	k.waiting = nil
+	k.mu.Unlock()
+	for len(ops) > 0 {
+		n := k.round(ops, now.Add(patience))
+		for _, o := range ops[:n] {
+			if o.call != nil {
+				o.call.settle()
+			} else if o.done != nil {
+				o.done(o.err)
+			}
+		}
+		ops = ops[n:]
+	}
+	k.mu.Lock()
+	more = len(k.waiting) > 0
+	k.running, k.used = more, time.Now()
+	k.mu.Unlock()
+	if !more {
+		k.all.weigh(k)
+	}
+	return more
 }
 
 // weigh notes what a state takes, and lets go of others if all take too much.
@@ -344,9 +360,11 @@ func (k *streamKey) append(events []redisstream.Event) error {
 		err error
 	}
 	done := make(chan answer, 1)
-	k.all.broker.Produce(topics.ProduceRequest{
-		Topic: k.topic, Batch: b.Finish(), If: leader.Condition{IfAbsent: version == "", IfVersion: version},
-	}, func(res leader.Result, err error) { done <- answer{res, err} })
+	k.all.broker.LeadAlone(func() {
+		k.all.broker.Produce(topics.ProduceRequest{
+			Topic: k.topic, Batch: b.Finish(), If: leader.Condition{IfAbsent: version == "", IfVersion: version},
+		}, func(res leader.Result, err error) { done <- answer{res, err} })
+	})
 	a := <-done
 	k.all.writer.numbers.settle(by, as.First)
 	if a.err != nil {

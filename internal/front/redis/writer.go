@@ -11,8 +11,9 @@ import (
 // writer makes the changes of all lanes. Those that become ready while others are on their way to the disk go
 // together, as one batch: so all connections share the cost of a write.
 type writer struct {
-	broker  Broker
-	numbers numbers
+	broker   Broker
+	numbers  numbers
+	gathered *gathered
 
 	mu sync.Mutex
 	// ready are changes of different keys, flying the groups on their way.
@@ -33,8 +34,18 @@ const (
 func (w *writer) write(change *leader.GroupWrite) {
 	w.mu.Lock()
 	w.ready = append(w.ready, change)
+	first := len(w.ready) == 1 // else somebody is to send those before it
 	w.mu.Unlock()
-	w.fly()
+	if first {
+		w.flySoon()
+	}
+}
+
+// flySoon leaves fly to a loop, if one is about to commit.
+func (w *writer) flySoon() {
+	if !gather(w.gathered, &w.gathered.writers, w) {
+		w.fly()
+	}
 }
 
 // alone changes a key by itself.
@@ -52,8 +63,11 @@ func (w *writer) fly() {
 		landed := tasks.Countdown(2, func() {
 			w.mu.Lock()
 			w.flying--
+			more := len(w.ready) > 0
 			w.mu.Unlock()
-			w.fly()
+			if more {
+				w.flySoon()
+			}
 		})
 		if rest := w.forward(group, landed); len(rest) > 0 {
 			w.broker.WriteGroup(group[0].Topic, rest, landed)

@@ -1,0 +1,108 @@
+package client
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+// lending is a client whose callers read their own answers.
+type lending struct {
+	*peer
+	t *testing.T
+	n *network
+	c *Client
+}
+
+func newLending(t *testing.T) *lending {
+	l := &lending{t: t, n: newNetwork(t)}
+	l.c = l.n.client()
+	for range lendAfter + 2 {
+		l.answer(l.get(t.Context()))
+	}
+	synctest.Wait()
+	want(t, len(l.c.link.present().lent), 1)
+	return l
+}
+
+func (l *lending) get(ctx context.Context) (uint64, <-chan error) {
+	done := background(func() error {
+		_, _, err := l.c.Cache("c").Get(ctx, []byte("k"))
+		return err
+	})
+	if l.peer == nil {
+		l.peer = l.n.accept()
+	}
+	defer synctest.Wait()
+	return l.next(wire.TypeReadKeyRequest).ID, done
+}
+
+func (l *lending) answer(id uint64, done <-chan error, value ...[]byte) {
+	l.send(wire.TypeReadKeyResponse, id, &quirev1.ReadKeyResponse{Found: true}, value...)
+	if err := <-done; err != nil {
+		l.t.Fatal(err)
+	}
+	synctest.Wait()
+}
+
+func TestNobodyWaitsForACallerThatReads(t *testing.T) {
+	for name, story := range map[string]func(*testing.T, *lending){
+		"others overtake it": func(t *testing.T, l *lending) {
+			id, slow := l.get(t.Context())
+			l.answer(l.get(t.Context()))
+			l.answer(l.get(t.Context()))
+			l.answer(id, slow)
+		},
+		"another comes behind it": func(t *testing.T, l *lending) {
+			id, first := l.get(t.Context())
+			next, second := l.get(t.Context())
+			l.answer(id, first)
+			l.answer(next, second)
+		},
+		"it gives up": func(t *testing.T, l *lending) {
+			ctx, cancel := context.WithCancel(t.Context())
+			id, done := l.get(ctx)
+			cancel()
+			wantCode(t, <-done, status.Canceled)
+			l.refuse(id, status.Canceled, "canceled")
+		},
+		"its answer is large": func(t *testing.T, l *lending) {
+			id, done := l.get(t.Context())
+			l.answer(id, done, make([]byte, 1<<20))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l, began := newLending(t), time.Now()
+				story(t, l)
+				l.answer(l.get(t.Context()))
+				want(t, time.Since(began), 0)
+			})
+		})
+	}
+}
+
+func TestACallerThatReadsGoesOnAfterItsConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLending(t)
+		_, done := l.get(t.Context())
+		l.hangUp()
+		l.peer = l.n.accept()
+		l.answer(l.next(wire.TypeReadKeyRequest).ID, done)
+	})
+}
+
+func TestAConnectionIsReadAgainWhenCallsStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLending(t)
+		cn, began := l.c.link.present(), time.Now()
+		l.hangUp()
+		<-cn.ended
+		want(t, time.Since(began) <= lendFor, true)
+	})
+}

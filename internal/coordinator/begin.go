@@ -1,0 +1,95 @@
+package coordinator
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+// Begin is Ask for a caller that must not wait. It takes the claim of one record that is in memory, and acknowledgements, for a
+// queue that is coordinated here as a whole. Anything else gives nil, has had no effect, and is for Ask.
+func (c *Coordinator) Begin(m wire.Message) *wire.Begun {
+	q := c.openQueue(m)
+	if q == nil || !q.enter() {
+		return nil
+	}
+	switch m := m.(type) {
+	case *quirev1.ClaimRequest:
+		defer q.owned.leave()
+		return q.beginClaim(m)
+	case *quirev1.SettleRequest:
+		if m.Verdict == quirev1.SettleRequest_VERDICT_ACK && checkReceipts(m) == nil {
+			return q.beginAck(m)
+		}
+	}
+	q.owned.leave()
+	return nil
+}
+
+// openQueue gives the queue of a claim or a verdict, if this broker has taken it over and still leads its range.
+func (c *Coordinator) openQueue(m wire.Message) *queue {
+	s, _ := subjectOf(m)
+	if !routed(m) || c.ledgers[0].Load() == nil || c.locate(c.ctx, &s) != nil || s.ledger.LeaderEpoch(s.key) == 0 {
+		return nil
+	}
+	c.mu.Lock()
+	q, _ := c.sessions[s.id()].(*queue)
+	c.mu.Unlock()
+	if q == nil {
+		return nil
+	}
+	select {
+	case <-q.opened:
+		if q.failed == nil && q.admit(s.part, m) == nil {
+			return q
+		}
+	default:
+	}
+	return nil
+}
+
+func (q *queue) beginClaim(m *quirev1.ClaimRequest) *wire.Begun {
+	n, lease, err := termsOf(m)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if err != nil || n > 1 || q.ended != nil || q.moving || !q.leased() {
+		return nil
+	}
+	q.fire()
+	q.used = time.Now()
+	leases, out := q.lease(q.now(), n, lease, q.stock.has)
+	if len(leases) == 0 {
+		return nil
+	}
+	answer := q.answerOf(leases, out)
+	q.given(leases, out, answer)
+	return &wire.Begun{Ready: func() bool { return true }, Answer: func(context.Context) (wire.Message, error) { return answer, nil }}
+}
+
+// beginAck leaves the queue when it has answered.
+func (q *queue) beginAck(m *quirev1.SettleRequest) *wire.Begun {
+	b := &wire.Begun{}
+	s := q.judge(m, q.ack, func() (done <-chan error) {
+		done, b.Save = q.saveByCaller()
+		return done
+	})
+	b.Ready = func() bool {
+		if len(s.saved) == 0 || len(s.scheduled) > 0 {
+			return false
+		}
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		return q.ended == nil // so the write has not failed
+	}
+	b.Answer = func(ctx context.Context) (wire.Message, error) {
+		answer, err := q.conclude(ctx, m, &s)
+		if q.owned.leave(); status.CodeOf(err) == status.Unavailable {
+			return q.c.Ask(ctx, wire.TypeSettleRequest, m)
+		}
+		return answer, err
+	}
+	return b
+}

@@ -1,0 +1,90 @@
+package redis
+
+import (
+	"sync"
+
+	"github.com/quirelog/quire/internal/transport"
+)
+
+// loopsFor are those that may run a command. There are none for one that may wait, nor for a read: that would wait for the sync
+// of others.
+func (s *Server) loopsFor(cmd *command) *transport.Loops {
+	if cmd == nil || cmd.run != nil || cmd.does != writes {
+		return nil
+	}
+	return &s.loops
+}
+
+// wantsLoop is false for a client that may have to wait for its quota, its topics or its messages.
+func (c *conn) wantsLoop() bool {
+	return c.streak.Long() && c.meter == nil && c.prepared && c.sub == nil && !c.stranger()
+}
+
+func (c *conn) serveInLoop() {
+	c.streak.Run(c.nc, func(m *transport.Member) {
+		for c.member.Store(m); m.InLoop() && !c.quits; {
+			c.step()
+		}
+	})
+	c.member.Store(nil)
+}
+
+// commit begins the commands of a loop's turn, and writes what they change together. What has waited for these writes goes with
+// the next turn.
+func (s *Server) commit(begin func()) (more bool) {
+	s.gathered.open()
+	begin()
+	writers, streams := s.gathered.take()
+	if len(streams) == 1 && len(writers) == 0 {
+		more = s.gathered.close()
+		streams[0].runOnce()
+		return more
+	}
+	s.broker.Lead(func() {
+		for _, k := range streams {
+			go k.run()
+		}
+		for _, w := range writers {
+			w.fly()
+		}
+	})
+	return s.gathered.close()
+}
+
+// gathered are the writers and streams that got something to do during the commit of a loop.
+type gathered struct {
+	mu      sync.Mutex
+	loops   int
+	writers []*writer
+	streams []*streamKey
+}
+
+func (g *gathered) open() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.loops++
+}
+
+func (g *gathered) close() (more bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.loops--
+	return len(g.writers)+len(g.streams) > 0
+}
+
+func (g *gathered) take() (writers []*writer, streams []*streamKey) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	writers, streams, g.writers, g.streams = g.writers, g.streams, nil, nil
+	return writers, streams
+}
+
+// gather adds to a list of g, and says false if no loop is there to take that.
+func gather[T any](g *gathered, list *[]T, one T) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.loops > 0 {
+		*list = append(*list, one)
+	}
+	return g.loops > 0
+}

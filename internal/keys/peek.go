@@ -1,0 +1,119 @@
+package keys
+
+import (
+	"runtime"
+
+	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/keyspace"
+	"github.com/quirelog/quire/internal/reading/keytable"
+	"github.com/quirelog/quire/internal/replica"
+	"github.com/quirelog/quire/internal/topics"
+)
+
+// Peeked is a key of a cache, and what it has if that is Known.
+type Peeked struct {
+	Key          []byte
+	Known, Found bool
+	// Value is not to be changed.
+	Value   []byte
+	Version keytable.Version
+	Expiry  ident.Timestamp
+}
+
+// Peek reads up to keytable.PrefetchKeys keys of a cache, as far as that needs neither another broker nor the disk.
+func (k *Keys) Peek(topic string, list []Peeked) {
+	t, err := k.base.Lookup(topic)
+	if err != nil || t.Info().Type != catalog.Cache {
+		return
+	}
+	var at [keytable.PrefetchKeys]ident.Position
+	var ranges [keytable.PrefetchKeys]*topics.Range
+	for i := range list {
+		at[i] = keyspace.PositionOf(list[i].Key)
+		ranges[i] = t.ActiveRange(at[i])
+	}
+	for first := range list {
+		r := ranges[first]
+		if r == nil {
+			continue
+		}
+		same := make([]*Peeked, 0, keytable.PrefetchKeys)
+		for i := first; i < len(list); i++ {
+			if ranges[i] == r {
+				same, ranges[i] = append(same, &list[i]), nil
+			}
+		}
+		peekIndex(r, same)
+	}
+	k.values.mu.Lock()
+	defer k.values.mu.Unlock()
+	k.values.prefetch(t, at[:len(list)])
+	var v KeyValue
+	for i := range list {
+		if p := &list[i]; p.Found {
+			p.Known = k.values.read(valueOf(t, at[i], p.Version), &v) && p.Known
+			p.Value, p.Expiry = v.Value, v.Expiry
+		}
+	}
+}
+
+// peekIndex finds the versions of keys of one range.
+func peekIndex(r *topics.Range, list []*Peeked) {
+	part := lockLeased(r)
+	if part == nil {
+		return
+	}
+	defer part.Leave()
+	r.Keys().Prefetch(len(list), func(i int) []byte { return list[i].Key })
+	for _, p := range list {
+		f := r.FindKey(p.Key, keytable.Version{})
+		p.Known, p.Found, p.Version = !f.Tick, f.Found, f.Version
+	}
+}
+
+// lockLeased takes the lock of a range whose index is current without a question to others. It gives nil for any other.
+func lockLeased(r *topics.Range) *replica.Range {
+	part := r.Part()
+	if part == nil {
+		return nil
+	}
+	part.Lock()
+	if r.Keys() == nil || r.Ended() != nil || !part.Leased() {
+		part.Leave()
+		return nil
+	}
+	return part
+}
+
+// prefetch loads the buckets of some keys and then their values, as keytable.Index.Prefetch does. The caller has the lock.
+func (c *values) prefetch(t *topics.Topic, at []ident.Position) {
+	if len(at) < 2 {
+		return
+	}
+	c.prefetchBuckets(t, at)
+	var slots [keytable.PrefetchKeys]*slot
+	var sum byte
+	for i := range at {
+		slots[i], _ = c.find(valueOf(t, at[i], keytable.Version{}))
+	}
+	for _, s := range slots[:len(at)] {
+		if s.chunk > c.dropped {
+			b := c.chunks[s.chunk-c.dropped-1][s.offset:]
+			sum += b[0] + b[valueHead-1]
+		}
+	}
+	runtime.KeepAlive(sum)
+}
+
+func (c *values) prefetchBuckets(t *topics.Topic, at []ident.Position) {
+	var buckets [keytable.PrefetchKeys]*bucket
+	var sum byte
+	for i := range at {
+		buckets[i], _ = c.bucket(valueOf(t, at[i], keytable.Version{}))
+	}
+	for _, b := range buckets[:len(at)] {
+		sum += byte(b[0].tag)
+	}
+	runtime.KeepAlive(sum)
+}

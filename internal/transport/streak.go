@@ -1,0 +1,31 @@
+package transport
+
+import "net"
+
+// LongStreak is after how many requests a connection joins a loop. To join and leave costs as much as a few of them.
+const LongStreak = 64
+
+// Streak counts the last requests of a connection that the same loops may serve.
+type Streak struct {
+	loops *Loops
+	n     int
+}
+
+// Add counts a request for some loops, or for none, and says whether it continues the streak.
+func (s *Streak) Add(loops *Loops) bool {
+	if loops == nil || loops != s.loops {
+		*s = Streak{loops: loops}
+		return false
+	}
+	s.n++
+	return true
+}
+
+// Long says whether it is time for Run.
+func (s *Streak) Long() bool { return s.n >= LongStreak }
+
+// Run is that of the loops. It ends the streak.
+func (s *Streak) Run(nc net.Conn, serve func(*Member)) {
+	s.loops.Run(nc, serve)
+	s.n = 0
+}
