@@ -224,13 +224,18 @@ func (k *Keys) readHere(ctx context.Context, r *topics.Range, key []byte, versio
 	case !f.Found:
 		return v, true, nil
 	}
+	id := valueOf(r.Topic(), keyspace.PositionOf(key), f.Version)
+	if version.Epoch == 0 && r.Topic().Info().Type == catalog.Cache && k.values.get(id, &v) {
+		v.Version = f.Version.String()
+		return v, true, nil
+	}
 	v.Found = true
 	if err = k.recordAt(ctx, r.Topic(), f.Place, &v); errors.Is(err, stream.ErrCompacted) {
 		r.ForgetTrimmed()
 		return v, false, nil
 	}
 	if err == nil && v.Found && version.Epoch == 0 {
-		k.values.put(valueOf(r.Topic(), keyspace.PositionOf(key), f.Version), &v)
+		k.values.put(id, &v)
 	}
 	return v, true, err
 }
