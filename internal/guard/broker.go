@@ -101,6 +101,7 @@ func (l *Broker) operates() error {
 func (l *Broker) Ready() error                             { return l.b.Ready() }
 func (l *Broker) Needs(level int, what string) error       { return l.b.Needs(level, what) }
 func (l *Broker) Lead(f func())                            { l.b.Lead(f) }
+func (l *Broker) LeadAlone(f func())                       { l.b.LeadAlone(f) }
 func (l *Broker) Brokers() (node.Brokers, <-chan struct{}) { return l.b.Brokers() }
 
 func (l *Broker) Lookup(name string) (*topics.Topic, error) {

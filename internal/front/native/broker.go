@@ -27,6 +27,8 @@ type Broker interface {
 	// Lead calls f once, which calls Produce or WriteKey, and may hold the caller until the
 	// disk has what that wrote.
 	Lead(f func())
+	// LeadAlone is Lead on a single node. In a cluster it only calls f.
+	LeadAlone(f func())
 	// ReadKeyNow answers what needs no wait, and says false otherwise.
 	ReadKeyNow(q keys.KeyRead) (keys.KeyValue, bool)
 	ReadKey(ctx context.Context, q keys.KeyRead) (keys.KeyValue, error)

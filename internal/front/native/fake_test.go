@@ -70,6 +70,8 @@ func (b *fakeBroker) ScanKeys(context.Context, keys.KeyScan) (keys.KeyPage, erro
 }
 
 // Ask answers with nothing in it.
+func (b *fakeBroker) LeadAlone(f func()) { b.Lead(f) }
+
 func (b *fakeBroker) Begin(wire.Message) *wire.Begun { return nil }
 
 func (b *fakeBroker) Ask(_ context.Context, t wire.Type, _ wire.Message) (wire.Message, error) {

@@ -63,6 +63,6 @@ func (c *conn) beginBuffered(loops *transport.Loops, begin func(wire.Frame, int6
 
 // commit makes the writes of a loop's turn one commit round.
 func (s *Server) commit(begin func()) (more bool) {
-	s.broker.Lead(begin)
+	s.broker.LeadAlone(begin)
 	return false
 }

@@ -40,7 +40,7 @@ func (s *Server) commit(begin func()) (more bool) {
 		streams[0].runOnce()
 		return more
 	}
-	s.broker.Lead(func() {
+	s.broker.LeadAlone(func() {
 		for _, k := range streams {
 			go k.run()
 		}

@@ -53,9 +53,7 @@ type Broker interface {
 	// WriteGroup makes changes of different keys together. Those that end with unavailable had no effect, and are for
 	// WriteKey. landed is called when all have ended.
 	WriteGroup(topic string, writes []*leader.GroupWrite, landed func())
-	// Lead calls f, which hands in writes, and runs their commit round unless one is running.
-	Lead(f func())
-	// LeadAlone does so only on a single node.
+	// LeadAlone calls f, which hands in writes, and on a single node runs their commit round unless one is running.
 	LeadAlone(f func())
 	// Peek reads a few keys, as far as that has to wait for nothing.
 	Peek(topic string, list []keys.Peeked)
