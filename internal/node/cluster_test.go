@@ -30,6 +30,8 @@ type trio struct {
 	links []link
 	// balance is how often it is looked at what is written; 0 is seldom.
 	balance time.Duration
+	// maintenance is the interval of the brokers that start from now on; 0 is short.
+	maintenance time.Duration
 }
 
 // link is a connection from one broker to another.
@@ -104,7 +106,7 @@ func (c *trio) begin(i int) {
 	}
 	m.peer, m.registry = ln.Addr().String(), prometheus.NewRegistry()
 	cfg := node.Config{
-		Dir: "d", FS: m.fs, MaintenanceInterval: 50 * time.Millisecond, Registry: m.registry,
+		Dir: "d", FS: m.fs, MaintenanceInterval: cmp.Or(c.maintenance, 50*time.Millisecond), Registry: m.registry,
 		Clock: func() time.Time { return time.Now().Add(m.ahead) }, BalanceInterval: c.balance,
 		Store: segment.Config{JournalFileBytes: 256 << 10, BallastReserve: -1, MinFreeBytes: cmp.Or(m.reserve, -1)},
 		Cluster: &node.ClusterConfig{

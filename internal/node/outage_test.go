@@ -67,6 +67,7 @@ func TestARangeWaitsForTheStoreThatHasItsLog(t *testing.T) {
 	if _, err := write(c.nodes[0].Broker, add); err != nil {
 		t.Fatal(err)
 	}
+	c.maintenance = 3 * time.Second // after five of these, repair would give the others the log
 	for i := 1; i < 3; i++ {
 		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), peer: "127.0.0.1:0"})
 		c.start(i)
