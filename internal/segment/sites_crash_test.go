@@ -26,7 +26,7 @@ var siteFaults = []faultfs.Fault{
 func TestEveryCallSiteMayFail(t *testing.T) {
 	oneProcessor(t)
 	stride := env(t, "QUIRE_CRASH_SITES", 7000/usual(1000))
-	histories := 2
+	histories := 4 // two of them with slow syncs
 	if stride < 7 {
 		histories = 20
 	}

@@ -93,9 +93,10 @@ func (w *world) doubtful() bool {
 func (w *world) mustHaveStopped() error {
 	select {
 	case <-w.store.Done():
-	default:
+	case <-time.After(5 * slowSync): // a sync that fails has yet to return, and so have the others of its checkpoint
 		return broken("after a failed sync or an unknown outcome the store goes on")
 	}
+	settled()
 	if w.store.Err() == nil {
 		return broken("the store is done and does not say why")
 	}

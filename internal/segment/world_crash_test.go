@@ -17,6 +17,9 @@ import (
 // first.
 const dataDir = "srv/data"
 
+// slowSync is how long a sync takes in a slow world.
+const slowSync = 200 * time.Microsecond
+
 // world is one store with its disk, its clients and its troubles, through
 // several lives of the process.
 type world struct {
@@ -63,7 +66,7 @@ func newWorld(seed uint64, story io.Writer, t *tally) *world {
 		w.cfg.FileLimit, disk.Handles = 16, 48
 	}
 	if w.slow = seed%4 >= 2; w.slow {
-		disk.SyncTakes = 200 * time.Microsecond
+		disk.SyncTakes = slowSync
 	}
 	if w.full {
 		w.cfg.MinFreeBytes, w.cfg.BallastReserve = 16<<10, 128<<10
