@@ -21,6 +21,7 @@ type reader struct {
 	cursor  lineage.Cursor // only its gaps are used
 	crossed int
 	seen    []keytable.Version
+	last    batch.RecordKind
 }
 
 // reading begins a reader, or lets one go on for a few batches.
@@ -81,10 +82,13 @@ func (w *world) show(r *reader, b []byte) {
 			continue
 		}
 		version := keytable.VersionOf(read.Header(), read.Record())
-		if n := len(r.seen); n > 0 && version.Compare(r.seen[n-1]) <= 0 && r.crossed < 2 {
+		// A checkpoint has the version of its last delta, and tells a reader of that what it has missed of the earlier ones.
+		n := len(r.seen)
+		sums := r.crossed > 0 && r.last == batch.Delta && read.Record().Kind == batch.Checkpoint && version == r.seen[n-1]
+		if n > 0 && version.Compare(r.seen[n-1]) <= 0 && r.crossed < 2 && !sums {
 			w.t.Fatalf("%q is shown as %+v after %+v", r.key, version, r.seen)
 		}
-		r.seen = append(r.seen, version)
+		r.seen, r.last = append(r.seen, version), read.Record().Kind
 	}
 	r.epoch, r.next = read.Header().Epoch, read.Header().End()
 }
