@@ -33,9 +33,7 @@ func (e *brokenError) Unwrap() error { return e.cause }
 
 // asBroken gives the *brokenError in err's chain, if there is one.
 func asBroken(err error) (*brokenError, bool) {
-	var b *brokenError
-	ok := errors.As(err, &b)
-	return b, ok
+	return errors.AsType[*brokenError](err)
 }
 
 // doubtful says whether a request that ended with err may have had an effect: it

@@ -14,7 +14,7 @@ const (
 	// lendAfter is how many such calls in a row there have been before that.
 	lendAfter = 64
 	// lendFor is how long nobody reads a connection, at most, after the last call.
-	lendFor = 20 * time.Millisecond
+	lendFor = 100 * time.Millisecond
 )
 
 // countLone notes a request that is about to be made. The caller has the lock.

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/batch"
@@ -114,9 +115,24 @@ func Refuse(a *Append, err error) Answer { return Answer{Append: *a, Err: err} }
 // answer tells an append its outcome when the lock is free.
 func (r *Range) answer(a *Append, res Result, err error) {
 	if r.answers == nil {
-		r.answers = make([]Answer, 0, min(r.answered, len(r.pending)+1))
+		if spare, ok := spareAnswers.Get().(*[]Answer); ok {
+			r.answers = *spare
+		}
 	}
 	r.answers = append(r.answers, Answer{*a, res, err})
+}
+
+var spareAnswers sync.Pool
+
+// keptAnswers bounds a list whose memory is used again.
+const keptAnswers = 1024
+
+// Told takes back what Answers gave, when all were told.
+func Told(answers []Answer) {
+	if len(answers) > 0 && cap(answers) <= keptAnswers {
+		clear(answers)
+		spareAnswers.Put(new(answers[:0]))
+	}
 }
 
 // Budget bounds the bytes of what waits. It is safe for concurrent use.

@@ -116,7 +116,6 @@ type Range struct {
 	// committed; former are those of an earlier time as the leader.
 	pending, former pendings
 	pendingRoom     pendings // see addPending
-	answered        int      // for how many answers room is made
 	token           uint64
 	// returned are those of waiting that the log had and gave back: they come first.
 	returned int
@@ -222,9 +221,7 @@ func (r *Range) Answers() []Answer {
 		r.answerEarly()
 	}
 	answers := r.answers
-	if r.answers = nil; len(answers) > 0 {
-		r.answered = 2 * len(answers)
-	}
+	r.answers = nil
 	return answers
 }
 

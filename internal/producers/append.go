@@ -21,6 +21,13 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 	if p != nil && h.Session < p.session {
 		return fmt.Errorf("%w: session %d of producer %x after %d", ErrLog, h.Session, h.ID, p.session)
 	}
+	place := Place{Range: s.id, Epoch: epoch, Offset: base, AppendTime: now}
+	if p.continuedBy(h, records) {
+		p.entries[0].raise(h.Floor)
+		p.entries[0].take(records, place)
+		p.last, s.soonest = now, min(s.soonest, crowdedExpiry(h.ID, now))
+		return nil
+	}
 	j := judgement{entries: s.session(p, h.Session)}
 	switch known := j.lookUp(records); {
 	case known == 0:
@@ -31,10 +38,7 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 	}
 	entries := s.next(p, h)
 	for i := range entries {
-		e := &entries[i]
-		if runs := runsIn(e.keyRange, records, Place{Range: s.id, Epoch: epoch, Offset: base, AppendTime: now}); len(runs) > 0 {
-			e.add(runs)
-		}
+		entries[i].take(records, place)
 	}
 	if p == nil {
 		s.evict(now)
@@ -48,10 +52,16 @@ func (s *State) put(id batch.ProducerID, p *producer) {
 	s.soonest = min(s.soonest, crowdedExpiry(id, p.last))
 }
 
-// runsIn are the records of a batch that lie in a key range, if the first record of
+// take adds the records of a batch at a place that lie in the key range of e.
+func (e *entry) take(records []Record, place Place) {
+	if runs := runsIn(make([]run, 0, 1), e.keyRange, records, place); len(runs) > 0 {
+		e.add(runs)
+	}
+}
+
+// runsIn appends the records of a batch that lie in a key range, if the first record of
 // the batch stands at place.
-func runsIn(keyRange keyspace.KeyRange, records []Record, place Place) []run {
-	var runs []run
+func runsIn(runs []run, keyRange keyspace.KeyRange, records []Record, place Place) []run {
 	for n, r := range records {
 		if !keyRange.Contains(r.Position) {
 			continue

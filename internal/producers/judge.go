@@ -78,6 +78,9 @@ func (s *State) Judge(h *batch.Producer, records []Record, now ident.Timestamp) 
 	case p == nil && !s.room(now):
 		return refuse(status.LimitReached, "the range has %d producers, the most that it remembers", MaxProducers)
 	}
+	if p.continuedBy(h, records) {
+		return Verdict{Decision: Append}
+	}
 	j := judgement{entries: s.session(p, h.Session)}
 	switch known := j.lookUp(records); {
 	case known == len(records):
@@ -99,6 +102,18 @@ func (s *State) Judge(h *batch.Producer, records []Record, now ident.Timestamp) 
 		return refuse(status.OutOfOrder, "sequence %d comes before %d, and is not in the log", h.Prev, h.First)
 	}
 	return Verdict{Decision: Append}
+}
+
+// continuedBy says whether a batch is the usual one, which needs no judgement: it comes behind all that the one entry of its
+// producer has, and is far from the limit.
+func (p *producer) continuedBy(h *batch.Producer, records []Record) bool {
+	if p == nil || p.session != h.Session || len(p.entries) != 1 {
+		return false
+	}
+	e := &p.entries[0]
+	return h.KeyRange.Contains(e.keyRange.First) && h.KeyRange.Contains(e.keyRange.Last) &&
+		h.First > e.top && (h.Prev == e.top || h.Prev <= max(e.floor, h.Floor)) &&
+		len(e.set)+2*firstRunBytes+runBytes*(len(records)+1) <= MaxWindow // a higher floor has the first run coded anew
 }
 
 // judgement holds the decoded entries of a producer.
@@ -169,7 +184,7 @@ func (j *judgement) window(records []Record) (size int) {
 			size = max(size, most)
 			continue
 		}
-		if runs := runsIn(e.keyRange, records, farAway); len(runs) > 0 {
+		if runs := runsIn(nil, e.keyRange, records, farAway); len(runs) > 0 {
 			size = max(size, len(appendRuns(nil, e.floor, Place{}, union(j.runs(i), runs))))
 		}
 	}

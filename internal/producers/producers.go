@@ -72,7 +72,7 @@ type State struct {
 	messages messages
 }
 
-// producer is what a range knows of one. Its slices are replaced and never
+// producer is what a range knows of one. The sets of its entries are replaced and never
 // written to, so that copies may share them.
 type producer struct {
 	session uint64
@@ -225,9 +225,8 @@ func (e *entry) add(runs []run) {
 		e.put(union(e.runs(), runs))
 		return
 	}
-	set := make([]byte, len(e.set), len(e.set)+8*len(runs))
-	copy(set, e.set)
-	e.set = appendRuns(set, e.top, e.next, runs)
+	var room [firstRunBytes + runBytes]byte
+	e.set = slices.Concat(e.set, appendRuns(room[:0], e.top, e.next, runs))
 	e.mark(runs)
 }
 

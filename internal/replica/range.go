@@ -39,6 +39,8 @@ type Range struct {
 	disk    disk
 	primary Primary
 	busy    bool
+	// gathered: a call of Gather is going to unlock it.
+	gathered bool
 }
 
 // Lock takes the range's lock.

@@ -75,6 +75,8 @@ type Host struct {
 	busy   map[*Range]struct{}
 	wake   chan struct{}
 
+	gathering gathering
+
 	ctx   context.Context
 	stop  context.CancelFunc
 	tasks tasks.Group

@@ -44,14 +44,14 @@ func (b *Base) Produce(req ProduceRequest, done func(leader.Result, error)) {
 	t.Append(a)
 }
 
-// LeadAlone calls f, which hands in a write, and on a single node runs its commit round. In a cluster a disk that hangs must not
+// LeadAlone calls f, which hands in writes, and on a single node runs their commit round. In a cluster a disk that hangs must not
 // hold the caller: the others may commit without it.
 func (b *Base) LeadAlone(f func()) {
 	if b.cluster != nil {
-		f()
+		b.replicas.Gather(f)
 		return
 	}
-	b.store.Lead(f)
+	b.store.Lead(func() { b.replicas.Gather(f) })
 }
 
 // Accept validates a batch and notes what its range has to know of it.
@@ -88,7 +88,7 @@ func (t *Topic) Append(a leader.Append) {
 func (t *Topic) appendPart(r *Range, a *leader.Append) {
 	part := r.lock()
 	err := r.Append(*a)
-	part.Unlock()
+	part.UnlockAppended()
 	switch {
 	case errors.Is(err, leader.ErrMoved):
 		// The range was split or merged since it was picked; its keys are in

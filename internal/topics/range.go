@@ -189,6 +189,7 @@ func (r *Range) Release() func() {
 		for i := range answers {
 			r.b.conclude(&answers[i])
 		}
+		leader.Told(answers)
 		if news {
 			r.t.log.News.Tell()
 		}

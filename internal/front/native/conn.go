@@ -28,6 +28,7 @@ type conn struct {
 	// patient lies below a connection with TLS, nil without.
 	patient *transport.Patient
 	reader  *wire.Reader
+	change  changeMemory
 	out     *outbox
 	// produces and answers bound the bytes on their way in and out.
 	produces allowance

@@ -16,8 +16,7 @@ import (
 
 // writeKey hands a change of a key to the broker, as produce does with a batch.
 func (c *conn) writeKey(f wire.Frame, held int64) error {
-	var m quirev1.WriteKeyRequest
-	err := f.Unmarshal(&m)
+	m, err := c.change.read(f)
 	ok := false
 	if err == nil {
 		ok, err = c.enter(f, uncancelable)
@@ -27,7 +26,7 @@ func (c *conn) writeKey(f wire.Frame, held int64) error {
 		return err
 	}
 	id := f.ID
-	w, err := keyWrite(&m, f.Payload)
+	w, err := keyWrite(m, f.Payload)
 	if err == nil {
 		err = c.admitWrite(useOf(w.Change == leader.KeyDelete))
 	}
@@ -47,6 +46,23 @@ func (c *conn) writeKey(f wire.Frame, held int64) error {
 		c.acknowledge(wire.TypeWriteKeyRequest, id, &quirev1.WriteKeyResponse{Version: res.Version, Sum: res.Sum}, alone)
 	})
 	return nil
+}
+
+// changeMemory is that of the request which a connection has read last.
+type changeMemory struct {
+	request quirev1.WriteKeyRequest
+	number  quirev1.WriteNumber
+}
+
+// read gives a request that is valid until the next one. Its key and its texts stay.
+func (c *changeMemory) read(f wire.Frame) (*quirev1.WriteKeyRequest, error) {
+	c.number = quirev1.WriteNumber{Producer: c.number.Producer[:0]}
+	c.request = quirev1.WriteKeyRequest{Number: &c.number}
+	err := f.Unmarshal(&c.request)
+	if c.number.SizeVT() == 0 {
+		c.request.Number = nil
+	}
+	return &c.request, err
 }
 
 func keyWrite(m *quirev1.WriteKeyRequest, value []byte) (leader.KeyWrite, error) {
