@@ -6,6 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/leader"
+	"github.com/quirelog/quire/internal/reading/cache"
 	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/tasks"
 	"github.com/quirelog/quire/internal/topics"
@@ -69,17 +70,18 @@ func (k *Keys) wrote(r *topics.Range, writes []*leader.GroupWrite, res leader.Re
 	}
 }
 
+// putAll keeps the values that the index does not have.
 func (c *values) putAll(t *topics.Topic, writes []*leader.GroupWrite, written ident.Timestamp) {
-	var at [keytable.PrefetchKeys]ident.Position
-	for i, w := range writes {
-		at[i] = keyspace.PositionOf(w.Key)
+	long, at := make([]*leader.GroupWrite, 0, keytable.PrefetchKeys), make([]ident.Position, 0, keytable.PrefetchKeys)
+	for _, w := range writes {
+		if len(w.Value) > cache.MaxShort {
+			long, at = append(long, w), append(at, keyspace.PositionOf(w.Key))
+		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.prefetchBuckets(t, at[:len(writes)])
-	for i, w := range writes {
-		if w.Change == leader.KeyPut {
-			c.keep(valueOf(t, at[i], w.Version), &KeyValue{Value: w.Value, Expiry: w.Expiry, Written: written})
-		}
+	c.prefetchBuckets(t, at)
+	for i, w := range long {
+		c.keep(valueOf(t, at[i], w.Version), &KeyValue{Value: w.Value, Expiry: w.Expiry, Written: written})
 	}
 }

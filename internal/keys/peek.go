@@ -2,10 +2,12 @@ package keys
 
 import (
 	"runtime"
+	"slices"
 
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keyspace"
+	"github.com/quirelog/quire/internal/reading/cache"
 	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/replica"
 	"github.com/quirelog/quire/internal/topics"
@@ -19,6 +21,9 @@ type Peeked struct {
 	Value   []byte
 	Version keytable.Version
 	Expiry  ident.Timestamp
+	// Head is that of the range's index then.
+	Head  keytable.Version
+	short cache.Short
 }
 
 // Peek reads up to keytable.PrefetchKeys keys of a cache, as far as that needs neither another broker nor the disk.
@@ -46,15 +51,30 @@ func (k *Keys) Peek(topic string, list []Peeked) {
 		}
 		peekIndex(r, same)
 	}
-	k.values.mu.Lock()
-	defer k.values.mu.Unlock()
-	k.values.prefetch(t, at[:len(list)])
-	var v KeyValue
+	var shorts []byte
+	long, longAt := make([]*Peeked, 0, keytable.PrefetchKeys), at[:0]
 	for i := range list {
-		if p := &list[i]; p.Found {
-			p.Known = k.values.read(valueOf(t, at[i], p.Version), &v) && p.Known
-			p.Value, p.Expiry = v.Value, v.Expiry
+		if p := &list[i]; p.short != 0 {
+			shorts = p.short.Append(slices.Grow(shorts[len(shorts):], (cache.MaxShort+1)*(len(list)-i)))
+			p.Value = slices.Clip(shorts)
+		} else if p.Found {
+			long, longAt = append(long, p), append(longAt, at[i])
 		}
+	}
+	if len(long) > 0 {
+		k.values.peek(t, long, longAt)
+	}
+}
+
+// peek fills in the values of keys at some positions.
+func (c *values) peek(t *topics.Topic, list []*Peeked, at []ident.Position) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.prefetch(t, at)
+	var v KeyValue
+	for i, p := range list {
+		p.Known = c.read(valueOf(t, at[i], p.Version), &v) && p.Known
+		p.Value, p.Expiry = v.Value, v.Expiry
 	}
 }
 
@@ -66,9 +86,10 @@ func peekIndex(r *topics.Range, list []*Peeked) {
 	}
 	defer part.Leave()
 	r.Keys().Prefetch(len(list), func(i int) []byte { return list[i].Key })
+	head := r.Keys().Head()
 	for _, p := range list {
 		f := r.FindKey(p.Key, keytable.Version{})
-		p.Known, p.Found, p.Version = !f.Tick, f.Found, f.Version
+		p.Known, p.Found, p.Version, p.Expiry, p.Head, p.short = !f.Tick, f.Found, f.Version, f.Expiry, head, f.Short
 	}
 }
 

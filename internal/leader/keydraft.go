@@ -22,8 +22,8 @@ type draft struct {
 
 // draft makes the record of a change that is appended at a time of the log. version is that of its condition.
 func (r *Range) draft(w *KeyWrite, version keytable.Version, at ident.Timestamp) (d draft, err error) {
-	d.record = batch.Record{Key: w.Key, Time: at}
 	if r.keys.Counter.Index != nil {
+		d.record = batch.Record{Key: w.Key, Time: at}
 		err = r.draftCount(&d, w)
 		return d, err
 	}
@@ -39,15 +39,18 @@ func (r *Range) draft(w *KeyWrite, version keytable.Version, at ident.Timestamp)
 		}
 		return d, nil
 	}
-	if w.Change == KeyDelete {
-		d.record.Kind = batch.Tombstone
-		return d, nil
-	}
-	d.record.Kind, d.record.Value, d.record.Expiry = batch.Value, w.Value, w.expiry(at)
-	if w.KeepTTL && now.Current != (keytable.Version{}) {
+	if d.record = w.cacheRecord(at); w.KeepTTL && now.Current != (keytable.Version{}) {
 		d.record.Expiry = now.Expiry
 	}
 	return d, nil
+}
+
+// cacheRecord is that of a put or a delete.
+func (w *KeyWrite) cacheRecord(at ident.Timestamp) batch.Record {
+	if w.Change == KeyDelete {
+		return batch.Record{Kind: batch.Tombstone, Key: w.Key, Time: at}
+	}
+	return batch.Record{Kind: batch.Value, Key: w.Key, Value: w.Value, Time: at, Expiry: w.expiry(at)}
 }
 
 // judgeKey says what a key of a cache has, if the change has to know, and whether its condition

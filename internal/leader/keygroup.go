@@ -14,6 +14,9 @@ type GroupWrite struct {
 	KeyWrite
 	// If stands in place of IfVersion, whose text costs as much as to judge it.
 	If keytable.Version
+	// HeldAt, if not zero, is a Head of the range's index at which the condition held, of a key that does not expire. While the
+	// index is there, it is not judged again.
+	HeldAt keytable.Version
 	// Version and Expiry are those that the key gets.
 	Version keytable.Version
 	Expiry  ident.Timestamp
@@ -51,11 +54,18 @@ func (r *Range) AppendGroup(writes []*GroupWrite, done func([]*GroupWrite, Resul
 	b := batch.Borrow(batch.Options{})
 	defer b.Release()
 	taken := make([]*GroupWrite, 0, len(writes))
+	head := r.keys.Head()
 	for i, w := range writes {
-		if i%keytable.PrefetchKeys == 0 && (w.IfAbsent || w.If != keytable.Version{}) {
-			r.keys.Prefetch(len(writes)-i, func(n int) []byte { return writes[i+n].Key })
+		var d draft
+		var err error
+		if w.HeldAt == head && head != (keytable.Version{}) && !w.KeepTTL {
+			d.record = w.cacheRecord(at)
+		} else {
+			if i%keytable.PrefetchKeys == 0 && (w.IfAbsent || w.If != keytable.Version{}) {
+				r.keys.Prefetch(len(writes)-i, func(n int) []byte { return writes[i+n].Key })
+			}
+			d, err = r.draft(&w.KeyWrite, w.If, at)
 		}
-		d, err := r.draft(&w.KeyWrite, w.If, at)
 		full := b.Count() > 0 && b.Size()+len(w.Key)+len(w.Value) > GroupBytes
 		if err != nil || d.refused != nil || full || b.Add(&d.record) != nil {
 			left = append(left, w)

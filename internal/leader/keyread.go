@@ -16,6 +16,7 @@ type Found struct {
 	Version keytable.Version
 	Expiry  ident.Timestamp
 	Sum     int64
+	Short   cache.Short
 	// Tick: something expires between the log's time and now, which has to come into the log
 	// before anybody is told (K6).
 	Tick bool
@@ -40,7 +41,7 @@ func (x *KeyIndex) Find(key []byte, version keytable.Version, now ident.Timestam
 		return f
 	}
 	a := x.Cache.Get(key, now)
-	return Found{Found: a.Found, Place: a.Item.Place, Version: a.Item.Version, Expiry: a.Item.Expiry, Tick: a.Tick}
+	return Found{Found: a.Found, Place: a.Item.Place, Version: a.Item.Version, Expiry: a.Item.Expiry, Short: a.Item.Short, Tick: a.Tick}
 }
 
 // FindKey looks a key up as the leader. Whether that was current is asked afterwards (R9).

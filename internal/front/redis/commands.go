@@ -261,7 +261,7 @@ func (c *conn) streamed(k *call) {
 // now answers a command that only reads, if the value is at hand and nobody is changing it: this connection might,
 // and reads what it has written.
 func (c *conn) now(o *op) bool {
-	if o.call.command.does != reads || o.strings == "" || c.left.Load() > 1 && c.db.lanes.busy(o.args[1]) {
+	if o.call.command.does != reads || o.strings == "" || c.left.Load() > 1 && c.db.lanes.busy(&o.home) {
 		return false
 	}
 	v := c.ahead.value()
@@ -271,9 +271,7 @@ func (c *conn) now(o *op) bool {
 	if !v.Known || !v.Found && !c.s.streams.surelyNone(&o.home) {
 		return false
 	}
-	if c.read = (value{found: v.Found, bytes: v.Value, expiry: v.Expiry}); v.Expiry != 0 {
-		c.read.now = c.s.broker.Now()
-	}
+	c.read = value{found: v.Found, bytes: v.Value, expiry: v.Expiry, clock: c.s.broker}
 	o.apply(o, &c.read)
 	c.read.bytes, v.Value = nil, nil
 	return true

@@ -56,7 +56,7 @@ func setExpiry(o *op, v *value, u timeUnit, arg []byte) (at ident.Timestamp, ok 
 		return 0, false
 	}
 	if n > 0 {
-		at, ok = u.at(n, v.now)
+		at, ok = u.at(n, v.now())
 	}
 	if n <= 0 || !ok {
 		o.out.fail("ERR invalid expire time in '" + o.name() + "' command")
@@ -78,7 +78,7 @@ func expire(u timeUnit) func(*op, *value) {
 			o.out.fail(fault)
 			return
 		}
-		at, ok := u.at(n, v.now)
+		at, ok := u.at(n, v.now())
 		if !ok {
 			o.out.fail("ERR invalid expire time in '" + o.name() + "' command")
 			return
@@ -146,7 +146,7 @@ func ttl(u timeUnit) func(*op, *value) {
 		}
 		left := int64(v.expiry)
 		if !u.absolute {
-			left = max(left-int64(v.now), 0)
+			left = max(left-int64(v.now()), 0)
 		}
 		if u.us == seconds.us && !u.absolute {
 			left += u.us / 2 // rounded, as Redis does

@@ -77,9 +77,9 @@ func newLanes(b Broker, g *gathered) *lanes {
 
 // submit has a command applied behind all that came before it for its key. had, if not nil, is what that had a moment ago.
 func (l *lanes) submit(o *op, had *keys.Peeked) {
-	s, hash := l.shardOf(o.args[1])
+	s, hash := l.shardOf(o.key)
 	s.mu.Lock()
-	if at := s.find(hash, o.args[1]); at != nil {
+	if at := s.find(hash, &o.home); at != nil {
 		at.waiting = append(at.waiting, o)
 		s.mu.Unlock()
 		return
@@ -100,11 +100,11 @@ func (l *lanes) submit(o *op, had *keys.Peeked) {
 }
 
 // busy says whether somebody is changing a key.
-func (l *lanes) busy(key []byte) bool {
-	s, hash := l.shardOf(key)
+func (l *lanes) busy(of *home) bool {
+	s, hash := l.shardOf(of.key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.find(hash, key) != nil
+	return s.find(hash, of) != nil
 }
 
 // patience is how long a command is tried while others change its key or no leader can be found.
@@ -160,7 +160,9 @@ func versionOf(text string) keytable.Version {
 // learn takes what the key has.
 func (at *lane) learn(v *keys.Peeked, stream bool) {
 	at.known, at.version = true, keytable.Version{}
-	at.value = value{stream: stream}
+	if at.value, at.change.HeldAt = (value{stream: stream}), (keytable.Version{}); v.Expiry == 0 {
+		at.change.HeldAt = v.Head
+	}
 	if v.Found {
 		at.version = v.Version
 		at.value = value{found: true, bytes: v.Value, expiry: v.Expiry}
@@ -174,7 +176,7 @@ func (at *lane) apply(fresh bool) {
 	if *v = (value{}); at.known {
 		*v = at.value
 	}
-	v.now, v.changed = at.all.broker.Now(), false
+	v.clock, v.at, v.changed = at.all.broker, 0, false
 	for _, o := range at.running {
 		if !at.known && !v.changed && !o.blind {
 			at.look() // the blind ones before it were refused
@@ -210,7 +212,7 @@ func (at *lane) write() {
 		case at.change.If != keytable.Version{} && v.expiry == at.value.expiry:
 			w.KeepTTL = true
 		default:
-			w.TTL = ttlUntil(v.expiry, v.now)
+			w.TTL = ttlUntil(v.expiry, v.now())
 		}
 	}
 	v.stream = false
@@ -235,7 +237,8 @@ func (at *lane) ended(version keytable.Version, err error) {
 	}
 	switch {
 	case err == nil:
-		if of := &at.running[0].home; at.replaces {
+		if at.replaces {
+			of := &at.running[0].home
 			at.all.streams.submit(of.streams, of.key, &streamOp{run: dropStream, out: &reply{}})
 		}
 		at.known, at.version, at.value = true, keytable.Version{}, at.next

@@ -142,6 +142,37 @@ func TestKeysThatBeginAlikeHaveATopicOfTheirOwn(t *testing.T) {
 	}
 }
 
+func TestAKeyWithTwoNamesIsCountedOnceByEach(t *testing.T) {
+	addr, _ := startBoth(t, server.Prefix{Text: "alias:", Topic: server.StringTopic})
+	const pairs = 500
+	c := dial(t, addr)
+	c.send(strings.Repeat(encode("incr", "n")+encode("incr", "alias:n"), pairs))
+	for n := 1; n <= 2*pairs; n++ {
+		if got := c.answer(); got != strconv.Itoa(n) {
+			t.Fatalf("increment %d is told %s", n, got)
+		}
+	}
+}
+
+func TestValuesOfEachSmallLengthAreReadBack(t *testing.T) {
+	c := dial(t, start(t))
+	var want []string
+	gets := ""
+	for n := range 12 {
+		key, value := fmt.Sprint("k", n), "\x00\x01bcdefghijk"[:n]
+		c.do("set", key, value)
+		c.do("append", key, "z")
+		gets, want = gets+encode("get", key), append(want, strconv.Quote(value+"z"))
+	}
+	c.do("set", "empty", "")
+	c.send(gets + encode("get", "empty"))
+	for _, want := range append(want, `""`) {
+		if got := c.answer(); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
 // A program in a browser can have a request of HTTP sent to any port of its host.
 func TestRequestsOfHTTPAreCutOff(t *testing.T) {
 	addr := start(t)

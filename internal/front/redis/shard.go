@@ -14,10 +14,10 @@ type shard struct {
 	count   int
 }
 
-// find gives the lane of a key, if it has one. The caller has the lock.
-func (s *shard) find(hash uint64, key []byte) *lane {
+// find gives the lane of a key, by whichever prefix it is named, if it has one. The caller has the lock.
+func (s *shard) find(hash uint64, of *home) *lane {
 	at := *s.bucket(hash)
-	for at != nil && (at.hash != hash || !bytes.Equal(at.running[0].args[1], key)) {
+	for at != nil && (at.hash != hash || at.running[0].strings != of.strings || !bytes.Equal(at.running[0].key, of.key)) {
 		at = at.chained
 	}
 	return at

@@ -18,10 +18,18 @@ type value struct {
 	expiry ident.Timestamp
 	// stream: the key has no string, but is a stream.
 	stream bool
-	// now is the time of the commands.
-	now ident.Timestamp
+	// at is the time of the commands, once one has asked the clock.
+	clock Broker
+	at    ident.Timestamp
 	// changed: there is something to write.
 	changed bool
+}
+
+func (v *value) now() ident.Timestamp {
+	if v.at == 0 {
+		v.at = v.clock.Now()
+	}
+	return v.at
 }
 
 // set gives the key a value, and leaves its expiry.
@@ -29,7 +37,7 @@ func (v *value) set(b []byte) { v.found, v.bytes, v.changed = true, b, true }
 
 // expire has the key end at a time, which may have passed already.
 func (v *value) expire(at ident.Timestamp) {
-	if at != 0 && at <= v.now {
+	if at != 0 && at <= v.now() {
 		v.remove()
 		return
 	}
@@ -38,7 +46,7 @@ func (v *value) expire(at ident.Timestamp) {
 
 func (v *value) remove() {
 	if v.found {
-		*v = value{now: v.now, stream: v.stream, changed: true}
+		*v = value{clock: v.clock, at: v.at, stream: v.stream, changed: true}
 	}
 }
 

@@ -94,7 +94,7 @@ func (w *writer) next() (group []*leader.GroupWrite) {
 	}
 	group = w.ready[:n:n]
 	if w.ready = w.ready[n:]; len(w.ready) == 0 {
-		w.ready = nil
+		w.ready = make([]*leader.GroupWrite, 0, min(n, 1024)) // the next group is about as large
 	}
 	w.flying++
 	return group

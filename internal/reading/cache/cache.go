@@ -51,7 +51,7 @@ func (reading) Next(before, next *keytable.Entry, v *batch.View) keytable.Entry 
 	if next.Version.Compare(before.Version) < 0 {
 		return *before
 	}
-	next.Expiry = keytable.ExpiryOf(v.Expiry)
+	next.Expiry, next.Number = keytable.ExpiryOf(v.Expiry), int64(shortOf(v.Value))
 	if v.Kind == batch.Tombstone {
 		next.Size = 0
 	}
@@ -65,10 +65,11 @@ type Item struct {
 	Place keytable.Place
 	// Expiry is zero for none.
 	Expiry ident.Timestamp
+	Short  Short
 }
 
 func (s State) item(e *keytable.Entry) Item {
-	return Item{e.Version, s.PlaceOf(e), e.Expiry}
+	return Item{e.Version, s.PlaceOf(e), e.Expiry, Short(e.Number)}
 }
 
 // Answer is what Get says of a key.

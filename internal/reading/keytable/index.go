@@ -66,6 +66,15 @@ func (x *Index) End() ident.Offset {
 	return 0
 }
 
+// Head is the version of the next record, and zero while something is not committed. As long as it stays, no key has changed.
+func (x *Index) Head() Version {
+	if len(x.tail.batches) > 0 || len(x.extents) == 0 {
+		return Version{}
+	}
+	last := &x.extents[len(x.extents)-1]
+	return Version{last.Epoch, last.End}
+}
+
 // Append takes the batch that r was reset to: it was appended, and may be
 // discarded again. It reads r to its end.
 func (x *Index) Append(r *batch.Reader) error {

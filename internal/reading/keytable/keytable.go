@@ -63,7 +63,7 @@ func (p Place) before(q Place) bool {
 type Entry struct {
 	// Version is that of the newest record.
 	Version Version
-	// Number is the sum of a counter.
+	// Number is the sum of a counter, or a short value of a cache.
 	Number int64
 	// Expiry is from when on the entry means nothing, as the log counts time; zero is never.
 	Expiry ident.Timestamp

@@ -26,6 +26,16 @@ func (l *leaf) key(i int) []byte {
 	return l.keys[start:l.cells[i].keyEnd]
 }
 
+// has says whether a key is at a place. Keys are often of one length. Their bytes are then loaded together with the cell, since the
+// processor guesses that the comparison holds.
+func (l *leaf) has(i int, key []byte) bool {
+	start, end := i*len(key), (i+1)*len(key)
+	if i > 0 && int(l.cells[i-1].keyEnd) == start && int(l.cells[i].keyEnd) == end {
+		return bytes.Equal(l.keys[start:end], key)
+	}
+	return bytes.Equal(l.key(i), key)
+}
+
 // find is the place of a key, or -1.
 func (l *leaf) find(tag byte, key []byte) int {
 	for from := 0; ; from++ {
@@ -33,7 +43,7 @@ func (l *leaf) find(tag byte, key []byte) int {
 		if i < 0 {
 			return -1
 		}
-		if from += i; bytes.Equal(l.key(from), key) {
+		if from += i; l.has(from, key) {
 			return from
 		}
 	}

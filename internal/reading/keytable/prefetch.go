@@ -59,7 +59,7 @@ func (x *Index) Prefetch(count int, keyOf func(int) []byte) {
 	var tags [PrefetchKeys]byte
 	var leaves [PrefetchKeys]*leaf
 	var cells [PrefetchKeys]int
-	var ends [PrefetchKeys]uint32
+	var starts, ends [PrefetchKeys]uint32
 	var sum byte
 	found := leaves[:min(count, PrefetchKeys)]
 	for i := range found {
@@ -80,13 +80,12 @@ func (x *Index) Prefetch(count int, keyOf func(int) []byte) {
 	}
 	for i, l := range found {
 		if c := cells[i]; c >= 0 {
-			ends[i] = l.cells[c].keyEnd
-			sum += byte(l.cells[max(c-1, 0)].keyEnd)
+			starts[i], ends[i] = l.cells[max(c-1, 0)].keyEnd*uint32(min(c, 1)), l.cells[c].keyEnd
 		}
 	}
 	for i, l := range found {
-		if ends[i] > 0 {
-			sum += l.keys[ends[i]-1]
+		if ends[i] > starts[i] {
+			sum += l.keys[starts[i]] + l.keys[ends[i]-1]
 		}
 	}
 	keepLoads(sum)
