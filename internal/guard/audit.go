@@ -23,6 +23,8 @@ const (
 	// second, after the first ones, and the rest is counted.
 	refusalsPerSecond = 10
 	refusalsAtOnce    = 100
+	// floodPerSecond are those of them that hosts get which are slowed for their refusals: the rest is for other hosts.
+	floodPerSecond = 1
 	// maxAbout bounds the text of a client in an event. The longest name of a topic fits.
 	maxAbout = 750
 )
@@ -48,12 +50,12 @@ type Audit struct {
 	clock func() time.Time
 	log   *slog.Logger
 
-	mu       sync.Mutex
-	file     *os.File
-	size     int64
-	refusals *rate.Limiter
-	left     int
-	failed   bool
+	mu              sync.Mutex
+	file            *os.File
+	size            int64
+	refusals, flood *rate.Limiter
+	left            int
+	failed          bool
 	// backlog has the lines that wait for the audit topic.
 	backlog backlog
 }
@@ -61,6 +63,7 @@ type Audit struct {
 // OpenAudit goes on with the file at path, which only its owner reads.
 func OpenAudit(path string, clock func() time.Time, log *slog.Logger) (*Audit, error) {
 	a := &Audit{path: path, clock: clock, log: log, refusals: rate.NewLimiter(refusalsPerSecond, refusalsAtOnce)}
+	a.flood = rate.NewLimiter(floodPerSecond, 1)
 	a.backlog.lines = make(chan []byte, maxBacklog)
 	if err := a.open(); err != nil {
 		return nil, status.New(status.DataReadOnly, "cannot write the audit log: %w", err)
@@ -89,6 +92,20 @@ func (a *Audit) Close() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.file.Close()
+}
+
+// samplesFlood says whether a refusal of a host that is slowed is to be noted, and counts it if not.
+func (a *Audit) samplesFlood() bool {
+	if a == nil {
+		return false
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.flood.AllowN(a.clock(), 1) {
+		return true
+	}
+	a.left++
+	return false
 }
 
 // note writes an event, and what came of it.

@@ -2,12 +2,15 @@ package guard
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quirelog/quire/internal/access"
@@ -56,6 +59,31 @@ func TestTheAuditLogHasALimitAndKeepsItsLines(t *testing.T) {
 	if err := none.Close(); err != nil {
 		t.Error(err)
 	}
+}
+
+func TestAFloodOfLoginsHidesNoOtherRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path, log := filepath.Join(t.TempDir(), "audit.jsonl"), slog.New(slog.DiscardHandler)
+		audit, err := OpenAudit(path, time.Now, log)
+		if err != nil {
+			t.Fatal(err)
+		}
+		g := New(Config{Catalog: newShared(), Clock: time.Now, Log: log, Certificates: transport.NewCertificates(time.Now), Asks: true, Audit: audit})
+		defer g.Close()
+		var flood sync.WaitGroup
+		defer flood.Wait()
+		for range 1000 {
+			flood.Go(func() { _, _ = g.Login(transport.Claim{From: "192.0.2.1:1"}, nil, nil) })
+			synctest.Wait()
+		}
+		_, _ = g.Login(transport.Claim{From: "192.0.2.2:1"}, nil, nil)
+		b, err := os.ReadFile(path)
+		before := bytes.Count(b, []byte("192.0.2.1"))
+		last := fmt.Sprintf(`"from":"192.0.2.2:1","action":"log in","code":"login_needed","left_out":%d}`, 1000-before)
+		if err != nil || before == 0 || !bytes.Contains(b, []byte(last)) {
+			t.Errorf("%s, %v", b, err)
+		}
+	})
 }
 
 // BenchmarkRefusedLogin is what somebody costs the others who tries tokens on one connection.

@@ -179,8 +179,10 @@ type Session struct {
 func (g *Guard) Login(claim transport.Claim, b *node.Broker, c Coordinator) (*Session, error) {
 	s, err := g.login(claim, b, c)
 	if err != nil {
-		name, _, _ := access.ParseCredential(claim.Login)
-		g.audit.note(Event{Who: name, From: claim.From, Action: "log in"}, err)
+		if !g.throttle.Slowed(claim.From, g.clock()) || g.audit.samplesFlood() {
+			name, _, _ := access.ParseCredential(claim.Login)
+			g.audit.note(Event{Who: name, From: claim.From, Action: "log in"}, err)
+		}
 		if status.CodeOf(err) != status.Quota {
 			tasks.Pause(g.running, g.throttle.Refused(claim.From, g.clock()))
 		}

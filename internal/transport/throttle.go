@@ -55,6 +55,14 @@ func (t *Throttle) Refused(addr string, now time.Time) time.Duration {
 	return 0
 }
 
+// Slowed says whether the host of an address was refused too often lately.
+func (t *Throttle) Slowed(addr string, now time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	h := t.hosts[hostOf(addr)]
+	return h != nil && !now.After(h.until)
+}
+
 // Delay is how long a connection from an address has to wait for its handshake.
 func (t *Throttle) Delay(addr string, now time.Time) time.Duration {
 	if t == nil {
