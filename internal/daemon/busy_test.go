@@ -48,7 +48,9 @@ func TestWhatBusyWorkersWereToldOutlivesAPowerCut(t *testing.T) {
 	var seen sync.Map
 	for i := range 4 {
 		c := r.client(t)
-		workers.Go(func() error { return work(t, c, i, &seen) })
+		for j := range i + 1 { // workers may share a connection
+			workers.Go(func() error { return work(t, c, 10*i+j, &seen) })
+		}
 	}
 	must(t, workers.Wait())
 	c := start(t, disk.Crash(faultfs.CrashOptions{})).client(t)

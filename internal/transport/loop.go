@@ -27,7 +27,8 @@ const (
 // goes on from there. It does whenever anything is unusual: a deadline, a full or closed socket, a turn that takes long.
 type Loops struct {
 	// Commit calls work, which is what the connections of a turn gave to Member.Commit, and may then wait for the disk.
-	// If it has more to do it is called again soon, maybe without work.
+	// If it has more to do it is called again soon, maybe without work. Loops without one are for reads: their connections
+	// share nothing, and are spread over as many loops as there may be.
 	Commit func(work func()) (more bool)
 	// Linger is how long a commit may wait for the connections that have nothing for it yet.
 	Linger time.Duration
@@ -63,38 +64,44 @@ func (ls *Loops) Run(nc net.Conn, serve func(*Member)) {
 	s.reader = nil
 }
 
-// join gives the socket of m to the first loop with room. Half the processors are left to all else.
+// join gives the socket of m to the first loop with room, or a reader's to the emptiest. Half the processors are left to all else.
 func (ls *Loops) join(m *Member, socket uintptr) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if slices.ContainsFunc(ls.loops, func(l *loop) bool { return l.add(m, socket) }) {
+	ls.loops = slices.DeleteFunc(ls.loops, func(l *loop) bool { return l.count() == 0 })
+	all, reads := len(ls.loops) >= runtime.GOMAXPROCS(0)/2, ls.Commit == nil
+	if reads {
+		slices.SortFunc(ls.loops, func(a, b *loop) int { return a.count() - b.count() })
+	}
+	if (all || !reads) && slices.ContainsFunc(ls.loops, func(l *loop) bool { return l.add(m, socket) }) {
 		return true
 	}
-	if ls.loops = slices.DeleteFunc(ls.loops, (*loop).hasEnded); len(ls.loops) >= runtime.GOMAXPROCS(0)/2 {
+	if all {
 		return false
 	}
 	p, err := newPoller()
 	if err != nil {
 		return false
 	}
-	l := &loop{poller: p, commit: ls.Commit, stall: cmp.Or(ls.Stall, 20*time.Millisecond)}
+	l := &loop{poller: p, commit: ls.Commit, lingerFor: ls.Linger, stall: cmp.Or(ls.Stall, 20*time.Millisecond)}
 	ls.loops = append(ls.loops, l)
 	joined := l.add(m, socket)
-	go l.run(ls.Linger)
+	go l.run()
 	return joined
 }
 
 // loop ends with its last member.
 type loop struct {
-	poller *poller
-	stall  time.Duration
-	commit func(work func()) bool
+	poller           *poller
+	stall, lingerFor time.Duration
+	commit           func(work func()) bool
 	// done: run has returned.
 	done atomic.Bool
 	// committing have work for this turn. Only the loop and the member that it runs touch that.
 	committing []*Member
 	// hurried is how many more commits do not linger.
 	hurried int
+	spin    spin
 
 	mu      sync.Mutex
 	members [loopSize]*Member
@@ -106,10 +113,11 @@ type loop struct {
 	ended      bool
 }
 
-func (l *loop) hasEnded() bool {
+// count is that of its members.
+func (l *loop) count() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.ended
+	return l.size
 }
 
 func (l *loop) add(m *Member, socket uintptr) bool {
@@ -163,7 +171,7 @@ func (l *loop) wake() {
 	}
 }
 
-func (l *loop) run(linger time.Duration) {
+func (l *loop) run() {
 	defer l.done.Store(true)
 	defer l.poller.close()
 	l.watch(-1, 1)
@@ -177,25 +185,25 @@ func (l *loop) run(linger time.Duration) {
 	for more := false; l.poll(more) || more; {
 		l.resumeDue()
 		if more || len(l.committing) > 0 {
-			l.linger(linger)
+			l.linger()
 			more = l.commit(work)
 			l.resumeDue()
 		}
 	}
 }
 
-// linger serves the other members until all have work. It polls: no sleep is that short. If nobody comes, the next commits do
+// linger serves the members until all have work and expect no more. It polls: no sleep is that short. If nobody comes, the next commits do
 // not wait.
-func (l *loop) linger(limit time.Duration) {
-	if l.hurried = max(l.hurried-1, 0); l.hurried > 0 || limit == 0 || l.allCommit() {
+func (l *loop) linger() {
+	if l.hurried = max(l.hurried-1, 0); l.hurried > 0 || l.lingerFor == 0 || l.allCommit() {
 		return
 	}
 	before := len(l.committing)
-	for began := time.Now(); !l.allCommit() && time.Since(began) < limit; l.resumeDue() {
+	for began := time.Now(); !l.allCommit() && time.Since(began) < l.lingerFor; l.resumeDue() {
 		yieldProcessor()
 		l.poll(true)
 	}
-	if len(l.committing) == before {
+	if len(l.committing) == before && !l.allCommit() {
 		l.hurried = hurriedCommits
 	}
 }
@@ -203,7 +211,7 @@ func (l *loop) linger(limit time.Duration) {
 func (l *loop) allCommit() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.committing) >= l.size
+	return len(l.committing) >= l.size && !slices.ContainsFunc(l.committing, func(m *Member) bool { return m.expects })
 }
 
 // poll begins a turn: it waits until there is something to do. It is false when the loop has ended.
@@ -211,9 +219,13 @@ func (l *loop) poll(busy bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	wait := !busy && !l.ended && len(l.due)+len(l.committing) == 0
+	spins := wait && (l.commit == nil && l.size == 1 || l.lingerFor > 0) // for a lone reader, and for workers
 	l.sleeping = wait
 	l.mu.Unlock()
-	n := l.poller.poll(wait)
+	n := 0
+	if !spins || !l.spin.until(func() bool { n = l.poller.poll(false); return n > 0 }) {
+		n = l.poller.poll(wait)
+	}
 	l.mu.Lock()
 	l.sleeping = false
 	l.turns++
@@ -279,7 +291,7 @@ func (l *loop) watch(seen, tick int) {
 			}
 		}
 		l.mu.Unlock()
-		for more := stalled; more; {
+		for more := stalled && l.commit != nil; more; {
 			more = l.commit(func() {}) // what others have handed in must not wait for this loop
 		}
 		l.watch(turns, tick+1)

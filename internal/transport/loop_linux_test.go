@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -161,6 +162,51 @@ func TestALoopLingersForTheOthers(t *testing.T) {
 		hear(t, early, "a")
 		if hear(t, late, "b"); commits.Load() != 1 {
 			t.Errorf("%d commits", commits.Load())
+		}
+	})
+}
+
+func TestWhoExpectsMoreReadsOnBeforeTheCommit(t *testing.T) {
+	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
+		ls := &Loops{Stall: time.Hour, Linger: time.Minute, Commit: atOnce}
+		client, server := pair()
+		go ls.Run(server, func(m *Member) {
+			in, b, n := ReaderOf(server), make([]byte, 100), 0
+			read := func() error {
+				more, err := in.Read(b[n:])
+				if n += more; more > 0 {
+					_, err = server.Write([]byte("+"))
+				}
+				return err
+			}
+			for err := read(); err == nil && !m.Offer(func() { _, _ = server.Write(b[:n]) }, n < 3); {
+				err = m.Drain(read)
+			}
+		})
+		for _, text := range []string{"a", "b", "c"} {
+			say(t, client, text)
+			hear(t, client, "+")
+		}
+		hear(t, client, "abc")
+	})
+}
+
+func TestReadersAreSpreadOverLoops(t *testing.T) {
+	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(6))
+		ls := &Loops{Stall: time.Hour}
+		for range 6 {
+			client, server := pair()
+			echo(ls, server, func([]byte) {})
+			say(t, client, "read")
+			hear(t, client, "read")
+		}
+		var sizes []int
+		for _, l := range ls.loops {
+			sizes = append(sizes, l.count())
+		}
+		if !slices.Equal(sizes, []int{2, 2, 2}) {
+			t.Errorf("the loops have %v", sizes)
 		}
 	})
 }

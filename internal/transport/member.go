@@ -1,9 +1,11 @@
 package transport
 
 import (
+	"errors"
 	"io"
 	"net"
 	"os"
+	"slices"
 	"syscall"
 )
 
@@ -19,9 +21,10 @@ type Member struct {
 	// released is closed when the loop has done with it; left says that its own goroutine runs it.
 	released chan struct{}
 	left     bool
-	// readable: the socket may have something. work is what waits for the commit.
+	// readable: the socket may have something. work is what waits for the commit, and expects that there will be more.
 	readable bool
 	work     func()
+	expects  bool
 	// draining: a read does not wait.
 	draining bool
 
@@ -41,17 +44,39 @@ func (m *Member) Leave() {
 }
 
 // Commit has work called together with that of the other members, and returns after their commit. work waits for nothing.
-func (m *Member) Commit(work func()) {
-	if m.InLoop() {
-		m.work, m.loop.committing = work, append(m.loop.committing, m)
+func (m *Member) Commit(work func()) { m.commit(work, false, false) }
+
+// Offer is Commit for a member that reads on while the loop lingers. If its socket has more before the commit it says false, and
+// work is not called. The loop lingers also for a member that expects more.
+func (m *Member) Offer(work func(), expects bool) bool { return m.commit(work, true, expects) }
+
+func (m *Member) commit(work func(), readsOn, expects bool) bool {
+	if m.InLoop() && m.loop.commit != nil {
+		l := m.loop
+		m.work, m.expects, l.committing = work, expects, append(l.committing, m)
 		for m.work != nil && m.InLoop() {
+			if readsOn && m.readable {
+				m.work, l.committing = nil, slices.DeleteFunc(l.committing, func(other *Member) bool { return other == m })
+				return false
+			}
 			m.park()
 		}
 		if m.work == nil {
-			return
+			return true
 		}
 	}
 	work()
+	return true
+}
+
+// Drain calls read, which gets what has come and does not wait for more.
+func (m *Member) Drain(read func() error) error {
+	m.draining = true
+	defer func() { m.draining = false }()
+	if err := read(); !errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	return nil
 }
 
 func (m *Member) doWork() {

@@ -5,9 +5,11 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// loopsFor are those that may serve a request, nil for none. A read gains nothing in one.
+// loopsFor are those that may serve a request, nil for none.
 func (s *Server) loopsFor(t wire.Type, payload int) *transport.Loops {
 	switch {
+	case t == wire.TypeReadKeyRequest:
+		return &s.readers
 	case t == wire.TypeClaimRequest || t == wire.TypeSettleRequest:
 		return &s.workers
 	case (t == wire.TypeProduceRequest || t == wire.TypeWriteKeyRequest) && payload <= loopBytes:

@@ -30,9 +30,9 @@ type Server struct {
 	tasks   sync.WaitGroup // connections
 	refused chan struct{}  // a token for each connection that is being refused
 	warnTLS sync.Once
-	// writers and the workers of queues have loops for the busy connections.
-	writers, workers transport.Loops
-	saves            saves
+	// readers of keys, writers and the workers of queues have loops for the busy connections.
+	readers, writers, workers transport.Loops
+	saves                     saves
 	// announcing is done once there is somebody to tell.
 	announcing sync.Once
 

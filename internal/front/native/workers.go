@@ -9,8 +9,11 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// workersLinger is about one sync of a fast disk. Workers whose acknowledgements share one come back together, and share the next.
-const workersLinger = 150 * time.Microsecond
+// workersLinger is about a claim and an acknowledgement over a fast network. Workers whose acknowledgements share one come back together, and share the next.
+const workersLinger = 250 * time.Microsecond
+
+// turnAcks is with how many acknowledgements a connection stops reading until they are committed.
+const turnAcks = 64
 
 // workerTurn has the claims and acknowledgements of a connection in one turn of a loop.
 type workerTurn struct {
@@ -18,6 +21,8 @@ type workerTurn struct {
 	begun []begun
 	// declined: there was a request that the loop is of no use for.
 	declined bool
+	// away counts the workers that have had an answer and not asked again.
+	away int
 }
 
 type begun struct {
@@ -25,12 +30,24 @@ type begun struct {
 	asked
 }
 
-// run answers claims at once, and acknowledgements after the commit of the turn.
+// run answers claims at once, and acknowledgements after the commit of the turn. Until that it serves the other workers of the
+// connection.
 func (w *workerTurn) run(m *transport.Member) error {
 	c := w.c
-	err := c.beginBuffered(&c.srv.workers, w.begin)
-	if c.sendGathered(); len(w.begun) > 0 {
-		m.Commit(func() { w.save(m) })
+	save := func() { w.save(m) }
+	err := w.beginBuffered()
+	for saved := false; len(w.begun) > 0 && !saved; {
+		if err != nil || w.declined || c.reader.Buffered() > 0 || len(w.begun) >= turnAcks {
+			m.Commit(save)
+			saved = true
+		} else if saved = m.Offer(save, w.away > 0); !saved {
+			if err = m.Drain(c.reader.Wait); err == nil {
+				err = w.beginBuffered()
+			}
+		}
+	}
+	if len(w.begun) > 0 {
+		w.away = 0 // who has missed this commit is not waited for
 	}
 	for i := range w.begun {
 		w.answer(&w.begun[i])
@@ -42,7 +59,13 @@ func (w *workerTurn) run(m *transport.Member) error {
 	return err
 }
 
+func (w *workerTurn) beginBuffered() error {
+	defer w.c.sendGathered()
+	return w.c.beginBuffered(&w.c.srv.workers, w.begin)
+}
+
 func (w *workerTurn) begin(f wire.Frame, _ int64) error {
+	w.away = max(w.away-1, 0)
 	a, ok, err := w.c.enterAsked(f)
 	if !ok {
 		return err
@@ -83,6 +106,7 @@ func (w *workerTurn) answer(b *begun) {
 		c.await(b.asked, func(context.Context) (wire.Message, error) { return answer, err })
 		return
 	}
+	w.away++
 	b.cancel(nil)
 	c.requests.end(b.id)
 	c.answered(b.typ, b.id, c.out.gather(b.typ+1, b.id, answer, nil, int64(answer.SizeVT()), nil))

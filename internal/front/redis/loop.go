@@ -6,13 +6,17 @@ import (
 	"github.com/quirelog/quire/internal/transport"
 )
 
-// loopsFor are those that may run a command. There are none for one that may wait, nor for a read: that would wait for the sync
-// of others.
+// loopsFor are those that may run a command. There are none for one that may wait. Reads have their own, where they wait for
+// no sync.
 func (s *Server) loopsFor(cmd *command) *transport.Loops {
-	if cmd == nil || cmd.run != nil || cmd.does != writes {
-		return nil
+	switch {
+	case cmd == nil || cmd.run != nil:
+	case cmd.does == writes:
+		return &s.writers
+	case cmd.does == reads && cmd.stream == nil:
+		return &s.readers
 	}
-	return &s.loops
+	return nil
 }
 
 // wantsLoop is false for a client that may have to wait for its quota, its topics or its messages.

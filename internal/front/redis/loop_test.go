@@ -19,7 +19,18 @@ func busy(t *testing.T, addr string) *client {
 	return c
 }
 
-func TestAWriterMayAskForAnythingNext(t *testing.T) {
+// reading has read so much that a loop serves it.
+func reading(t *testing.T, addr string) *client {
+	t.Helper()
+	c := dial(t, addr)
+	c.do("set", "k", "1")
+	for range 2 * transport.LongStreak {
+		c.do("get", "k")
+	}
+	return c
+}
+
+func TestABusyClientMayAskForAnythingNext(t *testing.T) {
 	addr := start(t)
 	incr, get := encode("incr", "k"), encode("get", "k")
 	for sent, want := range map[string][]string{
@@ -29,12 +40,27 @@ func TestAWriterMayAskForAnythingNext(t *testing.T) {
 		incr + encode("quit") + incr:                                           {"2", "OK"},
 		incr + incr + "*1\r\n$-5\r\n":                                          {"2", "3", "invalid bulk length"},
 	} {
-		c := busy(t, addr)
-		c.send(sent)
-		for _, want := range want {
-			if got := c.answer(); !strings.HasSuffix(got, want) {
-				t.Errorf("%.80q: got %s, want %s", sent, got, want)
+		for _, busy := range []func(*testing.T, string) *client{busy, reading} {
+			dial(t, addr).do("del", "s")
+			c := busy(t, addr)
+			c.send(sent)
+			for _, want := range want {
+				if got := c.answer(); !strings.HasSuffix(got, want) {
+					t.Errorf("%.80q: got %s, want %s", sent, got, want)
+				}
 			}
+		}
+	}
+}
+
+func TestABusyReaderSeesEachWrite(t *testing.T) {
+	addr := start(t)
+	writer, reader := busy(t, addr), reading(t, addr)
+	for n := range 200 {
+		value := strings.Repeat("x", n*n*4)
+		writer.do("set", "k", value)
+		if got := reader.do("get", "k"); got != strconv.Quote(value) {
+			t.Fatalf("%d bytes were written, and %d are told", len(value), len(got)-2)
 		}
 	}
 }

@@ -95,9 +95,9 @@ type Server struct {
 	main    *database
 	streams *streams
 	cursors cursors
-	// loops serve the connections that only write.
-	loops    transport.Loops
-	gathered gathered
+	// writers and readers have loops for the connections that do nothing else.
+	writers, readers transport.Loops
+	gathered         gathered
 	// table has the commands in their order, and commands finds them.
 	table    []command
 	commands map[string]*command
@@ -140,7 +140,7 @@ func New(cfg Config) (*Server, error) {
 		conns: map[*conn]struct{}{}, ready: make(chan struct{}), table: commandTable(), commands: commands(m),
 	}
 	s.serving, s.stop = context.WithCancel(context.Background())
-	s.loops.Commit = s.commit
+	s.writers.Commit = s.commit
 	s.main = s.newDatabase(catalog.DefaultTenant)
 	s.streams = newStreams(cfg.Broker, &s.main.lanes.writer, s.serving)
 	s.main.lanes.streams = s.streams

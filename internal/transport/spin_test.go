@@ -1,0 +1,36 @@
+package transport
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestPollingStopsWhileItIsInVain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s spin
+		// polled is how many of some waits of one length begin with polling.
+		polled := func(waits int, each time.Duration) (n int) {
+			for range waits {
+				began := time.Now()
+				s.until(func() bool {
+					<-time.After(spinFor / 10)
+					return time.Since(began) >= each
+				})
+				if took := time.Since(began); took > spinFor {
+					t.Fatalf("it polls for %v", took)
+				} else if took > 0 {
+					n++
+				}
+			}
+			return n
+		}
+		if n := polled(10_000, time.Millisecond); n > 10 {
+			t.Errorf("%d of 10,000 long waits are polled", n)
+		}
+		polled(maxSkipped, spinFor/2)
+		if n := polled(100, spinFor/2); n != 100 {
+			t.Errorf("%d of 100 short waits are polled", n)
+		}
+	})
+}
