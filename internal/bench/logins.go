@@ -8,10 +8,8 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/tasks"
 	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/status"
 )
@@ -80,49 +78,4 @@ func (l *badLogins) readRefusal() error {
 		err = status.New(status.Internal, "a wrong token is answered with %s", res.Status)
 	}
 	return errors.Join(err, res.Body.Close())
-}
-
-// refuser is the minimal server for bad logins: it reads one, waits as a broker does, and writes a fixed answer.
-type refuser struct {
-	ln      net.Listener
-	pin     string
-	serving sync.WaitGroup
-}
-
-func newRefuser(ctx context.Context) (*refuser, error) {
-	authority, err := transport.NewAuthority()
-	if err != nil {
-		return nil, err
-	}
-	certificates := transport.NewCertificates(time.Now)
-	certificates.Use(authority)
-	s := &refuser{pin: authority.Pin()}
-	if s.ln, err = tls.Listen("tcp", "127.0.0.1:0", certificates.Config()); err != nil {
-		return nil, err
-	}
-	s.serving.Go(func() {
-		for nc, err := s.ln.Accept(); err == nil; nc, err = s.ln.Accept() {
-			s.serving.Go(func() { refuse(ctx, nc) })
-		}
-	})
-	return s, nil
-}
-
-func refuse(ctx context.Context, nc net.Conn) {
-	defer nc.Close()
-	for request := make([]byte, len(badLogin)); ; {
-		if _, err := io.ReadFull(nc, request); err != nil {
-			return
-		}
-		tasks.Pause(ctx, transport.SlowRefusal)
-		if _, err := io.WriteString(nc, "HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n"); err != nil {
-			return
-		}
-	}
-}
-
-// close waits until its clients have left.
-func (s *refuser) close() {
-	_ = s.ln.Close()
-	s.serving.Wait()
 }

@@ -32,16 +32,16 @@ func sliceAt(at time.Duration) int { return int(at/sliceTime) % sliceKinds }
 // refusals measures what others notice of bad logins.
 func (r *run) refusals(ctx context.Context, b *fleet.Broker, url string, times *SecureTimes) error {
 	r.tell("writing beside %d bad logins a second, and without", r.Logins)
-	least, err := newRefuser(ctx)
+	least, leastPin, err := r.launchRefuser(ctx)
 	if err != nil {
 		return err
 	}
-	defer least.close()
+	defer least.Kill()
 	var atBroker, atLeast badLogins
 	defer atBroker.close()
 	defer atLeast.close()
 	_, pin, _ := strings.Cut(url, "?pin=")
-	if err := errors.Join(atLeast.dial(ctx, least.ln.Addr().String(), least.pin, r.Logins), atBroker.dial(ctx, b.HTTP, pin, r.Logins)); err != nil {
+	if err := errors.Join(atLeast.dial(ctx, least.Addr, leastPin, r.Logins), atBroker.dial(ctx, b.HTTP, pin, r.Logins)); err != nil {
 		return err
 	}
 	c, err := client.Dial(ctx, url)

@@ -21,6 +21,8 @@ type Options struct {
 	// directory and the addresses are added to it. Env is its environment.
 	Program []string
 	Env     []string
+	// Refuser is the command line that runs Refuse, for the shape Secure.
+	Refuser []string
 	// Addr is a broker that runs already, and Metrics its HTTP address, if its
 	// meters are to be read.
 	Addr, Metrics string

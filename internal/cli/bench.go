@@ -69,8 +69,17 @@ func (a *app) benchCommand() *cobra.Command {
 			"  quire bench topics\n  quire bench topics --topics 10000"),
 		a.benchShape(bench.Rebuild, "Measure how long a cache is away when its broker is killed",
 			"  quire bench rebuild --keys 10000000\n  quire bench rebuild --nodes 3"),
+		a.benchRefuser(),
 	)
 	a.addBenchHTTP(cmd)
+	return cmd
+}
+
+// benchRefuser is what bench secure starts beside a broker.
+func (a *app) benchRefuser() *cobra.Command {
+	cmd := &cobra.Command{Use: "refuser", Short: "Refuse logins, and do nothing else", Hidden: true, Args: cobra.NoArgs}
+	listen := cmd.Flags().String("listen", "127.0.0.1:0", "where to listen")
+	cmd.RunE = a.run(func(ctx context.Context, _ []string) error { return bench.Refuse(ctx, *listen, cmd.ErrOrStderr()) })
 	return cmd
 }
 
@@ -236,6 +245,7 @@ func (a *app) bench(ctx context.Context, shape string, s bench.Settings, opts be
 			return status.New(status.Internal, "cannot find the program to start as a broker: %w", err)
 		}
 		opts.Program, opts.Env = []string{program, "serve"}, withoutSettings(a.environ)
+		opts.Refuser = []string{program, "bench", "refuser"}
 	}
 	result, err := bench.Run(ctx, shape, s, opts)
 	if result == nil {
