@@ -58,7 +58,7 @@ func (k *Keys) writeAgain(ctx context.Context, t *topics.Topic, w leader.KeyWrit
 
 func (k *Keys) writeAndWait(t *topics.Topic, w leader.KeyWrite) (res KeyResult, err error) {
 	done := make(chan struct{})
-	k.writeKey(t, w, func(r KeyResult, e error) {
+	k.writeKey(t, w, true, func(r KeyResult, e error) {
 		res, err = r, e
 		close(done)
 	})

@@ -2,6 +2,7 @@ package keys
 
 import (
 	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/topics"
 )
@@ -16,10 +17,11 @@ func (k *Keys) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
 		done(KeyResult{}, err)
 		return
 	}
-	k.writeKey(t, w, done)
+	k.writeKey(t, w, true, done)
 }
 
-func (k *Keys) writeKey(t *topics.Topic, w leader.KeyWrite, done func(KeyResult, error)) {
+// writeKey is WriteKey of a topic. keep has the value stay in memory.
+func (k *Keys) writeKey(t *topics.Topic, w leader.KeyWrite, keep bool, done func(KeyResult, error)) {
 	info := t.Info()
 	err := w.Check(info.Type, &info.Settings)
 	if what := w.NeedsLevel2(info.Type); err == nil && what != "" {
@@ -32,6 +34,10 @@ func (k *Keys) writeKey(t *topics.Topic, w leader.KeyWrite, done func(KeyResult,
 		k.touch(t, w, done)
 	default:
 		t.Append(w.Append(k.base.Elapsed(), func(res leader.Result, err error) {
+			// What was written is often read next. Only the leader knows when a value expires.
+			if err == nil && keep && w.Change == leader.KeyPut && w.TTL == 0 && !w.KeepTTL && !res.Repeated {
+				k.values.put(valueOf(t, keyspace.PositionOf(w.Key), res.Version), &KeyValue{Value: w.Value, Written: res.AppendTime})
+			}
 			done(KeyResult{res.Version.String(), res.Sum}, err)
 		}))
 	}

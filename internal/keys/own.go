@@ -55,7 +55,7 @@ type OwnKeys struct {
 // Change changes a key, for a caller that waits for the answer. That comes within leader.Patience.
 func (o *OwnKeys) Change(w leader.KeyWrite, done func(KeyResult, error)) {
 	w.Topic = o.t.Name()
-	o.all.base.LeadAlone(func() { o.all.writeKey(o.t, w, done) })
+	o.all.base.LeadAlone(func() { o.all.writeKey(o.t, w, false, done) })
 }
 
 // ChangeAll makes all changes in one batch for each range.
