@@ -74,7 +74,7 @@ func (k *Keys) wrote(r *topics.Range, writes []*leader.GroupWrite, res leader.Re
 func (c *values) putAll(t *topics.Topic, writes []*leader.GroupWrite, written ident.Timestamp) {
 	long, at := make([]*leader.GroupWrite, 0, keytable.PrefetchKeys), make([]ident.Position, 0, keytable.PrefetchKeys)
 	for _, w := range writes {
-		if len(w.Value) > cache.MaxShort {
+		if w.Change == leader.KeyPut && cache.ShortOf(w.Value, w.Expiry) == 0 {
 			long, at = append(long, w), append(at, keyspace.PositionOf(w.Key))
 		}
 	}

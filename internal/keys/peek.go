@@ -89,7 +89,7 @@ func peekIndex(r *topics.Range, list []*Peeked) {
 	head := r.Keys().Head()
 	for _, p := range list {
 		f := r.FindKey(p.Key, keytable.Version{})
-		p.Known, p.Found, p.Version, p.Expiry, p.Head, p.short = !f.Tick, f.Found, f.Version, f.Expiry, head, f.Short
+		p.Known, p.Found, p.Version, p.Head, p.short = !f.Tick, f.Found, f.Version, head, f.Short
 	}
 }
 

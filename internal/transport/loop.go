@@ -192,8 +192,8 @@ func (l *loop) run() {
 	}
 }
 
-// linger serves the members until all have work and expect no more. It polls: no sleep is that short. If nobody comes, the next commits do
-// not wait.
+// linger serves the members until all have work and expect no more. It polls: no sleep is that short. If nobody comes, the
+// next commits do not wait.
 func (l *loop) linger() {
 	if l.hurried = max(l.hurried-1, 0); l.hurried > 0 || l.lingerFor == 0 || l.allCommit() {
 		return

@@ -9,7 +9,8 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// workersLinger is about a claim and an acknowledgement over a fast network. Workers whose acknowledgements share one come back together, and share the next.
+// workersLinger is about a claim and an acknowledgement over a fast network. Workers whose acknowledgements share a sync
+// come back together, and share the next.
 const workersLinger = 250 * time.Microsecond
 
 // turnAcks is with how many acknowledgements a connection stops reading until they are committed.

@@ -173,6 +173,16 @@ func TestValuesOfEachSmallLengthAreReadBack(t *testing.T) {
 	}
 }
 
+func TestAShortValueExpiresWhenItWasTold(t *testing.T) {
+	c := dial(t, start(t))
+	const at = 4_000_000_000_001
+	c.do("set", "k", "1", "pxat", strconv.Itoa(at))
+	// The leader counts the time that is left from its own look at the clock. The index would round it up to 100 ms.
+	if got, err := strconv.Atoi(c.do("pexpiretime", "k")); err != nil || got < at || got == at+99 {
+		t.Errorf("it expires at %d, %v", got, err)
+	}
+}
+
 // A program in a browser can have a request of HTTP sent to any port of its host.
 func TestRequestsOfHTTPAreCutOff(t *testing.T) {
 	addr := start(t)

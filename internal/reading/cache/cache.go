@@ -51,7 +51,7 @@ func (reading) Next(before, next *keytable.Entry, v *batch.View) keytable.Entry 
 	if next.Version.Compare(before.Version) < 0 {
 		return *before
 	}
-	next.Expiry, next.Number = keytable.ExpiryOf(v.Expiry), int64(shortOf(v.Value))
+	next.Expiry, next.Number = keytable.ExpiryOf(v.Expiry), int64(ShortOf(v.Value, v.Expiry))
 	if v.Kind == batch.Tombstone {
 		next.Size = 0
 	}
