@@ -68,15 +68,14 @@ func (ls *Loops) Run(nc net.Conn, serve func(*Member)) {
 func (ls *Loops) join(m *Member, socket uintptr) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.loops = slices.DeleteFunc(ls.loops, func(l *loop) bool { return l.count() == 0 })
-	all, reads := len(ls.loops) >= runtime.GOMAXPROCS(0)/2, ls.Commit == nil
+	reads := ls.Commit == nil
 	if reads {
 		slices.SortFunc(ls.loops, func(a, b *loop) int { return a.count() - b.count() })
 	}
-	if (all || !reads) && slices.ContainsFunc(ls.loops, func(l *loop) bool { return l.add(m, socket) }) {
+	if (!reads || ls.full()) && slices.ContainsFunc(ls.loops, func(l *loop) bool { return l.add(m, socket) }) {
 		return true
 	}
-	if all {
+	if ls.full() { // a loop may have ended meanwhile
 		return false
 	}
 	p, err := newPoller()
@@ -88,6 +87,12 @@ func (ls *Loops) join(m *Member, socket uintptr) bool {
 	joined := l.add(m, socket)
 	go l.run()
 	return joined
+}
+
+// full forgets the loops that have ended, and says whether there may be no more. The caller has the lock.
+func (ls *Loops) full() bool {
+	ls.loops = slices.DeleteFunc(ls.loops, func(l *loop) bool { return l.count() == 0 })
+	return len(ls.loops) >= runtime.GOMAXPROCS(0)/2
 }
 
 // loop ends with its last member.
