@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -34,8 +35,8 @@ type call struct {
 	cancel bool
 	// level is what the broker has to know, see HelloResponse.
 	level uint32
-	// doing says what the call is, after "while".
-	doing string
+	// doing says what the call is, after "while". A frequent call has %s in it, which stands for topic.
+	doing, topic string
 
 	// unknown says that it was sent before, had no answer, and is not one that
 	// changes nothing.
@@ -101,18 +102,19 @@ func (call *call) on(ctx context.Context, cn *conn) ([]byte, error) {
 		return nil, err
 	}
 	proto.Reset(call.resp)
-	r := &reply{want: call.want, resp: call.resp, done: make(chan struct{})}
+	r := cn.newReply(call.want, call.resp)
 	id, err := cn.start(ctx, call.typ, call.req, call.payload, r)
 	if err != nil {
 		return nil, err
 	}
 	if cn.await(ctx, r) {
-		return r.payload, r.err
+		return cn.take(r)
 	}
+	r.giveUp()
 	if call.cancel {
 		cn.cancel(id)
 	}
-	return nil, contextError(ctx, call.doing)
+	return nil, contextError(ctx, strings.Replace(call.doing, "%s", call.topic, 1))
 }
 
 // mayRepeat says whether the call may be made again after it failed: it had no
@@ -135,38 +137,4 @@ func (call *call) mayRepeat(err error) bool {
 		return true
 	}
 	return false
-}
-
-// reply is the handler of a call. It is read after done is closed.
-type reply struct {
-	want    wire.Type
-	resp    wire.Message
-	payload []byte
-	err     error
-	done    chan struct{}
-	// lent is that of the connection, for a call that has found no other.
-	lent <-chan error
-}
-
-func (r *reply) answer(f wire.Frame) (bool, error) {
-	if err := expect(f, r.want, r.resp); err != nil {
-		return false, err
-	}
-	r.payload = f.Payload
-	close(r.done)
-	return true, nil
-}
-
-func (r *reply) fail(err error) {
-	r.err = err
-	close(r.done)
-}
-
-func (r *reply) ended() bool {
-	select {
-	case <-r.done:
-		return true
-	default:
-		return false
-	}
 }

@@ -50,6 +50,31 @@ func TestALongPollBlocksNobody(t *testing.T) {
 	})
 }
 
+func TestALateAnswerLeavesTheCallersMemoryAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t)
+		c := n.client()
+		ctx, cancel := context.WithCancel(t.Context())
+		var resp quirev1.WriteKeyResponse
+		done := background(func() error {
+			_, err := c.do(ctx, call{
+				typ: wire.TypeWriteKeyRequest, req: &quirev1.WriteKeyRequest{}, want: wire.TypeWriteKeyResponse, resp: &resp,
+				doing: "writing to %s", topic: "visits",
+			})
+			return err
+		})
+		p := n.accept()
+		id := p.next(wire.TypeWriteKeyRequest).ID
+		cancel()
+		if err := <-done; !strings.Contains(err.Error(), "canceled while writing to visits") {
+			t.Errorf("the call ended with %v", err)
+		}
+		p.send(wire.TypeWriteKeyResponse, id, &quirev1.WriteKeyResponse{Sum: 7})
+		synctest.Wait()
+		want(t, resp.Sum, 0)
+	})
+}
+
 func TestACanceledLongPollIsCanceledAtTheBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)

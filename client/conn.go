@@ -6,6 +6,7 @@ import (
 	"net"
 	"runtime"
 	"sync"
+	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/internal/wire"
@@ -43,9 +44,12 @@ type conn struct {
 	// asked has a token when the watch has something to do.
 	asked chan struct{}
 	// lent has a token while a caller may read, see lend: nil, or why the connection ends. recall has one when the reader is
-	// to take that back, interrupted when a caller was told to stop.
-	lent                chan error
-	recall, interrupted chan struct{}
+	// to take that back.
+	lent        chan error
+	recall      chan struct{}
+	interrupter interrupter
+	// spare is the reply of a call that has ended.
+	spare atomic.Pointer[reply]
 
 	mu      sync.Mutex
 	waiting map[uint64]*request
@@ -97,7 +101,7 @@ func newConn(g *greeted, l *link) *conn {
 		asked:       make(chan struct{}, 1),
 		lent:        make(chan error, 1),
 		recall:      make(chan struct{}, 1),
-		interrupted: make(chan struct{}, 1),
+		interrupter: interrupter{acted: make(chan struct{}, 1)},
 		waiting:     make(map[uint64]*request),
 		lastID:      helloID,
 		watched:     !g.hello.Pings, // a broker that knows no pings may be silent

@@ -38,20 +38,14 @@ type Sum struct {
 // well, so long after the first one. An add without TTL changes no expiry. The other option is
 // [Sequence].
 func (k *Counter) Add(ctx context.Context, key []byte, delta int64, opts ...PutOption) (sum int64, err error) {
-	m := k.change(key, quirev1.WriteKeyRequest_CHANGE_ADD)
-	m.Delta = delta
-	res, err := k.c.writeKey(ctx, m, nil, opts)
-	return res.GetSum(), err
-}
-
-func (k *Counter) change(key []byte, how quirev1.WriteKeyRequest_Change) *quirev1.WriteKeyRequest {
-	return &quirev1.WriteKeyRequest{Topic: k.topic, Key: key, Change: how}
+	_, sum, err = k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_ADD, delta: delta}, opts)
+	return sum, err
 }
 
 // Touch has a counter expire after ttl from now, or stay for 0. One that is not there is
 // [github.com/quirelog/quire/status.KeyNotFound].
 func (k *Counter) Touch(ctx context.Context, key []byte, ttl time.Duration) error {
-	_, err := k.c.writeKey(ctx, k.change(key, quirev1.WriteKeyRequest_CHANGE_TOUCH), nil, []PutOption{TTL(ttl)})
+	_, _, err := k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_TOUCH}, []PutOption{TTL(ttl)})
 	return err
 }
 
@@ -59,7 +53,7 @@ func (k *Counter) Touch(ctx context.Context, key []byte, ttl time.Duration) erro
 // to take out what was counted so far, and lose nothing that is added meanwhile, add the sum with a
 // minus instead.
 func (k *Counter) Delete(ctx context.Context, key []byte) error {
-	_, err := k.c.writeKey(ctx, k.change(key, quirev1.WriteKeyRequest_CHANGE_DELETE), nil, nil)
+	_, _, err := k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_DELETE}, nil)
 	return err
 }
 

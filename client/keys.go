@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/internal/wire/quirev1"
@@ -37,23 +36,22 @@ type Item struct {
 // stays for ever unless [TTL] says otherwise, also if the one before it was to expire: [KeepTTL]
 // keeps that. After [github.com/quirelog/quire/status.Unknown] the value may be there.
 func (k *Cache) Put(ctx context.Context, key, value []byte, opts ...PutOption) (version string, err error) {
-	m := &quirev1.WriteKeyRequest{Topic: k.topic, Key: key, Change: quirev1.WriteKeyRequest_CHANGE_PUT}
-	res, err := k.c.writeKey(ctx, m, value, opts)
-	return res.GetVersion(), err
+	version, _, err = k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_PUT, value: value}, opts)
+	return version, err
 }
 
 // Touch has the value of a key expire after ttl from now, or stay for 0. It is a put of the value
 // that is there, whoever changes that meanwhile: the value has a new version. Without one it is
 // [github.com/quirelog/quire/status.KeyNotFound]. The only option is [IfVersion].
 func (k *Cache) Touch(ctx context.Context, key []byte, ttl time.Duration, opts ...PutOption) (version string, err error) {
-	m := &quirev1.WriteKeyRequest{Topic: k.topic, Key: key, Change: quirev1.WriteKeyRequest_CHANGE_TOUCH}
-	res, err := k.c.writeKey(ctx, m, nil, append(opts[:len(opts):len(opts)], TTL(ttl)))
-	return res.GetVersion(), err
+	touch := keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_TOUCH}
+	version, _, err = k.c.writeKey(ctx, touch, append(opts[:len(opts):len(opts)], TTL(ttl)))
+	return version, err
 }
 
 // Delete takes the value of a key away. A key that has none is no error.
 func (k *Cache) Delete(ctx context.Context, key []byte, opts ...PutOption) error {
-	_, err := k.c.writeKey(ctx, &quirev1.WriteKeyRequest{Topic: k.topic, Key: key, Change: quirev1.WriteKeyRequest_CHANGE_DELETE}, nil, opts)
+	_, _, err := k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_DELETE}, opts)
 	return err
 }
 
@@ -91,28 +89,6 @@ func (k *Cache) GetVersion(ctx context.Context, key []byte, version string, opts
 	return Item{key, value, res.Version, ident.Timestamp(res.ExpiryUs).Time(), ident.Timestamp(res.WrittenUs).Time()}, true, nil
 }
 
-func (c *Client) writeKey(ctx context.Context, m *quirev1.WriteKeyRequest, value []byte, opts []PutOption) (*quirev1.WriteKeyResponse, error) {
-	p := put{m: m}
-	for _, o := range opts {
-		o(&p)
-	}
-	var res quirev1.WriteKeyResponse
-	if p.err != nil {
-		return &res, p.err
-	}
-	named := m.Number
-	err := c.write(ctx, m.Topic, 1, func(as *batch.Producer) (call, error) {
-		if m.Number = named; named == nil {
-			m.Number = numberOf(as)
-		}
-		return call{
-			typ: wire.TypeWriteKeyRequest, req: m, payload: value, want: wire.TypeWriteKeyResponse, resp: &res,
-			final: m.IfVersion != "", doing: "writing to " + m.Topic + "; the change may have been made", level: levelOf(m),
-		}, nil
-	})
-	return &res, err
-}
-
 func (c *Client) readKey(ctx context.Context, m *quirev1.ReadKeyRequest, opts ...GetOption) (*quirev1.ReadKeyResponse, []byte, error) {
 	var cfg getConfig
 	for _, o := range opts {
@@ -121,7 +97,8 @@ func (c *Client) readKey(ctx context.Context, m *quirev1.ReadKeyRequest, opts ..
 	m.By = cfg.by
 	var res quirev1.ReadKeyResponse
 	value, err := c.do(ctx, call{
-		typ: wire.TypeReadKeyRequest, req: m, want: wire.TypeReadKeyResponse, resp: &res, again: always, doing: "reading " + m.Topic,
+		typ: wire.TypeReadKeyRequest, req: m, want: wire.TypeReadKeyResponse, resp: &res, again: always,
+		doing: "reading %s", topic: m.Topic,
 	})
 	return &res, value, err
 }

@@ -1,8 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net"
 	"os"
 	"time"
 )
@@ -56,46 +58,90 @@ func (cn *conn) lend() error {
 			busy = false
 		}
 	}
-	return <-cn.lent
+	err := <-cn.lent
+	return cmp.Or(err, cn.interrupter.stop(cn.nc))
 }
 
-// await says whether a call has its answer before ctx ends.
+// await says whether a call has its answer before ctx ends, and takes its token.
 func (cn *conn) await(ctx context.Context, r *reply) bool {
-	for lent := r.lent; ; lent = nil {
+	lent := r.lent
+	select {
+	case err := <-lent: // the usual case costs less by itself
+		cn.readFor(ctx, r, err)
+		lent = nil
+	default:
+	}
+	for ; !r.ended(); lent = nil {
 		select {
 		case <-r.done:
 			return true
 		case <-ctx.Done():
 			return false
 		case err := <-lent:
-			if err == nil && !r.ended() {
-				err = cn.readOne(ctx)
-			}
-			if err != nil || !r.ended() || cn.reader.Buffered() > 0 {
-				signal(cn.recall)
-			}
-			if cn.lent <- err; r.ended() {
-				return true
-			}
+			cn.readFor(ctx, r, err)
 		}
 	}
+	<-r.done
+	return true
+}
+
+// readFor reads the answer of a caller who has the token err, and gives that back.
+func (cn *conn) readFor(ctx context.Context, r *reply, err error) {
+	if err == nil && !r.ended() {
+		err = cn.readOne(ctx)
+	}
+	if err != nil || !r.ended() || cn.reader.Buffered() > 0 {
+		signal(cn.recall)
+	}
+	cn.lent <- err
 }
 
 // readOne hands out the next frame, if that comes in one piece and before ctx ends.
 func (cn *conn) readOne(ctx context.Context) error {
-	stop := context.AfterFunc(ctx, func() {
-		_ = cn.nc.SetReadDeadline(time.Unix(1, 0)) // a connection that is gone needs none
-		cn.interrupted <- struct{}{}
-	})
+	if err := cn.interrupter.watch(ctx, cn.nc); err != nil {
+		return err
+	}
 	err := cn.reader.Wait()
-	if !stop() {
-		<-cn.interrupted
-		if err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-			err = cn.nc.SetReadDeadline(time.Time{})
-		}
+	if errors.Is(err, os.ErrDeadlineExceeded) && ctx.Err() != nil {
+		return nil
 	}
 	if _, whole := cn.reader.Peek(); err != nil || !whole {
 		return err
 	}
 	return cn.readFrame()
+}
+
+// interrupter has reads fail when a context has ended. It stays from call to call, since many come with the same. Only who has the
+// job of reading touches it.
+type interrupter struct {
+	done   <-chan struct{}
+	cancel func() bool
+	// acted gets a token when the context has ended, and the deadline is set.
+	acted chan struct{}
+}
+
+// watch goes by ctx from now on.
+func (i *interrupter) watch(ctx context.Context, nc net.Conn) error {
+	done := ctx.Done()
+	if done == i.done {
+		return nil
+	}
+	if err := i.stop(nc); err != nil || done == nil {
+		return err
+	}
+	i.done, i.cancel = done, context.AfterFunc(ctx, func() {
+		_ = nc.SetReadDeadline(time.Unix(1, 0)) // a connection that is gone needs none
+		i.acted <- struct{}{}
+	})
+	return nil
+}
+
+// stop lets reads wait again for as long as it takes.
+func (i *interrupter) stop(nc net.Conn) error {
+	cancel := i.cancel
+	if i.done, i.cancel = nil, nil; cancel == nil || cancel() {
+		return nil
+	}
+	<-i.acted
+	return nc.SetReadDeadline(time.Time{})
 }

@@ -71,6 +71,37 @@ func TestNobodyWaitsForACallerThatReads(t *testing.T) {
 			wantCode(t, <-done, status.Canceled)
 			l.refuse(id, status.Canceled, "canceled")
 		},
+		"the context of the one before ends": func(t *testing.T, l *lending) {
+			ctx, cancel := context.WithCancel(t.Context())
+			l.answer(l.get(ctx))
+			cancel()
+			synctest.Wait()
+		},
+		"it ends while the next one reads": func(t *testing.T, l *lending) {
+			ctx, cancel := context.WithCancel(t.Context())
+			l.answer(l.get(ctx))
+			id, done := l.get(context.Background())
+			cancel()
+			synctest.Wait()
+			l.answer(id, done)
+		},
+		"it ends when nobody is alone any more": func(t *testing.T, l *lending) {
+			ctx, cancel := context.WithCancel(t.Context())
+			id, first := l.get(ctx)
+			next, second := l.get(t.Context())
+			l.answer(id, first)
+			cancel()
+			synctest.Wait()
+			l.answer(next, second)
+		},
+		"it gives up with the context of the one before": func(t *testing.T, l *lending) {
+			ctx, cancel := context.WithCancel(t.Context())
+			l.answer(l.get(ctx))
+			id, done := l.get(ctx)
+			cancel()
+			wantCode(t, <-done, status.Canceled)
+			l.refuse(id, status.Canceled, "canceled")
+		},
 		"its answer is large": func(t *testing.T, l *lending) {
 			id, done := l.get(t.Context())
 			l.answer(id, done, make([]byte, 1<<20))
@@ -79,9 +110,11 @@ func TestNobodyWaitsForACallerThatReads(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l, began := newLending(t), time.Now()
+				cn := l.c.link.present()
 				story(t, l)
 				l.answer(l.get(t.Context()))
 				want(t, time.Since(began), 0)
+				want(t, cn.broken(), false)
 			})
 		})
 	}

@@ -65,14 +65,6 @@ func (s *signer) settle(by *identity, as *batch.Producer, doubted bool) {
 	s.doubted = s.doubted || doubted
 }
 
-// numberOf is the number as a message has it.
-func numberOf(as *batch.Producer) *quirev1.WriteNumber {
-	if as == nil {
-		return nil
-	}
-	return &quirev1.WriteNumber{Producer: as.ID[:], Session: as.Session, Sequence: as.First, Floor: as.Floor}
-}
-
 // write makes a write once: the broker recognizes it, so that it is sent again while its
 // outcome is unknown. Request gives it with a number, and without for nil: a range
 // that knows too many producers takes only such, which is not sent again.

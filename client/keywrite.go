@@ -1,0 +1,57 @@
+package client
+
+import (
+	"context"
+	"sync"
+
+	"github.com/quirelog/quire/internal/batch"
+	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/internal/wire/quirev1"
+)
+
+// keyChange is what is done to a key of a cache or a counter, apart from options.
+type keyChange struct {
+	topic      string
+	key, value []byte
+	how        quirev1.WriteKeyRequest_Change
+	delta      int64
+}
+
+// keyWrite is the memory of a change on its way.
+type keyWrite struct {
+	options  put
+	request  quirev1.WriteKeyRequest
+	number   quirev1.WriteNumber
+	response quirev1.WriteKeyResponse
+}
+
+var spareKeyWrites = sync.Pool{New: func() any { return new(keyWrite) }}
+
+// writeKey gives the new version of the key, and the sum of a counter.
+func (c *Client) writeKey(ctx context.Context, change keyChange, opts []PutOption) (version string, sum int64, err error) {
+	w := spareKeyWrites.Get().(*keyWrite)
+	defer func() {
+		*w = keyWrite{}
+		spareKeyWrites.Put(w)
+	}()
+	m := &w.request
+	m.Topic, m.Key, m.Change, m.Delta, w.options.m = change.topic, change.key, change.how, change.delta, m
+	for _, o := range opts {
+		o(&w.options)
+	}
+	if w.options.err != nil {
+		return "", 0, w.options.err
+	}
+	named := m.Number
+	err = c.write(ctx, m.Topic, 1, func(as *batch.Producer) (call, error) {
+		if m.Number = named; named == nil && as != nil {
+			w.number = quirev1.WriteNumber{Producer: as.ID[:], Session: as.Session, Sequence: as.First, Floor: as.Floor}
+			m.Number = &w.number
+		}
+		return call{
+			typ: wire.TypeWriteKeyRequest, req: m, payload: change.value, want: wire.TypeWriteKeyResponse, resp: &w.response,
+			final: m.IfVersion != "", doing: "writing to %s; the change may have been made", topic: m.Topic, level: levelOf(m),
+		}, nil
+	})
+	return w.response.Version, w.response.Sum, err
+}
