@@ -68,11 +68,10 @@ func (ls *Loops) Run(nc net.Conn, serve func(*Member)) {
 func (ls *Loops) join(m *Member, socket uintptr) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	reads := ls.Commit == nil
-	if reads {
+	if ls.reads() {
 		slices.SortFunc(ls.loops, func(a, b *loop) int { return a.count() - b.count() })
 	}
-	if (!reads || ls.full()) && slices.ContainsFunc(ls.loops, func(l *loop) bool { return l.add(m, socket) }) {
+	if (!ls.reads() || ls.full()) && slices.ContainsFunc(ls.loops, func(l *loop) bool { return l.add(m, socket) }) {
 		return true
 	}
 	if ls.full() { // a loop may have ended meanwhile
@@ -88,6 +87,8 @@ func (ls *Loops) join(m *Member, socket uintptr) bool {
 	go l.run()
 	return joined
 }
+
+func (ls *Loops) reads() bool { return ls.Commit == nil }
 
 // full forgets the loops that have ended, and says whether there may be no more. The caller has the lock.
 func (ls *Loops) full() bool {
@@ -117,6 +118,8 @@ type loop struct {
 	sleeping   bool
 	ended      bool
 }
+
+func (l *loop) reads() bool { return l.commit == nil }
 
 // count is that of its members.
 func (l *loop) count() int {
@@ -180,21 +183,41 @@ func (l *loop) run() {
 	defer l.done.Store(true)
 	defer l.poller.close()
 	l.watch(-1, 1)
-	work := func() {
-		for _, m := range l.committing {
-			l.with(m, (*Member).doWork)
-		}
-		clear(l.committing)
-		l.committing = l.committing[:0]
-	}
+	work := l.work
 	for more := false; l.poll(more) || more; {
 		l.resumeDue()
 		if more || len(l.committing) > 0 {
 			l.linger()
 			more = l.commit(work)
+			l.release()
 			l.resumeDue()
 		}
 	}
+}
+
+// work does that of the members, and of those whose requests come meanwhile: they share the commit, and nobody has waited for them.
+func (l *loop) work() {
+	for done := 0; done < len(l.committing); {
+		for ; done < len(l.committing); done++ {
+			l.with(l.committing[done], (*Member).doWork)
+		}
+		if !l.allCommit() {
+			l.poll(true)
+			l.resumeDue()
+		}
+	}
+}
+
+// release lets the members of a commit go on.
+func (l *loop) release() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range l.committing {
+		m.commits = false
+		l.schedule(m)
+	}
+	clear(l.committing)
+	l.committing = l.committing[:0]
 }
 
 // linger serves the members until all have work and expect no more. It polls: no sleep is that short. If nobody comes, the
@@ -224,7 +247,7 @@ func (l *loop) poll(busy bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	wait := !busy && !l.ended && len(l.due)+len(l.committing) == 0
-	spins := wait && (l.commit == nil && l.size == 1 || l.lingerFor > 0) // for a lone reader, and for workers
+	spins := wait && (l.reads() && l.size == 1 || l.lingerFor > 0) // for a lone reader, and for workers
 	l.sleeping = wait
 	l.mu.Unlock()
 	n := 0
@@ -296,7 +319,7 @@ func (l *loop) watch(seen, tick int) {
 			}
 		}
 		l.mu.Unlock()
-		for more := stalled && l.commit != nil; more; {
+		for more := stalled && !l.reads(); more; {
 			more = l.commit(func() {}) // what others have handed in must not wait for this loop
 		}
 		l.watch(turns, tick+1)

@@ -330,3 +330,28 @@ func TestWhatWasTriedComesBeforeWhatIsWritten(t *testing.T) {
 		hear(t, client, string(sent)+"end")
 	})
 }
+
+func TestWhatComesDuringTheWorkOfATurnSharesItsCommit(t *testing.T) {
+	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
+		var commits atomic.Int32
+		ls := &Loops{Stall: time.Hour, Commit: func(work func()) bool {
+			work()
+			commits.Add(1)
+			return false
+		}}
+		early, a := pair()
+		late, b := pair()
+		working := make(chan struct{})
+		echo(ls, a, func([]byte) { working <- struct{}{}; <-working })
+		echo(ls, b, func([]byte) {})
+		say(t, early, "a")
+		<-working
+		say(t, late, "b")
+		arrived(t, late)
+		working <- struct{}{}
+		hear(t, early, "a")
+		if hear(t, late, "b"); commits.Load() != 1 {
+			t.Errorf("%d commits", commits.Load())
+		}
+	})
+}

@@ -21,10 +21,11 @@ type Member struct {
 	// released is closed when the loop has done with it; left says that its own goroutine runs it.
 	released chan struct{}
 	left     bool
-	// readable: the socket may have something. work is what waits for the commit, and expects that there will be more.
+	// readable: the socket may have something.
 	readable bool
-	work     func()
-	expects  bool
+	// commits: it waits for the commit. work is what has yet to be done for that, and expects that there will be more.
+	commits, expects bool
+	work             func()
 	// draining: a read does not wait.
 	draining bool
 
@@ -51,11 +52,11 @@ func (m *Member) Commit(work func()) { m.commit(work, false, false) }
 func (m *Member) Offer(work func(), expects bool) bool { return m.commit(work, true, expects) }
 
 func (m *Member) commit(work func(), readsOn, expects bool) bool {
-	if m.InLoop() && m.loop.commit != nil {
+	if m.InLoop() && !m.loop.reads() {
 		l := m.loop
-		m.work, m.expects, l.committing = work, expects, append(l.committing, m)
-		for m.work != nil && m.InLoop() {
-			if readsOn && m.readable {
+		m.work, m.commits, m.expects, l.committing = work, true, expects, append(l.committing, m)
+		for m.InLoop() && m.commits {
+			if readsOn && m.readable && m.work != nil {
 				m.work, l.committing = nil, slices.DeleteFunc(l.committing, func(other *Member) bool { return other == m })
 				return false
 			}
@@ -82,7 +83,6 @@ func (m *Member) Drain(read func() error) error {
 func (m *Member) doWork() {
 	m.work()
 	m.work = nil
-	m.Wake()
 }
 
 // Await takes a token from a buffered channel. Whoever puts one in calls Wake afterwards.

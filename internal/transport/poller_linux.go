@@ -1,8 +1,8 @@
 package transport
 
 import (
-	"encoding/binary"
 	"errors"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -67,8 +67,9 @@ func (p *poller) event(i int) (slot int, ended bool) {
 }
 
 // wake ends a wait. Each write is an edge, so the counter is never read.
-func (p *poller) wake() { _, _ = sysWrite(uintptr(p.wakeup), one) }
-
-var one = binary.NativeEndian.AppendUint64(nil, 1)
+func (p *poller) wake() {
+	one := uint64(1)
+	_, _, _ = unix.RawSyscall(unix.SYS_WRITE, uintptr(p.wakeup), uintptr(unsafe.Pointer(&one)), unsafe.Sizeof(one))
+}
 
 func (p *poller) close() { _, _ = unix.Close(p.epoll), unix.Close(p.wakeup) }

@@ -3,18 +3,23 @@
 package transport
 
 import (
-	"syscall"
 	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 const hasSockets = true
 
-func sysRead(fd uintptr, b []byte) (int, error) { return rawIO(syscall.SYS_READ, fd, b) }
+// The calls of sockets skip the checks that read and write make of any file.
 
-func sysWrite(fd uintptr, b []byte) (int, error) { return rawIO(syscall.SYS_WRITE, fd, b) }
+func sysRead(fd uintptr, b []byte) (int, error) { return rawIO(unix.SYS_RECVFROM, fd, b, 0) }
 
-func rawIO(call, fd uintptr, b []byte) (int, error) {
-	n, _, errno := syscall.RawSyscall(call, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
+func sysWrite(fd uintptr, b []byte) (int, error) {
+	return rawIO(unix.SYS_SENDTO, fd, b, unix.MSG_NOSIGNAL)
+}
+
+func rawIO(call, fd uintptr, b []byte, flags uintptr) (int, error) {
+	n, _, errno := unix.RawSyscall6(call, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), flags, 0, 0)
 	if errno != 0 {
 		return 0, errno
 	}
