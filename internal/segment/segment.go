@@ -145,7 +145,7 @@ type Segment struct {
 	syncingFrom uint64
 
 	index index
-	cache tailCache
+	cache runs
 	ends  *recentEnds // nil until somebody has read it
 
 	// damaged: a read or a scrub has found damaged bytes.

@@ -13,86 +13,93 @@ type cached struct {
 	batch     []byte
 }
 
-// tailCache is the newest batches of one segment, oldest first.
-type tailCache struct {
-	batches []cached
-	head    int
+// run is batches of one segment that were cached one after the other, and leave together. One list of all small batches
+// would take milliseconds to copy whenever it grows.
+type run struct {
+	seg     *Segment
+	batches []cached // nil once it is dropped
+	bytes   int64
 }
 
-func (c *tailCache) live() []cached { return c.batches[c.head:] }
+// runBytes bounds a run of several batches.
+const runBytes = 32 << 10
 
-func (c *tailCache) pop() {
-	c.batches[c.head] = cached{}
-	c.head++
-	if c.head > 64 && c.head > len(c.batches)/2 {
-		c.batches = append(c.batches[:0], c.batches[c.head:]...)
-		c.head = 0
-	}
+// runs are in the order of their age.
+type runs []*run
+
+func (l *runs) shift() *run {
+	oldest := (*l)[0]
+	(*l)[0], *l = nil, (*l)[1:]
+	return oldest
 }
 
-// tails bounds the tail caches of all segments together; the oldest batch
+// tails bounds the newest batches of all segments together; the oldest run
 // goes first, whichever segment it is of.
 type tails struct {
 	limit int64
 
 	mu    sync.Mutex
 	bytes int64
-	order []tailRef
-	head  int
-}
-
-type tailRef struct {
-	seg  *Segment
-	base ident.Offset
-	size int
+	all   runs
 }
 
 func (t *tails) add(g *Segment, c cached) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	g.cache.batches = append(g.cache.batches, c)
-	t.order = append(t.order, tailRef{g, c.base, len(c.batch)})
-	t.bytes += int64(len(c.batch))
-	for t.bytes > t.limit && t.head < len(t.order) {
-		r := t.order[t.head]
-		t.order[t.head] = tailRef{}
-		t.head++
-		t.bytes -= int64(r.size)
-		if live := r.seg.cache.live(); len(live) > 0 && live[0].base == r.base {
-			r.seg.cache.pop()
+	size := int64(len(c.batch))
+	r := t.runFor(g, size)
+	r.batches, r.bytes = append(r.batches, c), r.bytes+size
+	for t.bytes += size; t.bytes > t.limit; {
+		oldest := t.all.shift()
+		if t.bytes -= oldest.bytes; oldest.batches != nil {
+			oldest.seg.cache.shift()
 		}
 	}
-	if t.head > 1024 && t.head > len(t.order)/2 {
-		n := copy(t.order, t.order[t.head:])
-		clear(t.order[n:])
-		t.order, t.head = t.order[:n], 0
+}
+
+// runFor gives the run for the next batch of g.
+func (t *tails) runFor(g *Segment, size int64) *run {
+	var room int
+	if n := len(g.cache); n > 0 && g.cache[n-1] == t.all[len(t.all)-1] {
+		last := g.cache[n-1]
+		if last.bytes+size <= min(runBytes, t.limit/8) {
+			return last
+		}
+		room = min(len(last.batches), runBytes/int(size)) // it will be about as long
 	}
+	r := &run{seg: g, batches: make([]cached, 0, room)}
+	g.cache, t.all = append(g.cache, r), append(t.all, r)
+	return r
 }
 
 // drop forgets what is cached of g.
 func (t *tails) drop(g *Segment) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	g.cache = tailCache{}
+	for _, r := range g.cache {
+		r.batches = nil
+	}
+	g.cache = nil
 }
 
 // get gives the batches from the one that holds the offset on, at least one
 // and then as many as the limit admits; none if it is not cached.
-func (t *tails) get(g *Segment, from, end ident.Offset, limit Limit) [][]byte {
+func (t *tails) get(g *Segment, from, end ident.Offset, limit Limit) (out [][]byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	live := g.cache.live()
-	if len(live) == 0 || from < live[0].base {
+	first := sort.Search(len(g.cache), func(i int) bool { return g.cache[i].batches[0].base > from }) - 1
+	if first < 0 {
 		return nil
 	}
-	i := sort.Search(len(live), func(i int) bool { return live[i].end > from })
-	var out [][]byte
-	stop := from + ident.Offset(limit.Records)
-	for bytes := 0; i < len(live) && live[i].end <= end; i++ {
-		if bytes += len(live[i].batch); len(out) > 0 && (bytes > limit.Bytes || live[i].base >= stop) {
-			break
+	stop, bytes := from+ident.Offset(limit.Records), 0
+	for _, r := range g.cache[first:] {
+		skip := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].end > from })
+		for _, c := range r.batches[skip:] {
+			if bytes += len(c.batch); c.end > end || len(out) > 0 && (bytes > limit.Bytes || c.base >= stop) {
+				return out
+			}
+			out = append(out, c.batch)
 		}
-		out = append(out, live[i].batch)
 	}
 	return out
 }
