@@ -42,9 +42,9 @@ type Entry struct {
 // Size is about what the state takes in memory.
 func (s *Stream) Size() int64 {
 	const entry, pending, group = 72, 80, 1000
-	n := s.bytes + len(s.entries.slots)*entry
+	n := s.bytes + s.entries.len()*entry
 	for _, g := range s.groups {
-		n += group + len(g.pending.slots)*pending
+		n += group + g.pending.len()*pending
 	}
 	return int64(n)
 }
