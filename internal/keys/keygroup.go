@@ -1,13 +1,9 @@
 package keys
 
 import (
-	"slices"
-
-	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/reading/cache"
-	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/tasks"
 	"github.com/quirelog/quire/internal/topics"
 )
@@ -60,28 +56,11 @@ func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, landed func
 
 // wrote answers changes that were made together. What was written is often read next.
 func (k *Keys) wrote(r *topics.Range, writes []*leader.GroupWrite, res leader.Result, err error) {
-	for some := range slices.Chunk(writes, keytable.PrefetchKeys) {
-		if err == nil {
-			k.values.putAll(r.Topic(), some, res.AppendTime)
-		}
-		for _, w := range some {
-			w.Done(w.Version, err)
-		}
-	}
-}
-
-// putAll keeps the values that the index does not have.
-func (c *values) putAll(t *topics.Topic, writes []*leader.GroupWrite, written ident.Timestamp) {
-	long, at := make([]*leader.GroupWrite, 0, keytable.PrefetchKeys), make([]ident.Position, 0, keytable.PrefetchKeys)
 	for _, w := range writes {
-		if w.Change == leader.KeyPut && cache.ShortOf(w.Value, w.Expiry) == 0 {
-			long, at = append(long, w), append(at, keyspace.PositionOf(w.Key))
+		if err == nil && w.Change == leader.KeyPut && cache.ShortOf(w.Value, w.Expiry) == 0 { // else the index has it
+			id := valueOf(r.Topic(), keyspace.PositionOf(w.Key), w.Version)
+			k.values.put(id, &KeyValue{Value: w.Value, Expiry: w.Expiry, Written: res.AppendTime})
 		}
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.prefetchBuckets(t, at)
-	for i, w := range long {
-		c.keep(valueOf(t, at[i], w.Version), &KeyValue{Value: w.Value, Expiry: w.Expiry, Written: written})
+		w.Done(w.Version, err)
 	}
 }

@@ -112,29 +112,23 @@ func (c *values) prefetch(t *topics.Topic, at []ident.Position) {
 	if len(at) < 2 {
 		return
 	}
-	c.prefetchBuckets(t, at)
-	var slots [keytable.PrefetchKeys]*slot
-	var sum byte
-	for i := range at {
-		slots[i], _ = c.find(valueOf(t, at[i], keytable.Version{}))
-	}
-	for _, s := range slots[:len(at)] {
-		if s.chunk > c.dropped {
-			b := c.chunks[s.chunk-c.dropped-1][s.offset:]
-			sum += b[0] + b[valueHead-1]
-		}
-	}
-	runtime.KeepAlive(sum)
-}
-
-func (c *values) prefetchBuckets(t *topics.Topic, at []ident.Position) {
 	var buckets [keytable.PrefetchKeys]*bucket
+	var slots [keytable.PrefetchKeys]*slot
 	var sum byte
 	for i := range at {
 		buckets[i], _ = c.bucket(valueOf(t, at[i], keytable.Version{}))
 	}
 	for _, b := range buckets[:len(at)] {
 		sum += byte(b[0].tag)
+	}
+	for i := range at {
+		slots[i] = c.find(valueOf(t, at[i], keytable.Version{}))
+	}
+	for _, s := range slots[:len(at)] {
+		if s.chunk > c.dropped {
+			b := c.chunks[s.chunk-c.dropped-1][s.offset:]
+			sum += b[0] + b[valueHead-1]
+		}
 	}
 	runtime.KeepAlive(sum)
 }

@@ -3,6 +3,7 @@ package keys
 import (
 	"encoding/binary"
 	"math"
+	"runtime"
 	"slices"
 	"sync"
 
@@ -25,6 +26,14 @@ type values struct {
 	chunks  [][]byte
 	dropped uint32
 	bytes   int64
+	// late are the slots of the newest values, which are not in their buckets yet.
+	late []lateSlot
+}
+
+// lateSlot waits for others: to write one waits for memory, and several can wait at once.
+type lateSlot struct {
+	in *bucket
+	slot
 }
 
 // valueID names a record, also after compaction has moved it: keys of one position are in the same ranges, and
@@ -54,10 +63,26 @@ const (
 	bucketBytes = 1 << 10
 )
 
-// find gives the slot that a key has, or is to have, and its tag.
-func (c *values) find(id valueID) (*slot, uint16) {
+// find gives the slot that a key has, or is to have.
+func (c *values) find(id valueID) *slot {
+	if len(c.late) > 0 {
+		c.writeSlots()
+	}
 	b, tag := c.bucket(id)
-	return b.find(tag), tag
+	return b.find(tag)
+}
+
+func (c *values) writeSlots() {
+	var sum uint16
+	for _, s := range c.late {
+		sum += s.in[0].tag
+	}
+	runtime.KeepAlive(sum)
+	for _, s := range c.late {
+		*s.in.find(s.tag) = s.slot
+	}
+	clear(c.late)
+	c.late = c.late[:0]
 }
 
 func (c *values) bucket(id valueID) (*bucket, uint16) {
@@ -88,7 +113,7 @@ func (c *values) get(id valueID, v *KeyValue) bool {
 }
 
 func (c *values) read(id valueID, v *KeyValue) bool {
-	s, _ := c.find(id)
+	s := c.find(id)
 	if s.chunk <= c.dropped {
 		return false
 	}
@@ -117,12 +142,15 @@ func (c *values) keep(id valueID, v *KeyValue) {
 	if int64(size) > c.limit/8 {
 		return
 	}
-	s, tag := c.find(id)
+	in, tag := c.bucket(id)
 	if n := len(c.chunks); n == 0 || len(c.chunks[n-1])+size > cap(c.chunks[n-1]) {
 		c.addChunk(max(size, int(min(chunkBytes, c.limit/8))))
 	}
 	last := &c.chunks[len(c.chunks)-1]
-	*s = slot{chunk: c.dropped + uint32(len(c.chunks)), offset: uint16(len(*last)), tag: tag}
+	c.late = append(c.late, lateSlot{in, slot{chunk: c.dropped + uint32(len(c.chunks)), offset: uint16(len(*last)), tag: tag}})
+	if len(c.late) == keytable.PrefetchKeys {
+		c.writeSlots()
+	}
 	b, le := *last, binary.LittleEndian
 	for _, n := range id {
 		b = le.AppendUint64(b, n)

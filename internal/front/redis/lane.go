@@ -119,10 +119,17 @@ func (at *lane) run() {
 	at.look()
 }
 
-// look reads what the key has, and applies the commands to that.
+// look reads what the key has, and applies the commands to that. For writes a loop that is about to commit does so.
 func (at *lane) look() {
+	if g := at.all.writer.gathered; at.running[0].call.command.does == reads || !gather(g, &g.looks, at) {
+		at.looked(peek(at.all.broker, &at.running[0].home, &at.peeked))
+	}
+}
+
+// looked goes on with what a peek has found, or asks for the key.
+func (at *lane) looked(v *keys.Peeked) {
 	of := &at.running[0].home
-	if v := peek(at.all.broker, of, &at.peeked); v.Known && (v.Found || at.all.streams.surelyNone(of)) {
+	if v.Known && (v.Found || at.all.streams.surelyNone(of)) {
 		at.learn(v, false)
 		at.apply(true)
 		return

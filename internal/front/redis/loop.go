@@ -3,6 +3,8 @@ package redis
 import (
 	"sync"
 
+	"github.com/quirelog/quire/internal/keys"
+	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/transport"
 )
 
@@ -38,7 +40,8 @@ func (c *conn) serveInLoop() {
 func (s *Server) commit(begin func()) (more bool) {
 	s.gathered.open()
 	begin()
-	writers, streams := s.gathered.take()
+	s.lookTogether()
+	writers, streams := take(&s.gathered, &s.gathered.writers), take(&s.gathered, &s.gathered.streams)
 	if len(streams) == 1 && len(writers) == 0 {
 		more = s.gathered.close()
 		streams[0].runOnce()
@@ -55,10 +58,31 @@ func (s *Server) commit(begin func()) (more bool) {
 	return s.gathered.close()
 }
 
-// gathered are the writers and streams that got something to do during the commit of a loop.
+// lookTogether reads the keys that the commands of a turn depend on. Most of that is waiting for memory, and several can wait at once.
+func (s *Server) lookTogether() {
+	looks := take(&s.gathered, &s.gathered.looks)
+	if len(looks) == 0 {
+		return
+	}
+	peeked := make([]keys.Peeked, min(len(looks), keytable.PrefetchKeys))
+	for len(looks) > 0 {
+		topic, n := looks[0].running[0].strings, 0
+		for ; n < min(len(looks), len(peeked)) && looks[n].running[0].strings == topic; n++ {
+			peeked[n] = keys.Peeked{Key: looks[n].running[0].key}
+		}
+		s.broker.Peek(topic, peeked[:n])
+		for i, at := range looks[:n] {
+			at.looked(&peeked[i])
+		}
+		looks = looks[n:]
+	}
+}
+
+// gathered are the lanes, writers and streams that got something to do during the commit of a loop.
 type gathered struct {
 	mu      sync.Mutex
 	loops   int
+	looks   []*lane
 	writers []*writer
 	streams []*streamKey
 }
@@ -73,14 +97,17 @@ func (g *gathered) close() (more bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.loops--
-	return len(g.writers)+len(g.streams) > 0
+	return len(g.looks)+len(g.writers)+len(g.streams) > 0
 }
 
-func (g *gathered) take() (writers []*writer, streams []*streamKey) {
+// take empties a list of g.
+func take[T any](g *gathered, list *[]T) (all []T) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	writers, streams, g.writers, g.streams = g.writers, g.streams, nil, nil
-	return writers, streams
+	if len(*list) > 0 {
+		all, *list = *list, make([]T, 0, len(*list)) // the next turn is about as large
+	}
+	return all
 }
 
 // gather adds to a list of g, and says false if no loop is there to take that.

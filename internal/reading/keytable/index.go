@@ -22,6 +22,8 @@ type Index struct {
 	replaced []replaced
 	clock    ident.Timestamp // of the committed log
 	tail     tail
+	// prefetched is the number behind the changes of the tail that Commit has prefetched.
+	prefetched int
 	// told is the last place that a control record of Emptied's has named.
 	told Place
 	// unswept says that the table has keys that are not the range's any more,
@@ -125,11 +127,13 @@ func (x *Index) Replay(r *batch.Reader) error {
 // told each change in its order.
 func (x *Index) Commit(to ident.Offset, seen func(key string, e *Entry)) {
 	for len(x.tail.batches) > 0 && x.tail.batches[0].end <= to {
+		first, ahead := x.tail.first, x.tail.changes // also of later batches, which may have a change each
 		f, changes := x.tail.pop()
 		for i := range changes {
 			c := &changes[i]
-			if i%PrefetchKeys == 0 && i+1 < len(changes) && changes[i+1].at != c.at {
-				x.Prefetch(len(changes)-i, func(n int) []byte { return changes[i+n].key })
+			if first+i >= x.prefetched && i+1 < len(ahead) && ahead[i+1].at != c.at {
+				x.Prefetch(len(ahead)-i, func(n int) []byte { return ahead[i+n].key })
+				x.prefetched = first + min(i+PrefetchKeys, len(ahead))
 			}
 			x.put(x.table.Set(c.key, c.at), c.entry)
 			if seen != nil {
