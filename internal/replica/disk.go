@@ -154,30 +154,33 @@ func (d *disk) done(serial uint64, err error, more bool) {
 		return
 	}
 	defer d.r.Unlock()
+	now := d.r.h.now()
 	for _, before := range d.untold {
-		d.answer(before, quorum.Durable)
+		d.answerAt(now, before, quorum.Durable)
 	}
 	d.untold = d.untold[:0]
-	d.answer(serial, d.outcome(err))
+	d.answerAt(now, serial, d.outcome(err))
 }
 
 // answer tells the core, in the order of the writes.
-func (d *disk) answer(serial uint64, done quorum.Done) {
+func (d *disk) answer(serial uint64, done quorum.Done) { d.answerAt(d.r.h.now(), serial, done) }
+
+func (d *disk) answerAt(now quorum.Instant, serial uint64, done quorum.Done) {
 	if serial != d.answered+1 {
 		d.early = append(d.early, answer{serial, done})
 		return
 	}
-	d.tell(serial, done)
+	d.tell(now, serial, done)
 	for i := 0; i < len(d.early); i++ {
 		if a := d.early[i]; a.serial == d.answered+1 {
 			d.early = append(d.early[:i], d.early[i+1:]...)
-			d.tell(a.serial, a.done)
+			d.tell(now, a.serial, a.done)
 			i = -1
 		}
 	}
 }
 
-func (d *disk) tell(serial uint64, done quorum.Done) {
+func (d *disk) tell(now quorum.Instant, serial uint64, done quorum.Done) {
 	d.answered = serial
-	d.r.core.Stored(d.r.h.now(), serial, done)
+	d.r.core.Stored(now, serial, done)
 }

@@ -186,8 +186,9 @@ func (r *Range) Release() func() {
 		return nil
 	}
 	return func() {
+		now := r.b.replicas.Now()
 		for i := range answers {
-			r.b.conclude(&answers[i])
+			r.b.conclude(&answers[i], now)
 		}
 		leader.Told(answers)
 		if news {
@@ -237,7 +238,7 @@ func (r *Range) reach() {
 func (r *Range) Confirmed(read quorum.Read) { r.highWatermark.confirmed(read) }
 
 // conclude answers an append.
-func (b *Base) conclude(a *leader.Answer) {
+func (b *Base) conclude(a *leader.Answer, now quorum.Instant) {
 	m := b.metrics
 	res, err, due := a.Conclude()
 	switch {
@@ -249,7 +250,7 @@ func (b *Base) conclude(a *leader.Answer) {
 	case res.Repeated:
 		m.ProduceRepeated.Inc()
 	default:
-		m.Produce.Observe(time.Duration(b.replicas.Now() - a.Began).Seconds())
+		m.Produce.Observe(time.Duration(now - a.Began).Seconds())
 		m.ProduceRecords.Add(float64(a.Records))
 		m.ProduceBytes.Add(float64(len(a.Batch)))
 	}
@@ -259,7 +260,7 @@ func (b *Base) conclude(a *leader.Answer) {
 // Refuse answers an append that was not made.
 func (b *Base) Refuse(a *leader.Append, err error) {
 	refused := leader.Refuse(a, err)
-	b.conclude(&refused)
+	b.conclude(&refused, b.replicas.Now())
 }
 
 // HandOver has another process lead the range, and returns when this one does not any more.

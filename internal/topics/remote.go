@@ -70,7 +70,7 @@ func (r *Range) forwarded(a leader.Append, m peer.Message, err error) {
 		r.b.SpawnOr(func() { r.again(a) }, func() { r.b.Refuse(&a, errClosed) })
 		return
 	}
-	r.b.conclude(&answer)
+	r.b.conclude(&answer, r.b.replicas.Now())
 }
 
 // answered reads what another broker says of an append.
