@@ -93,7 +93,8 @@ func (x *Index) Append(r *batch.Reader) error {
 			if x.before, x.next = (Entry{}), x.entry(h, v); !x.reading.Replaces(v) {
 				x.before = x.latest(v.Key, at)
 			}
-			x.tail.change(v.Key, at, x.reading.Next(&x.before, &x.next, v))
+			record := x.next.spot()
+			x.tail.change(change{key: v.Key, at: at, record: record, entry: x.reading.Next(&x.before, &x.next, v)})
 		}
 	}
 	x.tail.close(f)
@@ -116,7 +117,8 @@ func (x *Index) Replay(r *batch.Reader) error {
 		if x.concerns(h, v) {
 			p := x.table.Set(v.Key, keyspace.PositionOf(v.Key))
 			x.before, x.next = x.seen(p), x.entry(h, v)
-			x.put(p, x.reading.Next(&x.before, &x.next, v))
+			record := x.next.spot()
+			x.apply(p, record, x.reading.Next(&x.before, &x.next, v))
 		}
 	}
 	x.passed(f)
@@ -135,7 +137,7 @@ func (x *Index) Commit(to ident.Offset, seen func(key string, e *Entry)) {
 				x.Prefetch(len(ahead)-i, func(n int) []byte { return ahead[i+n].key })
 				x.prefetched = first + min(i+PrefetchKeys, len(ahead))
 			}
-			x.put(x.table.Set(c.key, c.at), c.entry)
+			x.apply(x.table.Set(c.key, c.at), c.record, c.entry)
 			if seen != nil {
 				seen(string(c.key), &c.entry)
 			}
@@ -199,10 +201,18 @@ func (x *Index) entry(h *batch.Header, v *batch.View) Entry {
 // recordSize is about what a record takes beside its key and its value.
 const recordSize = 12
 
+// apply changes an entry of the table to what a committed record has made of it.
+func (x *Index) apply(p *Entry, record spot, e Entry) {
+	if e.spot() != record {
+		x.replace(record)
+	}
+	x.put(p, e)
+}
+
 // put changes an entry of the table.
 func (x *Index) put(p *Entry, e Entry) {
-	if p.Size > 0 && (p.extent != e.extent || p.behind != e.behind) {
-		x.replace(p)
+	if p.Size > 0 && p.spot() != e.spot() {
+		x.replace(p.spot())
 	}
 	x.count(p, -1)
 	x.count(&e, 1)

@@ -6,8 +6,8 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// replaced has a bit for those records of an extent whose key is known to have moved on. Compaction skips them without a look-up.
-// A child of the index begins with none.
+// replaced has a bit for those records of an extent at which no key stands: it has moved on, or is a counter that stays at an
+// earlier delta. Compaction skips them without a look-up. A child of the index begins with none.
 type replaced []uint64
 
 func (r replaced) has(behind ident.Offset) bool {
@@ -20,8 +20,13 @@ const (
 	maxReplacedExtents = 8
 )
 
-// replace notes that no entry stands at the place of e any more.
-func (x *Index) replace(e *Entry) {
+// spot is the place of a record, as an Entry has it.
+type spot struct{ extent, behind uint32 }
+
+func (e *Entry) spot() spot { return spot{e.extent, e.behind} }
+
+// replace notes that no entry stands at a committed record.
+func (x *Index) replace(e spot) {
 	n, word := e.extent-x.dropped, int(e.behind/64)
 	if n >= maxReplacedExtents || e.behind >= maxReplaced {
 		return

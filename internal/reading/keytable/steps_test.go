@@ -1,12 +1,16 @@
 package keytable_test
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/quirelog/quire/internal/batch"
+	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/reading/cache"
+	"github.com/quirelog/quire/internal/reading/counter"
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
@@ -60,5 +64,40 @@ func TestLongWorkIsDoneInSteps(t *testing.T) {
 	}
 	if p = s.Scan(nil, p.Next, 10, t0); len(p.Items) != 1 || p.Next != nil {
 		t.Errorf("the second page has %d items and goes on from %q", len(p.Items), p.Next)
+	}
+}
+
+func TestCompactionLooksUpOneDeltaOfACounter(t *testing.T) {
+	b := batch.NewBuilder(batch.Options{})
+	for _, key := range []string{"a", "b", "a", "a", "c", "b"} {
+		if err := b.Add(&batch.Record{Key: []byte(key), Kind: batch.Delta, Value: counter.AppendNumber(nil, 1)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	stored := b.Finish()
+	batch.Stamp{Epoch: 1, AppendTime: t0}.Apply(stored)
+	skipped := func(s counter.State) (offsets []ident.Offset) {
+		for at := range ident.Offset(6) {
+			if s.Skips(keytable.Place{Range: 1, Offset: at}) {
+				offsets = append(offsets, at)
+			}
+		}
+		return offsets
+	}
+	for name, read := range map[string]func(counter.State, *batch.Reader) error{
+		"replayed": counter.State.Replay,
+		"appended": func(s counter.State, r *batch.Reader) error {
+			defer s.Commit(6, nil)
+			return s.Append(r)
+		},
+	} {
+		s := counter.New(1, keyspace.Full())
+		var r batch.Reader
+		if err := errors.Join(s.Begin(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}), r.Reset(stored), read(s, &r)); err != nil {
+			t.Fatal(err)
+		}
+		if got := skipped(s); !slices.Equal(got, []ident.Offset{2, 3, 5}) {
+			t.Errorf("%s: it skips %v", name, got)
+		}
 	}
 }

@@ -36,6 +36,7 @@ type flight struct {
 type change struct {
 	key    []byte
 	at     ident.Position
+	record spot
 	entry  Entry
 	before int // the number of the bucket's change before, or one that is committed
 }
@@ -64,7 +65,9 @@ func (t *tail) latest(key []byte, at ident.Position) (Entry, bool) {
 	return Entry{}, false
 }
 
-func (t *tail) change(key []byte, at ident.Position, e Entry) {
+// change keeps c with a copy of its key.
+func (t *tail) change(c change) {
+	key := c.key
 	if len(t.changes) == cap(t.changes) {
 		t.makeRoom()
 	}
@@ -72,7 +75,8 @@ func (t *tail) change(key []byte, at ident.Position, e Entry) {
 		t.keys = make([]byte, 0, max(len(key), min(2*cap(t.keys), keyChunk)))
 	}
 	t.keys = append(t.keys, key...)
-	t.changes = append(t.changes, change{key: t.keys[len(t.keys)-len(key):], at: at, entry: e})
+	c.key = t.keys[len(t.keys)-len(key):]
+	t.changes = append(t.changes, c)
 	t.link(len(t.changes) - 1)
 }
 
