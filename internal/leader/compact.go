@@ -36,6 +36,8 @@ type Usage struct {
 	All, Live uint64
 	// openAll and openLive are those of the open segment alone.
 	openAll, openLive uint64
+	// emptied are those that compaction has been through. They wait for readers, or for other ranges.
+	emptied uint64
 }
 
 // Dead is what the index does not need.
@@ -50,6 +52,9 @@ func (x *KeyIndex) Usage() (u Usage) {
 		u.All += e.Bytes
 		u.Live += e.Live
 		u.openAll, u.openLive = e.Bytes, e.Live // the last one stays
+		if e.Emptied {
+			u.emptied += e.Bytes
+		}
 	}
 	return u
 }
@@ -63,6 +68,8 @@ const (
 	// SweepKeys: the index still has keys that are another range's since a split, or have left
 	// the log.
 	SweepKeys
+	// Grace: nothing yet, but there are segments that go when their grace period is over.
+	Grace
 	// LetGo: there are segments that nothing is needed of.
 	LetGo
 	// Compact: the log has more dead bytes than live ones.
@@ -81,18 +88,22 @@ func (r *Range) Upkeep(t *catalog.Topic) Upkeep {
 		return SweepKeys
 	}
 	now := r.keys.Usage()
-	r.kept = min(r.kept, now.Dead())
-	least := min(t.Settings.SegmentBytes, leastDead)
-	switch dead := now.Dead() - r.kept; {
+	least := worthCompacting(t)
+	switch dead := now.Dead() - min(now.Dead(), now.emptied); {
 	case dead >= least && dead > now.Live && now.OpenDead() >= least:
 		return CompactOpen
 	case dead >= least && dead > now.Live:
 		return Compact
-	case len(r.keys.Free()) > 0:
+	case len(r.pastGrace(r.keys.Free())) > 0:
 		return LetGo
+	case len(r.keys.Free()) > 0:
+		return Grace
 	}
 	return NoUpkeep
 }
+
+// worthCompacting is how many dead bytes a range of a topic has at least before it is compacted.
+func worthCompacting(t *catalog.Topic) uint64 { return min(t.Settings.SegmentBytes, leastDead) }
 
 // Sweep lets go of some keys that are not the range's any more. It says whether there are more.
 func (r *Range) Sweep() bool { return r.keys != nil && r.keys.Sweep(sweepLeaves) }
@@ -190,13 +201,12 @@ func (c *Compaction) Next() (Step, error) {
 		c.until = r.end
 		return Step{Do: Commit}, nil
 	}
-	if free := r.free(); len(free) > 0 && !c.held {
+	if free := r.pastGrace(r.free()); len(free) > 0 && !c.held {
 		last := &free[len(free)-1]
 		return Step{Do: Trim, Range: last.Range, To: last.End}, nil
 	}
 	e, ok := r.keys.Oldest()
 	if !ok || e.Range > c.last || e.Range == r.cfg.Range && e.Base >= c.end {
-		c.finish()
 		return Step{}, nil
 	}
 	if e.Range == c.from.Range && e.Base == c.from.Base {
@@ -204,19 +214,6 @@ func (c *Compaction) Next() (Step, error) {
 	}
 	c.from, c.at, c.held = e, e.Base, false
 	return Step{Do: Copy, Range: e.Range, Base: e.Base, From: e.Base, To: e.End}, nil
-}
-
-// finish remembers what is left of all that was sealed when the compaction began.
-func (c *Compaction) finish() {
-	if c.last != c.r.cfg.Range {
-		return
-	}
-	c.r.kept = 0
-	for _, e := range c.r.keys.Extents() {
-		if e.Range != c.r.cfg.Range || e.Base < c.end {
-			c.r.kept += e.Bytes - min(e.Bytes, e.Live)
-		}
-	}
 }
 
 // Trimmed says what became of a Trim.

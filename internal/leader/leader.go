@@ -137,9 +137,8 @@ type Range struct {
 	// inherited, if not zero, is the epoch in which producers and keys hold that came from the
 	// parents. In a later one others have appended, and the log has to be read.
 	inherited ident.Epoch
-	// kept are the dead bytes that the last compaction could not give back, since other ranges
-	// need the segments.
-	kept uint64
+	// ungraced is the time up to which segments get no grace period, see SkipGrace.
+	ungraced ident.Timestamp
 
 	// reaching: the control plane is asked for before the segment is succeeded; why says for what.
 	reaching bool

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -38,7 +39,9 @@ func bytesOf(t testing.TB, b *node.Broker, topic string) uint64 {
 
 // A cache whose few keys are written again and again keeps its size, and gives each value
 // while it is compacted and after a restart.
-func TestACacheThatIsWrittenAgainAndAgainKeepsItsSize(t *testing.T) {
+func TestACacheThatIsWrittenAgainAndAgainKeepsItsSize(t *testing.T) { synctest.Test(t, keepsItsSize) }
+
+func keepsItsSize(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
 	createSmall(t, b, "c", catalog.Cache)

@@ -26,7 +26,7 @@ func (p *part) compact() {
 		c = p.lead().Compact(p.id)
 		p.compaction = c
 	}
-	p.lead()
+	p.lead().SkipGrace() // readers are to meet gaps
 	next, err := c.Next()
 	if err == nil {
 		switch next.Do {

@@ -50,6 +50,7 @@ func (r *Range) maintainKeys(t *catalog.Topic) bool {
 	switch r.Upkeep(t) {
 	case leader.NoUpkeep:
 		return false
+	case leader.Grace: // it is looked at again
 	case leader.SweepKeys:
 		r.background(r.sweepKeys)
 	case leader.LetGo:
@@ -82,6 +83,19 @@ func (r *Range) compact(roll bool) {
 				return err
 			}
 		}
+		return r.compactThrough(ctx, r.id)
+	})
+}
+
+// compactNow compacts all that the range has in the background, and waits for no reader. The caller has the lock.
+func (r *Range) compactNow() {
+	r.background(func(ctx context.Context) error {
+		if err := r.rollOpen(ctx); err != nil {
+			return err
+		}
+		part := r.lock()
+		r.SkipGrace()
+		part.Unlock()
 		return r.compactThrough(ctx, r.id)
 	})
 }
@@ -125,7 +139,7 @@ func (r *Range) background(work func(context.Context) error) {
 		defer part.Unlock()
 		if r.compaction.running = false; r.compaction.again {
 			r.compaction.again = false
-			r.compact(true)
+			r.compactNow()
 		}
 		expected := err == nil || errors.Is(err, leader.ErrInterrupted) || errors.Is(err, leader.ErrMoved) ||
 			r.t.gone.Load() != nil || r.b.ctx.Err() != nil

@@ -99,7 +99,7 @@ func (r *Range) compactHere(ctx context.Context, q *peerpb.CompactRequest) (*pee
 	case q.Begin && r.compaction.running:
 		r.compaction.again = true
 	case q.Begin:
-		r.compact(true)
+		r.compactNow()
 	case ancestor != 0:
 		if res.Free = uint64(r.FreeOf(ancestor)); res.Free < q.Offset {
 			r.background(func(ctx context.Context) error { return r.compactThrough(ctx, ancestor) })

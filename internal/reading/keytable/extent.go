@@ -20,6 +20,8 @@ type Extent struct {
 	Base, End ident.Offset
 	// Bytes are those of its batches.
 	Bytes uint64
+	// LastTime is the log clock at the last of them.
+	LastTime ident.Timestamp
 	// Live is about how many of them the index still needs, for how many Keys.
 	// Of an extent that was inherited it may be too much until Sweep is done.
 	Live, Keys uint64
@@ -67,7 +69,7 @@ func (x *Index) follows(h *batch.Header) error {
 // passed counts a committed batch.
 func (x *Index) passed(f flight) {
 	e := &x.extents[len(x.extents)-1]
-	e.End, x.clock = f.end, f.clock
+	e.End, e.LastTime, x.clock = f.end, f.clock, f.clock
 	e.Bytes += uint64(f.bytes)
 	if x.told.before(f.told) {
 		x.told = f.told
