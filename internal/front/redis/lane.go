@@ -126,6 +126,22 @@ func (at *lane) look() {
 	}
 }
 
+// lookTogether reads the keys that the commands of a turn depend on. Most of that is waiting for memory, and several can wait at once.
+func lookTogether(b Broker, looks []*lane) {
+	peeked := make([]keys.Peeked, min(len(looks), keytable.PrefetchKeys))
+	for len(looks) > 0 {
+		topic, n := looks[0].running[0].strings, 0
+		for ; n < min(len(looks), len(peeked)) && looks[n].running[0].strings == topic; n++ {
+			peeked[n] = keys.Peeked{Key: looks[n].running[0].key}
+		}
+		b.Peek(topic, peeked[:n])
+		for i, at := range looks[:n] {
+			at.looked(&peeked[i])
+		}
+		looks = looks[n:]
+	}
+}
+
 // looked goes on with what a peek has found, or asks for the key.
 func (at *lane) looked(v *keys.Peeked) {
 	of := &at.running[0].home

@@ -3,8 +3,6 @@ package redis
 import (
 	"sync"
 
-	"github.com/quirelog/quire/internal/keys"
-	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/transport"
 )
 
@@ -40,7 +38,7 @@ func (c *conn) serveInLoop() {
 func (s *Server) commit(begin func()) (more bool) {
 	s.gathered.open()
 	begin()
-	s.lookTogether()
+	lookTogether(s.broker, take(&s.gathered, &s.gathered.looks))
 	writers, streams := take(&s.gathered, &s.gathered.writers), take(&s.gathered, &s.gathered.streams)
 	if len(streams) == 1 && len(writers) == 0 {
 		more = s.gathered.close()
@@ -56,26 +54,6 @@ func (s *Server) commit(begin func()) (more bool) {
 		}
 	})
 	return s.gathered.close()
-}
-
-// lookTogether reads the keys that the commands of a turn depend on. Most of that is waiting for memory, and several can wait at once.
-func (s *Server) lookTogether() {
-	looks := take(&s.gathered, &s.gathered.looks)
-	if len(looks) == 0 {
-		return
-	}
-	peeked := make([]keys.Peeked, min(len(looks), keytable.PrefetchKeys))
-	for len(looks) > 0 {
-		topic, n := looks[0].running[0].strings, 0
-		for ; n < min(len(looks), len(peeked)) && looks[n].running[0].strings == topic; n++ {
-			peeked[n] = keys.Peeked{Key: looks[n].running[0].key}
-		}
-		s.broker.Peek(topic, peeked[:n])
-		for i, at := range looks[:n] {
-			at.looked(&peeked[i])
-		}
-		looks = looks[n:]
-	}
 }
 
 // gathered are the lanes, writers and streams that got something to do during the commit of a loop.
