@@ -18,6 +18,8 @@ const (
 	hurriedCommits = 4
 	// idleStalls is for how many times Stall a connection stays that sends nothing.
 	idleStalls = 5
+	// yieldEvery is less than the time after which Go preempts.
+	yieldEvery = 5 * time.Millisecond
 )
 
 // Loops are event loops for busy connections. In each turn a loop reads all its sockets that have something, commits
@@ -108,6 +110,8 @@ type loop struct {
 	// hurried is how many more commits do not linger.
 	hurried int
 	spin    spin
+	// yielded is when the loop has passed through Go's scheduler last.
+	yielded time.Time
 
 	mu      sync.Mutex
 	members [loopSize]*Member
@@ -185,6 +189,7 @@ func (l *loop) run() {
 	l.watch(-1, 1)
 	work := l.work
 	for more := false; l.poll(more) || more; {
+		l.yieldSometimes()
 		l.resumeDue()
 		if more || len(l.committing) > 0 {
 			l.linger()
@@ -192,6 +197,15 @@ func (l *loop) run() {
 			l.release()
 			l.resumeDue()
 		}
+	}
+}
+
+// yieldSometimes passes through Go's scheduler. The runtime preempts a goroutine that has not for 10 ms, and its monitor thread
+// then wakes every 20 µs for a while, which costs more than this.
+func (l *loop) yieldSometimes() {
+	if time.Since(l.yielded) > yieldEvery {
+		runtime.Gosched()
+		l.yielded = time.Now()
 	}
 }
 
