@@ -16,13 +16,21 @@ const (
 	hintCount  = 2048
 )
 
-// hint is where a key stood when it was prefetched, which spares its next look-ups the search. It may be wrong in any way.
+// hint is where a key stood when it was prefetched or read, which spares its next look-ups the search. It may be wrong in any way.
 type hint struct {
 	check, node, leaf uint16
 	cell              uint8
 }
 
 func checkOf(at ident.Position) uint16 { return uint16(at / hintCount) }
+
+// takesHints says whether the table is large enough to gain by them, and sees to their memory.
+func (t *Table) takesHints() bool {
+	if t.hints == nil && t.len >= smallTable {
+		t.hints = new([hintCount]hint)
+	}
+	return t.hints != nil
+}
 
 // hinted gives a cell of the table that may be that of a position, or a nil leaf.
 func (t *Table) hinted(at ident.Position) (*leaf, int) {
@@ -49,11 +57,8 @@ func (t *Table) hintedLeaf(at ident.Position) *leaf {
 // memory three times in a row. Here each of those steps is done for all keys, so that their waits overlap.
 func (x *Index) Prefetch(count int, keyOf func(int) []byte) {
 	t := x.table
-	if count < 2 || t.len < smallTable {
+	if count < 2 || !t.takesHints() {
 		return
-	}
-	if t.hints == nil {
-		t.hints = new([hintCount]hint)
 	}
 	var hints [PrefetchKeys]*hint
 	var tags [PrefetchKeys]byte

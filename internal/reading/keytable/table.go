@@ -26,7 +26,7 @@ type Table struct {
 	nodes  []*node // never empty, and no node is
 	len    int
 	bytes  int // of the keys
-	// hints are nil until keys of a large table are prefetched.
+	// hints are nil until keys of a large table are looked up.
 	hints *[hintCount]hint
 }
 
@@ -77,6 +77,9 @@ func (t *Table) Get(key []byte, at ident.Position) *Entry {
 	n, l := t.seek(key)
 	leaf := t.nodes[n].leaves[l]
 	if i := leaf.find(byte(at), key); i >= 0 {
+		if t.takesHints() {
+			t.hints[at%hintCount] = hint{checkOf(at), uint16(n), uint16(l), uint8(i)}
+		}
 		return &leaf.cells[i]
 	}
 	return nil
