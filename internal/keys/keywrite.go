@@ -10,7 +10,7 @@ import (
 // WriteKey changes a key. It never blocks: done is called once, perhaps before it
 // returns, and must be quick. The errors are those of Produce, and wrong_topic_type,
 // condition_failed when a condition does not hold or a sum would leave 64 bits, and
-// key_not_found of a touch, all of which change nothing.
+// key_not_found of a touch, all of which change nothing. w.Number is not read once done was called.
 func (k *Keys) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
 	t, err := k.base.Lookup(w.Topic)
 	if err != nil {
@@ -20,8 +20,8 @@ func (k *Keys) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
 	k.writeKey(t, w, true, done)
 }
 
-// writeKey is WriteKey of a topic. keep has the value stay in memory.
-func (k *Keys) writeKey(t *topics.Topic, w leader.KeyWrite, keep bool, done func(KeyResult, error)) {
+// writeKey is WriteKey of a topic. With cached a value that is put stays in memory.
+func (k *Keys) writeKey(t *topics.Topic, w leader.KeyWrite, cached bool, done func(KeyResult, error)) {
 	info := t.Info()
 	err := w.Check(info.Type, &info.Settings)
 	if what := w.NeedsLevel2(info.Type); err == nil && what != "" {
@@ -32,13 +32,15 @@ func (k *Keys) writeKey(t *topics.Topic, w leader.KeyWrite, keep bool, done func
 		done(KeyResult{}, err)
 	case w.Change == leader.KeyTouch && info.Type == catalog.Cache:
 		k.touch(t, w, done)
-	default:
+	case cached && w.Change == leader.KeyPut && w.TTL == 0 && !w.KeepTTL: // only the leader knows when a value expires
+		key, value := w.Key, w.Value
 		t.Append(w.Append(k.base.Elapsed(), func(res leader.Result, err error) {
-			// What was written is often read next. Only the leader knows when a value expires.
-			if err == nil && keep && w.Change == leader.KeyPut && w.TTL == 0 && !w.KeepTTL && !res.Repeated {
-				k.values.put(valueOf(t, keyspace.PositionOf(w.Key), res.Version), &KeyValue{Value: w.Value, Written: res.AppendTime})
+			if err == nil && !res.Repeated { // what was written is often read next
+				k.values.put(valueOf(t, keyspace.PositionOf(key), res.Version), &KeyValue{Value: value, Written: res.AppendTime})
 			}
 			done(KeyResult{res.Version.String(), res.Sum}, err)
 		}))
+	default:
+		t.Append(w.Append(k.base.Elapsed(), func(res leader.Result, err error) { done(KeyResult{res.Version.String(), res.Sum}, err) }))
 	}
 }

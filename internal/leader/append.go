@@ -19,7 +19,7 @@ type Append struct {
 	// Span is that of its keys, once it is Located: no valid key range without any.
 	Span    keyspace.KeyRange
 	Located bool
-	// Write is a change of a key, of which the leader makes the batch.
+	// Write is a change of a key, of which the leader makes the batch. It is valid until Conclude.
 	Write *KeyWrite
 	Began quorum.Instant
 	Done  func(Result, error)
@@ -99,7 +99,7 @@ type Answer struct {
 // Conclude gives the memory of the append back, and what it is told; false if it was told
 // already.
 func (a *Answer) Conclude() (Result, error, bool) {
-	a.numbered.release()
+	defer a.numbered.release()
 	if a.told {
 		return Result{}, nil, false
 	}

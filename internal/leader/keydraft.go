@@ -7,6 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/reading/cache"
 	"github.com/quirelog/quire/internal/reading/counter"
 	"github.com/quirelog/quire/internal/reading/keytable"
+	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
@@ -20,7 +21,14 @@ type draft struct {
 	current keytable.Version
 }
 
-// draft makes the record of a change that is appended at a time of the log. version is that of its condition.
+// deltaMemory is that of the delta that was drafted last.
+type deltaMemory struct {
+	value   []byte
+	headers [1]record.Header
+}
+
+// draft makes the record of a change that is appended at a time of the log. version is that of its condition. The record is
+// valid until the next draft.
 func (r *Range) draft(w *KeyWrite, version keytable.Version, at ident.Timestamp) (d draft, err error) {
 	if r.keys.Counter.Index != nil {
 		d.record = batch.Record{Key: w.Key, Time: at}
@@ -95,8 +103,9 @@ func (r *Range) draftCount(d *draft, w *KeyWrite) (err error) {
 	if d.sum, d.refused = now.Plus(w.Delta); d.refused != nil {
 		return nil
 	}
-	rec.Kind, rec.Value = batch.Delta, counter.AppendNumber(nil, w.Delta)
-	rec.Headers, rec.Expiry = producers.SumHeaders(d.sum), w.expiry(rec.Time)
+	m := &r.keys.delta
+	m.value, m.headers[0] = counter.AppendNumber(m.value[:0], w.Delta), producers.SumHeader(m.headers[0].Value[:0], d.sum)
+	rec.Kind, rec.Value, rec.Headers, rec.Expiry = batch.Delta, m.value, m.headers[:], w.expiry(rec.Time)
 	if w.Change == KeyAdd && now.Found && (w.TTL == 0 || w.KeepTTL) {
 		rec.Expiry = now.Expiry
 	}

@@ -20,6 +20,7 @@ type KeyIndex struct {
 	Counter counter.State
 	Log     history.State
 	reader  batch.Reader
+	delta   deltaMemory
 	// open is the segment that has begun last.
 	open ident.SegmentID
 }

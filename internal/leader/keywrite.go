@@ -85,12 +85,17 @@ func (w *KeyWrite) NeedsLevel2(typ catalog.TopicType) string {
 	return ""
 }
 
-// Append is the append of a change that was checked.
+// Append is the append of a change that was checked. It has a copy of w and of its Number.
 func (w *KeyWrite) Append(began quorum.Instant, done func(Result, error)) Append {
 	at := keyspace.PositionOf(w.Key)
-	return Append{
-		Write: w, numbered: w.numbered(), Span: keyspace.KeyRange{First: at, Last: at}, Located: true, Records: 1, Began: began, Done: done,
+	a := Append{Span: keyspace.KeyRange{First: at, Last: at}, Located: true, Records: 1, Began: began, Done: done}
+	if w.Number == nil {
+		a.Write = new(*w)
+		return a
 	}
+	a.numbered = w.numbered(at)
+	a.Write = &a.numbered.write
+	return a
 }
 
 // expiry is that of a key which is written at a time, zero for none.

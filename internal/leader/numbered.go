@@ -17,6 +17,8 @@ import (
 type numbered struct {
 	fields  batch.Producer
 	records []producers.Record
+	// write is the memory of a change of a key.
+	write KeyWrite
 }
 
 // numberedMemory keeps the memory of batches that have been judged.
@@ -28,6 +30,7 @@ const numberedBytes = 16
 // release gives back the memory of a batch that has been judged.
 func (n *numbered) release() {
 	if n != nil {
+		n.write = KeyWrite{}
 		numberedMemory.Put(n)
 	}
 }
@@ -59,14 +62,12 @@ func NumberOf(id [16]byte, session, sequence, floor uint64) *batch.Producer {
 	return &batch.Producer{ID: id, Session: session, First: sequence, Floor: floor, Prev: floor, KeyRange: keyspace.Full()}
 }
 
-// numbered is what the range has to know of a write to recognize it, nil if it has no number.
-func (w *KeyWrite) numbered() *numbered {
-	if w.Number == nil {
-		return nil
-	}
+// numbered is what the range has to know to recognize a write that has a number, with a copy of the write.
+func (w *KeyWrite) numbered(at ident.Position) *numbered {
 	n := numberedMemory.Get().(*numbered)
-	n.fields = *w.Number
-	n.records = append(n.records[:0], producers.Record{Sequence: w.Number.First, Position: keyspace.PositionOf(w.Key)})
+	n.fields, n.write = *w.Number, *w
+	n.write.Number = &n.fields
+	n.records = append(n.records[:0], producers.Record{Sequence: w.Number.First, Position: at})
 	return n
 }
 

@@ -90,8 +90,9 @@ func (r *Range) answerEarly() {
 		}
 		if p.a.Done != nil && !p.a.told {
 			early := *p
-			early.a.numbered = nil // the range may need it yet
-			r.settle(&early, p.err)
+			// The range may need the memory of the append yet, so what rests on that is decided now.
+			early.a.numbered, early.a.Write, early.a.Doubtful = nil, nil, false
+			r.settle(&early, p.a.truly(p.err))
 			p.a.told = true
 		}
 	}

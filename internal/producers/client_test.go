@@ -8,6 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keyspace"
+	"github.com/quirelog/quire/record"
 )
 
 // client is a producer that keeps to the rules.
@@ -132,7 +133,7 @@ func (c *client) send(t *rapid.T, keyRange keyspace.KeyRange, i, n int) packet {
 		p.records = append(p.records, s.Record)
 		r := batch.Record{Key: s.key, Sequence: s.Sequence}
 		if s.Sum != 0 {
-			r.Kind, r.Headers = batch.Delta, SumHeaders(s.Sum)
+			r.Kind, r.Headers = batch.Delta, []record.Header{SumHeader(nil, s.Sum)}
 		}
 		if err := b.Add(&r); err != nil {
 			t.Fatal(err)

@@ -40,12 +40,12 @@ type Record struct {
 // compacted.
 const sumHeader = "sum"
 
-// SumHeaders gives the headers of a delta with which a counter is sum.
-func SumHeaders(sum int64) []record.Header {
-	return []record.Header{{Key: sumHeader, Value: strconv.AppendInt(nil, sum, 10)}}
+// SumHeader gives the header of a delta with which a counter is sum. Its value is appended to room.
+func SumHeader(room []byte, sum int64) record.Header {
+	return record.Header{Key: sumHeader, Value: strconv.AppendInt(room, sum, 10)}
 }
 
-// sumOf reads what SumHeaders made.
+// sumOf reads what SumHeader made.
 func sumOf(v *batch.View) int64 {
 	for key, value := range v.Headers() {
 		if string(key) == sumHeader {

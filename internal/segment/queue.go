@@ -66,12 +66,16 @@ func (s *Store) Room(bytes int) error {
 
 // submit hands an op to the writer. It never blocks.
 func (s *Store) submit(o op) error {
-	o.at = time.Now()
 	q := &s.queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed != nil {
 		return q.closed
+	}
+	if n := len(q.ops); n > 0 && q.leaders > 0 {
+		o.at = q.ops[n-1].at // they are handed in together
+	} else {
+		o.at = time.Now()
 	}
 	q.ops = append(q.ops, o)
 	q.bytes += int64(len(o.batch))

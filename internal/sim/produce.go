@@ -154,7 +154,7 @@ func (p *part) forward(to ident.StoreID, a leader.Append) {
 		n.Soon(leader.Retry, func() { answered(leader.Result{}, leader.ErrNoLeader) }) // there is no connection
 		return
 	}
-	raw, write := bytes.Clone(a.Batch), a.Write
+	raw, write := bytes.Clone(a.Batch), sent(a.Write)
 	n.Call(o.Machine, func(answer func(func())) {
 		o.serve(p.id, raw, write, func(res leader.Result, err error) {
 			answer(func() { answered(res, err) })
@@ -163,6 +163,17 @@ func (p *part) forward(to ident.StoreID, a leader.Append) {
 	n.Soon(s.Between(time.Second, leader.Patience+time.Second), func() {
 		answered(leader.Result{}, status.New(status.Unknown, "the connection is broken"))
 	})
+}
+
+// sent is a change as a message has it, which may outlive its append.
+func sent(w *leader.KeyWrite) *leader.KeyWrite {
+	if w == nil {
+		return nil
+	}
+	if w = new(*w); w.Number != nil {
+		w.Number = new(*w.Number)
+	}
+	return w
 }
 
 // serve appends for another node.

@@ -2,6 +2,7 @@ package native
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/quirelog/quire/internal/batch"
@@ -25,27 +26,55 @@ func (c *conn) writeKey(f wire.Frame, held int64) error {
 		c.produces.release(held)
 		return err
 	}
-	id := f.ID
-	w, err := keyWrite(m, f.Payload)
+	k := newKeyChange(c, f.ID, held)
+	w, err := keyWrite(m, f.Payload, &k.number)
 	if err == nil {
 		err = c.admitWrite(useOf(w.Change == leader.KeyDelete))
 	}
+	c.srv.producing.Add(1)
 	if err != nil {
-		c.produces.release(held)
-		c.fail(wire.TypeWriteKeyRequest, id, err)
+		k.done(keys.KeyResult{}, err)
 		return nil
 	}
-	c.srv.producing.Add(1)
-	c.broker.WriteKey(w, func(res keys.KeyResult, err error) {
-		alone := c.srv.producing.Add(-1) == 0
-		c.produces.release(held)
-		if err != nil {
-			c.fail(wire.TypeWriteKeyRequest, id, err)
-			return
-		}
-		c.acknowledge(wire.TypeWriteKeyRequest, id, &quirev1.WriteKeyResponse{Version: res.Version, Sum: res.Sum}, alone)
-	})
+	c.broker.WriteKey(w, k.done)
 	return nil
+}
+
+// keyChange is a change of a key that has no answer yet. Its memory is used again.
+type keyChange struct {
+	c        *conn
+	id       uint64
+	held     int64
+	number   batch.Producer
+	response quirev1.WriteKeyResponse
+	// done is answer, bound once.
+	done func(keys.KeyResult, error)
+}
+
+var spareKeyChanges sync.Pool
+
+func newKeyChange(c *conn, id uint64, held int64) *keyChange {
+	k, _ := spareKeyChanges.Get().(*keyChange)
+	if k == nil {
+		k = new(keyChange)
+		k.done = k.answer
+	}
+	k.c, k.id, k.held = c, id, held
+	return k
+}
+
+func (k *keyChange) answer(res keys.KeyResult, err error) {
+	c := k.c
+	alone := c.srv.producing.Add(-1) == 0
+	c.produces.release(k.held)
+	if err != nil {
+		c.fail(wire.TypeWriteKeyRequest, k.id, err)
+	} else {
+		k.response.Version, k.response.Sum = res.Version, res.Sum
+		c.acknowledge(wire.TypeWriteKeyRequest, k.id, &k.response, alone)
+	}
+	k.c = nil
+	spareKeyChanges.Put(k)
 }
 
 // changeMemory is that of the request which a connection has read last.
@@ -65,7 +94,8 @@ func (c *changeMemory) read(f wire.Frame) (*quirev1.WriteKeyRequest, error) {
 	return &c.request, err
 }
 
-func keyWrite(m *quirev1.WriteKeyRequest, value []byte) (leader.KeyWrite, error) {
+// keyWrite is what a request asks for. number is the memory for its own.
+func keyWrite(m *quirev1.WriteKeyRequest, value []byte, number *batch.Producer) (leader.KeyWrite, error) {
 	w := leader.KeyWrite{
 		Topic: m.Topic, Key: keyOf(m.Key), Value: value, TTL: time.Duration(min(m.TtlUs, maxTTL)) * time.Microsecond,
 		KeepTTL: m.KeepTtl, IfAbsent: m.IfAbsent, IfVersion: m.IfVersion, Delta: m.Delta,
@@ -86,7 +116,8 @@ func keyWrite(m *quirev1.WriteKeyRequest, value []byte) (leader.KeyWrite, error)
 		if err != nil {
 			return w, err
 		}
-		w.Number = leader.NumberOf(id, n.Session, n.Sequence, n.Floor)
+		*number = *leader.NumberOf(id, n.Session, n.Sequence, n.Floor)
+		w.Number = number
 	}
 	return w, nil
 }
