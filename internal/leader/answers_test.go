@@ -6,7 +6,9 @@ import (
 
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/producers"
 	"github.com/quirelog/quire/internal/quorum"
+	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -140,5 +142,33 @@ func TestWhatTheDiskRefusedIsNoValueOfItsKey(t *testing.T) {
 		if code := status.CodeOf(answers[0].Err); fate == quorum.Refused && code != status.DiskFull || fate == quorum.Committed && code != "" {
 			t.Errorf("fate %v: %v", fate, answers[0].Err)
 		}
+	}
+}
+
+// The memory of a change is used again: that of its caller at once, its own when the log is done with it.
+func TestAnEarlyAnswerOutlivesItsChange(t *testing.T) {
+	r, w := serve(t, catalog.Cache)
+	w.topic.Settings.Ack = catalog.AckPrimary
+	for n, version := range []string{"", keytable.Version{Epoch: 1, Offset: 99}.String()} {
+		number := NumberOf(producers.DrawnID([16]byte{}), 1, uint64(n+1), 0)
+		change := KeyWrite{Key: []byte("k"), IfVersion: version, Number: number}
+		a := change.Append(w.Elapsed(), func(Result, error) {})
+		change, *number, a.Doubtful = KeyWrite{}, batch.Producer{}, true
+		if err := r.Append(a); err != nil {
+			t.Fatal(err)
+		}
+	}
+	early := r.Answers()
+	for _, late := range w.settle(r, quorum.Committed) {
+		if _, err, due := late.Conclude(); due {
+			t.Errorf("a change is answered twice, with %v", err)
+		}
+	}
+	if len(early) != 2 {
+		t.Fatalf("%d early answers", len(early))
+	}
+	_, made, _ := early[0].Conclude()
+	if _, refused, _ := early[1].Conclude(); made != nil || status.CodeOf(refused) != status.ConditionFailed {
+		t.Errorf("the changes are told %v and %v", made, refused)
 	}
 }

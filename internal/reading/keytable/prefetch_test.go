@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// Keys move after they were prefetched: by splits, by sweeps, and into copies of their leaves.
+// Keys move after they were prefetched or read: by splits, by sweeps, and into copies of their leaves.
 func TestAnOldHintMisleadsNobody(t *testing.T) {
 	x, model, draw := &Index{table: NewTable()}, map[string]int64{}, rand.New(rand.NewPCG(1, 1))
 	key := func(int) []byte { return fmt.Append(nil, draw.IntN(2*smallTable)) }
@@ -32,12 +32,12 @@ func TestAnOldHintMisleadsNobody(t *testing.T) {
 		for table, want := range map[*Table]map[string]int64{x.table: model, clone: before} {
 			for i := range 2 * smallTable {
 				k := fmt.Append(nil, i)
+				if l, _ := table.hinted(keyspace.PositionOf(k)); l != nil {
+					hinted++
+				}
 				n, has := want[string(k)]
 				if e := table.Get(k, keyspace.PositionOf(k)); has != (e != nil) || has && e.Number != n {
 					t.Fatalf("key %s has %v, want %d", k, e, n)
-				}
-				if l, _ := table.hinted(keyspace.PositionOf(k)); l != nil {
-					hinted++
 				}
 			}
 		}
