@@ -80,7 +80,7 @@ type producer struct {
 	entries []entry
 }
 
-// entry is a producer's state for the positions of a key range.
+// entry is a producer's state for the positions of a key range. Its set is changed in place, so a copy is made with in.
 type entry struct {
 	keyRange keyspace.KeyRange
 	floor    uint64
@@ -90,6 +90,12 @@ type entry struct {
 	// no more.
 	top  uint64
 	next Place
+}
+
+// in gives an entry of its own that says the same of a key range.
+func (e entry) in(keyRange keyspace.KeyRange) entry {
+	e.keyRange, e.set = keyRange, slices.Clone(e.set)
+	return e
 }
 
 // New is the state of a range without history.
@@ -163,16 +169,18 @@ func cut(entries []entry, h *batch.Producer) []entry {
 	pieces := make([]entry, 0, len(entries))
 	for _, e := range entries {
 		part, some := e.keyRange.Intersect(h.KeyRange)
-		if !some || part == e.keyRange {
-			pieces = append(pieces, e)
+		if !some {
+			pieces = append(pieces, e) // h changes nothing of it
+			continue
+		}
+		if part == e.keyRange {
+			pieces = append(pieces, e.in(part))
 			continue
 		}
 		keyRanges := append(e.keyRange.Without(part), part)
 		slices.SortFunc(keyRanges, func(a, b keyspace.KeyRange) int { return cmp.Compare(a.First, b.First) })
 		for _, b := range keyRanges {
-			piece := e
-			piece.keyRange = b
-			pieces = append(pieces, piece)
+			pieces = append(pieces, e.in(b))
 		}
 	}
 	return pieces
@@ -201,14 +209,16 @@ func (e *entry) raise(floor uint64) {
 	}
 }
 
+// keptSet is the most memory of a set that is used for the next one.
+const keptSet = 64
+
 // put makes runs above the floor the set.
 func (e *entry) put(runs []run) {
-	e.set = nil
-	e.top, e.next = e.floor, Place{}
-	if len(runs) > 0 {
-		e.set = appendRuns(make([]byte, 0, 8*len(runs)), e.floor, Place{}, runs)
-		e.mark(runs)
+	if cap(e.set) > keptSet {
+		e.set = nil
 	}
+	e.set, e.top, e.next = appendRuns(e.set[:0], e.floor, Place{}, runs), e.floor, Place{}
+	e.mark(runs)
 }
 
 // mark notes what comes behind the runs of the set.
@@ -225,8 +235,7 @@ func (e *entry) add(runs []run) {
 		e.put(union(e.runs(), runs))
 		return
 	}
-	var room [firstRunBytes + runBytes]byte
-	e.set = slices.Concat(e.set, appendRuns(room[:0], e.top, e.next, runs))
+	e.set = appendRuns(e.set, e.top, e.next, runs)
 	e.mark(runs)
 }
 

@@ -36,8 +36,7 @@ func (s *State) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*State, err
 		var entries []entry
 		for _, e := range p.entries {
 			if both, some := e.keyRange.Intersect(keyRange); some {
-				e.keyRange = both
-				entries = append(entries, e)
+				entries = append(entries, e.in(both))
 			}
 		}
 		c.put(producerID, &producer{p.session, p.last, entries})
@@ -83,6 +82,8 @@ func (s *State) merge(id batch.ProducerID, lower, upper *State, now ident.Timest
 	if l == nil && u == nil {
 		return
 	}
-	p.entries = slices.Concat(lower.session(l, p.session), upper.session(u, p.session))
+	for _, e := range slices.Concat(lower.session(l, p.session), upper.session(u, p.session)) {
+		p.entries = append(p.entries, e.in(e.keyRange))
+	}
 	s.put(id, &p)
 }

@@ -150,3 +150,18 @@ func TestReshapingElsewhereIsAnError(t *testing.T) {
 		t.Error("merged in the wrong order")
 	}
 }
+
+func TestAFloorInOnePartLeavesTheSetOfAnother(t *testing.T) {
+	l := newLog(t, New(1, keyspace.Full()))
+	l.want("append", header(1, 0, 0), append(lows(1), highs(2)...))
+	l.want("append", in(low, header(3, 2, 2)), lows(3))
+	l.want("duplicate [r1/1]", in(high, header(2, 0, 0)), highs(2))
+}
+
+func TestAMergedStateSharesNothingWithItsParents(t *testing.T) {
+	a, b := newLog(t, New(1, keyspace.Full())).split()
+	a.want("append", in(low, header(1, 0, 0)), lows(1))
+	m := merged(a, b)
+	a.want("append", in(low, header(2, 1, 1)), lows(2))
+	m.want("duplicate [r2/0]", in(low, header(1, 0, 0)), lows(1))
+}

@@ -2,6 +2,7 @@ package producers
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/varint"
@@ -120,7 +121,7 @@ func (b set) parse(floor uint64, bits uint) ([]run, bool) {
 	}
 }
 
-// above is the set above a higher floor, below its last sequence. The coding of
+// above is the set above a higher floor, below its last sequence, in the same memory. The coding of
 // all runs but the first stays.
 func (b set) above(floor, higher uint64) set {
 	for w := (walk{in: varint.Scanner{Rest: b}, bits: runBits, floor: floor}); ; {
@@ -132,8 +133,8 @@ func (b set) above(floor, higher uint64) set {
 			if first.first <= higher {
 				first = first.from(higher + 1)
 			}
-			rest := w.in.Rest
-			return append(appendRuns(make([]byte, 0, firstRunBytes+runBytes+len(rest)), higher, Place{}, []run{first}), rest...)
+			var room [firstRunBytes + runBytes]byte
+			return slices.Replace(b, 0, len(b)-len(w.in.Rest), appendRuns(room[:0], higher, Place{}, []run{first})...)
 		}
 	}
 }
