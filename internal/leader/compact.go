@@ -178,7 +178,7 @@ func (c *Compaction) Next() (Step, error) {
 	if c.Interrupted() {
 		return Step{}, ErrInterrupted
 	}
-	if c.at < c.from.End {
+	if c.at < c.from.End && c.needsMore() {
 		return Step{Do: Copy, Range: c.from.Range, Base: c.from.Base, From: c.at, To: c.from.End}, nil
 	}
 	if _, tail, _ := r.log.Committed(); tail.End < c.until {
@@ -214,6 +214,14 @@ func (c *Compaction) Next() (Step, error) {
 	}
 	c.from, c.at, c.held = e, e.Base, false
 	return Step{Do: Copy, Range: e.Range, Base: e.Base, From: e.Base, To: e.End}, nil
+}
+
+// needsMore says whether a key still stands in the segment that is emptied. If none does, the rest of it is not read: all that
+// counters need of a segment is often at its beginning.
+func (c *Compaction) needsMore() bool {
+	return slices.ContainsFunc(c.r.keys.Extents(), func(e keytable.Extent) bool {
+		return e.Range == c.from.Range && e.Base == c.from.Base && e.Keys > 0
+	})
 }
 
 // Trimmed says what became of a Trim.

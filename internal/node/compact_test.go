@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/catalog"
@@ -258,6 +260,32 @@ func TestTheLogOfASplitRangeGoesWhenNobodyNeedsIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	checkAll(t, open(t, fs), "c", "after a restart", all)
+}
+
+// All that counters need of a segment is the place of their first deltas.
+func TestACompactionReadsNoFurtherThanTheLastKeyItNeeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		metrics := prometheus.NewRegistry()
+		b := open(t, vfs.NewMem(), func(c *node.Config) { c.Registry = metrics })
+		createKeyed(t, b, "n", catalog.Counter)
+		key := bytes.Repeat([]byte("k"), 1000)
+		for range 2000 {
+			if _, err := write(b, leader.KeyWrite{Topic: "n", Key: key, Change: leader.KeyAdd, Delta: 1}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		whole := bytesOf(t, b, "n")
+		if err := b.CompactTopic(t.Context(), "n"); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "a compacted counter", func() bool { return bytesOf(t, b, "n") < whole/100 })
+		if read := counted(t, metrics, "quire_compaction_bytes_total"); read > int(whole/4) {
+			t.Errorf("%d bytes of %d were read", read, whole)
+		}
+		if v, err := b.ReadKey(t.Context(), keys.KeyRead{Topic: "n", Key: key, Sum: true}); err != nil || v.Sum != 2000 {
+			t.Errorf("the sum is %d, %v", v.Sum, err)
+		}
+	})
 }
 
 func TestACompactionByCommandLeavesWhatIsNeeded(t *testing.T) {

@@ -224,16 +224,22 @@ func TestAHistoryIsReadWithoutTheRest(t *testing.T) {
 // scanned is how many bytes readers went through.
 func scanned(t testing.TB, r *prometheus.Registry) int {
 	t.Helper()
+	return counted(t, r, "quire_fetch_scanned_bytes_total")
+}
+
+// counted is the value of a metric.
+func counted(t testing.TB, r *prometheus.Registry, name string) int {
+	t.Helper()
 	families, err := r.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, f := range families {
-		if f.GetName() == "quire_fetch_scanned_bytes_total" {
+		if f.GetName() == name {
 			return int(f.Metric[0].Counter.GetValue())
 		}
 	}
-	t.Fatal("no bytes are counted")
+	t.Fatal("there is no metric", name)
 	return 0
 }
 
