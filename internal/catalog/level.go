@@ -9,7 +9,7 @@ import (
 // the first release. Each node says its level in an attribute, which a node of level 1 takes
 // like any other. What a lower level cannot read, or would pass over, is neither stored nor
 // sent before all nodes have said that they know it.
-const Level = 3
+const Level = 4
 
 // levelAttribute begins with what users' names may not begin with.
 const levelAttribute = reserved + ".level"
