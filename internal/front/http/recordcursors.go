@@ -1,0 +1,35 @@
+package httpfront
+
+import (
+	"github.com/quirelog/quire/internal/batch"
+	"github.com/quirelog/quire/internal/jsonl"
+	"github.com/quirelog/quire/internal/reading/keytable"
+	"github.com/quirelog/quire/internal/stream"
+)
+
+// recordCursorsParameter in the Accept header of a read asks for a cursor in each record. It is a parameter of the
+// media type because older brokers ignore those, while they reject an unknown query parameter.
+const recordCursorsParameter = "cursors=each"
+
+// deliveryWithCursors writes a delivery and adds to each record the cursor that resumes after it. It follows the rule
+// for event IDs: if cursors are longer than maxEventID, only the last record has one.
+func (l *lines) deliveryWithCursors(d *stream.Delivery) error {
+	if d.Gap != nil {
+		l.gap(d.Gap)
+	}
+	position := events{lines: l}
+	position.begin(d)
+	return d.Each(&l.reader, func(v *batch.View, entry int) error {
+		rec, version := v.Shared(), ""
+		if l.versions {
+			version = keytable.VersionOf(l.reader.Header(), v).String()
+		}
+		l.buf = jsonl.AppendRecord(l.buf, &rec, version)
+		if cursor := position.passed(v, entry); cursor != "" {
+			l.buf = append(l.buf[:len(l.buf)-1], `,"cursor":`...)
+			l.buf = append(jsonl.AppendString(l.buf, cursor), '}')
+		}
+		l.next()
+		return l.err
+	})
+}
