@@ -5,38 +5,42 @@ import (
 	"compress/gzip"
 	"errors"
 	"io"
-	"strings"
 
 	"github.com/klauspost/compress/zstd"
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/htmlindex"
-	"golang.org/x/text/encoding/unicode"
 
+	"github.com/quirelog/quire/internal/jsonl"
 	"github.com/quirelog/quire/status"
 )
 
-// decoder gives an input as UTF-8, unpacked and without a byte order mark. What an input is, its first
-// bytes tell, or --encoding.
+// decoder is a reader that decompresses its input and converts it to UTF-8. It detects the format on the
+// first Read.
 type decoder struct {
 	in io.Reader
-	// plain is how text is written that has no byte order mark; nil is UTF-8.
+	// plain is the encoding of text without a byte order mark; nil is UTF-8.
 	plain encoding.Encoding
-	// out gives the text, once the first bytes were seen.
-	out io.Reader
+	out   io.Reader
 }
 
 func (d *decoder) Read(p []byte) (int, error) {
 	if d.out == nil {
 		text, err := unpack(d.in)
-		if err == nil {
-			text, err = decode(text, d.plain)
-		}
 		if err != nil {
 			return 0, err
 		}
-		d.out = text
+		d.out = jsonl.NewTextReader(text, d.plain)
 	}
-	return d.out.Read(p)
+	n, err := d.out.Read(p)
+	var bad *jsonl.EncodingError
+	switch {
+	case !errors.As(err, &bad):
+		return n, err
+	case bad.Guess != "":
+		return n, withHint(status.New(status.InvalidArgument, "line 1: %w", err),
+			"say --encoding %s, or --encoding %s for bytes as they are", bad.Guess, asTheyAre)
+	}
+	return n, withHint(status.New(status.InvalidArgument, "%w", err), "export the file again as UTF-8")
 }
 
 // asTheyAre is the --encoding of an input whose bytes are taken as they are.
@@ -60,35 +64,11 @@ func decoded(in io.Reader, name string) (io.Reader, error) {
 
 // Signatures with which files begin.
 const (
-	gzipped    = "\x1f\x8b"
-	zstandard  = "\x28\xb5\x2f\xfd"
-	zipped     = "PK\x03\x04"
-	oldOffice  = "\xd0\xcf\x11\xe0"
-	markUTF8   = "\xef\xbb\xbf"
-	markLittle = "\xff\xfe"
-	markBig    = "\xfe\xff"
+	gzipped   = "\x1f\x8b"
+	zstandard = "\x28\xb5\x2f\xfd"
+	zipped    = "PK\x03\x04"
+	oldOffice = "\xd0\xcf\x11\xe0"
 )
-
-// signature is the one of those given with which r begins, or empty. It waits for no more of the input
-// than it needs, since that may be a pipe in which the first line stands alone.
-func signature(r *bufio.Reader, known ...string) (string, error) {
-	for n := 1; ; n++ {
-		begin, err := r.Peek(n)
-		if err != nil && !errors.Is(err, io.EOF) {
-			return "", err
-		}
-		more := false
-		for _, s := range known {
-			if string(begin) == s {
-				return s, nil
-			}
-			more = more || len(begin) == n && strings.HasPrefix(s, string(begin))
-		}
-		if !more {
-			return "", nil
-		}
-	}
-}
 
 // headSize is what is read to see the first bytes. Who reads more at once afterwards gets it without a copy.
 const headSize = 4 << 10
@@ -96,7 +76,7 @@ const headSize = 4 << 10
 // unpack takes the compression off.
 func unpack(in io.Reader) (io.Reader, error) {
 	r := bufio.NewReaderSize(in, headSize)
-	found, err := signature(r, gzipped, zstandard, zipped, oldOffice)
+	found, err := jsonl.PeekPrefix(r, gzipped, zstandard, zipped, oldOffice)
 	if err != nil {
 		return nil, err
 	}
@@ -135,46 +115,4 @@ func (u *unpacked) Read(p []byte) (int, error) {
 func damaged(err error) error {
 	return withHint(status.New(status.InvalidArgument, "the compressed input is damaged or cut off: %w", err),
 		"make or copy the file again")
-}
-
-// decode takes the byte order mark off, and makes UTF-8 of what is written otherwise. A mark goes before
-// what --encoding says.
-func decode(in io.Reader, plain encoding.Encoding) (io.Reader, error) {
-	r := bufio.NewReaderSize(in, headSize)
-	mark, err := signature(r, markUTF8, markLittle, markBig)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := r.Discard(len(mark)); err != nil {
-		return nil, err
-	}
-	switch mark {
-	case markUTF8:
-		return r, nil
-	case markLittle:
-		plain = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
-	case markBig:
-		plain = unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
-	}
-	if plain == nil {
-		return r, unmarked(r)
-	}
-	if plain == unicode.UTF8 {
-		return r, nil
-	}
-	return plain.NewDecoder().Reader(r), nil
-}
-
-// unmarked refuses what looks like UTF-16 without a byte order mark: every other byte is zero.
-func unmarked(r *bufio.Reader) error {
-	begin, _ := r.Peek(min(r.Buffered(), 4))
-	if len(begin) < 4 || (begin[0] == 0) == (begin[1] == 0) || (begin[0] == 0) != (begin[2] == 0) || (begin[1] == 0) != (begin[3] == 0) {
-		return nil
-	}
-	name := "utf-16le"
-	if begin[0] == 0 {
-		name = "utf-16be"
-	}
-	return withHint(status.New(status.InvalidArgument, "line 1: the input looks like UTF-16 without a byte order mark"),
-		"say --encoding %s, or --encoding %s for bytes as they are", name, asTheyAre)
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"time"
 	"unicode/utf8"
+
+	"github.com/quirelog/quire/internal/jsonl"
 )
 
 // remarks are what a person should know of an input that is taken all the same. Each kind is told once,
@@ -14,7 +16,7 @@ type remarks struct {
 	text string
 	// binary: the records are no text, and not looked at.
 	binary bool
-	order  dateOrder
+	order  jsonl.DateOrder
 }
 
 type remarkKind uint8

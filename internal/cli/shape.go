@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/quirelog/quire/internal/jsonl"
 	"github.com/quirelog/quire/record"
 )
 
@@ -18,7 +19,7 @@ type shape struct {
 	key []byte
 	// These are the fields that have the parts of a record, by name, or in a CSV by number as well.
 	keyField, valueField, idField, timeField string
-	dates                                    dateOrder
+	dates                                    jsonl.DateOrder
 	// comma is what stands between the fields of a CSV; 0 is to be found out.
 	comma byte
 	// header is the line of a CSV that names the fields, 0 if none does; nil is to be found out.
@@ -47,7 +48,7 @@ func (s *shape) check() error {
 		return usage("lines have no fields: --key-field and the like are for --format csv and jsonl")
 	case s.format != "csv" && (s.comma != 0 || s.header != nil):
 		return usage("--delimiter and --header-line are for --format csv")
-	case s.dates != "" && s.dates != dayFirst && s.dates != monthFirst:
+	case s.dates != "" && s.dates != jsonl.DayFirst && s.dates != jsonl.MonthFirst:
 		return usage("--date-order %q is neither dmy nor mdy", s.dates)
 	case s.headless() && s.byName():
 		return usage("with --header-line 0 the fields have no names: give their numbers, from 1")

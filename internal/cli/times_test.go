@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/jsonl"
 	"github.com/quirelog/quire/status"
 )
 
@@ -36,8 +37,8 @@ func TestTimesAreReadAsTheyAreTyped(t *testing.T) {
 }
 
 func TestADateWithoutItsYearFirstNeedsItsOrder(t *testing.T) {
-	for text, order := range map[string]dateOrder{
-		"24.12.2026": dayFirst, "24/12/2026 00:00": dayFirst, "24-12-2026": dayFirst, "12/24/2026": monthFirst, "12/24/2026 12:00 AM": monthFirst,
+	for text, order := range map[string]jsonl.DateOrder{
+		"24.12.2026": jsonl.DayFirst, "24/12/2026 00:00": jsonl.DayFirst, "24-12-2026": jsonl.DayFirst, "12/24/2026": jsonl.MonthFirst, "12/24/2026 12:00 AM": jsonl.MonthFirst,
 	} {
 		if got, _, err := readTime(text, order); err != nil || !got.Equal(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC)) {
 			t.Errorf("%s %s: %s, %v", text, order, got, err)
