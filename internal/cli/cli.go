@@ -26,6 +26,8 @@ type app struct {
 	stdout  io.Writer
 	stderr  io.Writer
 	environ []string
+	// terminal reports whether stdout is a terminal.
+	terminal bool
 
 	addr string
 	// fromEnvironment is what QUIRE_ADDR has.
@@ -44,7 +46,7 @@ func Main(
 	// error of the write, so that the command can end in its own way.
 	signal.Ignore(syscall.SIGPIPE)
 
-	a := &app{stdin: stdin, stdout: &answer{stdout}, stderr: stderr, environ: environ}
+	a := &app{stdin: stdin, stdout: &answer{escapeIfTerminal(stdout)}, stderr: stderr, environ: environ, terminal: isTerminal(stdout)}
 	root := a.root()
 	root.SetArgs(numbersLast(root, args))
 	root.SetIn(stdin)

@@ -85,7 +85,7 @@ func (a *app) tell(err error) int {
 	if !told {
 		code := " (" + string(coded.Code) + ")"
 		message := strings.TrimSuffix(oneLine(err.Error()), code)
-		fmt.Fprintf(a.stderr, "quire: %s%s\nhint: %s\n", message, code, hint)
+		fmt.Fprintf(a.stderr, "quire: %s%s\nhint: %s\n", message, code, oneLine(hint))
 	}
 	return exit
 }
@@ -95,13 +95,6 @@ func firstLine(s string) string {
 	return line
 }
 
-// oneLine keeps a message that quotes foreign bytes to the one line that
-// scripts expect.
-func oneLine(s string) string {
-	return strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f {
-			return ' '
-		}
-		return r
-	}, s)
-}
+// oneLine formats a message as the single line that scripts expect. Newlines, which separate joined
+// errors, become spaces, and the rest is escaped with [printable].
+func oneLine(s string) string { return printable(strings.ReplaceAll(s, "\n", " ")) }

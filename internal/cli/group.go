@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -48,7 +47,7 @@ func (a *app) readersCommand(what string, list func(*client.Client, context.Cont
 				if a.json {
 					err = a.printJSON(map[string]any{"name": name})
 				} else {
-					_, err = fmt.Fprintln(a.stdout, name)
+					_, err = fmt.Fprintln(a.stdout, printable(name))
 				}
 				if err != nil {
 					return err
@@ -99,13 +98,15 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 			if a.json {
 				return a.printJSON(groupOf(&info))
 			}
-			out := tabwriter.NewWriter(a.stdout, 0, 0, 2, ' ', 0)
-			_, _ = fmt.Fprintln(out, "MEMBER\tPARTS\tLAG\tSECONDS")
-			for _, m := range info.Members {
-				_, _ = fmt.Fprintf(out, "%s\t%d\t%d\t%.1f\n", nameOf(&m), m.Parts, m.Lag.Records, secondsSince(m.Lag.Oldest))
+			var rows [][]string
+			row := func(name, parts string, records uint64, oldest time.Time) {
+				rows = append(rows, []string{name, parts, number(records), fmt.Sprintf("%.1f", secondsSince(oldest))})
 			}
-			_, _ = fmt.Fprintf(out, "all\t\t%d\t%.1f\n", info.Lag.Records, secondsSince(info.Lag.Oldest))
-			return out.Flush()
+			for _, m := range info.Members {
+				row(nameOf(&m), fmt.Sprint(m.Parts), m.Lag.Records, m.Lag.Oldest)
+			}
+			row("all", "", info.Lag.Records, info.Lag.Oldest)
+			return a.table("MEMBER PARTS LAG SECONDS", rows)
 		})
 	})
 	return cmd

@@ -22,6 +22,8 @@ type printer struct {
 	// versions: the records are of one key, and their versions are printed.
 	versions bool
 	stderr   io.Writer
+	// appendData is [app.appendData].
+	appendData func(line, data []byte) []byte
 	// reader is who takes what a member of a group prints.
 	reader pipeReader
 	// stop ends the reading: nobody takes what it would print.
@@ -39,7 +41,7 @@ const soon = 10 * time.Millisecond
 func (a *app) newPrinter(f consumeFlags, stop func()) *printer {
 	return &printer{
 		json: a.json, keys: f.format == "kv", follow: f.follow, versions: a.json && f.key != nil,
-		stderr: a.stderr, stop: stop, out: bufio.NewWriterSize(a.stdout, 64<<10),
+		stderr: a.stderr, appendData: a.appendData, stop: stop, out: bufio.NewWriterSize(a.stdout, 64<<10),
 	}
 }
 
@@ -52,9 +54,9 @@ func (p *printer) record(rec record.Record, version string) error {
 	case p.json:
 		p.line = recordJSON(p.line, rec, version)
 	case p.keys:
-		p.line = append(append(append(p.line, rec.Key...), '\t'), rec.Value...)
+		p.line = p.appendData(append(p.appendData(p.line, rec.Key), '\t'), rec.Value)
 	default:
-		p.line = append(p.line, rec.Value...)
+		p.line = p.appendData(p.line, rec.Value)
 	}
 	return p.write(append(p.line, '\n'))
 }

@@ -28,7 +28,7 @@ func newServeLog(out io.Writer, cfg *serveConfig) *serveLog {
 	var handler slog.Handler = slog.NewTextHandler(out, &options)
 	if cfg.logJSON {
 		options.ReplaceAttr = asText
-		handler = slog.NewJSONHandler(out, &options)
+		handler = slog.NewJSONHandler(escapeIfTerminal(out), &options)
 	}
 	return &serveLog{out: out, json: cfg.logJSON, log: slog.New(handler).With("node", cfg.node)}
 }
@@ -47,7 +47,7 @@ func asText(_ []string, a slog.Attr) slog.Attr {
 
 // said is a line of JSON that is wanted at every level.
 func (l *serveLog) said(level slog.Level, message string, attrs ...any) {
-	log := slog.New(slog.NewJSONHandler(l.out, &slog.HandlerOptions{Level: level, ReplaceAttr: asText}))
+	log := slog.New(slog.NewJSONHandler(escapeIfTerminal(l.out), &slog.HandlerOptions{Level: level, ReplaceAttr: asText}))
 	log.Log(context.Background(), level, message, attrs...)
 }
 
