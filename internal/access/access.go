@@ -129,6 +129,8 @@ type Who struct {
 	Name, Tenant string
 	// Admin may do everything, and Monitor see how the cluster is.
 	Admin, Monitor bool
+	// Backup may take backups of the whole cluster.
+	Backup bool
 	// grants are the rules, each with where it comes from.
 	grants []grant
 }
@@ -157,7 +159,7 @@ func (w *Who) allow(r Rule, role string) {
 
 // Same says whether two may do the same.
 func (w *Who) Same(o *Who) bool {
-	return w.Tenant == o.Tenant && w.Admin == o.Admin && w.Monitor == o.Monitor && slices.Equal(w.grants, o.grants)
+	return w.Tenant == o.Tenant && w.Admin == o.Admin && w.Monitor == o.Monitor && w.Backup == o.Backup && slices.Equal(w.grants, o.grants)
 }
 
 // May says whether somebody may do all of some things to a topic. A short name is one of the own tenant.

@@ -151,7 +151,7 @@ func TestIdentitiesComeBackAsTheyWere(t *testing.T) {
 	if err != nil || cmp.Diff(i, back) != "" {
 		t.Errorf("%v %s", err, cmp.Diff(i, back))
 	}
-	for _, bad := range []string{"", "{}", `{"v":3}`, `{"v":1,"more":1}`, `{"v":1,"allow":["x"]}`, `{"v":1,"tokens":[{"sha256":"ab"}]}`} {
+	for _, bad := range []string{"", "{}", `{"v":99}`, `{"v":1,"more":1}`, `{"v":1,"allow":["x"]}`, `{"v":1,"tokens":[{"sha256":"ab"}]}`} {
 		if i, err := Decode([]byte(bad)); err == nil {
 			t.Errorf("%s is read as %+v", bad, i)
 		}

@@ -18,6 +18,8 @@ import (
 const (
 	RoleAdmin   = "admin"
 	RoleMonitor = "monitor"
+	// RoleBackup may take backups. Earlier releases allowed a user-defined role of this name, see Identity.Backup.
+	RoleBackup = "backup"
 )
 
 // Limits of an identity.
@@ -32,6 +34,9 @@ const (
 type Identity struct {
 	Rules []Rule
 	Roles []string
+	// Backup reports whether RoleBackup in Roles is the built-in role. Without it the name refers to a user-defined role,
+	// so an upgrade never lets an existing identity read the data of all tenants.
+	Backup bool
 	// Tokens are those with which somebody logs in; several, so that they can be replaced one by one.
 	Tokens []Token
 	// External: somebody else says who this is, by a certificate or a token of its own.
@@ -84,6 +89,8 @@ func (i *Identity) CheckScope() error {
 	switch {
 	case i.Tenant != "" && (admin || slices.Contains(i.Roles, RoleMonitor)):
 		return status.New(status.InvalidArgument, "the roles admin and monitor see all tenants: for all rights in one, say --allow 'write,share,manage:*'")
+	case i.Tenant != "" && i.Backup:
+		return status.New(status.InvalidArgument, "the role backup reads all tenants, so an identity of the tenant %s cannot have it", tenant)
 	case admin && i.Quota != Quota{}:
 		return status.New(status.InvalidArgument, "an administrator cannot have a quota, which might lock everybody out")
 	}
@@ -91,7 +98,11 @@ func (i *Identity) CheckScope() error {
 }
 
 // Version is the first one of the stored form that can say the identity. Version 2 has tenants, namespaces and quotas.
+// Version 3 has the built-in backup role.
 func (i *Identity) Version() int {
+	if i.Backup {
+		return 3
+	}
 	if i.Tenant != "" || i.Quota != (Quota{}) || slices.ContainsFunc(i.Rules, func(r Rule) bool { return strings.Contains(r.Topic, "/") }) {
 		return 2
 	}
@@ -125,6 +136,7 @@ type stored struct {
 	External bool              `json:"external,omitempty"`
 	Tenant   string            `json:"tenant,omitempty"`
 	Quota    map[string]uint64 `json:"quota,omitempty"`
+	Backup   bool              `json:"backup,omitempty"`
 }
 
 type storedToken struct {
@@ -136,7 +148,7 @@ type storedToken struct {
 
 // Encode gives the bytes that are stored of an identity.
 func (i *Identity) Encode() []byte {
-	s := stored{Version: i.Version(), Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values()}
+	s := stored{Version: i.Version(), Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values(), Backup: i.Backup}
 	for _, r := range i.Rules {
 		s.Rules = append(s.Rules, r.String())
 	}
@@ -162,14 +174,14 @@ func Decode(b []byte) (*Identity, error) {
 	if err := in.Decode(&s); err != nil {
 		return nil, fmt.Errorf("stored rights: %w", err)
 	}
-	if s.Version != 1 && s.Version != 2 {
-		return nil, status.New(status.DataNewer, "stored rights of version %d, this program knows version 2", s.Version)
+	if s.Version < 1 || s.Version > 3 {
+		return nil, status.New(status.DataNewer, "stored rights of version %d, this program knows version 3", s.Version)
 	}
 	quota, err := Quota{}.With(s.Quota)
 	if err != nil {
 		return nil, err
 	}
-	i := &Identity{Roles: s.Roles, External: s.External, Tenant: s.Tenant, Quota: quota}
+	i := &Identity{Roles: s.Roles, External: s.External, Tenant: s.Tenant, Quota: quota, Backup: s.Backup}
 	for _, text := range s.Rules {
 		r, err := ParseRule(text)
 		if err != nil {
@@ -197,13 +209,13 @@ func Decode(b []byte) (*Identity, error) {
 func (i *Identity) Who(name string, role func(string) *Identity) *Who {
 	w := &Who{
 		Name: name, Tenant: cmp.Or(i.Tenant, DefaultTenant),
-		Admin: slices.Contains(i.Roles, RoleAdmin), Monitor: slices.Contains(i.Roles, RoleMonitor),
+		Admin: slices.Contains(i.Roles, RoleAdmin), Monitor: slices.Contains(i.Roles, RoleMonitor), Backup: i.Backup,
 	}
 	for _, r := range i.Rules {
 		w.allow(r, "")
 	}
 	for _, name := range i.Roles {
-		if name == RoleAdmin || name == RoleMonitor {
+		if name == RoleAdmin || name == RoleMonitor || name == RoleBackup && i.Backup {
 			continue
 		}
 		if r := role(name); r != nil {

@@ -278,7 +278,7 @@ func TestWhatCannotBeReadStays(t *testing.T) {
 		anIdentity + "ann": {Action: quirev1.AccessRequest_ACTION_CREATE, Name: "ann", Allow: []string{"read:orders"}},
 	} {
 		s := newShared()
-		if err := s.PutAccess(t.Context(), catalog.Access{Name: name, Value: []byte(`{"v":3}`)}, ident.Incarnation{}); err != nil {
+		if err := s.PutAccess(t.Context(), catalog.Access{Name: name, Value: []byte(`{"v":99}`)}, ident.Incarnation{}); err != nil {
 			t.Fatal(err)
 		}
 		g := open(t, s)
