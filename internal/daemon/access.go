@@ -24,7 +24,7 @@ func (d *daemon) certificates(ctx context.Context) error {
 	advertised, _ := d.cfg.advertised()
 	d.certs = transport.NewCertificates(d.clock(), advertised)
 	if cfg := d.cfg.Provider; cfg.Issuer != "" || cfg.Audience != "" {
-		cfg.Clock = d.clock()
+		cfg.Clock, cfg.Log = d.clock(), d.cfg.Node.Log
 		var err error
 		if d.provider, err = provider.New(cfg); err != nil {
 			return err

@@ -1,19 +1,16 @@
-// Package provider asks an identity provider that speaks OpenID Connect, such as a company's or that of a Kubernetes
-// cluster, who a client is. Its keys are fetched when a token needs them, so that a provider which is down, slow or has
-// new keys keeps nobody out whose token was signed with a key that is known.
+// Package provider verifies the tokens of an OpenID Connect identity provider, such as a company's or that of a
+// Kubernetes cluster. Signing keys are cached for a few minutes, so a withdrawn key stops working. While the provider is
+// unreachable the cached keys stay in use, so its outage does not lock clients out.
 package provider
 
 import (
 	"context"
-	"errors"
+	"log/slog"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
-	"golang.org/x/sync/singleflight"
-	"golang.org/x/time/rate"
 
 	"github.com/quirelog/quire/status"
 )
@@ -24,9 +21,19 @@ type Config struct {
 	Issuer, Audience string
 	// Claim is what a token calls its holder. Default: sub.
 	Claim string
+	// AssumeEmailVerified accepts the claim email from a token that has no email_verified claim. A token that marks
+	// the address as unverified is still rejected.
+	AssumeEmailVerified bool
+	// TokenFile contains a bearer token for requests to the provider. It is read for each request, because Kubernetes
+	// rotates it. Default: requests are anonymous.
+	TokenFile string
+	// CAFile contains the certificate authorities of the provider in PEM. Default: those of the system.
+	CAFile string
 	// Clock tells the time.
 	Clock func() time.Time
-	// Transport asks the provider. Default: http.DefaultTransport.
+	// Log receives failures to refresh the keys. Default: they are dropped.
+	Log *slog.Logger
+	// Transport asks the provider. Default: http.DefaultTransport, with CAFile if that is set.
 	Transport http.RoundTripper
 }
 
@@ -35,8 +42,6 @@ const (
 	answerTime = 5 * time.Second
 	// skew is how far the clocks of the provider and of this host may be apart.
 	skew = time.Minute
-	// Whoever comes with tokens of unknown keys does not have the provider asked more often than this a second.
-	askedPerSecond, askedAtOnce = 1, 5
 	// maxToken bounds a token.
 	maxToken = 16 << 10
 )
@@ -44,15 +49,12 @@ const (
 // Provider verifies tokens.
 type Provider struct {
 	cfg  Config
-	http *http.Client
-
-	looking  singleflight.Group
-	verifier atomic.Pointer[oidc.IDTokenVerifier] // nil before the provider has said where its keys are
+	keys *keyCache
 }
 
 // New does not ask the provider yet.
 func New(cfg Config) (*Provider, error) {
-	if !strings.HasPrefix(cfg.Issuer, "https://") && !strings.HasPrefix(cfg.Issuer, "http://127.0.0.1:") {
+	if !isPrivate(cfg.Issuer) {
 		return nil, status.New(status.UsageError, "oidc-issuer is %q; it is a URL that begins with https://", cfg.Issuer)
 	}
 	if cfg.Audience == "" {
@@ -61,27 +63,14 @@ func New(cfg Config) (*Provider, error) {
 	if cfg.Claim == "" {
 		cfg.Claim = "sub"
 	}
-	if cfg.Transport == nil {
-		cfg.Transport = http.DefaultTransport
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Provider{cfg: cfg, http: &http.Client{
-		Timeout: answerTime, Transport: &seldom{cfg.Transport, rate.NewLimiter(askedPerSecond, askedAtOnce)},
-	}}, nil
-}
-
-// seldom refuses to ask too often.
-type seldom struct {
-	next  http.RoundTripper
-	limit *rate.Limiter
-}
-
-var errTooOften = errors.New("the identity provider was asked a moment ago")
-
-func (s *seldom) RoundTrip(r *http.Request) (*http.Response, error) {
-	if !s.limit.Allow() {
-		return nil, errTooOften
+	c, err := newClient(&cfg)
+	if err != nil {
+		return nil, err
 	}
-	return s.next.RoundTrip(r)
+	return &Provider{cfg: cfg, keys: newKeyCache(c, cfg.Clock, cfg.Log)}, nil
 }
 
 // IsToken says whether a login looks like a token of a provider, and not like NAME.TOKEN.
@@ -94,16 +83,18 @@ func (p *Provider) Verify(ctx context.Context, token string) (name string, ends 
 	if len(token) > maxToken {
 		return "", ends, status.New(status.LoginNeeded, "a token of %d bytes, at most %d", len(token), maxToken)
 	}
-	v, err := p.look()
+	keys, err := p.keys.current(ctx)
 	if err != nil {
-		return "", ends, status.New(status.Unavailable, "the identity provider does not answer: %w", err)
+		return "", ends, status.New(status.Unavailable, "cannot fetch the keys of the identity provider: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
-	defer cancel()
-	id, err := v.Verify(ctx, token)
-	// The token may be good, and a client gives up for ever on login_needed. The library has no type for this error.
-	if err != nil && strings.Contains(err.Error(), "signature: fetching keys") {
-		return "", ends, status.New(status.Unavailable, "the key of the token is not known, and the identity provider cannot be asked: %w", err)
+	check := &signatureCheck{cache: p.keys, keys: keys}
+	id, err := oidc.NewVerifier(p.cfg.Issuer, check, &oidc.Config{
+		ClientID: p.cfg.Audience, Now: func() time.Time { return p.cfg.Clock().Add(-skew) },
+		SupportedSigningAlgs: algorithms[string](),
+	}).Verify(ctx, token)
+	// The token may be valid, and a client does not retry after login_needed.
+	if check.fetchErr != nil {
+		return "", ends, status.New(status.Unavailable, "the key of the token is not known, and the identity provider cannot be asked: %w", check.fetchErr)
 	}
 	if err != nil {
 		return "", ends, status.New(status.LoginNeeded, "the token is not taken: %w", err)
@@ -116,31 +107,23 @@ func (p *Provider) Verify(ctx context.Context, token string) (name string, ends 
 	if !ok || name == "" {
 		return "", ends, status.New(status.LoginNeeded, "the token has no text as its claim %s", p.cfg.Claim)
 	}
-	if verified, known := claims["email_verified"].(bool); p.cfg.Claim == "email" && (!known || !verified) {
-		return "", ends, status.New(status.LoginNeeded, "the provider has not verified the address of mail in the token")
+	if p.cfg.Claim == "email" {
+		if err := p.checkEmailVerified(claims["email_verified"]); err != nil {
+			return "", ends, err
+		}
 	}
 	return name, id.Expiry.Add(skew), nil
 }
 
-// look finds out where the keys of the provider are, once. All who wait for that share one request.
-func (p *Provider) look() (*oidc.IDTokenVerifier, error) {
-	if v := p.verifier.Load(); v != nil {
-		return v, nil
+// checkEmailVerified validates the claim email_verified, which some providers send as text and others omit.
+func (p *Provider) checkEmailVerified(claim any) error {
+	text, _ := claim.(string)
+	switch {
+	case claim == true, strings.EqualFold(text, "true"), claim == nil && p.cfg.AssumeEmailVerified:
+		return nil
+	case claim == nil:
+		return status.New(status.LoginNeeded,
+			"the token has no email_verified claim: set oidc-assume-email-verified if users cannot choose their address, or use another oidc-claim")
 	}
-	_, err, _ := p.looking.Do("", func() (any, error) { return nil, p.discover() })
-	return p.verifier.Load(), err
-}
-
-func (p *Provider) discover() error {
-	// The context is for all that the provider is ever asked, which http bounds.
-	found, err := oidc.NewProvider(oidc.ClientContext(context.Background(), p.http), p.cfg.Issuer)
-	if err != nil {
-		return err
-	}
-	p.verifier.CompareAndSwap(nil, found.Verifier(&oidc.Config{
-		ClientID: p.cfg.Audience, Now: func() time.Time { return p.cfg.Clock().Add(-skew) },
-		// Those with a shared secret are left out: the secret would be the public key.
-		SupportedSigningAlgs: []string{oidc.RS256, oidc.RS384, oidc.RS512, oidc.ES256, oidc.ES384, oidc.ES512, oidc.PS256, oidc.PS384, oidc.PS512, oidc.EdDSA},
-	}))
-	return nil
+	return status.New(status.LoginNeeded, "the provider has not verified the email address in the token")
 }
