@@ -140,7 +140,7 @@ func (x QueuePartRequest_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use QueuePartRequest_Kind.Descriptor instead.
 func (QueuePartRequest_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{30, 0}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{31, 0}
 }
 
 // ProduceRequest hands a batch to the primary of its range. The batch is the payload.
@@ -149,8 +149,13 @@ type ProduceRequest struct {
 	Topic []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Range uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
 	// The condition of an append, at most one.
-	IfAbsent      bool   `protobuf:"varint,3,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`
-	IfVersion     string `protobuf:"bytes,4,opt,name=if_version,json=ifVersion,proto3" json:"if_version,omitempty"`
+	IfAbsent  bool   `protobuf:"varint,3,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`
+	IfVersion string `protobuf:"bytes,4,opt,name=if_version,json=ifVersion,proto3" json:"if_version,omitempty"`
+	// Level 4: instead of appending a batch, fence this producer's sessions before fence_session.
+	FenceProducer []byte `protobuf:"bytes,5,opt,name=fence_producer,json=fenceProducer,proto3" json:"fence_producer,omitempty"`
+	FenceSession  uint64 `protobuf:"varint,6,opt,name=fence_session,json=fenceSession,proto3" json:"fence_session,omitempty"`
+	// Level 4: the idempotency key of the upload that the batch belongs to.
+	UploadKey     []byte `protobuf:"bytes,7,opt,name=upload_key,json=uploadKey,proto3" json:"upload_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -213,6 +218,27 @@ func (x *ProduceRequest) GetIfVersion() string {
 	return ""
 }
 
+func (x *ProduceRequest) GetFenceProducer() []byte {
+	if x != nil {
+		return x.FenceProducer
+	}
+	return nil
+}
+
+func (x *ProduceRequest) GetFenceSession() uint64 {
+	if x != nil {
+		return x.FenceSession
+	}
+	return 0
+}
+
+func (x *ProduceRequest) GetUploadKey() []byte {
+	if x != nil {
+		return x.UploadKey
+	}
+	return nil
+}
+
 type ProduceResponse struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	AppendTimeUs int64                  `protobuf:"varint,1,opt,name=append_time_us,json=appendTimeUs,proto3" json:"append_time_us,omitempty"`
@@ -223,8 +249,10 @@ type ProduceResponse struct {
 	Cuts     []uint64 `protobuf:"fixed64,5,rep,packed,name=cuts,proto3" json:"cuts,omitempty"`
 	Appended []uint64 `protobuf:"varint,6,rep,packed,name=appended,proto3" json:"appended,omitempty"`
 	// Of the last record.
-	Epoch         uint64 `protobuf:"varint,7,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Offset        uint64 `protobuf:"varint,8,opt,name=offset,proto3" json:"offset,omitempty"`
+	Epoch  uint64 `protobuf:"varint,7,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Offset uint64 `protobuf:"varint,8,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Set if the range had to drop message IDs early: the time that its IDs still cover.
+	ShortWindowUs int64 `protobuf:"varint,9,opt,name=short_window_us,json=shortWindowUs,proto3" json:"short_window_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -315,6 +343,13 @@ func (x *ProduceResponse) GetOffset() uint64 {
 	return 0
 }
 
+func (x *ProduceResponse) GetShortWindowUs() int64 {
+	if x != nil {
+		return x.ShortWindowUs
+	}
+	return 0
+}
+
 // WriteKeyRequest hands a change of a key to the primary of its range.
 type WriteKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -334,7 +369,9 @@ type WriteKeyRequest struct {
 	Sequence uint64 `protobuf:"varint,12,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Floor    uint64 `protobuf:"varint,13,opt,name=floor,proto3" json:"floor,omitempty"`
 	// Sent only where all nodes have level 2.
-	KeepTtl       bool `protobuf:"varint,14,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`
+	KeepTtl bool `protobuf:"varint,14,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`
+	// The 16-byte digest of the write's message ID. A node below level 4 uses the producer instead.
+	MessageId     []byte `protobuf:"bytes,15,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -467,11 +504,21 @@ func (x *WriteKeyRequest) GetKeepTtl() bool {
 	return false
 }
 
+func (x *WriteKeyRequest) GetMessageId() []byte {
+	if x != nil {
+		return x.MessageId
+	}
+	return nil
+}
+
 type WriteKeyResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
-	Sum           int64                  `protobuf:"zigzag64,3,opt,name=sum,proto3" json:"sum,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Epoch    uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Offset   uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	Sum      int64                  `protobuf:"zigzag64,3,opt,name=sum,proto3" json:"sum,omitempty"`
+	Repeated bool                   `protobuf:"varint,4,opt,name=repeated,proto3" json:"repeated,omitempty"`
+	// As in ProduceResponse.
+	ShortWindowUs int64 `protobuf:"varint,5,opt,name=short_window_us,json=shortWindowUs,proto3" json:"short_window_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -523,6 +570,20 @@ func (x *WriteKeyResponse) GetOffset() uint64 {
 func (x *WriteKeyResponse) GetSum() int64 {
 	if x != nil {
 		return x.Sum
+	}
+	return 0
+}
+
+func (x *WriteKeyResponse) GetRepeated() bool {
+	if x != nil {
+		return x.Repeated
+	}
+	return false
+}
+
+func (x *WriteKeyResponse) GetShortWindowUs() int64 {
+	if x != nil {
+		return x.ShortWindowUs
 	}
 	return 0
 }
@@ -1896,6 +1957,60 @@ func (x *JoinResponse) GetNodes() []*Node {
 	return nil
 }
 
+// FoundingResponse is the response of a node that belongs to no cluster to a node that may found one.
+type FoundingResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Node  *Node                  `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// The first address of the node's join list: the only node that it allows to found a cluster.
+	Founder       string `protobuf:"bytes,2,opt,name=founder,proto3" json:"founder,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FoundingResponse) Reset() {
+	*x = FoundingResponse{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FoundingResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FoundingResponse) ProtoMessage() {}
+
+func (x *FoundingResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FoundingResponse.ProtoReflect.Descriptor instead.
+func (*FoundingResponse) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *FoundingResponse) GetNode() *Node {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
+func (x *FoundingResponse) GetFounder() string {
+	if x != nil {
+		return x.Founder
+	}
+	return ""
+}
+
 // Presence is who the leader of the control plane takes to be alive.
 type Presence struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1907,7 +2022,7 @@ type Presence struct {
 
 func (x *Presence) Reset() {
 	*x = Presence{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +2034,7 @@ func (x *Presence) String() string {
 func (*Presence) ProtoMessage() {}
 
 func (x *Presence) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2047,7 @@ func (x *Presence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Presence.ProtoReflect.Descriptor instead.
 func (*Presence) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Presence) GetTerm() uint64 {
@@ -1968,7 +2083,7 @@ type Renewal struct {
 
 func (x *Renewal) Reset() {
 	*x = Renewal{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1980,7 +2095,7 @@ func (x *Renewal) String() string {
 func (*Renewal) ProtoMessage() {}
 
 func (x *Renewal) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1993,7 +2108,7 @@ func (x *Renewal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Renewal.ProtoReflect.Descriptor instead.
 func (*Renewal) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Renewal) GetSent() int64 {
@@ -2048,7 +2163,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2060,7 +2175,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2073,7 +2188,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Grant) GetSent() int64 {
@@ -2100,7 +2215,7 @@ type Exception struct {
 
 func (x *Exception) Reset() {
 	*x = Exception{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2112,7 +2227,7 @@ func (x *Exception) String() string {
 func (*Exception) ProtoMessage() {}
 
 func (x *Exception) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2125,7 +2240,7 @@ func (x *Exception) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exception.ProtoReflect.Descriptor instead.
 func (*Exception) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Exception) GetRange() uint64 {
@@ -2158,7 +2273,7 @@ type CoordinateRequest struct {
 
 func (x *CoordinateRequest) Reset() {
 	*x = CoordinateRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2170,7 +2285,7 @@ func (x *CoordinateRequest) String() string {
 func (*CoordinateRequest) ProtoMessage() {}
 
 func (x *CoordinateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2183,7 +2298,7 @@ func (x *CoordinateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinateRequest.ProtoReflect.Descriptor instead.
 func (*CoordinateRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CoordinateRequest) GetType() uint32 {
@@ -2227,7 +2342,7 @@ type QueuePartRequest struct {
 
 func (x *QueuePartRequest) Reset() {
 	*x = QueuePartRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2239,7 +2354,7 @@ func (x *QueuePartRequest) String() string {
 func (*QueuePartRequest) ProtoMessage() {}
 
 func (x *QueuePartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2252,7 +2367,7 @@ func (x *QueuePartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePartRequest.ProtoReflect.Descriptor instead.
 func (*QueuePartRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *QueuePartRequest) GetTopic() string {
@@ -2295,7 +2410,7 @@ type QueuePartResponse struct {
 
 func (x *QueuePartResponse) Reset() {
 	*x = QueuePartResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2422,7 @@ func (x *QueuePartResponse) String() string {
 func (*QueuePartResponse) ProtoMessage() {}
 
 func (x *QueuePartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2435,7 @@ func (x *QueuePartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePartResponse.ProtoReflect.Descriptor instead.
 func (*QueuePartResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *QueuePartResponse) GetDescription() []byte {
@@ -2348,13 +2463,17 @@ var File_quire_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x18quire/peer/v1/peer.proto\x12\rquire.peer.v1\"x\n" +
+	"\x18quire/peer/v1/peer.proto\x12\rquire.peer.v1\"\xe3\x01\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x1b\n" +
 	"\tif_absent\x18\x03 \x01(\bR\bifAbsent\x12\x1d\n" +
 	"\n" +
-	"if_version\x18\x04 \x01(\tR\tifVersion\"\xdf\x01\n" +
+	"if_version\x18\x04 \x01(\tR\tifVersion\x12%\n" +
+	"\x0efence_producer\x18\x05 \x01(\fR\rfenceProducer\x12#\n" +
+	"\rfence_session\x18\x06 \x01(\x04R\ffenceSession\x12\x1d\n" +
+	"\n" +
+	"upload_key\x18\a \x01(\fR\tuploadKey\"\x87\x02\n" +
 	"\x0fProduceResponse\x12$\n" +
 	"\x0eappend_time_us\x18\x01 \x01(\x03R\fappendTimeUs\x12\x1a\n" +
 	"\brepeated\x18\x02 \x01(\bR\brepeated\x12\x12\n" +
@@ -2363,7 +2482,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x04cuts\x18\x05 \x03(\x06R\x04cuts\x12\x1a\n" +
 	"\bappended\x18\x06 \x03(\x04R\bappended\x12\x14\n" +
 	"\x05epoch\x18\a \x01(\x04R\x05epoch\x12\x16\n" +
-	"\x06offset\x18\b \x01(\x04R\x06offset\"\xe9\x02\n" +
+	"\x06offset\x18\b \x01(\x04R\x06offset\x12&\n" +
+	"\x0fshort_window_us\x18\t \x01(\x03R\rshortWindowUs\"\x88\x03\n" +
 	"\x0fWriteKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x10\n" +
@@ -2380,11 +2500,15 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\asession\x18\v \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\f \x01(\x04R\bsequence\x12\x14\n" +
 	"\x05floor\x18\r \x01(\x04R\x05floor\x12\x19\n" +
-	"\bkeep_ttl\x18\x0e \x01(\bR\akeepTtl\"R\n" +
+	"\bkeep_ttl\x18\x0e \x01(\bR\akeepTtl\x12\x1d\n" +
+	"\n" +
+	"message_id\x18\x0f \x01(\fR\tmessageId\"\x96\x01\n" +
 	"\x10WriteKeyResponse\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x10\n" +
-	"\x03sum\x18\x03 \x01(\x12R\x03sum\"x\n" +
+	"\x03sum\x18\x03 \x01(\x12R\x03sum\x12\x1a\n" +
+	"\brepeated\x18\x04 \x01(\bR\brepeated\x12&\n" +
+	"\x0fshort_window_us\x18\x05 \x01(\x03R\rshortWindowUs\"x\n" +
 	"\x0eReadKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x10\n" +
@@ -2495,7 +2619,10 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\vJoinRequest\x12'\n" +
 	"\x04node\x18\x01 \x01(\v2\x13.quire.peer.v1.NodeR\x04node\"9\n" +
 	"\fJoinResponse\x12)\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x13.quire.peer.v1.NodeR\x05nodes\"2\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x13.quire.peer.v1.NodeR\x05nodes\"U\n" +
+	"\x10FoundingResponse\x12'\n" +
+	"\x04node\x18\x01 \x01(\v2\x13.quire.peer.v1.NodeR\x04node\x12\x18\n" +
+	"\afounder\x18\x02 \x01(\tR\afounder\"2\n" +
 	"\bPresence\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x12\n" +
 	"\x04live\x18\x02 \x03(\fR\x04live\"\xb7\x01\n" +
@@ -2548,7 +2675,7 @@ func file_quire_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(ReshapeRequest_Change)(0),   // 0: quire.peer.v1.ReshapeRequest.Change
 	(QueuePartRequest_Kind)(0),   // 1: quire.peer.v1.QueuePartRequest.Kind
@@ -2577,29 +2704,31 @@ var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(*Node)(nil),                 // 24: quire.peer.v1.Node
 	(*JoinRequest)(nil),          // 25: quire.peer.v1.JoinRequest
 	(*JoinResponse)(nil),         // 26: quire.peer.v1.JoinResponse
-	(*Presence)(nil),             // 27: quire.peer.v1.Presence
-	(*Renewal)(nil),              // 28: quire.peer.v1.Renewal
-	(*Grant)(nil),                // 29: quire.peer.v1.Grant
-	(*Exception)(nil),            // 30: quire.peer.v1.Exception
-	(*CoordinateRequest)(nil),    // 31: quire.peer.v1.CoordinateRequest
-	(*QueuePartRequest)(nil),     // 32: quire.peer.v1.QueuePartRequest
-	(*QueuePartResponse)(nil),    // 33: quire.peer.v1.QueuePartResponse
-	nil,                          // 34: quire.peer.v1.Node.AttributesEntry
+	(*FoundingResponse)(nil),     // 27: quire.peer.v1.FoundingResponse
+	(*Presence)(nil),             // 28: quire.peer.v1.Presence
+	(*Renewal)(nil),              // 29: quire.peer.v1.Renewal
+	(*Grant)(nil),                // 30: quire.peer.v1.Grant
+	(*Exception)(nil),            // 31: quire.peer.v1.Exception
+	(*CoordinateRequest)(nil),    // 32: quire.peer.v1.CoordinateRequest
+	(*QueuePartRequest)(nil),     // 33: quire.peer.v1.QueuePartRequest
+	(*QueuePartResponse)(nil),    // 34: quire.peer.v1.QueuePartResponse
+	nil,                          // 35: quire.peer.v1.Node.AttributesEntry
 }
 var file_quire_peer_v1_peer_proto_depIdxs = []int32{
 	7,  // 0: quire.peer.v1.ScanKeysResponse.items:type_name -> quire.peer.v1.KeyValue
 	0,  // 1: quire.peer.v1.ReshapeRequest.change:type_name -> quire.peer.v1.ReshapeRequest.Change
-	34, // 2: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
+	35, // 2: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
 	24, // 3: quire.peer.v1.JoinRequest.node:type_name -> quire.peer.v1.Node
 	24, // 4: quire.peer.v1.JoinResponse.nodes:type_name -> quire.peer.v1.Node
-	30, // 5: quire.peer.v1.Renewal.dropped:type_name -> quire.peer.v1.Exception
-	30, // 6: quire.peer.v1.Grant.except:type_name -> quire.peer.v1.Exception
-	1,  // 7: quire.peer.v1.QueuePartRequest.kind:type_name -> quire.peer.v1.QueuePartRequest.Kind
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	24, // 5: quire.peer.v1.FoundingResponse.node:type_name -> quire.peer.v1.Node
+	31, // 6: quire.peer.v1.Renewal.dropped:type_name -> quire.peer.v1.Exception
+	31, // 7: quire.peer.v1.Grant.except:type_name -> quire.peer.v1.Exception
+	1,  // 8: quire.peer.v1.QueuePartRequest.kind:type_name -> quire.peer.v1.QueuePartRequest.Kind
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_quire_peer_v1_peer_proto_init() }
@@ -2616,7 +2745,7 @@ func file_quire_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_peer_v1_peer_proto_rawDesc), len(file_quire_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -268,21 +268,28 @@ const (
 	AccessRequest_ACTION_SET_TENANT_QUOTA AccessRequest_Action = 7
 	AccessRequest_ACTION_DELETE_TENANT    AccessRequest_Action = 8
 	AccessRequest_ACTION_LIST_TENANTS     AccessRequest_Action = 9
+	// Export one page of tenants, roles and identities for a backup. `name` is the `next` of the
+	// previous page, and empty for the first. Allowed for the roles admin and backup.
+	AccessRequest_ACTION_EXPORT AccessRequest_Action = 20
+	// Store `backup_key`, or remove the stored key if it is empty. Needs feature level 4.
+	AccessRequest_ACTION_SET_BACKUP_KEY AccessRequest_Action = 21
 )
 
 // Enum value maps for AccessRequest_Action.
 var (
 	AccessRequest_Action_name = map[int32]string{
-		0: "ACTION_UNSPECIFIED",
-		1: "ACTION_CREATE",
-		2: "ACTION_REVOKE",
-		3: "ACTION_LIST",
-		4: "ACTION_EXPLAIN",
-		5: "ACTION_SET_QUOTA",
-		6: "ACTION_CREATE_TENANT",
-		7: "ACTION_SET_TENANT_QUOTA",
-		8: "ACTION_DELETE_TENANT",
-		9: "ACTION_LIST_TENANTS",
+		0:  "ACTION_UNSPECIFIED",
+		1:  "ACTION_CREATE",
+		2:  "ACTION_REVOKE",
+		3:  "ACTION_LIST",
+		4:  "ACTION_EXPLAIN",
+		5:  "ACTION_SET_QUOTA",
+		6:  "ACTION_CREATE_TENANT",
+		7:  "ACTION_SET_TENANT_QUOTA",
+		8:  "ACTION_DELETE_TENANT",
+		9:  "ACTION_LIST_TENANTS",
+		20: "ACTION_EXPORT",
+		21: "ACTION_SET_BACKUP_KEY",
 	}
 	AccessRequest_Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":      0,
@@ -295,6 +302,8 @@ var (
 		"ACTION_SET_TENANT_QUOTA": 7,
 		"ACTION_DELETE_TENANT":    8,
 		"ACTION_LIST_TENANTS":     9,
+		"ACTION_EXPORT":           20,
+		"ACTION_SET_BACKUP_KEY":   21,
 	}
 )
 
@@ -2352,7 +2361,9 @@ type AccessRequest struct {
 	// Level 3: the tenant of a new identity; empty is the default one.
 	Tenant string `protobuf:"bytes,11,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Level 3: the limits that change, by name; 0 removes one.
-	Quota         map[string]uint64 `protobuf:"bytes,12,rep,name=quota,proto3" json:"quota,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Quota map[string]uint64 `protobuf:"bytes,12,rep,name=quota,proto3" json:"quota,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The 32-byte key with which brokers encrypt the secrets in an export.
+	BackupKey     []byte `protobuf:"bytes,20,opt,name=backup_key,json=backupKey,proto3" json:"backup_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2471,6 +2482,13 @@ func (x *AccessRequest) GetQuota() map[string]uint64 {
 	return nil
 }
 
+func (x *AccessRequest) GetBackupKey() []byte {
+	if x != nil {
+		return x.BackupKey
+	}
+	return nil
+}
+
 type AccessResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// NAME.TOKEN of a new token, which is told only once.
@@ -2481,8 +2499,12 @@ type AccessResponse struct {
 	Allowed    bool        `protobuf:"varint,4,opt,name=allowed,proto3" json:"allowed,omitempty"`
 	Why        string      `protobuf:"bytes,5,opt,name=why,proto3" json:"why,omitempty"`
 	// The broker asks its clients who they are.
-	Asked         bool      `protobuf:"varint,6,opt,name=asked,proto3" json:"asked,omitempty"`
-	Tenants       []*Tenant `protobuf:"bytes,7,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	Asked   bool      `protobuf:"varint,6,opt,name=asked,proto3" json:"asked,omitempty"`
+	Tenants []*Tenant `protobuf:"bytes,7,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	// One page of an export, as described in internal/backup/FORMAT.md.
+	Export []byte `protobuf:"bytes,20,opt,name=export,proto3" json:"export,omitempty"`
+	// The `name` that requests the next page; empty after the last page.
+	Next          string `protobuf:"bytes,21,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2564,6 +2586,20 @@ func (x *AccessResponse) GetTenants() []*Tenant {
 		return x.Tenants
 	}
 	return nil
+}
+
+func (x *AccessResponse) GetExport() []byte {
+	if x != nil {
+		return x.Export
+	}
+	return nil
+}
+
+func (x *AccessResponse) GetNext() string {
+	if x != nil {
+		return x.Next
+	}
+	return ""
 }
 
 // Tenant has topics and identities that no other tenant sees.
@@ -3252,8 +3288,12 @@ type Vnode struct {
 	Led       bool `protobuf:"varint,5,opt,name=led,proto3" json:"led,omitempty"`
 	Splitting bool `protobuf:"varint,6,opt,name=splitting,proto3" json:"splitting,omitempty"`
 	// Names of nodes.
-	Leader        string   `protobuf:"bytes,7,opt,name=leader,proto3" json:"leader,omitempty"`
-	Voters        []string `protobuf:"bytes,8,rep,name=voters,proto3" json:"voters,omitempty"`
+	Leader string   `protobuf:"bytes,7,opt,name=leader,proto3" json:"leader,omitempty"`
+	Voters []string `protobuf:"bytes,8,rep,name=voters,proto3" json:"voters,omitempty"`
+	// The number of sealed segments of its topics.
+	Segments uint64 `protobuf:"varint,9,opt,name=segments,proto3" json:"segments,omitempty"`
+	// Set when its snapshot approaches the size limit: a sentence that says what to do.
+	Warning       string `protobuf:"bytes,10,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3342,6 +3382,20 @@ func (x *Vnode) GetVoters() []string {
 		return x.Voters
 	}
 	return nil
+}
+
+func (x *Vnode) GetSegments() uint64 {
+	if x != nil {
+		return x.Segments
+	}
+	return 0
+}
+
+func (x *Vnode) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 // Node is a node of a cluster in an operator's view. Addresses are host:port.
@@ -3734,7 +3788,10 @@ type ProduceResponse struct {
 	Version string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	// A topic that is read by key wants batches of at most so many bytes, since a batch is
 	// read whole for one value; 0 if this one was no larger. It is a hint.
-	BatchBytes    uint32 `protobuf:"varint,5,opt,name=batch_bytes,json=batchBytes,proto3" json:"batch_bytes,omitempty"`
+	BatchBytes uint32 `protobuf:"varint,5,opt,name=batch_bytes,json=batchBytes,proto3" json:"batch_bytes,omitempty"`
+	// Set if the range had to drop message IDs early: the time that its IDs still cover, which is
+	// shorter than the duplicate window.
+	ShortWindowUs uint64 `protobuf:"varint,6,opt,name=short_window_us,json=shortWindowUs,proto3" json:"short_window_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3800,6 +3857,13 @@ func (x *ProduceResponse) GetVersion() string {
 func (x *ProduceResponse) GetBatchBytes() uint32 {
 	if x != nil {
 		return x.BatchBytes
+	}
+	return 0
+}
+
+func (x *ProduceResponse) GetShortWindowUs() uint64 {
+	if x != nil {
+		return x.ShortWindowUs
 	}
 	return 0
 }
@@ -4694,7 +4758,10 @@ type WriteKeyRequest struct {
 	// made twice.
 	Number *WriteNumber `protobuf:"bytes,8,opt,name=number,proto3" json:"number,omitempty"`
 	// Level 2: the key keeps the expiry that it has.
-	KeepTtl       bool `protobuf:"varint,9,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`
+	KeepTtl bool `protobuf:"varint,9,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`
+	// Level 4: a write with the same key, change and message ID is a duplicate. At most 255 bytes.
+	// It replaces number.
+	MessageId     []byte `protobuf:"bytes,10,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4792,6 +4859,13 @@ func (x *WriteKeyRequest) GetKeepTtl() bool {
 	return false
 }
 
+func (x *WriteKeyRequest) GetMessageId() []byte {
+	if x != nil {
+		return x.MessageId
+	}
+	return nil
+}
+
 // WriteNumber is the identity of a write, as a batch has it.
 type WriteNumber struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4867,7 +4941,11 @@ type WriteKeyResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
 	// The sum with the delta in it.
-	Sum           int64 `protobuf:"zigzag64,2,opt,name=sum,proto3" json:"sum,omitempty"`
+	Sum int64 `protobuf:"zigzag64,2,opt,name=sum,proto3" json:"sum,omitempty"`
+	// The write is a duplicate, and the other fields are the result of the first one.
+	Repeated bool `protobuf:"varint,3,opt,name=repeated,proto3" json:"repeated,omitempty"`
+	// As in ProduceResponse.
+	ShortWindowUs uint64 `protobuf:"varint,4,opt,name=short_window_us,json=shortWindowUs,proto3" json:"short_window_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4912,6 +4990,20 @@ func (x *WriteKeyResponse) GetVersion() string {
 func (x *WriteKeyResponse) GetSum() int64 {
 	if x != nil {
 		return x.Sum
+	}
+	return 0
+}
+
+func (x *WriteKeyResponse) GetRepeated() bool {
+	if x != nil {
+		return x.Repeated
+	}
+	return false
+}
+
+func (x *WriteKeyResponse) GetShortWindowUs() uint64 {
+	if x != nil {
+		return x.ShortWindowUs
 	}
 	return 0
 }
@@ -7252,7 +7344,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x0ePLAN_REBALANCE\x10\x02\x12\x14\n" +
 	"\x10PLAN_GROW_VNODES\x10\x03\x12\x14\n" +
 	"\x10PLAN_SPLIT_VNODE\x10\x04\"\x0e\n" +
-	"\fPlanResponse\"\x90\x05\n" +
+	"\fPlanResponse\"\xdd\x05\n" +
 	"\rAccessRequest\x126\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1e.quire.v1.AccessRequest.ActionR\x06action\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -7266,11 +7358,13 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\bexternal\x18\n" +
 	" \x01(\bR\bexternal\x12\x16\n" +
 	"\x06tenant\x18\v \x01(\tR\x06tenant\x128\n" +
-	"\x05quota\x18\f \x03(\v2\".quire.v1.AccessRequest.QuotaEntryR\x05quota\x1a8\n" +
+	"\x05quota\x18\f \x03(\v2\".quire.v1.AccessRequest.QuotaEntryR\x05quota\x12\x1d\n" +
+	"\n" +
+	"backup_key\x18\x14 \x01(\fR\tbackupKey\x1a8\n" +
 	"\n" +
 	"QuotaEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xeb\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x99\x02\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CREATE\x10\x01\x12\x11\n" +
@@ -7281,7 +7375,9 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x14ACTION_CREATE_TENANT\x10\x06\x12\x1b\n" +
 	"\x17ACTION_SET_TENANT_QUOTA\x10\a\x12\x18\n" +
 	"\x14ACTION_DELETE_TENANT\x10\b\x12\x17\n" +
-	"\x13ACTION_LIST_TENANTS\x10\t\"\xda\x01\n" +
+	"\x13ACTION_LIST_TENANTS\x10\t\x12\x11\n" +
+	"\rACTION_EXPORT\x10\x14\x12\x19\n" +
+	"\x15ACTION_SET_BACKUP_KEY\x10\x15\"\x86\x02\n" +
 	"\x0eAccessResponse\x12\x14\n" +
 	"\x05login\x18\x01 \x01(\tR\x05login\x12\x10\n" +
 	"\x03pin\x18\x02 \x01(\tR\x03pin\x122\n" +
@@ -7291,7 +7387,9 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\aallowed\x18\x04 \x01(\bR\aallowed\x12\x10\n" +
 	"\x03why\x18\x05 \x01(\tR\x03why\x12\x14\n" +
 	"\x05asked\x18\x06 \x01(\bR\x05asked\x12*\n" +
-	"\atenants\x18\a \x03(\v2\x10.quire.v1.TenantR\atenants\"\xc4\x01\n" +
+	"\atenants\x18\a \x03(\v2\x10.quire.v1.TenantR\atenants\x12\x16\n" +
+	"\x06export\x18\x14 \x01(\fR\x06export\x12\x12\n" +
+	"\x04next\x18\x15 \x01(\tR\x04next\"\xc4\x01\n" +
 	"\x06Tenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
 	"\x05quota\x18\x02 \x03(\v2\x1b.quire.v1.Tenant.QuotaEntryR\x05quota\x12\x16\n" +
@@ -7351,7 +7449,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\vrebalancing\x18\b \x01(\bR\vrebalancing\x12\x18\n" +
 	"\aexposed\x18\t \x03(\tR\aexposed\x12'\n" +
 	"\x06vnodes\x18\n" +
-	" \x03(\v2\x0f.quire.v1.VnodeR\x06vnodes\"\xc5\x01\n" +
+	" \x03(\v2\x0f.quire.v1.VnodeR\x06vnodes\"\xfb\x01\n" +
 	"\x05Vnode\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x14\n" +
 	"\x05parts\x18\x02 \x01(\rR\x05parts\x12\x16\n" +
@@ -7360,7 +7458,10 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03led\x18\x05 \x01(\bR\x03led\x12\x1c\n" +
 	"\tsplitting\x18\x06 \x01(\bR\tsplitting\x12\x16\n" +
 	"\x06leader\x18\a \x01(\tR\x06leader\x12\x16\n" +
-	"\x06voters\x18\b \x03(\tR\x06voters\"\xf8\x03\n" +
+	"\x06voters\x18\b \x03(\tR\x06voters\x12\x1a\n" +
+	"\bsegments\x18\t \x01(\x04R\bsegments\x12\x18\n" +
+	"\awarning\x18\n" +
+	" \x01(\tR\awarning\"\xf8\x03\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x16\n" +
@@ -7404,14 +7505,15 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x05bands\x18\x02 \x01(\rR\x05bands\x12\x1b\n" +
 	"\tif_absent\x18\x03 \x01(\bR\bifAbsent\x12\x1d\n" +
 	"\n" +
-	"if_version\x18\x04 \x01(\tR\tifVersion\"\xa2\x01\n" +
+	"if_version\x18\x04 \x01(\tR\tifVersion\"\xca\x01\n" +
 	"\x0fProduceResponse\x12$\n" +
 	"\x0eappend_time_us\x18\x01 \x01(\x03R\fappendTimeUs\x12\x12\n" +
 	"\x04cuts\x18\x02 \x03(\x06R\x04cuts\x12\x1a\n" +
 	"\brepeated\x18\x03 \x01(\bR\brepeated\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x1f\n" +
 	"\vbatch_bytes\x18\x05 \x01(\rR\n" +
-	"batchBytes\"?\n" +
+	"batchBytes\x12&\n" +
+	"\x0fshort_window_us\x18\x06 \x01(\x04R\rshortWindowUs\"?\n" +
 	"\x13OpenProducerRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"L\n" +
@@ -7467,7 +7569,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x06Credit\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\b\n" +
-	"\x06Cancel\"\x8d\x03\n" +
+	"\x06Cancel\"\xac\x03\n" +
 	"\x0fWriteKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x128\n" +
@@ -7478,7 +7580,10 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"if_version\x18\x06 \x01(\tR\tifVersion\x12\x14\n" +
 	"\x05delta\x18\a \x01(\x12R\x05delta\x12-\n" +
 	"\x06number\x18\b \x01(\v2\x15.quire.v1.WriteNumberR\x06number\x12\x19\n" +
-	"\bkeep_ttl\x18\t \x01(\bR\akeepTtl\"e\n" +
+	"\bkeep_ttl\x18\t \x01(\bR\akeepTtl\x12\x1d\n" +
+	"\n" +
+	"message_id\x18\n" +
+	" \x01(\fR\tmessageId\"e\n" +
 	"\x06Change\x12\x16\n" +
 	"\x12CHANGE_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -7491,10 +7596,12 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\bproducer\x18\x01 \x01(\fR\bproducer\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x14\n" +
-	"\x05floor\x18\x04 \x01(\x04R\x05floor\">\n" +
+	"\x05floor\x18\x04 \x01(\x04R\x05floor\"\x82\x01\n" +
 	"\x10WriteKeyResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x10\n" +
-	"\x03sum\x18\x02 \x01(\x12R\x03sum\"\x86\x01\n" +
+	"\x03sum\x18\x02 \x01(\x12R\x03sum\x12\x1a\n" +
+	"\brepeated\x18\x03 \x01(\bR\brepeated\x12&\n" +
+	"\x0fshort_window_us\x18\x04 \x01(\x04R\rshortWindowUs\"\x86\x01\n" +
 	"\x0eReadKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x18\n" +
