@@ -272,8 +272,8 @@ type entry struct {
 // The names of entries.
 const (
 	theAuthority = "authority"
-	anIdentity   = "identity/"
-	aRole        = "role/"
+	anIdentity   = access.IdentityEntry
+	aRole        = access.RoleEntry
 	aTenant      = access.TenantEntry
 )
 
@@ -281,6 +281,9 @@ const (
 func read(old *book, entries []*catalog.Access, token ident.Incarnation, log *slog.Logger) *book {
 	b := &book{token: token, entries: make(map[string]*entry, len(entries)), unread: map[string]error{}}
 	for _, a := range entries {
+		if a.Name == access.BackupKeyEntry {
+			continue // only exports use it
+		}
 		if a.Name == theAuthority {
 			authority, err := transport.DecodeAuthority(a.Value)
 			if err != nil {

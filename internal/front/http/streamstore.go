@@ -25,7 +25,7 @@ const (
 	// streamTopic has the streams. Whoever creates the first one creates it too.
 	streamTopic = "streams"
 	// stateHeader marks the records that have the state of a stream. All others have its data.
-	stateHeader = "quire-stream"
+	stateHeader = durablestream.StateHeader
 )
 
 // storedStream is a stream with what is needed to change it.
