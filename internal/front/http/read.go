@@ -53,7 +53,11 @@ func (q *request) read() error {
 	out := newLines(q.w)
 	defer out.end()
 	out.versions = req.Filter.Key != nil
-	if err := out.delivery(&d); err != nil {
+	write := out.delivery
+	if q.accepts(recordCursorsParameter) {
+		write = out.deliveryWithCursors
+	}
+	if err := write(&d); err != nil {
 		return err
 	}
 	out.cursor(d.Cursor, d.AtEnd)
