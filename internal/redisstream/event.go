@@ -15,6 +15,11 @@ import (
 // are the value of the record. A record without it is an entry that a client of another protocol has written.
 const Header = "redis-stream"
 
+// TimeHeader holds the original append time, in Unix milliseconds, of a record of another protocol that was restored
+// from a backup. The ID of such an entry derives from its append time, and must not change: groups refer to it, and
+// later entries with lower IDs would be dropped.
+const TimeHeader = "redis-stream-time"
+
 // Event is a change of a stream. It is encoded as an array of strings, as the protocol of Redis writes them.
 type Event struct {
 	// Name is empty for an entry.
@@ -271,12 +276,18 @@ func FieldsOf(value []byte, plain bool) []byte {
 // foreign takes a record of another protocol: its value and its headers are the fields.
 func (s *Stream) foreign(r *record.Record, at keytable.Version, appended time.Time) {
 	id := ID{Ms: uint64(max(appended.UnixMilli(), 0))}
-	if id.Compare(s.Last) <= 0 {
-		id, _ = s.Last.Next()
-	}
 	fields := [][]byte{[]byte(valueField), r.Value}
 	for _, h := range r.Headers {
+		if h.Key == TimeHeader {
+			if ms, err := strconv.ParseUint(string(h.Value), 10, 64); err == nil {
+				id.Ms = min(id.Ms, ms)
+				continue
+			}
+		}
 		fields = append(fields, []byte(h.Key), h.Value)
+	}
+	if id.Compare(s.Last) <= 0 {
+		id, _ = s.Last.Next()
 	}
 	e := Add(id, AppendStrings(nil, fields...))
 	e.foreign = true
