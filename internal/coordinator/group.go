@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/quirelog/quire/internal/lineage"
@@ -86,6 +88,7 @@ func (g *group) sync(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1
 		}
 		share = &at
 	}
+	late := g.answerIfLate(m, share)
 	done, err := g.hear(m, share)
 	if err == nil && done != nil {
 		err = g.saved(ctx, done)
@@ -93,12 +96,34 @@ func (g *group) sync(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1
 	if err != nil || m.Leave {
 		return &quirev1.SyncGroupResponse{}, err
 	}
+	if late != nil {
+		return late, nil
+	}
 	res, err := g.turn(ctx, m)
 	if err != nil && share != nil {
 		// It is committed, so the answer is yes. What has become of the member is told the next time.
 		return &quirev1.SyncGroupResponse{Turn: m.HeardTurn}, nil
 	}
 	return res, err
+}
+
+// answerIfLate returns the response to a late duplicate of a request, and nil for any other request. A request is
+// late if its member has since committed a later position.
+//
+// The response never announces a new turn. An HTTP server would follow that turn on the member's behalf, and give
+// up keys whose records the member is still processing. It has the heard turn and the committed cursor instead, a
+// combination that no other response has.
+func (g *group) answerIfLate(m *quirev1.SyncGroupRequest, share *lineage.Cursor) *quirev1.SyncGroupResponse {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	member := g.state.Find(m.Member)
+	if member == nil {
+		return nil
+	}
+	if late := m.Join && member.HasCommitted() || share != nil && g.state.Overtaken(member, *share); !late {
+		return nil
+	}
+	return &quirev1.SyncGroupResponse{Turn: m.HeardTurn, Cursor: g.state.Share(member).Encode(), MayLetGo: !g.state.Whole}
 }
 
 // hear takes over what a member says. If that changes anything, done says when it is durable.
@@ -150,6 +175,8 @@ func (g *group) join(m *quirev1.SyncGroupRequest) error {
 		return status.New(status.InvalidArgument, "the name of a member is not UTF-8: choose one in letters, digits or other text")
 	case len(m.Name) > maxName:
 		return status.New(status.InvalidArgument, "the name of a member has %d bytes, at most %d", len(m.Name), maxName)
+	case strings.ContainsFunc(m.Name, unicode.IsControl):
+		return status.New(status.InvalidArgument, "a member name must not contain control characters, got %q", m.Name)
 	case m.Member == 0:
 		return status.New(status.InvalidArgument, "a member needs an identity that is not 0")
 	}

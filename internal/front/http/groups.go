@@ -1,6 +1,7 @@
 package httpfront
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -57,8 +58,8 @@ func (q *request) next() error {
 		if err != nil {
 			return err
 		}
-		if err := m.join(ctx, t.Member, from); err != nil {
-			return err
+		if err := m.join(ctx, t.Member, q.Header.Get("Idempotency-Key"), from); err != nil {
+			return q.interrupted(m, err)
 		}
 	} else {
 		if m, err = memberOf(q, t.Done); err != nil {
@@ -66,18 +67,27 @@ func (q *request) next() error {
 		}
 		changed, err := m.commit(ctx, false)
 		if err == nil && changed {
-			err = m.follow(ctx)
+			err = m.followUnlessLate(ctx)
 		}
 		if err != nil {
-			return fenced(err)
+			return q.interrupted(m, err)
 		}
 	}
 	d, release, err := m.read(ctx, t.Max, until)
 	if err != nil {
-		return fenced(err)
+		return q.interrupted(m, err)
 	}
 	defer release()
 	return q.given(m, &d)
+}
+
+// interrupted ends a next request that failed with err. A late duplicate succeeds, with no records and a token for
+// the member's committed position.
+func (q *request) interrupted(m *member, err error) error {
+	if errors.Is(err, errLate) {
+		return q.given(m, &stream.Delivery{})
+	}
+	return fenced(err)
 }
 
 // given answers with the records of a member, and the token for its next request.
@@ -117,6 +127,8 @@ func beginning(text string) (*quirev1.Start, error) {
 // farewell is what a member says when it leaves.
 type farewell struct {
 	Done string `json:"done"`
+	// Commit, if false, leaves the records of the last answer uncommitted.
+	Commit *bool `json:"commit,omitempty"`
 }
 
 // leave commits what a member is done with, and takes it out of its group, so that others get the rest at once.
@@ -129,7 +141,33 @@ func (q *request) leave() error {
 	if err != nil {
 		return err
 	}
+	if f.Commit != nil && !*f.Commit {
+		m.unsaid = false
+	}
 	if _, err := m.commit(q.Context(), true); err != nil {
+		return fenced(err)
+	}
+	q.w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// heartbeat is the body of a heartbeat request.
+type heartbeat struct {
+	// Done is the cursor of the last answer.
+	Done string `json:"done"`
+}
+
+// heartbeat renews a member's session while it processes a batch. It commits nothing.
+func (q *request) heartbeat() error {
+	var h heartbeat
+	if err := q.object(&h); err != nil {
+		return err
+	}
+	m, err := memberOf(q, h.Done)
+	if err != nil {
+		return err
+	}
+	if _, err := m.alive(q.Context(), 0); err != nil {
 		return fenced(err)
 	}
 	q.w.WriteHeader(http.StatusNoContent)

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/quirelog/quire/internal/lineage"
 	"github.com/quirelog/quire/internal/stream"
 	"github.com/quirelog/quire/internal/wire"
@@ -77,12 +79,32 @@ func (m *member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quir
 	return res, err
 }
 
-// join makes it a new member.
-func (m *member) join(ctx context.Context, name string, from *quirev1.Start) error {
+// errLate ends a request that is a late duplicate: the member has committed a later position since the request was
+// first sent. Such a request must not follow a new generation, because the member may be processing records of the
+// keys that it would give up.
+var errLate = errors.New("the member has already moved past this request")
+
+// checkLate returns errLate, and moves the member to its committed position, if res answers a late duplicate.
+func (m *member) checkLate(res *quirev1.SyncGroupResponse) error {
+	if res.Cursor == "" || res.Turn != m.generation {
+		return nil
+	}
+	m.cursor, m.unsaid = res.Cursor, false
+	return errLate
+}
+
+// join makes it a new member. Requests with the same non-empty idempotency key join as the same member.
+func (m *member) join(ctx context.Context, name, idempotencyKey string, from *quirev1.Start) error {
 	var drawn [8]byte
 	_, _ = rand.Read(drawn[:]) // it never fails
 	m.id = binary.LittleEndian.Uint64(drawn[:]) | 1
-	_, err := m.sync(ctx, &quirev1.SyncGroupRequest{Join: true, Name: name, SessionMs: uint32(millis(m.session)), Start: from})
+	if idempotencyKey != "" {
+		m.id = xxh3.HashString(idempotencyKey) | 1
+	}
+	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Join: true, Name: name, SessionMs: uint32(millis(m.session)), Start: from})
+	if err == nil {
+		err = m.checkLate(res)
+	}
 	if err == nil {
 		err = m.follow(ctx)
 	}
@@ -106,7 +128,18 @@ func (m *member) commit(ctx context.Context, leave bool) (changed bool, err erro
 		return false, err
 	}
 	m.unsaid = false
-	return res.Cursor != "" && res.Turn != m.generation, nil
+	return res.Cursor != "" && res.Turn != m.generation, m.checkLate(res)
+}
+
+// followUnlessLate is follow for a member that may have a cursor. It commits the cursor first, even if the group
+// already has it, to find out whether another request has moved the member further in the meantime.
+func (m *member) followUnlessLate(ctx context.Context) error {
+	if m.unsaid = m.cursor != ""; m.unsaid {
+		if _, err := m.commit(ctx, false); err != nil {
+			return err
+		}
+	}
+	return m.follow(ctx)
 }
 
 // follow finds out what the member is to read from now on, and says that it does: others get the rest.
@@ -156,7 +189,7 @@ func (m *member) read(ctx context.Context, most int, until time.Time) (d stream.
 			changed, err = m.commit(ctx, false)
 		}
 		if err == nil && changed {
-			err = m.follow(ctx)
+			err = m.followUnlessLate(ctx)
 		}
 		if err != nil || time.Until(until) <= 0 {
 			return stream.Delivery{}, release, err

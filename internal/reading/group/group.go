@@ -43,6 +43,8 @@ type Member struct {
 	Turn uint64
 
 	seen time.Duration
+	// committed is set by the member's first commit. It is not stored.
+	committed bool
 	// has are the key ranges that it reads, in order; keeps are those of them that it is to go on
 	// with. It has given up the rest when it says that it has seen this turn.
 	has, keeps []keyspace.KeyRange
@@ -150,29 +152,47 @@ func (s *State) Parts(m *Member) (n int) {
 // Share is what a member has to read, from where the group is there.
 func (s *State) Share(m *Member) lineage.Cursor { return s.cursor.Share(m.keeps) }
 
-// Commit takes over how far a member is in its key ranges, in normal form. A share that has less
-// than it reads commits that much.
+// Commit advances the group's cursor to share, which must be in normal form. A share may cover fewer key ranges
+// than the member reads.
+//
+// Commit is idempotent, because requests are retried and their first copies may arrive late. Key ranges in which
+// share is not ahead of the cursor stay as they are, even if they now belong to another member. Commit returns
+// ErrFenced if share is ahead in a key range that the member does not own.
 func (s *State) Commit(m *Member, share lineage.Cursor) error {
 	if share.Topic != s.cursor.Topic {
 		return fmt.Errorf("%w: it has read another topic", ErrFenced)
 	}
-	for _, b := range share.KeyRanges() {
+	behind, ahead := compare(share, s.cursor)
+	for _, b := range ahead {
 		if !slices.ContainsFunc(m.has, func(h keyspace.KeyRange) bool { return h.First <= b.First && b.Last <= h.Last }) {
 			return ErrFenced
 		}
 	}
-	if behind(share, s.cursor) {
-		return fmt.Errorf("%w: it is behind what is committed", ErrFenced)
+	accepted := slices.Clone(ahead)
+	for _, b := range m.has {
+		accepted = append(accepted, b.Outside(behind)...)
 	}
-	s.cursor = s.cursor.With(share)
+	s.cursor = s.cursor.With(share.Share(joined(accepted)))
+	m.committed = true
 	s.moved()
 	return nil
 }
 
+// Overtaken reports whether the member has already committed a later position than share. A request with such a
+// share is a late duplicate, and must not make the member give up any key range.
+func (s *State) Overtaken(m *Member, share lineage.Cursor) bool {
+	behind, _ := compare(share, s.cursor)
+	return slices.ContainsFunc(behind, func(b keyspace.KeyRange) bool { return len(b.Within(m.has)) > 0 })
+}
+
+// HasCommitted reports whether the member has committed since this state was loaded.
+func (m *Member) HasCommitted() bool { return m.committed }
+
 // LetGo takes over how far a member is in some key ranges that it reads no longer, before it has followed
 // the turn that wants that. Of what it is to go on with it lets go of nothing.
 func (s *State) LetGo(m *Member, share lineage.Cursor) error {
-	if err := s.Commit(m, share); err != nil {
+	overtaken := s.Overtaken(m, share)
+	if err := s.Commit(m, share); err != nil || overtaken {
 		return err
 	}
 	var gone, has []keyspace.KeyRange
@@ -187,20 +207,24 @@ func (s *State) LetGo(m *Member, share lineage.Cursor) error {
 	return nil
 }
 
-// behind says whether a share would move the cursor back.
-func behind(share, cursor lineage.Cursor) bool {
+// compare returns the key ranges in which share is behind cursor and those in which it is ahead, both sorted.
+func compare(share, cursor lineage.Cursor) (behind, ahead []keyspace.KeyRange) {
 	for i := range share.Entries {
 		for j := range cursor.Entries {
 			e, c := &share.Entries[i], &cursor.Entries[j]
-			if _, both := e.KeyRange.Intersect(c.KeyRange); !both || e.Elsewhere() {
+			overlap, ok := e.KeyRange.Intersect(c.KeyRange)
+			if !ok || e.Elsewhere() {
 				continue
 			}
-			if e.Place.Range < c.Place.Range || e.Place.Range == c.Place.Range && e.Place.Offset < c.Place.Offset {
-				return true
+			switch cmp.Or(cmp.Compare(e.Place.Range, c.Place.Range), cmp.Compare(e.Place.Offset, c.Place.Offset)) {
+			case -1:
+				behind = append(behind, overlap)
+			case 1:
+				ahead = append(ahead, overlap)
 			}
 		}
 	}
-	return false
+	return behind, ahead
 }
 
 // Advance takes over the normal form of the cursor: the entries that it has now.
