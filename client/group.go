@@ -41,8 +41,10 @@ type Member struct {
 	done, committed string
 	// refused is why what was polled before could not be committed, until it joins again.
 	refused error
-	given   given
-	hand    hand
+	// uncommitted is the number of records that were polled and are not committed yet.
+	uncommitted int
+	given       given
+	hand        hand
 
 	mu     sync.Mutex
 	closed bool
@@ -65,6 +67,8 @@ type memberConfig struct {
 	from    From
 	patient bool // polls end only with records
 	wait    time.Duration
+
+	onFenced func(Fenced)
 }
 
 // defaultSession is that of the broker.
@@ -73,7 +77,8 @@ const defaultSession = 10 * time.Second
 // MemberOption says more about a [Client.Join].
 type MemberOption func(*memberConfig)
 
-// MemberName is what `quire group describe` shows of the member.
+// MemberName is what `quire group describe` shows of the member: at most 249 bytes of UTF-8, without
+// control characters.
 func MemberName(name string) MemberOption { return func(cfg *memberConfig) { cfg.name = name } }
 
 // Session is for how long nothing may be heard of a member before others get what it reads: from

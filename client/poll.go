@@ -44,7 +44,8 @@ func (m *Member) ended() error {
 // Poll waits for records that are this member's to read, and gives some of them: as many as the program
 // is done with in about a second, since no other member can work on them meanwhile. To call it again
 // says that the program is done with those of the call before: they are committed first, as
-// [Member.Commit] does, also if ctx has ended. If the member was fenced, they come again, and it joins anew.
+// [Member.Commit] does, also if ctx has ended. If the member was fenced, they come again, and it joins anew
+// without an error; [OnFenced] reports that.
 //
 // It goes on through outages for as long as ctx allows. Where records are missing it gives a
 // [*GapError], and the next call goes on behind them. Any other error ends the work: the context, a
@@ -111,6 +112,7 @@ func (m *Member) follow(ctx context.Context) (<-chan struct{}, error) {
 	gone := m.gone
 	m.mu.Unlock()
 	if status.CodeOf(gone) == status.MemberFenced {
+		m.fence(gone)
 		gone = m.join(ctx)
 	}
 	if gone != nil {
@@ -213,6 +215,7 @@ func (m *Member) fetch(ctx context.Context, changed <-chan struct{}, cfg fetchCo
 		return nil, err
 	}
 	m.at = at
+	m.uncommitted += len(recs)
 	return recs, nil
 }
 
@@ -263,17 +266,22 @@ func (m *Member) tell(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m.committed = m.done
+	m.committed, m.uncommitted = m.done, 0
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hear(res)
 	return nil
 }
 
-// fence notes that others have been given what this member has read.
+// fence notes that others have been given what this member has read, and calls the OnFenced callback once for
+// each lost membership.
 func (m *Member) fence(err error) {
-	m.at, m.done, m.committed, m.refused = lineage.Cursor{}, "", "", err
+	reported, event := m.refused != nil, Fenced{Uncommitted: m.uncommitted, Err: err}
+	m.at, m.done, m.committed, m.refused, m.uncommitted = lineage.Cursor{}, "", "", err, 0
 	m.mu.Lock()
-	defer m.mu.Unlock()
 	m.gone = err
+	m.mu.Unlock()
+	if !reported && m.cfg.onFenced != nil {
+		m.cfg.onFenced(event)
+	}
 }
