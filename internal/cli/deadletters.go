@@ -62,7 +62,7 @@ func (a *app) printLetter(out *bufio.Writer, l *client.DeadLetter) error {
 			ID: l.ID, Attempts: l.Attempts, Died: l.Died, Record: &l.Record, Reason: l.Reason, RecordID: l.RecordID,
 		})
 	} else {
-		line = append(append([]byte(l.ID), '\t'), l.Value...)
+		line = a.appendPair(nil, []byte(l.ID), l.Value)
 	}
 	_, err := out.Write(append(line, '\n'))
 	return err
