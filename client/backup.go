@@ -5,6 +5,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/quirelog/quire/internal/access"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/internal/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -83,4 +84,50 @@ func (c *Client) BackupRecords(ctx context.Context, p BackupPart) (BackupRecords
 		doing: "reading what is to be backed up",
 	})
 	return BackupRecords{resp.Gone, resp.End, resp.Batches, resp.Lost}, err
+}
+
+// BackupAccess returns one page of the cluster's tenants, roles and identities, in a format that `quire backup` stores.
+// Pass "" for the first page and next for each further one; next is empty after the last page. Secrets are included only
+// if [Client.SetBackupKey] has set a key, and then only encrypted.
+func (c *Client) BackupAccess(ctx context.Context, after string) (page []byte, next string, err error) {
+	var resp quirev1.AccessResponse
+	_, err = c.do(ctx, call{
+		typ:   wire.TypeAccessRequest,
+		req:   &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_EXPORT, Name: after},
+		want:  wire.TypeAccessResponse,
+		resp:  &resp,
+		level: 4,
+		again: always,
+		doing: "reading tenants and identities for a backup",
+	})
+	return resp.Export, resp.Next, err
+}
+
+// SetBackupKey makes later backups include token hashes and the certificate authority, encrypted with a key that is
+// derived from secret. The secret must have at least 32 bytes, and a restore needs it again. SetBackupKey replaces any
+// earlier key and returns the public ID of the new one. It needs the admin role.
+func (c *Client) SetBackupKey(ctx context.Context, secret string) (id string, err error) {
+	key, err := access.DeriveBackupKey(secret)
+	if err != nil {
+		return "", err
+	}
+	if err := c.putBackupKey(ctx, key[:]); err != nil {
+		return "", err
+	}
+	return key.ID(), nil
+}
+
+// RemoveBackupKey makes later backups omit token hashes and the certificate authority. It needs the admin role.
+func (c *Client) RemoveBackupKey(ctx context.Context) error { return c.putBackupKey(ctx, nil) }
+
+func (c *Client) putBackupKey(ctx context.Context, key []byte) error {
+	_, err := c.do(ctx, call{
+		typ:   wire.TypeAccessRequest,
+		req:   &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_SET_BACKUP_KEY, BackupKey: key},
+		want:  wire.TypeAccessResponse,
+		resp:  new(quirev1.AccessResponse),
+		level: 4,
+		doing: "changing the backup key",
+	})
+	return err
 }

@@ -75,7 +75,7 @@ func (b *book) meter(who *access.Who) (m quota.Meter) {
 	if own := b.entries[anIdentity+who.Name].account; own != nil {
 		m = append(m, own)
 	}
-	if e := b.entries[aTenant+who.Tenant]; e != nil && e.account != nil && !who.Admin && !who.Monitor {
+	if e := b.entries[aTenant+who.Tenant]; e != nil && e.account != nil && !who.Admin && !who.Monitor && !who.Backup {
 		m = append(m, e.account)
 	}
 	return m

@@ -331,7 +331,7 @@ func (l *Broker) SplitVnode(ctx context.Context, number int) error {
 }
 
 func (l *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error) {
-	if err := l.operates(); err != nil {
+	if err := l.mayBackUp(); err != nil {
 		return nil, err
 	}
 	if q.After == "" { // the first of many requests
@@ -341,7 +341,7 @@ func (l *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequ
 }
 
 func (l *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequest) (*quirev1.BackupRecordsResponse, error) {
-	if err := l.operates(); err != nil {
+	if err := l.mayBackUp(); err != nil {
 		return nil, err
 	}
 	return l.b.BackupRecords(ctx, q)
@@ -352,6 +352,8 @@ func (l *Broker) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1
 	switch {
 	case status.CodeOf(err) == status.NotPermitted:
 		return m, l.note("administer access", q.Name, err)
+	case q.Action == quirev1.AccessRequest_ACTION_EXPORT && q.Name == "":
+		return m, l.note("back up access", "", err)
 	case changeOf(q) != "":
 		return m, l.note(changeOf(q), strings.TrimSpace(q.Name+" "+q.Token), err)
 	}

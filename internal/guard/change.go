@@ -110,6 +110,9 @@ func (b *book) keepsAdmin(name string, next *access.Identity) error {
 
 // Ask answers a request about who may do what. who is nil for somebody who may do all.
 func (g *Guard) Ask(ctx context.Context, who *access.Who, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
+	if q.Action == quirev1.AccessRequest_ACTION_EXPORT {
+		return g.export(ctx, who, q.Name)
+	}
 	own := who != nil && q.Action == quirev1.AccessRequest_ACTION_EXPLAIN && (q.Name == "" || q.Name == who.Name)
 	if who != nil && !who.Admin && !own && q.Action != quirev1.AccessRequest_ACTION_LIST_TENANTS {
 		return nil, status.New(status.NotPermitted, "only administrators may see and change who may do what")
@@ -141,6 +144,8 @@ func (g *Guard) Ask(ctx context.Context, who *access.Who, q *quirev1.AccessReque
 		return answer, g.setTenantQuota(ctx, q)
 	case quirev1.AccessRequest_ACTION_DELETE_TENANT:
 		return answer, g.deleteTenant(ctx, q.Name)
+	case quirev1.AccessRequest_ACTION_SET_BACKUP_KEY:
+		return answer, g.setBackupKey(ctx, q.BackupKey)
 	case quirev1.AccessRequest_ACTION_LIST_TENANTS:
 		answer.Tenants = g.listTenants(ctx, who)
 		return answer, nil
@@ -157,6 +162,7 @@ func changeOf(q *quirev1.AccessRequest) string {
 		quirev1.AccessRequest_ACTION_CREATE_TENANT:    "create tenant",
 		quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA: "set tenant quota",
 		quirev1.AccessRequest_ACTION_DELETE_TENANT:    "delete tenant",
+		quirev1.AccessRequest_ACTION_SET_BACKUP_KEY:   "set backup key",
 	}[q.Action]
 }
 
@@ -191,7 +197,7 @@ func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *qu
 	}
 	name := entryName(q)
 	return g.change(ctx, func(b *book) (catalog.Access, error) {
-		next := access.Identity{Rules: rules, Roles: q.Roles}
+		next := access.Identity{Rules: rules, Roles: q.Roles, Backup: !q.Role && b.grantsBackup(q.Roles)}
 		if e := b.entries[name]; e != nil {
 			next.Tokens, next.Tenant, next.Quota = e.identity.Tokens, e.identity.Tenant, e.identity.Quota
 			if len(rules)+len(q.Roles) == 0 {
@@ -206,15 +212,16 @@ func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *qu
 			return catalog.Access{}, status.New(status.InvalidArgument, "%s may do nothing yet: say what it may do, such as --allow read,write:orders.*", q.Name)
 		}
 		for _, role := range next.Roles {
-			if role != access.RoleAdmin && role != access.RoleMonitor && b.role(role) == nil {
-				return catalog.Access{}, status.New(status.InvalidArgument, "there is no role %q: the roles are admin, monitor, and those that `quire access role` has made", role)
+			builtIn := role == access.RoleAdmin || role == access.RoleMonitor || role == access.RoleBackup && next.Backup
+			if !builtIn && b.role(role) == nil {
+				return catalog.Access{}, status.New(status.InvalidArgument, "there is no role %q: the roles are admin, monitor, backup, and those that `quire access role` has made", role)
 			}
 		}
 		if next.External = next.External || q.External; !q.Role && !q.External {
 			answer.Login = access.Credential(q.Name, g.newToken(&next, time.Duration(min(q.ExpiresS, maxLife))*time.Second))
 		}
 		answer.Pin = b.authority.Pin()
-		if err := cmp.Or(b.join(&next, q), b.keepsAdmin(name, &next)); err != nil {
+		if err := cmp.Or(b.checkRoleName(q), b.join(&next, q), b.keepsAdmin(name, &next)); err != nil {
 			return catalog.Access{}, err
 		}
 		return g.put(name, &next)

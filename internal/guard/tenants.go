@@ -28,6 +28,9 @@ func (g *Guard) put(name string, i *access.Identity) (catalog.Access, error) {
 	if err == nil && strings.HasPrefix(name, anIdentity) {
 		err = i.CheckScope()
 	}
+	if err == nil && i.Backup {
+		err = g.catalog.Needs(backupLevel, "the role backup")
+	}
 	if err == nil && (i.Version() > 1 || strings.HasPrefix(name, aTenant)) {
 		err = g.catalog.Needs(tenantLevel, "a tenant, a namespace or a quota")
 	}

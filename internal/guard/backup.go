@@ -1,0 +1,86 @@
+package guard
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"slices"
+
+	"github.com/quirelog/quire/internal/access"
+	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+// backupLevel is the feature level from which all nodes know the backup role and the backup key.
+const backupLevel = 4
+
+// mayBackUp returns an error unless the client is authorized to take backups.
+func (l *Broker) mayBackUp() error {
+	if l.who.Admin || l.who.Backup {
+		return nil
+	}
+	return l.note("back up", "", errNoBackupRole(l.who))
+}
+
+func errNoBackupRole(who *access.Who) error {
+	return status.New(status.NotPermitted, "%s may not take backups: that needs the built-in role backup or admin", who.Name)
+}
+
+// export returns the page of access entries that starts after the given name. A nil identity is authorized.
+func (g *Guard) export(ctx context.Context, who *access.Who, after string) (*quirev1.AccessResponse, error) {
+	if who != nil && !who.Admin && !who.Backup {
+		return nil, errNoBackupRole(who)
+	}
+	// A lagging node must not export a token that was already revoked.
+	if err := g.catalog.SyncCatalog(ctx); err != nil {
+		return nil, err
+	}
+	stored, _, _ := g.catalog.AccessEntries()
+	entries := make([]access.Entry, len(stored))
+	for i, e := range stored {
+		entries[i] = access.Entry(*e)
+	}
+	var nonce access.Nonce
+	_, _ = rand.Read(nonce[:]) // never returns an error
+	page, next, err := access.ExportAfter(entries, after, nonce)
+	if err != nil {
+		return nil, err
+	}
+	encoded, err := json.Marshal(page)
+	return &quirev1.AccessResponse{Asked: g.asks, Export: encoded, Next: next}, err
+}
+
+// setBackupKey stores the key for later exports. An empty key removes the stored one.
+func (g *Guard) setBackupKey(ctx context.Context, key []byte) error {
+	if len(key) > 0 {
+		if _, err := access.ParseBackupKey(key); err != nil {
+			return err
+		}
+	}
+	if err := g.catalog.Needs(backupLevel, "a backup key"); err != nil {
+		return err
+	}
+	return g.change(ctx, func(*book) (catalog.Access, error) {
+		return catalog.Access{Name: access.BackupKeyEntry, Value: slices.Clone(key)}, nil
+	})
+}
+
+// grantsBackup reports whether a list of roles that is being assigned includes the built-in backup role. A user-defined
+// role of that name takes precedence, so scripts that were written for earlier releases grant what they did before.
+func (b *book) grantsBackup(roles []string) bool {
+	return slices.Contains(roles, access.RoleBackup) && b.role(access.RoleBackup) == nil
+}
+
+// checkRoleName rejects a new user-defined role named backup while an identity has the built-in one.
+func (b *book) checkRoleName(q *quirev1.AccessRequest) error {
+	if !q.Role || q.Name != access.RoleBackup {
+		return nil
+	}
+	for _, e := range b.entries {
+		if e.who != nil && e.who.Backup {
+			return status.New(status.InvalidArgument, "backup is a built-in role that %s has: choose another name for the new role", e.who.Name)
+		}
+	}
+	return nil
+}
