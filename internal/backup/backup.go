@@ -28,7 +28,7 @@ type Dir struct {
 }
 
 // In is a directory. Nothing has to be there yet.
-func In(fsys vfs.FS, path string) *Dir { return &Dir{fsys, path} }
+func In(fsys vfs.FS, path string) *Dir { return &Dir{optionalDirSync{fsys}, path} }
 
 const (
 	manifestDir = "manifests"

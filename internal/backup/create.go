@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/quirelog/quire/client"
@@ -20,6 +19,7 @@ import (
 type Source interface {
 	BackupCatalog(ctx context.Context, topic, after string) (client.BackupCatalog, error)
 	BackupRecords(ctx context.Context, p client.BackupPart) (client.BackupRecords, error)
+	BackupAccess(ctx context.Context, after string) (page []byte, next string, err error)
 }
 
 // Config says how a backup is made.
@@ -28,7 +28,8 @@ type Config struct {
 	Rate int64
 	// Keep is how many backups stay; 0 keeps all.
 	Keep int
-	// Without are topics that are left out, as when no node that has them can be reached.
+	// Without are topics that are left out, as when no node that has them can be reached. Each must be the short
+	// or the full name of an existing topic.
 	Without []string
 	// Reread has the files that are there read, and those that are damaged copied again.
 	Reread bool
@@ -73,9 +74,6 @@ func (d *Dir) Create(ctx context.Context, from Source, cfg Config) (Created, err
 		return Created{}, status.New(status.DataLocked, "another backup is being written to %s: %w", d.path, err)
 	}
 	defer lock.Close()
-	if i := slices.IndexFunc(cfg.Without, func(name string) bool { return strings.HasPrefix(name, "_quire") }); i >= 0 {
-		return Created{}, status.New(status.InvalidArgument, "%s is the broker's own, and cannot be left out", cfg.Without[i])
-	}
 	c := &creation{
 		Dir: d, from: from, cfg: cfg, began: cfg.Clock(),
 		have: map[ident.SegmentID]catalog.Seal{}, ends: map[ident.SegmentID]catalog.Seal{}, lost: map[ident.SegmentID]Lost{},
@@ -111,6 +109,9 @@ func (c *creation) run(ctx context.Context) (Created, error) {
 	if err != nil {
 		return Created{}, err
 	}
+	if c.cfg.Without, err = resolveWithout(state, c.cfg.Without); err != nil {
+		return Created{}, err
+	}
 	if err := c.sameCluster(state, store); err != nil {
 		return Created{}, err
 	}
@@ -144,6 +145,27 @@ func (c *creation) run(ctx context.Context) (Created, error) {
 	return c.finish(ctx)
 }
 
+// resolveWithout returns the short names of the topics to leave out. A name that matches nothing is an error, because
+// the topic that was meant would be copied.
+func resolveWithout(state *catalog.State, names []string) (short []string, err error) {
+	for _, text := range names {
+		name, err := catalog.ParseInternalName(text)
+		if err != nil {
+			return nil, fmt.Errorf("--without: %w", err)
+		}
+		if name.IsInternal() {
+			return nil, status.New(status.InvalidArgument, "%s is the broker's own, and cannot be left out", text)
+		}
+		if _, ok := state.Lookup(name); !ok {
+			return nil, status.New(status.TopicNotFound, "--without: there is no topic %q, so no backup was taken", text)
+		}
+		if !slices.Contains(short, name.Short()) {
+			short = append(short, name.Short())
+		}
+	}
+	return short, nil
+}
+
 // catalog asks what the cluster has: one topic, or all.
 func (c *creation) catalog(ctx context.Context, topic, after string) (*catalog.State, []byte, error) {
 	var topics []*catalog.Topic
@@ -168,6 +190,9 @@ func (c *creation) catalog(ctx context.Context, topic, after string) (*catalog.S
 func (c *creation) prepare(state *catalog.State) error {
 	var missing uint64
 	for g := range allSegments(state) {
+		if slices.Contains(c.cfg.Without, g.topic.Name.Short()) {
+			continue
+		}
 		there, err := c.has(g.ID, g.End)
 		if err != nil {
 			return err
@@ -205,6 +230,10 @@ func (c *creation) finish(ctx context.Context) (Created, error) {
 	}
 	for t := range state.After(catalog.Name{}) {
 		a.count(t, c.lost)
+	}
+	// Read after the topics, so that the tenant of every copied topic is included.
+	if a.Access, err = exportAccess(ctx, c.from); err != nil {
+		return Created{}, err
 	}
 	if a.Name, err = c.name(); err != nil {
 		return Created{}, err

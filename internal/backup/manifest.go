@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/zeebo/xxh3"
 
+	"github.com/quirelog/quire/internal/access"
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/status"
@@ -48,6 +49,9 @@ type About struct {
 	Without []string `json:"without,omitempty"`
 	// Lost are the segments whose end nobody had any more.
 	Lost []Lost `json:"lost,omitempty"`
+	// Access holds the tenants, roles and identities, and the encrypted secrets. It is nil if the broker could not
+	// export them.
+	Access *access.Export `json:"access,omitempty"`
 }
 
 // Lost is a segment of which only the beginning is there.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/access"
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/control"
 	"github.com/quirelog/quire/internal/ident"
@@ -25,6 +26,8 @@ type Target struct {
 	Path string
 	// Backup is the name of the backup. Default the newest.
 	Backup string
+	// Key decrypts the token hashes and the certificate authority. If it is nil they are not restored.
+	Key *access.BackupKey
 	// Clock is the time of day. Default time.Now.
 	Clock func() time.Time
 	// Progress is told how many of so many bytes are there; nil tells nobody.
@@ -47,6 +50,8 @@ type Restored struct {
 	// Later are settings that would do harm now, and that somebody has to set again: those that one node cannot
 	// keep, and a retention that would take records as soon as the cluster starts.
 	Later []Setting
+	// AccessRestored is how much of the access configuration the new cluster has.
+	AccessRestored Coverage
 }
 
 // Setting is one of a topic.
@@ -58,7 +63,13 @@ func (d *Dir) Restore(ctx context.Context, to Target) (Restored, error) {
 	if err != nil {
 		return Restored{About: a}, err
 	}
+	// A wrong key must fail before the data directory is touched.
+	entries, coverage, err := a.accessEntries(to.Key)
+	if err != nil {
+		return Restored{About: a}, err
+	}
 	if to.only != nil {
+		entries = nil
 		var topics []*catalog.Topic
 		for t := range state.After(catalog.Name{}) {
 			if t = to.only(t); t != nil {
@@ -74,8 +85,8 @@ func (d *Dir) Restore(ctx context.Context, to Target) (Restored, error) {
 	if err != nil {
 		return Restored{About: a}, err
 	}
-	r := &restoration{Dir: d, to: to, about: &a, state: state}
-	return Restored{a, later}, told("restore to "+to.Path, r.run(ctx))
+	r := &restoration{Dir: d, to: to, about: &a, state: state, access: entries}
+	return Restored{a, later, coverage}, told("restore to "+to.Path, r.run(ctx))
 }
 
 // postpone lets go of the settings that are for later, and says which.
@@ -114,11 +125,12 @@ func expired(t *catalog.Topic, now ident.Timestamp) bool {
 
 type restoration struct {
 	*Dir
-	to    Target
-	about *About
-	state *catalog.State
-	done  uint64
-	all   uint64
+	to     Target
+	about  *About
+	state  *catalog.State
+	access []access.Entry
+	done   uint64
+	all    uint64
 }
 
 func (r *restoration) path(elem ...string) string {
@@ -140,13 +152,20 @@ func (r *restoration) run(ctx context.Context) error {
 		return err
 	}
 	if err = r.fill(ctx, store); err == nil {
-		owner := catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
-		err = control.Begin(store, r.to.Clock, r.state.Moved(owner))
+		err = r.writeCatalog(store)
 	}
 	if err = errors.Join(err, store.Close()); err != nil {
 		return err
 	}
 	return r.publish()
+}
+
+func (r *restoration) writeCatalog(store *segment.Store) error {
+	state := r.state.Moved(catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()})
+	if err := putAccess(state, r.access); err != nil {
+		return err
+	}
+	return control.Begin(store, r.to.Clock, state)
 }
 
 // reserve takes the data directory, and says whether an earlier attempt was cut off when all was there. Until

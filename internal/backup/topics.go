@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -41,6 +42,10 @@ type Copy struct {
 	Records uint64
 	// Later are settings that the cluster has too few nodes for.
 	Later []Setting
+	// Streams counts the Durable Streams, which have new offsets. IncompleteStreams names the ones for which the backup
+	// lacks records.
+	Streams           int
+	IncompleteStreams []string
 }
 
 // Copies are what a RestoreTopics has come to.
@@ -60,7 +65,7 @@ func (d *Dir) RestoreTopics(ctx context.Context, to Into) (done Copies, err erro
 	to.Backup = a.Name
 	var topics []*catalog.Topic
 	for t := range state.After(catalog.Name{}) {
-		if !t.Name.IsInternal() && (to.Topic == "" || t.Name.Short() == to.Topic) {
+		if !t.Name.IsInternal() && (to.Topic == "" || t.Name.Short() == to.Topic || t.Name.String() == to.Topic) {
 			topics = append(topics, t)
 		}
 	}
@@ -122,7 +127,7 @@ func (r *copying) topic(ctx context.Context, t *catalog.Topic) (c Copy, err erro
 		return c, err
 	}
 	if err = r.pending.begin(made.ID); err == nil {
-		c.Records, err = r.fill(ctx, t, c.As)
+		err = r.fill(ctx, t, &c)
 	}
 	if err == nil {
 		err = r.settle(ctx, t, made)
@@ -133,11 +138,21 @@ func (r *copying) topic(ctx context.Context, t *catalog.Topic) (c Copy, err erro
 	return c, r.pending.end(made.ID)
 }
 
-func (r *copying) fill(ctx context.Context, t *catalog.Topic, as string) (uint64, error) {
-	if t.Type == catalog.Log {
-		return r.log(ctx, t, as)
+func (r *copying) fill(ctx context.Context, t *catalog.Topic, c *Copy) (err error) {
+	if t.Type != catalog.Log {
+		c.Records, err = r.keys(ctx, t, c.As)
+		return err
 	}
-	return r.keys(ctx, t, as)
+	streams, err := r.indexStreams(ctx, t)
+	if err != nil {
+		return err
+	}
+	if c.Records, err = r.log(ctx, t, c.As, streams); err != nil {
+		return err
+	}
+	c.Streams = len(streams.durable)
+	c.IncompleteStreams, err = streams.relocate(ctx, r.to.Client, c.As)
+	return err
 }
 
 // discard deletes a topic that lacks something.
@@ -151,8 +166,8 @@ func (r *copying) discard(ctx context.Context, made client.Topic) error {
 }
 
 // meanwhile are settings that a topic has until all is there. A message may be in the log several times, and a
-// value may be larger than what is allowed today.
-var meanwhile = map[string]string{"duplicate-window": "0", "max-value-bytes": fmt.Sprint(record.MaxValueBound)}
+// value may be larger than what is allowed today. Retention waits, because Durable Streams are read back.
+var meanwhile = map[string]string{"duplicate-window": "0", "retention-bytes": "0", "retention-age": "0", "max-value-bytes": fmt.Sprint(record.MaxValueBound)}
 
 // create makes the new topic. What the cluster has too few nodes for is left for later.
 func (r *copying) create(ctx context.Context, t *catalog.Topic, c *Copy) (client.Topic, error) {
@@ -206,13 +221,14 @@ func (r *copying) progress(bytes uint64) {
 }
 
 // log appends the records of a log again.
-func (r *copying) log(ctx context.Context, t *catalog.Topic, as string) (records uint64, err error) {
+func (r *copying) log(ctx context.Context, t *catalog.Topic, as string, streams *streamIndex) (records uint64, err error) {
 	p := r.to.Client.NewProducer(as)
 	var failed failure // the first one: those behind it follow from it
 	for b, err := range r.records(r.about, t) {
 		failed.note(err)
 		for failed.get() == nil && b.Next() {
-			failed.note(p.Send(ctx, b.Record().Shared(), failed.note))
+			rec := streams.copy(b.Record().Shared(), keytable.VersionOf(b.Header(), b.Record()))
+			failed.note(p.Send(ctx, rec, failed.note))
 			records++
 		}
 		if failed.get() != nil {

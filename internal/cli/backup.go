@@ -26,7 +26,7 @@ func (a *app) backupCommand() *cobra.Command {
 			"  quire backup restore /backup/quire --data ./quire-data",
 		GroupID: groupBroker,
 	}
-	cmd.AddCommand(a.backupCreateCommand(), a.backupListCommand(), a.backupVerifyCommand(), a.backupRestoreCommand())
+	cmd.AddCommand(a.backupCreateCommand(), a.backupListCommand(), a.backupVerifyCommand(), a.backupRestoreCommand(), a.backupKeyCommand())
 	return cmd
 }
 
@@ -38,10 +38,14 @@ func (a *app) backupCreateCommand() *cobra.Command {
 	rate := backupRate
 	cmd := &cobra.Command{
 		Use:   "create DIR",
-		Short: "Back up all topics, groups and queues",
-		Long: "Back up all topics with their settings, and what groups and queues have read. What\n" +
-			"the directory has of the cluster is not copied again. A backup that is cut off is none;\n" +
-			"the same command goes on with it.",
+		Short: "Back up all topics, groups, queues, tenants and identities",
+		Long: "Back up all topics with their settings, the progress of groups and queues, and tenants,\n" +
+			"roles, identities and quotas. It needs the role backup or admin. Data that the directory\n" +
+			"already has is not copied again. An interrupted backup is not usable; the same command\n" +
+			"resumes it.\n\n" +
+			"Tokens and the certificate authority are included only after `quire backup key set`, and\n" +
+			"only encrypted. Without them, every credential URL, pin and CA file must be replaced\n" +
+			"after a restore.",
 		Example: "  quire backup create /backup/quire\n" +
 			"  quire backup create /backup/quire --keep 14 --rate 100MiB",
 		Args: cobra.ExactArgs(1),
@@ -59,7 +63,7 @@ func (a *app) backupCreateCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&rate, "rate", rate, "most bytes that are read of the cluster in a second; 0 is no limit")
 	flags.IntVar(&cfg.Keep, "keep", 0, "how many backups stay, this one included; 0 keeps all")
-	flags.StringSliceVar(&cfg.Without, "without", nil, "topics to leave out, as when no node that has them can be reached")
+	flags.StringSliceVar(&cfg.Without, "without", nil, "topics to leave out, such as those that no reachable node has; each must exist")
 	flags.BoolVar(&cfg.Reread, "reread", false, "read the files that are there, and copy again what is damaged")
 	return cmd
 }
@@ -73,10 +77,13 @@ type backupOut struct {
 	Segments int       `json:"segments"`
 	Records  uint64    `json:"records"`
 	Bytes    uint64    `json:"bytes"`
+	// KeyID names the key that the secrets are encrypted with. Missing lists the access configuration that is absent.
+	KeyID   string   `json:"key_id,omitempty"`
+	Missing []string `json:"missing,omitempty"`
 }
 
 func backupJSON(b *backup.About) backupOut {
-	return backupOut{b.Name, b.Began, b.Ended, b.Topics, b.Segments, b.Records, b.Bytes}
+	return backupOut{b.Name, b.Began, b.Ended, b.Topics, b.Segments, b.Records, b.Bytes, b.Access.KeyID(), missingAccess(b.Coverage())}
 }
 
 func (a *app) backupCreate(ctx context.Context, dir string, cfg backup.Config) error {
@@ -91,6 +98,7 @@ func (a *app) backupCreate(ctx context.Context, dir string, cfg backup.Config) e
 	if err != nil {
 		return explainBackup(dir, err)
 	}
+	a.warnBackupCoverage(&done.About)
 	for _, l := range done.Lost {
 		fmt.Fprintf(a.stderr, "topic %s: the cluster has lost %d records, which the backup lacks as well\n", l.Topic, l.Records)
 	}
@@ -173,21 +181,31 @@ func (a *app) backupListCommand() *cobra.Command {
 }
 
 func (a *app) backupVerifyCommand() *cobra.Command {
-	var name string
+	var name, keyFile string
 	cmd := &cobra.Command{
 		Use:   "verify DIR",
 		Short: "Read backups, and compare them with their checksums",
 		Long: "Read all that the backups in a directory need, and compare it with their checksums. The\n" +
-			"exit status is 1 when something is missing or was altered.",
+			"exit status is 1 when something is missing or was altered.\n\n" +
+			"With a backup key, first check that it decrypts the secrets of the newest backup, or of\n" +
+			"the one that --backup names.",
 		Example: "  quire backup verify /backup/quire\n  quire backup verify /backup/quire --backup 2027-01-31T020000Z",
 		Args:    cobra.ExactArgs(1),
-		RunE:    a.run(func(ctx context.Context, args []string) error { return a.backupVerify(ctx, args[0], name) }),
+		RunE:    a.run(func(ctx context.Context, args []string) error { return a.backupVerify(ctx, args[0], name, keyFile) }),
 	}
 	cmd.Flags().StringVar(&name, "backup", "", "only the backup of this `NAME`, as quire backup list has it")
+	cmd.Flags().StringVar(&keyFile, "key-file", "", backupKeyHelp)
 	return cmd
 }
 
-func (a *app) backupVerify(ctx context.Context, dir, name string) error {
+func (a *app) backupVerify(ctx context.Context, dir, name, keyFile string) error {
+	key, err := a.backupKey(keyFile)
+	if err == nil && key != nil {
+		err = backup.In(vfs.Default, dir).CheckKey(name, key)
+	}
+	if err != nil {
+		return err
+	}
 	var progress func(done, all uint64)
 	meter := a.meterOf("verify", &progress)
 	v, err := backup.In(vfs.Default, dir).Verify(ctx, name, progress)
@@ -227,7 +245,7 @@ func (a *app) backupVerify(ctx context.Context, dir, name string) error {
 }
 
 func (a *app) backupRestoreCommand() *cobra.Command {
-	var data string
+	var data, keyFile string
 	var into backup.Into
 	rate := backupRate
 	cmd := &cobra.Command{
@@ -235,10 +253,13 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		Short: "Make a cluster of a backup, or restore topics into one that runs",
 		Long: "With --data, make the data directory of a new cluster: it has all topics, groups and\n" +
 			"queues, and cursors and versions stay valid. `quire serve` opens it, and other nodes can\n" +
-			"join.\n\n" +
-			"Without it, append the records of one topic, or of all that are not there, to new topics of\n" +
-			"the cluster at --addr. They are new records: cursors, groups and queues begin anew.",
-		Example: "  quire backup restore /backup/quire --data ./quire-data\n" +
+			"join. Tenants, roles, identities and quotas are restored too. Tokens and the certificate\n" +
+			"authority need the backup key; without it, every credential URL, pin and CA file must be\n" +
+			"replaced.\n\n" +
+			"Without --data, append the records of one topic, or of all that are not there, to new topics of\n" +
+			"the cluster at --addr. They are new records: cursors, groups and queues begin anew.\n" +
+			"The cluster keeps its own tenants and identities.",
+		Example: "  quire backup restore /backup/quire --data ./quire-data --key-file backup.key\n" +
 			"  quire backup restore /backup/quire --topic orders --as orders-old\n" +
 			"  quire backup restore /backup/quire --backup 2027-01-31T020000Z",
 		Args: cobra.ExactArgs(1),
@@ -252,7 +273,13 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		case data != "" && (cmd.Flags().Changed("rate") || cmd.Flags().Changed("scratch")):
 			return usage("--rate and --scratch are for a cluster that runs")
 		case data != "":
-			return a.backupRestore(ctx, args[0], backup.Target{Path: data, Backup: into.Backup})
+			key, err := a.backupKey(keyFile)
+			if err != nil {
+				return err
+			}
+			return a.backupRestore(ctx, args[0], backup.Target{Path: data, Backup: into.Backup, Key: key})
+		case keyFile != "":
+			return usage("--key-file needs --data: a running cluster keeps its own identities and certificate authority")
 		}
 		if into.Rate, err = rateOf(rate); err != nil {
 			return err
@@ -261,6 +288,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 	})
 	flags := cmd.Flags()
 	flags.StringVar(&data, "data", "", "the data directory of a new cluster, which is made")
+	flags.StringVar(&keyFile, "key-file", "", backupKeyHelp)
 	flags.StringVar(&into.Topic, "topic", "", "only this topic")
 	flags.StringVar(&into.As, "as", "", "the name that --topic gets; default is its own")
 	flags.StringVar(&into.Backup, "backup", "", "the backup of this `NAME`, as quire backup list has it; default is the newest")
@@ -290,8 +318,11 @@ func (a *app) backupRestore(ctx context.Context, dir string, to backup.Target) e
 		fmt.Fprintf(a.stderr, "topic %s is not in the backup: it was left out\n", name)
 	}
 	a.sayLater(b.Later)
+	a.warnRestoreCoverage(&b, to.Path)
 	if a.json {
-		return a.printJSON(backupJSON(&b.About))
+		out := backupJSON(&b.About)
+		out.Missing = missingAccess(b.AccessRestored)
+		return a.printJSON(out)
 	}
 	_, err = fmt.Fprintf(a.stdout, "restored %s to %s: topics=%d records=%d bytes=%d\n", b.Name, to.Path, b.Topics, b.Records, b.Bytes)
 	return err
@@ -325,6 +356,12 @@ func (a *app) backupTopics(ctx context.Context, dir string, into backup.Into) er
 	}
 	for _, t := range done.Topics {
 		a.sayLater(t.Later)
+		if t.Streams > 0 {
+			fmt.Fprintf(a.stderr, "topic %s: its Durable Streams have new offsets, so their readers must start again from offset -1\n", t.As)
+		}
+		for _, name := range t.IncompleteStreams {
+			fmt.Fprintf(a.stderr, "topic %s: stream %q is incomplete: the backup lacks some of its records, for example after retention\n", t.As, name)
+		}
 		if a.json {
 			err = errors.Join(err, a.printJSON(struct {
 				Topic   string `json:"topic"`
