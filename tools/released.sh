@@ -4,6 +4,9 @@
 #   tools/released.sh COMMIT          writes testdata/released/COMMIT.tar.gz
 #   tools/released.sh COMMIT formats  writes testdata/formats/COMMIT.tar.gz, for a format between releases
 #
+# A release with a Redis server also gets Redis data, Durable Streams, tenants, identities and idempotent writes, and
+# writes a backup to internal/backup/testdata/released/COMMIT. No token is kept.
+#
 # The broker is killed while it has all that it was told, as after a crash.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -13,20 +16,86 @@ dir=$(mktemp -d)
 broker=
 finish() {
 	[[ -z $broker ]] || kill -9 "$broker" 2>/dev/null || true
-	git worktree remove --force "$dir/source" 2>/dev/null || true
 	rm -rf "$dir"
 }
 trap finish EXIT
-git worktree add -q --detach "$dir/source" "$commit"
+mkdir "$dir/source"
+git archive "$commit" | tar -x -C "$dir/source"
 go -C "$dir/source" build -o "$dir/quire" ./cmd/quire
 
-export QUIRE_ADDR=127.0.0.1:$((42000 + RANDOM % 1000))
-"$dir/quire" serve --data "$dir/data" --listen "$QUIRE_ADDR" --http off 2>"$dir/log" &
+port=$((42000 + RANDOM % 300 * 3))
+export QUIRE_ADDR=127.0.0.1:$port
+servers=(--http off)
+files=(data kept)
+if [[ $out == testdata/released && $("$dir/quire" serve --help) == *--redis* ]]; then
+	servers=(--http "127.0.0.1:$((port + 1))" --redis "127.0.0.1:$((port + 2))")
+	files+=(servers)
+fi
+"$dir/quire" serve --data "$dir/data" --listen "$QUIRE_ADDR" --node released "${servers[@]}" 2>"$dir/log" &
 broker=$!
 until grep -q '^quire ready' "$dir/log"; do kill -0 "$broker" && sleep 0.1; done
 q() { "$dir/quire" "$@" 2>/dev/null; }
 records() { # records FROM TO: numbers as values, each with one of five keys
 	for n in $(seq "$1" "$2"); do echo "{\"key\":\"k$((n % 5))\",\"value\":\"$n\",\"headers\":{\"n\":\"$n\"}}"; done
+}
+http() { curl -sSf --noproxy '*' "${@:2}" "http://127.0.0.1:$((port + 1))/v1/$1"; }
+redis() { # sends the commands on stdin, and fails if a reply is an error
+	local connection
+	exec {connection}<>"/dev/tcp/127.0.0.1/$((port + 2))"
+	{ cat && echo QUIT; } | sed 's/$/\r/' >&"$connection"
+	! grep '^-' <&"$connection" >&2
+}
+
+# write_servers writes through HTTP and Redis. It prints the time, the cluster's pin and an offset in the stream chat.
+write_servers() {
+	local text=(-H 'Content-Type: text/plain') offset url
+	{
+		redis <<-'END'
+			SET plain value
+			SET expiring value EX 3600
+			SET deleted value
+			DEL deleted
+			INCRBY number 41
+			XADD events 1-1 n one
+			XADD events 2-1 n two
+			XADD events 3-1 n three
+			XADD events 4-1 n four
+			XGROUP CREATE events workers 0
+			XREADGROUP GROUP workers ada COUNT 2 STREAMS events >
+			XACK events workers 1-1
+			XDEL events 4-1
+		END
+		http stream/chat -X PUT "${text[@]}"
+		offset=$(http stream/chat "${text[@]}" -d one, -D - | tr -d '\r' | sed -n 's/^stream-next-offset: //Ip')
+		http stream/chat "${text[@]}" -d two, -H 'Producer-Id: writer' -H 'Producer-Epoch: 0' -H 'Producer-Seq: 0'
+		http stream/branch -X PUT -H 'Stream-Forked-From: /v1/stream/chat' -H "Stream-Fork-Offset: $offset" "${text[@]}"
+		http stream/branch "${text[@]}" -d other -H 'Stream-Closed: true'
+
+		q tenant create acme storage=1GiB topics=5
+		q topic create acme/default/orders
+		q produce acme/default/orders --value 'for acme'
+		q access role backup --allow read:orders
+		q access create archiver --role backup --external
+		url=$(q access create acme/shop --tenant acme --allow 'read,write:orders')
+		q access quota acme/shop write-records=1000
+
+		q topic create payments
+		q topic set payments duplicate-window=1h
+		q produce payments --key ada --value native --message-id native-1
+		http topics/payments/records -d single -H 'Idempotency-Key: single-1'
+		http topics/payments/records -d numbered -H 'Producer-Id: till' -H 'Producer-Seq: 0'
+		printf '{"key":"ada","value":"line %s"}\n' 1 2 |
+			http topics/payments/records --data-binary @- -H 'Content-Type: application/x-ndjson' -H 'Idempotency-Key: upload-1'
+		q topic create balances --type counter
+		http 'topics/balances/keys/ada/add?delta=5' -X POST -H 'Idempotency-Key: add-1'
+		q topic create profiles --type cache
+		http topics/profiles/keys/ada -X PUT -d first -H 'Idempotency-Key: put-1'
+		http topics/profiles/keys/ada -X DELETE -H 'Idempotency-Key: delete-1'
+		http topics/profiles/keys/ada -X PUT -d second
+
+		q backup create "$dir/backup"
+	} >>"$dir/answers"
+	printf '%s\n' "$(date +%s)" "${url##*pin=}" "$offset"
 }
 
 {
@@ -59,8 +128,15 @@ records() { # records FROM TO: numbers as values, each with one of five keys
 	q consume orders --max 10 --json | grep -o '"cursor":"[^"]*"' | cut -d'"' -f4
 	q produce accounts --key ada --value opened --if-absent --json | grep -o '"version":"[^"]*"' | cut -d'"' -f4
 } >"$dir/kept"
+if [[ ${files[*]} == *servers ]]; then
+	write_servers >"$dir/servers"
+	backup=internal/backup/testdata/released/$commit
+	rm -rf "$backup"
+	mkdir -p "$backup"
+	cp -r "$dir/backup/manifests" "$dir/backup/segments" "$backup"
+fi
 kill -9 "$broker"
 wait "$broker" 2>/dev/null || true
 mkdir -p "$out"
-tar -C "$dir" -S --owner 0 --group 0 -cf - data kept | gzip -9n >"$out/$commit.tar.gz"
+tar -C "$dir" -S --owner 0 --group 0 -cf - "${files[@]}" | gzip -9n >"$out/$commit.tar.gz"
 ls -l "$out/$commit.tar.gz"
