@@ -37,6 +37,9 @@ type call struct {
 	level uint32
 	// doing says what the call is, after "while". A frequent call has %s in it, which stands for topic.
 	doing, topic string
+	// unavailable, if not nil, is called with the time waited so far whenever a broker responds that it
+	// cannot serve the call. An error from it ends the retries.
+	unavailable func(waited time.Duration) error
 
 	// unknown says that it was sent before, had no answer, and is not one that
 	// changes nothing.
@@ -89,6 +92,11 @@ func (c *Client) tryAll(ctx context.Context, call *call) ([]byte, error) {
 		_, broken := asBroken(err)
 		if !broken && away(err) {
 			call.refusal = err
+			if call.unavailable != nil {
+				if err := call.unavailable(p.waited); err != nil {
+					return nil, err
+				}
+			}
 		}
 		if !call.mayRepeat(err) || !broken && !p.bear(ctx, err, c.cfg.reconnectTimeout) {
 			return nil, outcome(err, call.again != always)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/quirelog/quire/internal/ident"
@@ -20,8 +21,8 @@ type Fetched struct {
 	Cursor string
 	// Gap, if not nil, lies before the first record.
 	Gap *Gap
-	// AtEnd says that Cursor was at the end of the topic when the broker
-	// answered.
+	// AtEnd reports that Cursor is past every record that was acknowledged
+	// before the call. It is false if the broker could not confirm that.
 	AtEnd bool
 	// Version is that of the last record, empty without any: what [IfVersion] wants of a
 	// log, if all are of one [Key].
@@ -51,7 +52,41 @@ func (c *Client) Fetch(ctx context.Context, topic string, from From, opts ...Fet
 
 func (c *Client) fetch(ctx context.Context, topic string, from From, cfg fetchConfig) (delivery, error) {
 	var resp quirev1.Delivery
-	payload, err := c.do(ctx, call{
+	payload, err := c.do(ctx, fetchCall(topic, from, cfg, &resp))
+	if err != nil {
+		return delivery{}, err
+	}
+	return deliveryOf(&resp, payload)
+}
+
+// errEndUnknown means that a broker responds, but cannot reach the leaders that know where the topic ends.
+var errEndUnknown = errors.New("the end of the topic is unknown")
+
+// endTimeout is how long an optional request for the end of a topic is retried while brokers reject it.
+const endTimeout = time.Second
+
+// fetchEnd returns an empty delivery at the end of a topic. If the end is optional, it returns errEndUnknown
+// instead of waiting through an outage.
+func (c *Client) fetchEnd(ctx context.Context, topic string, optional bool) (delivery, error) {
+	var resp quirev1.Delivery
+	call := fetchCall(topic, End(), fetchConfig{maxRecords: 1, maxBytes: 1}, &resp)
+	if optional {
+		call.unavailable = func(waited time.Duration) error {
+			if waited < endTimeout {
+				return nil
+			}
+			return errEndUnknown
+		}
+	}
+	payload, err := c.do(ctx, call)
+	if err != nil {
+		return delivery{}, err
+	}
+	return deliveryOf(&resp, payload)
+}
+
+func fetchCall(topic string, from From, cfg fetchConfig, resp *quirev1.Delivery) call {
+	return call{
 		typ: wire.TypeFetchRequest,
 		req: &quirev1.FetchRequest{
 			Topic:      topic,
@@ -62,16 +97,12 @@ func (c *Client) fetch(ctx context.Context, topic string, from From, cfg fetchCo
 			WaitMs:     uint32((cfg.wait + time.Millisecond - 1) / time.Millisecond),
 		},
 		want:   wire.TypeDelivery,
-		resp:   &resp,
+		resp:   resp,
 		again:  always,
 		waits:  cfg.wait > 0,
 		cancel: true,
 		doing:  "fetching from " + topic,
-	})
-	if err != nil {
-		return delivery{}, err
 	}
-	return deliveryOf(&resp, payload)
 }
 
 // all gives the records of the delivery, and the step over the last one.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"sync/atomic"
 
@@ -43,6 +44,10 @@ type fetched struct {
 //
 // The error says at once if there is no such topic or the cursor is not one of
 // its own.
+//
+// While a range has no leader, the end of the topic is unknown. Read then yields
+// the records that the broker knows to be committed and waits for a leader. It
+// ends at the first end that a leader confirms, or fails with unavailable.
 func (c *Client) Read(ctx context.Context, topic string, from From, opts ...ReadOption) (*Reading, error) {
 	r := &Reading{c: c, ctx: ctx, topic: topic, passage: passage{walker: walker{topic: topic}}}
 	for _, opt := range opts {
@@ -51,17 +56,20 @@ func (c *Client) Read(ctx context.Context, topic string, from From, opts ...Read
 	if err := checkFilter(r.cfg.filter); err != nil {
 		return nil, err
 	}
-	end, err := c.fetch(ctx, topic, End(), fetchConfig{maxRecords: 1, maxBytes: 1})
-	if err != nil {
+	end, err := c.fetchEnd(ctx, topic, from.kind != fromEnd)
+	switch {
+	case errors.Is(err, errEndUnknown):
+		// No leader can name the end. Read without one, until a delivery reports the end.
+	case err != nil:
 		return nil, err
-	}
-	if from.kind == fromEnd {
+	case from.kind == fromEnd:
 		r.pos.jump(end.begin())
 		r.over = true
 		return r, nil
-	}
-	if err := r.endAt(end.begin(), from.cursor); err != nil {
-		return nil, err
+	default:
+		if err := r.endAt(end.begin(), from.cursor); err != nil {
+			return nil, err
+		}
 	}
 	r.pos.jump(from.cursor)
 	d, err := c.fetch(ctx, topic, from, fetchConfig{filter: r.cfg.filter, maxBytes: readStep})

@@ -165,7 +165,9 @@ func (k *Keys) scan(ctx context.Context, t *topics.Topic, q KeyScan) (KeyPage, e
 		if ok || err != nil {
 			return page, err
 		}
-		t.Refresh()
+		if err := refresh(t); err != nil {
+			return KeyPage{}, err
+		}
 	}
 }
 
@@ -222,14 +224,15 @@ func (k *Keys) scanHere(ctx context.Context, r *topics.Range, q *KeyScan) (out K
 	if page.Tick {
 		return out, false, r.TickAndWait(ctx, part.Unlock)
 	}
-	counters := r.Keys().Counter.Index != nil
+	// Vouch releases the lock, after which a split may take the index away.
+	counters, cache := r.Keys().Counter.Index != nil, r.Keys().Cache.Index != nil
 	if current, err := r.Vouch(ctx, part, topics.ByLease); !current || err != nil {
 		return out, false, err
 	}
 	if counters {
 		return KeyPage{sumsOf(page.Items), page.Next}, true, nil
 	}
-	if q.KeysOnly && r.Keys().Cache.Index != nil {
+	if q.KeysOnly && cache {
 		return KeyPage{keysOf(page.Items), page.Next}, true, nil
 	}
 	values, err := k.recordsAt(ctx, r.Topic(), page.Items)

@@ -96,7 +96,7 @@ func (k *Keys) readFor(ctx context.Context, q *peerpb.ReadKeyRequest) (wire.Mess
 	if err != nil {
 		return nil, err
 	}
-	for r.Elsewhere().IsZero() {
+	for r.LedHere() {
 		v, ok, err := k.readHere(ctx, r, q.Key, version, topics.Freshness(q.By))
 		if ok || err != nil {
 			return valueToPB(&v), err
@@ -110,7 +110,7 @@ func (k *Keys) scanFor(ctx context.Context, q *peerpb.ScanKeysRequest) (wire.Mes
 	if err != nil {
 		return nil, err
 	}
-	for r.Elsewhere().IsZero() {
+	for r.LedHere() {
 		page, ok, err := k.scanHere(ctx, r, &KeyScan{Prefix: q.Prefix, After: q.After, Limit: int(q.Limit)})
 		if !ok && err == nil {
 			continue

@@ -123,8 +123,18 @@ func (k *Keys) readKey(ctx context.Context, t *topics.Topic, q KeyRead) (KeyValu
 		if ok || err != nil {
 			return v, err
 		}
-		t.Refresh()
+		if err := refresh(t); err != nil {
+			return KeyValue{}, err
+		}
 	}
+}
+
+// refresh reloads a topic's ranges before a read is retried. It fails if the topic was deleted meanwhile.
+func refresh(t *topics.Topic) error {
+	if t.Refresh(); t.Gone() {
+		return status.New(status.TopicNotFound, "topic %q was deleted", t.Name())
+	}
+	return nil
 }
 
 // ReadKeyNow answers ReadKey if that needs neither another broker nor the disk.
@@ -211,11 +221,19 @@ func (k *Keys) readHere(ctx context.Context, r *topics.Range, key []byte, versio
 		return v, false, err
 	}
 	f, counts := r.FindKey(key, version), r.Keys().Counter.Index != nil
-	if f.Tick {
+	switch {
+	case by == topics.Stale:
+		// The index holds committed writes only, so a leader that has lost its majority can still use it.
+		part.Unlock()
+		if f.Tick {
+			return v, true, nil // expired by this broker's clock
+		}
+	case f.Tick:
 		return v, false, r.TickAndWait(ctx, part.Unlock)
-	}
-	if current, err := r.Vouch(ctx, part, by); !current || err != nil {
-		return v, false, err
+	default:
+		if current, err := r.Vouch(ctx, part, by); !current || err != nil {
+			return v, false, err
+		}
 	}
 	switch {
 	case counts:

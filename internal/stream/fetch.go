@@ -30,7 +30,7 @@ func (f Filter) check() error {
 
 // Fetch reads a stretch of a topic; it waits up to req.Wait for a first
 // record. The errors are cursor_invalid, cursor_topic_gone,
-// invalid_argument, data_corrupt, and canceled when ctx ends.
+// invalid_argument, data_corrupt, unavailable, and canceled when ctx ends.
 func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 	began := time.Now()
 	if err := req.Filter.check(); err != nil {
@@ -50,19 +50,19 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 	var late <-chan time.Time
 	for current := false; ; {
 		changed := l.News.Watch()
-		s, err := l.read(at, limit, req.Filter)
+		s, err := l.readConfirmed(ctx, at, limit, req.Filter, &current)
 		if err != nil {
 			return Delivery{}, err
 		}
-		if s.records == 0 && s.gap == nil && s.atEnd && !current {
-			// Others may have acknowledged more before this was asked for.
-			if err := l.topic.Current(ctx); err != nil {
+		s.gap = gap.plus(s.gap)
+		if s.unconfirmed && s.records == 0 && s.gap == nil {
+			// With nothing to deliver, the fetch can afford to wait for a new leader.
+			if err := l.topic.CurrentIn(ctx, at.KeyRanges()); err != nil {
 				return Delivery{}, err
 			}
 			current = true
 			continue
 		}
-		s.gap = gap.plus(s.gap)
 		if s.records > 0 || s.gap != nil || !s.atEnd || expired == nil {
 			l.metrics.Fetch.Observe(time.Since(began).Seconds())
 			return l.delivery(&s), nil

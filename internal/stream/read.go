@@ -54,6 +54,9 @@ type stretch struct {
 	sought *ident.Position
 	picked []batch.Picked // memory for take
 	atEnd  bool
+	// unconfirmed is set instead of atEnd when the stretch reaches the end that this broker knows of,
+	// but no leader has confirmed that end.
+	unconfirmed bool
 }
 
 func (l *Log) delivery(s *stretch) Delivery {

@@ -19,25 +19,46 @@ import (
 // acknowledged before the call counts.
 func (l *Log) resolve(ctx context.Context, s Start) (lineage.Cursor, *Gap, error) {
 	l.topic.Refresh()
-	if s.Kind == StartEnd || s.Kind == StartTime {
-		if err := l.topic.Current(ctx); err != nil {
-			return lineage.Cursor{}, nil, err
-		}
-	}
 	switch s.Kind {
 	case StartBeginning:
 		c, err := l.start()
 		return c, nil, err
 	case StartEnd:
+		if err := l.topic.Current(ctx); err != nil {
+			return lineage.Cursor{}, nil, err
+		}
 		return l.end(), nil, nil
 	case StartTime:
-		c, err := l.seekTime(s.Time)
-		l.missesStart(&c)
+		c, err := l.resolveTime(ctx, s.Time)
 		return c, nil, err
+	case StartVersion:
+		return l.resolveVersion(ctx, s.Position, s.Version)
 	case StartCursor:
 		return l.resolveCursor(ctx, s.Cursor)
 	}
 	return lineage.Cursor{}, nil, status.New(status.InvalidArgument, "unknown way to begin: %d", s.Kind)
+}
+
+// resolveTime returns the cursor before the first records appended at or after a time. Without the
+// leaders it succeeds only if it finds such a record in every range: at an unconfirmed end, older
+// records could still follow.
+func (l *Log) resolveTime(ctx context.Context, at ident.Timestamp) (lineage.Cursor, error) {
+	unconfirmed := l.topic.Current(ctx)
+	if unconfirmed != nil {
+		l.topic.LearnFromReplicas()
+	}
+	c, err := l.seekTime(at)
+	if unconfirmed != nil && (err != nil || slices.ContainsFunc(c.Entries, l.atOpenEnd)) {
+		return c, unconfirmed
+	}
+	l.missesStart(&c)
+	return c, err
+}
+
+// atOpenEnd reports whether an entry is at the known end of a range that takes appends.
+func (l *Log) atOpenEnd(e lineage.Entry) bool {
+	cr, ok := l.info().Range(e.Place.Range)
+	return ok && cr.Open != nil && e.Place.Offset >= l.Committed(cr).Offset
 }
 
 // CursorAt is the cursor of who reads the records of one key, from the one with a version on.
@@ -199,9 +220,18 @@ func (l *Log) resolveCursor(ctx context.Context, token string) (lineage.Cursor, 
 		}
 		return c, nil, foreignCursor(l.host, c.Topic, l.name)
 	}
-	found, gap, err := l.places(c)
+	return l.locate(ctx, func() (lineage.Cursor, *Gap, error) { return l.places(c) })
+}
+
+// locate calls find, and retries it with newer knowledge of the topic as long as it returns cursor_invalid:
+// first that of the local replicas, then that of the control plane and the leaders.
+func (l *Log) locate(ctx context.Context, find func() (lineage.Cursor, *Gap, error)) (lineage.Cursor, *Gap, error) {
+	c, gap, err := find()
+	if status.CodeOf(err) == status.CursorInvalid && l.topic.LearnFromReplicas() {
+		c, gap, err = find()
+	}
 	if status.CodeOf(err) != status.CursorInvalid {
-		return found, gap, err
+		return c, gap, err
 	}
 	if err := l.host.BarrierOf(ctx, l.name); err != nil {
 		return c, nil, err
@@ -209,7 +239,7 @@ func (l *Log) resolveCursor(ctx context.Context, token string) (lineage.Cursor, 
 	if err := l.topic.Current(ctx); err != nil {
 		return c, nil, err
 	}
-	return l.places(c)
+	return find()
 }
 
 // places checks those of a cursor of this topic.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/lineage"
 	"github.com/quirelog/quire/internal/segment"
 )
@@ -51,6 +52,13 @@ type Topic interface {
 	// returns when that is at least as new as the call.
 	HighWatermark(*catalog.Range) HighWatermark
 	Current(context.Context) error
+	// CurrentIn is Current for the ranges that overlap the given key ranges.
+	CurrentIn(context.Context, []keyspace.KeyRange) error
+	// LeasedIn reports, without blocking, whether the high watermarks of those ranges are current already.
+	LeasedIn([]keyspace.KeyRange) bool
+	// LearnFromReplicas raises the high watermarks to the commit offsets of the local replicas, and
+	// reports whether any moved.
+	LearnFromReplicas() bool
 	// Follow has the leaders of the topic's ranges, if they are elsewhere, tell what is new.
 	Follow()
 }

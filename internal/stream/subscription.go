@@ -33,6 +33,8 @@ type Subscription struct {
 	shut bool
 	// dropped is what drop-newest leaves out once the reader gets there.
 	dropped *hole
+	// current records that the leaders have confirmed an end since the subscription began.
+	current bool
 
 	mu      sync.Mutex
 	records int64
@@ -113,7 +115,7 @@ func (s *Subscription) Next(ctx context.Context) (Delivery, error) {
 				return Delivery{}, err
 			}
 		} else {
-			d, more, err := s.push(room)
+			d, more, err := s.push(ctx, room)
 			if len(d.Slices) > 0 || d.Gap != nil || err != nil {
 				return d, err
 			}
@@ -152,7 +154,7 @@ func (s *Subscription) waiting() uint64 { return s.l.ahead(s.at) }
 
 // push reads what the window admits, if there is anything. A filter may have left out all
 // that one look goes through: then more follows.
-func (s *Subscription) push(room bounds) (d Delivery, more bool, err error) {
+func (s *Subscription) push(ctx context.Context, room bounds) (d Delivery, more bool, err error) {
 	began := time.Now()
 	s.drop()
 	if s.dropped != nil {
@@ -163,7 +165,7 @@ func (s *Subscription) push(room bounds) (d Delivery, more bool, err error) {
 			s.dropped = nil
 		}
 	}
-	st, err := s.l.read(s.at, room, s.filter)
+	st, err := s.l.readConfirmed(ctx, s.at, room, s.filter, &s.current)
 	if err != nil {
 		return Delivery{}, false, err
 	}
@@ -173,7 +175,7 @@ func (s *Subscription) push(room bounds) (d Delivery, more bool, err error) {
 	}
 	st.gap = s.gap.plus(st.gap)
 	if st.records == 0 && st.gap == nil {
-		return Delivery{}, !st.atEnd && st.scanned > 0, nil
+		return Delivery{}, !st.atEnd && !st.unconfirmed && st.scanned > 0, nil
 	}
 	s.gap = nil
 	s.spend(st.records, st.bytes)

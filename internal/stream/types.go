@@ -5,6 +5,7 @@ import (
 
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/segment"
 	"github.com/quirelog/quire/internal/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -17,6 +18,9 @@ type Start struct {
 	Time ident.Timestamp
 	// Cursor is for StartCursor.
 	Cursor string
+	// Position and Version are for StartVersion; see StartAtVersion.
+	Position ident.Position
+	Version  keytable.Version
 }
 
 // StartOf is a start as a client says it.
@@ -41,6 +45,7 @@ const (
 	StartEnd
 	StartTime
 	StartCursor
+	StartVersion
 )
 
 // Filter picks records by key. The zero value picks all.
@@ -81,8 +86,8 @@ type Delivery struct {
 	Cursor string
 	// Gap, if not nil, lies before the first record.
 	Gap *Gap
-	// AtEnd says that Cursor was at the committed end when the delivery was
-	// made.
+	// AtEnd reports that Cursor is past every record that was acknowledged before
+	// the fetch or the subscription began, at any broker.
 	AtEnd bool
 
 	memory []segment.Batches

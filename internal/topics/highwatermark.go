@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/quorum"
 	"github.com/quirelog/quire/internal/replica"
@@ -41,14 +42,19 @@ func (x *highWatermark) follow(p *replica.Range) (more bool) {
 func (x *highWatermark) learn(now stream.HighWatermark) (more bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if now.Open < x.Open || now.Open == x.Open && now.End <= x.End {
+	if now.Open < x.Open || now.Open == x.Open && now.End < x.End {
 		return false
+	}
+	more = now.Open > x.Open || now.End > x.End
+	if now.Open == x.Open {
+		// A watermark from the local replica may understate the bytes; the leader's corrects it.
+		now.Bytes = max(now.Bytes, x.Bytes)
 	}
 	if x.written += now.Bytes; now.Open == x.Open {
 		x.written -= x.Bytes
 	}
 	x.HighWatermark = now
-	return true
+	return more
 }
 
 func (x *highWatermark) count() uint64 {
@@ -109,20 +115,33 @@ func (t *Topic) highWatermarkOf(cr *catalog.Range) stream.HighWatermark {
 // CurrentLimit is how long a reading waits for the leaders of its ranges.
 const CurrentLimit = 4 * time.Second
 
+// cutOffLimit replaces CurrentLimit while this broker cannot reach the control plane. A leader that
+// still has its majority responds well within it, and no new leader can be elected from here.
+const cutOffLimit = 500 * time.Millisecond
+
 // current returns when what is known of the topic's ranges is at least as new as the
 // call: all that was acknowledged before it is seen.
 func (t *Topic) current(ctx context.Context) error {
+	return t.currentIn(ctx, []keyspace.KeyRange{keyspace.Full()})
+}
+
+// currentIn is like current, but contacts only the leaders of ranges that overlap the key ranges.
+func (t *Topic) currentIn(ctx context.Context, keyRanges []keyspace.KeyRange) error {
 	t.Refresh()
 	if t.b.cluster == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, CurrentLimit, leader.ErrNoLeader)
+	limit := CurrentLimit
+	if t.b.members.CutOff() {
+		limit = cutOffLimit
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, leader.ErrNoLeader)
 	defer cancel()
 	for {
 		activeRanges := t.state.Load().activeRanges
 		var asked errgroup.Group
 		for _, r := range activeRanges {
-			if open := r.catalogRange().Open; open != nil && !open.OnlyOn(t.b.owner.Store) {
+			if r.replicatedIn(keyRanges) {
 				asked.Go(func() error { return r.current(ctx) })
 			}
 		}
@@ -134,6 +153,94 @@ func (t *Topic) current(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// leasedIn reports whether currentIn has nothing to wait for, because this broker holds the lease
+// or the only replica of every range that overlaps the key ranges.
+func (t *Topic) leasedIn(keyRanges []keyspace.KeyRange) bool {
+	if t.b.cluster == nil {
+		return true
+	}
+	t.Refresh()
+	state := t.state.Load()
+	for _, r := range state.activeRanges {
+		if r.replicatedIn(keyRanges) && !r.leased() {
+			return false
+		}
+	}
+	return t.state.Load() == state
+}
+
+// replicatedIn reports whether the range overlaps one of the key ranges and has an open segment on another store.
+func (r *Range) replicatedIn(keyRanges []keyspace.KeyRange) bool {
+	overlaps := slices.ContainsFunc(keyRanges, func(k keyspace.KeyRange) bool {
+		_, ok := k.Intersect(r.keyRange)
+		return ok
+	})
+	if !overlaps {
+		return false
+	}
+	open := r.catalogRange().Open
+	return open != nil && !open.OnlyOn(r.b.owner.Store)
+}
+
+// leased reports whether this process leads the range under a valid lease, in the open segment that readers see.
+func (r *Range) leased() bool {
+	part := r.part.Load()
+	if part == nil {
+		return false
+	}
+	seen := r.catalogRange().Open
+	part.Lock()
+	defer part.Leave()
+	open, _, serving := part.Committed()
+	return serving && seen != nil && seen.ID == open.ID && part.Leased()
+}
+
+// learnFromReplicas raises the high watermarks to the commit offsets of this store's replicas, and reports
+// whether any moved. It needs no other broker. A replica shows only records that a leader has declared
+// committed (R8), so the result is safe to read but may be behind.
+func (t *Topic) learnFromReplicas() (moved bool) {
+	for _, r := range t.state.Load().activeRanges {
+		if now, ok := r.replicaWatermark(); ok && r.highWatermark.learn(now) {
+			moved = true
+		}
+	}
+	if moved {
+		t.log.News.Tell()
+	}
+	return moved
+}
+
+// replicaWatermark returns the committed end of this store's replica of the open segment, if that is
+// past the known high watermark.
+func (r *Range) replicaWatermark() (now stream.HighWatermark, ok bool) {
+	cr := r.catalogRange()
+	if cr.Open == nil || cr.Open.OnlyOn(r.b.owner.Store) {
+		return now, false
+	}
+	seg, ok := r.b.store.Segment(cr.Open.ID)
+	if !ok {
+		return now, false
+	}
+	end, ok := r.readable(cr)
+	if !ok || end <= r.highWatermark.of(cr.Open).End {
+		return now, false
+	}
+	users, err := stream.LocalCopy{Segment: seg}.UserBefore(end)
+	now = stream.HighWatermark{Open: cr.Open.ID, End: end, Users: users}
+	if info := seg.Info(); info.End() == end {
+		now.Bytes = info.BatchBytes()
+	}
+	return now, err == nil
+}
+
+// LedHere reports whether the range still takes appends and no other broker is its leader. A forwarded request
+// is retried only while that holds; after a split or merge, its sender must route it again.
+func (r *Range) LedHere() bool {
+	r.t.Refresh()
+	cr := r.catalogRange()
+	return cr.Open != nil && !r.t.Gone() && r.elsewhereOf(cr).IsZero()
 }
 
 // follow has other brokers tell this one what is new in the topic.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/segment"
 	"github.com/quirelog/quire/internal/stream"
 )
@@ -43,5 +44,10 @@ func (s asStream) Over() error          { return s.t.over() }
 func (s asStream) HighWatermark(cr *catalog.Range) stream.HighWatermark {
 	return s.t.highWatermarkOf(cr)
 }
-func (s asStream) Current(ctx context.Context) error { return s.t.current(ctx) }
-func (s asStream) Follow()                           { s.t.follow() }
+func (s asStream) Current(ctx context.Context) error   { return s.t.current(ctx) }
+func (s asStream) Follow()                             { s.t.follow() }
+func (s asStream) LearnFromReplicas() bool             { return s.t.learnFromReplicas() }
+func (s asStream) LeasedIn(k []keyspace.KeyRange) bool { return s.t.leasedIn(k) }
+func (s asStream) CurrentIn(ctx context.Context, k []keyspace.KeyRange) error {
+	return s.t.currentIn(ctx, k)
+}

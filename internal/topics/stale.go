@@ -33,6 +33,10 @@ func (r *Range) FindStale(key []byte, version keytable.Version) (f leader.Found,
 	defer s.mu.Unlock()
 	x := r.recovery()
 	end, ok := r.readable(x.Range)
+	if open := x.Range.Open; !ok && open != nil && open.On(r.b.owner.Store) && r.b.members.CutOff() && !r.serving() {
+		// The open segment never reached this store and cannot reach it now. The sealed ones are still good.
+		end, ok = open.Base, true
+	}
 	if !ok || s.Follow(&x, end, r.b.maps) != nil {
 		return f, false, false
 	}
@@ -101,6 +105,14 @@ func (r *Range) readable(cr *catalog.Range) (ident.Offset, bool) {
 		return 0, false
 	}
 	return part.Readable(cr.Open.ID)
+}
+
+// serving reports whether this process considers itself the leader of the range.
+func (r *Range) serving() bool {
+	part := r.lock()
+	defer part.Unlock()
+	_, _, serving := part.Committed()
+	return serving
 }
 
 // BatchAt reads the batch that has a record which FindStale has found.
