@@ -122,15 +122,21 @@ func (s *Stream) Create(c Config, data int, now time.Time) (next State, exists b
 // down that there was one.
 func (s *State) use(now time.Time) {
 	if s.TTL > 0 {
-		s.Ends = now.UnixMilli() + s.TTL*1250
+		s.Ends = now.UnixMilli() + s.lifetime()*1250
 	} else if at, err := time.Parse(time.RFC3339, s.ExpiresAt); err == nil {
-		s.Ends = at.UnixMilli()
+		s.Ends = max(at.UnixMilli(), 1) // 0 would mean never
 	}
 }
 
+// maxLifetimeSeconds is about 35,000 years. A longer TTL would overflow in milliseconds.
+const maxLifetimeSeconds = 1 << 40
+
+// lifetime returns the TTL to compute with, in seconds.
+func (s *State) lifetime() int64 { return min(s.TTL, maxLifetimeSeconds) }
+
 // Read gives the state that has to be written since the stream is read, if any has.
 func (s *Stream) Read(now time.Time) (next State, changes bool) {
-	if s.TTL == 0 || s.Ends-now.UnixMilli() >= s.TTL*1000 {
+	if s.TTL == 0 || s.Ends-now.UnixMilli() >= s.lifetime()*1000 {
 		return s.State, false
 	}
 	next = s.next(0)

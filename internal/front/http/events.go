@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/quirelog/quire/internal/batch"
@@ -99,11 +100,16 @@ func beginEvents(h http.Header) {
 	h.Set("X-Accel-Buffering", "no") // of nginx
 }
 
-// appendData writes a value as the data of an event, a field for each of its lines.
+// appendData writes a value as the data of an event, a field for each of its lines. Events cannot carry a carriage
+// return, so CR and CRLF arrive as LF.
 func appendData(dst []byte, field string, value []byte) []byte {
 	value = bytes.ReplaceAll(bytes.ReplaceAll(value, []byte("\r\n"), []byte{'\n'}), []byte{'\r'}, []byte{'\n'})
 	for line := range bytes.SplitSeq(value, []byte{'\n'}) {
-		dst = append(append(append(dst, field...), line...), '\n')
+		dst = append(dst, field...)
+		if len(line) > 0 && line[0] == ' ' && !strings.HasSuffix(field, " ") {
+			dst = append(dst, ' ') // readers remove one space after the colon
+		}
+		dst = append(append(dst, line...), '\n')
 	}
 	return dst
 }
@@ -116,6 +122,9 @@ func (q *request) events(
 	ctx context.Context, f *feed, begin func(sender) error, tell func(*events, *stream.Delivery) error,
 ) error {
 	beginEvents(q.w.Header())
+	if q.Method == http.MethodHead {
+		return nil
+	}
 	send := func(write func(*events) error) error {
 		e := &events{lines: newLines(q.w)}
 		defer e.end()

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -64,12 +63,6 @@ func (q *request) get() error {
 	h.Set("Cache-Control", "no-cache") // a cache asks again, with the ETag
 	if v.Version != "" && v.Found {
 		h.Set("ETag", tagOf(v.Version))
-		for tag := range strings.SplitSeq(q.Header.Get("If-None-Match"), ",") {
-			if known, err := versionOf(strings.TrimPrefix(strings.TrimSpace(tag), "W/")); err == nil && known == v.Version {
-				q.w.WriteHeader(http.StatusNotModified)
-				return nil
-			}
-		}
 	}
 	if v.Expiry > 0 {
 		h.Set("Quire-Expires", jsonl.Time(v.Expiry.Time()))
@@ -204,12 +197,22 @@ func (q *request) write(w leader.KeyWrite) (res keys.KeyResult, err error) {
 	if w.Key, err = q.someKey(); err != nil {
 		return res, err
 	}
-	if w.IfAbsent, w.IfVersion, err = q.condition(); err != nil {
-		return res, err
-	}
 	if w.Number, err = q.change(w.Key); err != nil {
 		return res, err
 	}
+	err = q.writeIf(w.Key, func(c leader.Condition) (err error) {
+		if c.IfAbsent && w.Change == leader.KeyTouch { // only a key that exists can be touched
+			c = leader.Condition{IfVersion: impossibleVersion()}
+		}
+		w.IfAbsent, w.IfVersion = c.IfAbsent, c.IfVersion
+		res, err = q.writeKey(w)
+		return err
+	})
+	return res, err
+}
+
+// writeKey submits a write and waits for its result.
+func (q *request) writeKey(w leader.KeyWrite) (res keys.KeyResult, err error) {
 	type answer struct {
 		res keys.KeyResult
 		err error

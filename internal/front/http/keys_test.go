@@ -36,8 +36,7 @@ func TestAKeyOfACacheHasItsValueAndItsVersionAsETag(t *testing.T) {
 	}
 	s.refused(404, "key_not_found", "GET", ada, "")
 	s.refused(400, "invalid_argument", "POST", ada+"/touch", "")
-	s.refused(400, "invalid_argument", "PUT", ada, "x", "If-Match", "*")
-	s.refused(400, "invalid_argument", "PUT", ada, "x", "If-Match", `"nonsense"`)
+	s.refused(412, "condition_failed", "PUT", ada, "x", "If-Match", `"nonsense"`)
 	s.refused(409, "wrong_topic_type", "PUT", "/v1/topics/counter/keys/a", "x")
 	s.refused(409, "wrong_topic_type", "GET", "/v1/topics/log/keys/a", "")
 }

@@ -2,6 +2,7 @@ package httpfront
 
 import (
 	"context"
+	"io"
 	"net"
 	"net/http"
 	"strings"
@@ -49,11 +50,27 @@ func (q *request) login() (leave func(), err error) {
 	ctx, cancel := context.WithCancelCause(q.Context())
 	stop := context.AfterFunc(l.Over, func() { cancel(errRights) })
 	q.Request = q.WithContext(ctx)
+	q.Body = sessionBody{q.Body, l.Over}
 	return func() {
 		stop()
 		cancel(nil)
 		l.Done()
 	}, nil
+}
+
+// sessionBody is a request body that fails once the session has ended. Permissions are checked against the snapshot
+// taken at login, so without it a client could hold a body open and complete the write after its revocation.
+type sessionBody struct {
+	io.ReadCloser
+	over context.Context
+}
+
+func (b sessionBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if b.over.Err() != nil {
+		return 0, errRights
+	}
+	return n, err
 }
 
 // identify asks who sends a request.

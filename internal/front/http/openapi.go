@@ -135,6 +135,9 @@ func content(bodies []any) object {
 
 // schemaOf describes a type as encoding/json writes it.
 func schemaOf(t reflect.Type) object {
+	if t == reflect.TypeFor[settingValues]() {
+		return object{"type": "object", "additionalProperties": object{"type": []string{"string", "number", "boolean"}}}
+	}
 	switch t.Kind() {
 	case reflect.Pointer:
 		return schemaOf(t.Elem())

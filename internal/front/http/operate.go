@@ -26,8 +26,25 @@ func (s *Server) handler(metrics prometheus.Gatherer) http.Handler {
 			tell(w, r, err)
 			return
 		}
-		operators.ServeHTTP(w, r)
+		serveIf(operators, w, r)
 	}))
+}
+
+// serveIf applies the preconditions of a request to the response of an operator route.
+func serveIf(h http.Handler, w http.ResponseWriter, r *http.Request) {
+	p, err := parsePreconditions(r.Header)
+	switch {
+	case err != nil:
+	case !p.present():
+		h.ServeHTTP(w, r)
+	default:
+		a := &answer{ResponseWriter: w, control: http.NewResponseController(w), stall: WriteTimeout, conditions: &p}
+		h.ServeHTTP(a, r)
+		err = a.finish(nil)
+	}
+	if err != nil {
+		tell(w, r, err)
+	}
 }
 
 // operators are the routes for those who look after the broker.

@@ -30,6 +30,15 @@ func split(escaped string) ([]string, error) {
 	return parts, nil
 }
 
+// joinStreamName makes the rest of a path under /v1/stream/ one part, because a stream name may contain slashes. Durable
+// Streams reserves __ds/ for subscriptions, which must not be mistaken for streams.
+func joinStreamName(parts []string) []string {
+	if len(parts) <= 3 || parts[1] != "stream" || parts[2] == "__ds" {
+		return parts
+	}
+	return []string{parts[0], parts[1], strings.Join(parts[2:], "/")}
+}
+
 // scoped takes the tenant and the namespace off a path: /v1/tenants/T/namespaces/N/topics/… is /v1/topics/… there.
 func scoped(parts []string) (scope string, rest []string) {
 	if len(parts) < 6 || parts[1] != "tenants" || parts[3] != "namespaces" || parts[5] != "topics" {

@@ -135,9 +135,21 @@ func (q *request) filter() (stream.Filter, error) {
 	return stream.Filter{Prefix: []byte(q.query.Get("key-prefix"))}, nil
 }
 
+// parseQueryTime parses a time in a query, where an unescaped + before the zone offset arrives as a space.
+func parseQueryTime(text string) (time.Time, error) {
+	t, err := jsonl.ParseTime(text)
+	if i := strings.LastIndexByte(text, ' '); err != nil && i >= 0 && strings.Contains(text[:i], ":") {
+		if t, retryErr := jsonl.ParseTime(text[:i] + "+" + text[i+1:]); retryErr == nil {
+			return t, nil
+		}
+	}
+	return t, err
+}
+
 // startOf reads where a reading begins: start, end, a cursor, a time, or how long ago.
 func startOf(text string) (stream.Start, error) {
-	switch text {
+	text = strings.TrimSpace(text)
+	switch strings.ToLower(text) {
 	case "start":
 		return stream.Start{}, nil
 	case "end":
@@ -150,7 +162,7 @@ func startOf(text string) (stream.Start, error) {
 	if ago, err := catalog.ParseDuration(text); err == nil && text != "0" {
 		return stream.Start{Kind: stream.StartTime, Time: ident.TimestampOf(time.Now().Add(-ago))}, nil
 	}
-	at, err := jsonl.ParseTime(text)
+	at, err := parseQueryTime(text)
 	if err != nil {
 		return stream.Start{}, &refusal{
 			err:  status.New(status.CursorInvalid, "%q is neither a cursor nor a time", text),

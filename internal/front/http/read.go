@@ -2,6 +2,7 @@ package httpfront
 
 import (
 	"context"
+	"net/http"
 	"strconv"
 	"time"
 
@@ -38,6 +39,9 @@ func (q *request) read() error {
 	wait, err := q.duration("wait", 0)
 	if err != nil {
 		return err
+	}
+	if q.Method == http.MethodHead { // there is no body to wait for
+		wait = 0
 	}
 	ctx, cancel := q.waiting()
 	defer cancel()

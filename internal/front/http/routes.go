@@ -20,6 +20,8 @@ type route struct {
 	several bool
 	// open: parameters that the route does not know are passed over, as a protocol of others wants it.
 	open bool
+	// conditional is set for a write whose handler evaluates If-Match and If-None-Match.
+	conditional bool
 	// takes and gives are the bodies, of which each has a type of content: objects by an example, or a medium. None
 	// is no body. status is that of success, 200 or 204 if it is zero.
 	takes, gives []any
@@ -78,7 +80,7 @@ func table() []route {
 func ofRecords() []route {
 	return []route{
 		{
-			method: http.MethodPost, path: aTopic + "/records", does: writes, serve: (*request).append,
+			method: http.MethodPost, path: aTopic + "/records", does: writes, conditional: true, serve: (*request).append,
 			what:  "Append the body as the value of one record, byte for byte; or the lines of an application/x-ndjson body, each a record",
 			takes: []any{anyValue, lineOf}, gives: []any{appended{}},
 			query: append([]param{
@@ -128,20 +130,20 @@ func ofKeys() []route {
 	for _, path := range []string{someKeys, someKeys + "/{key}"} {
 		all = append(all,
 			route{
-				method: http.MethodPut, path: path, does: writes, serve: (*request).put, takes: []any{anyValue}, gives: []any{versioned{}},
+				method: http.MethodPut, path: path, does: writes, conditional: true, serve: (*request).put, takes: []any{anyValue}, gives: []any{versioned{}},
 				what: "Give a key of a cache the body as its value", query: append(living[:2:2], byKey...),
 			},
 			route{
-				method: http.MethodDelete, path: path, does: writes, serve: (*request).remove,
+				method: http.MethodDelete, path: path, does: writes, conditional: true, serve: (*request).remove,
 				what: "Take the value of a key away, or a counter", query: byKey,
 			},
 			route{
-				method: http.MethodPost, path: path + "/add", does: writes, serve: (*request).add, gives: []any{int64(0)},
+				method: http.MethodPost, path: path + "/add", does: writes, conditional: true, serve: (*request).add, gives: []any{int64(0)},
 				what:  "Add to a counter and get its sum",
 				query: slices.Concat([]param{{name: "delta", what: "what is added, which may be negative; 1 without it"}}, living, byKey),
 			},
 			route{
-				method: http.MethodPost, path: path + "/touch", does: writes, serve: (*request).touch, gives: []any{versioned{}},
+				method: http.MethodPost, path: path + "/touch", does: writes, conditional: true, serve: (*request).touch, gives: []any{versioned{}},
 				what: "Have a key expire at another time", query: append(living[:1:1], byKey...),
 			},
 		)
@@ -167,7 +169,7 @@ func ofQueues() []route {
 		{method: http.MethodGet, path: aTopic + "/queues", does: reads, serve: (*request).queues, gives: []any{lineOf}, what: "List the queues of a topic"},
 		{method: http.MethodGet, path: aQueue, does: reads, serve: (*request).describeQueue, gives: []any{queueInfo{}}, what: "Say how a queue is doing"},
 		{
-			method: http.MethodPatch, path: aQueue, does: administers, serve: (*request).alterQueue, takes: []any{changes{}}, gives: []any{changes{}},
+			method: http.MethodPatch, path: aQueue, does: administers, serve: (*request).alterQueue, takes: []any{settingChanges{}}, gives: []any{changes{}},
 			what: "Change settings of a queue: max_attempts, order, backoff",
 		},
 		{method: http.MethodDelete, path: aQueue, does: administers, serve: (*request).deleteQueue, what: "Forget a queue, with its dead letters"},
@@ -230,12 +232,13 @@ func ofStreams() []route {
 				{name: "offset", what: "a Stream-Next-Offset, -1 for the start, or now for the end", many: true},
 				{name: "live", what: "long-poll waits for data, sse follows them as server-sent events"},
 				{name: "cursor", what: "the Stream-Cursor of the answer before, which keeps caches apart"},
+				{name: "encoding", what: "base64 makes server-sent events of a text stream carry its exact bytes, including carriage returns"},
 			},
 		},
 		{method: http.MethodDelete, does: writes, serve: (*request).deleteStream, what: "Delete a stream"},
 	}
 	for i := range streams {
-		streams[i].path, streams[i].open = "/v1/stream/{stream}", true
+		streams[i].path, streams[i].open, streams[i].conditional = "/v1/stream/{stream}", true, true
 	}
 	return streams
 }
@@ -245,11 +248,11 @@ func ofTopics() []route {
 		{method: http.MethodGet, path: "/v1/topics", does: reads, serve: (*request).listTopics, gives: []any{lineOf}, what: "List the topics"},
 		{method: http.MethodGet, path: aTopic, does: reads, serve: (*request).describeTopic, gives: []any{topicDetail{}}, what: "Show a topic as an operator sees it"},
 		{
-			method: http.MethodPut, path: aTopic, does: administers, serve: (*request).createTopic, takes: []any{creation{}}, gives: []any{topicInfo{}},
+			method: http.MethodPut, path: aTopic, does: administers, conditional: true, serve: (*request).createTopic, takes: []any{creation{}}, gives: []any{topicInfo{}},
 			what: "Create a topic, or find the one that is there as it is asked for", status: http.StatusCreated,
 		},
 		{
-			method: http.MethodPatch, path: aTopic, does: administers, serve: (*request).alterTopic, takes: []any{changes{}}, gives: []any{topicInfo{}},
+			method: http.MethodPatch, path: aTopic, does: administers, serve: (*request).alterTopic, takes: []any{settingChanges{}}, gives: []any{topicInfo{}},
 			what: "Change settings of a topic",
 		},
 		{

@@ -30,6 +30,7 @@ type request struct {
 	topic, scope string
 	parts        []string
 	query        url.Values
+	conditions   preconditions
 }
 
 // action is what a request does.
@@ -62,7 +63,10 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		err = q.checkQuota()
 	}
 	if err == nil {
-		err = q.route.serve(q)
+		err = q.checkPreconditions()
+	}
+	if err == nil {
+		err = q.w.finish(q.route.serve(q))
 	}
 	q.count(err)
 	if err == nil {
@@ -96,7 +100,7 @@ func (q *request) begin() (err error) {
 	if q.parts, err = split(q.URL.EscapedPath()); err != nil {
 		return err
 	}
-	q.scope, q.parts = scoped(q.parts)
+	q.scope, q.parts = scoped(joinStreamName(q.parts))
 	if q.route, err = q.s.find(q.Method, q.parts); err != nil {
 		return err
 	}
@@ -222,14 +226,50 @@ type answer struct {
 	begun   bool
 	// pace, if not nil, is called before so many bytes are written.
 	pace func(n int)
+	// conditions are the preconditions of a read until they are evaluated. If they fail, replacedBy is the status that
+	// is sent instead of the handler's response.
+	conditions *preconditions
+	replacedBy int
+}
+
+// admit reports whether the handler's response, which has the given status, is sent.
+func (a *answer) admit(code int) bool {
+	if a.conditions != nil && code < http.StatusMultipleChoices {
+		a.replacedBy = a.conditions.readStatus(a.Header().Get("ETag"))
+	}
+	a.conditions = nil
+	return a.replacedBy == 0
+}
+
+// finish takes the result of the handler and returns the result of the request, which differs if a precondition failed.
+func (a *answer) finish(err error) error {
+	if err == nil {
+		a.admit(http.StatusOK) // the handler may have written nothing
+	}
+	a.conditions = nil
+	switch code := a.replacedBy; code {
+	case http.StatusNotModified:
+		a.ResponseWriter.WriteHeader(code)
+		return nil
+	case http.StatusPreconditionFailed:
+		a.replacedBy = 0
+		a.Header().Del("Content-Encoding")
+		return preconditionFailed()
+	}
+	return err
 }
 
 func (a *answer) WriteHeader(code int) {
-	a.begun = true
-	a.ResponseWriter.WriteHeader(code)
+	if a.admit(code) {
+		a.begun = true
+		a.ResponseWriter.WriteHeader(code)
+	}
 }
 
 func (a *answer) Write(b []byte) (int, error) {
+	if !a.admit(http.StatusOK) {
+		return 0, http.ErrBodyNotAllowed // it stops a handler that streams
+	}
 	a.begun = true
 	if a.pace != nil {
 		a.pace(len(b))

@@ -55,6 +55,7 @@ func (q *request) readStream() error {
 	h := q.w.Header()
 	if q.Method == http.MethodHead {
 		r.head(h)
+		h.Set("ETag", streamTag(durablestream.Offset{}, r.End(), r.Closed))
 		h.Set("Cache-Control", "no-store")
 		return nil
 	}
@@ -91,7 +92,14 @@ func (r *streamReader) renew() error {
 	if _, changes := r.Read(time.Now()); !changes {
 		return nil
 	}
-	s, err := r.q.changeStream(r.q.liveStream, func(s *storedStream) (*change, error) {
+	// The renewal is the broker's bookkeeping, so it must not need the reader's write permission.
+	t, err := r.q.broker.Lookup(r.q.topic)
+	if err != nil {
+		return err
+	}
+	internal := *r.q
+	internal.broker, internal.topic = r.q.s.broker, t.Info().Name.Short()
+	s, err := internal.changeStream(internal.liveStream, func(s *storedStream) (*change, error) {
 		if next, changes := s.Read(time.Now()); changes {
 			return &change{next: next}, nil
 		}
@@ -116,18 +124,21 @@ func (r *streamReader) catchUp(ctx context.Context, now bool) error {
 	if now {
 		h.Set("Cache-Control", "no-store")
 	}
-	tag := `"` + from.String() + ":" + r.at.String()
-	if r.ended() {
-		tag += ":c"
-	}
-	tag += `"`
-	h.Set("ETag", tag)
+	h.Set("ETag", streamTag(from, r.at, r.ended()))
 	r.tell(h)
-	if slices.Contains(strings.Split(strings.ReplaceAll(r.q.Header.Get("If-None-Match"), " ", ""), ","), tag) {
-		r.q.w.WriteHeader(http.StatusNotModified)
-		return nil
-	}
 	return r.answer(data)
+}
+
+// streamTag returns the ETag of the data between two offsets.
+func streamTag(from, to durablestream.Offset, closed bool) string {
+	return tagOf(from.String() + ":" + streamEnd(to, closed))
+}
+
+func streamEnd(at durablestream.Offset, closed bool) string {
+	if closed {
+		return at.String() + ":c"
+	}
+	return at.String()
 }
 
 // poll answers as soon as there is something.
@@ -302,6 +313,7 @@ func (r *streamReader) wait(ctx context.Context, until time.Time) error {
 // follow sends what is there and what comes as server-sent events.
 func (r *streamReader) follow(ctx context.Context) error {
 	plain := durablestream.IsJSON(r.ContentType) || strings.HasPrefix(durablestream.MediaType(r.ContentType), "text/")
+	plain = plain && r.q.query.Get("encoding") != "base64"
 	h := r.q.w.Header()
 	beginEvents(h)
 	if !plain {
@@ -379,12 +391,16 @@ func (r *streamReader) send(text []byte) error {
 // of them the same answer, and none of them an old one twice.
 var cursorsSince = time.Date(2024, 10, 9, 0, 0, 0, 0, time.UTC)
 
-const cursorInterval = 20 * time.Second
+const (
+	cursorInterval = 20 * time.Second
+	// maxStreamCursor keeps the successor of a client's cursor from overflowing.
+	maxStreamCursor = 1 << 62
+)
 
 func (r *streamReader) nextCursor() string {
 	now := time.Now()
 	n := int64(now.Sub(cursorsSince) / cursorInterval)
-	if last, err := strconv.ParseInt(r.cursor, 10, 64); err == nil && last >= n {
+	if last, err := strconv.ParseInt(r.cursor, 10, 64); err == nil && last >= n && last < maxStreamCursor {
 		n = last + 1 + int64(now.Nanosecond())%int64(time.Hour/cursorInterval) // others have another one
 	}
 	return strconv.FormatInt(n, 10)

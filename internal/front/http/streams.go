@@ -62,7 +62,11 @@ func (q *request) createStream() error {
 	defer release()
 	exists := false
 	s, err := q.changeStream(q.anyStream, func(s *storedStream) (*change, error) {
-		if exists = s.Live(time.Now()); exists {
+		exists = s.Live(time.Now())
+		if err := q.checkStream(s, exists); err != nil {
+			return nil, err
+		}
+		if exists {
 			_, _, err := s.Create(c, 0, time.Now())
 			return nil, err
 		}
@@ -111,7 +115,7 @@ func (q *request) streamConfig() (c durablestream.Config, err error) {
 	}
 	ok := false
 	if c.TTL, ok = numberOf(ttl); !ok || ttl == "0" {
-		return c, invalid("Stream-TTL is %q, and has to be a whole number of seconds", ttl)
+		return c, invalid("Stream-TTL is %q, and must be a whole number of seconds from 1 to 2^53-1", ttl)
 	}
 	if err := q.forkConfig(&c); c.From != "" || err != nil {
 		return c, err
@@ -218,7 +222,7 @@ func (q *request) appendToStream() error {
 		if repeated = known; known || err != nil {
 			return nil, err
 		}
-		return &change{data, next}, nil
+		return &change{data, next}, q.checkStream(s, true)
 	})
 	if own := (*refusal)(nil); errors.As(err, &own) && own.headers["Producer-Expected-Seq"] != "" {
 		own.headers["Producer-Received-Seq"] = strconv.FormatInt(a.Producer.Sequence, 10)
@@ -260,7 +264,9 @@ func (q *request) streamProducer() (*durablestream.Producer, error) {
 
 // deleteStream takes a stream away. Its records stay in the log as long as that keeps them.
 func (q *request) deleteStream() error {
-	_, err := q.changeStream(q.liveStream, func(s *storedStream) (*change, error) { return &change{next: s.Delete()}, nil })
+	_, err := q.changeStream(q.liveStream, func(s *storedStream) (*change, error) {
+		return &change{next: s.Delete()}, q.checkStream(s, true)
+	})
 	if err == nil {
 		q.w.WriteHeader(http.StatusNoContent)
 	}

@@ -98,8 +98,8 @@ func (q *request) listTopics() error {
 // creation is what a new topic is to be.
 type creation struct {
 	// Type is log, cache or counter; log without it.
-	Type     string            `json:"type,omitempty"`
-	Settings map[string]string `json:"settings,omitempty"`
+	Type     string        `json:"type,omitempty"`
+	Settings settingValues `json:"settings,omitempty"`
 }
 
 func (q *request) createTopic() error {
@@ -113,8 +113,13 @@ func (q *request) createTopic() error {
 			return err
 		}
 	}
+	if q.conditions.match.present { // the topic must exist, so there is nothing to create
+		return q.confirmTopic(typ, plain(c.Settings))
+	}
 	t, err := q.broker.CreateTopic(q.Context(), q.topic, typ, plain(c.Settings))
 	switch {
+	case status.CodeOf(err) == status.TopicExists && !q.conditions.hold(true, ""):
+		return preconditionFailed()
 	case err == nil:
 		q.w.Header().Set("Content-Type", "application/json")
 		q.w.WriteHeader(http.StatusCreated)
@@ -130,6 +135,20 @@ func (q *request) createTopic() error {
 	return q.tell(infoOf(&t))
 }
 
+// confirmTopic handles a PUT with If-Match. It succeeds if the topic exists with the requested type and settings.
+func (q *request) confirmTopic(typ catalog.TopicType, settings map[string]string) error {
+	d, err := q.broker.DescribeTopic(q.Context(), q.topic)
+	switch {
+	case err != nil && status.CodeOf(err) != status.TopicNotFound:
+		return err
+	case !q.conditions.hold(err == nil, ""):
+		return preconditionFailed()
+	case !q.agrees(typ, settings):
+		return status.New(status.TopicExists, "topic %q exists with another type or other settings", q.topic)
+	}
+	return q.tell(infoOf(&d.TopicInfo))
+}
+
 // agrees says whether the topic that is there is as it was asked for: a request that is sent again is no error.
 func (q *request) agrees(typ catalog.TopicType, settings map[string]string) bool {
 	t, err := q.broker.Lookup(q.topic)
@@ -141,7 +160,7 @@ func (q *request) agrees(typ catalog.TopicType, settings map[string]string) bool
 }
 
 func (q *request) alterTopic() error {
-	var c changes
+	var c settingChanges
 	if err := q.object(&c); err != nil {
 		return err
 	}

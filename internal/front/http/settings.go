@@ -1,0 +1,38 @@
+package httpfront
+
+import (
+	"encoding/json"
+	"fmt"
+)
+
+// settingValues are settings in a request body. The broker takes settings as text, so a JSON number or boolean is
+// passed on as it was written.
+type settingValues map[string]string
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (s *settingValues) UnmarshalJSON(data []byte) error {
+	var raw map[string]json.RawMessage
+	if json.Unmarshal(data, &raw) != nil {
+		return fmt.Errorf(`"settings" must be an object, got %.40s`, data)
+	}
+	*s = make(settingValues, len(raw))
+	for name, value := range raw {
+		text := string(value)
+		switch value[0] {
+		case '{', '[':
+			return fmt.Errorf("setting %q must be a string, a number or a boolean, got %.40s", name, value)
+		case '"', 'n': // null is the empty string
+			text = ""
+			if err := json.Unmarshal(value, &text); err != nil {
+				return err
+			}
+		}
+		(*s)[name] = text
+	}
+	return nil
+}
+
+// settingChanges is the body of a request that changes settings.
+type settingChanges struct {
+	Settings settingValues `json:"settings"`
+}
