@@ -146,7 +146,7 @@ var table = []Row{
 	{ReaderNotFound, false, No, 3, "the topic has no such group or queue", "look for the right name with `quire group list` or `quire queue list`; the first consumer makes one"},
 	{StaleReceipt, false, No, 4, "the receipt names no lease of the queue that goes on", "leave the record: it was settled, or it is handed out again, to whoever claims it. Leases end with their time, and when the broker that coordinates the queue is restarted or replaced"},
 	{DeadLetterNotFound, false, No, 3, "the queue has no such dead letter", "look at `quire queue dead list`; what was redriven or discarded is gone from there"},
-	{MemberFenced, true, No, 4, "the group has given to others what this member read", "join again; what was read and not committed comes again, to whoever reads it now"},
+	{MemberFenced, false, No, 4, "the group has given to others what this member read", "join again; what was read and not committed comes again, to whoever reads it now"},
 	{ProducerFenced, false, No, 4, "a newer session of this producer has taken over", "stop this one; if it is the one that is meant, begin a new session"},
 	{PartialDuplicate, false, No, 1, "some of the records were appended before", "send again only those that were not"},
 	{OutOfOrder, true, No, 1, "an earlier record of this producer has not arrived", "send that one first, or say that it is settled, and retry"},
@@ -185,6 +185,8 @@ type Error struct {
 	Err error
 	// RetryAfter is how long to wait before the next try, with the code quota. It is 0 if waiting does not help.
 	RetryAfter time.Duration
+	// Permanent reports that the same request cannot succeed by waiting, although other errors with this code can.
+	Permanent bool
 }
 
 // New makes an error of a code with a formatted message. A %w verb keeps its
@@ -208,8 +210,21 @@ func (e *Error) Is(target error) bool {
 	return ok && t.Code == e.Code
 }
 
-// Retryable says whether the same request may succeed later.
-func (e *Error) Retryable() bool { return Lookup(e.Code).Retryable }
+// Retryable reports whether the same request may succeed later.
+func (e *Error) Retryable() bool { return Lookup(e.Code).Retryable && !e.Permanent }
+
+// NewPermanent is like New for a request that cannot succeed by waiting, although its code is retryable.
+func NewPermanent(c Code, format string, args ...any) *Error {
+	e := New(c, format, args...)
+	e.Permanent = true
+	return e
+}
+
+// IsPermanent reports whether the first Error in err's chain is marked Permanent.
+func IsPermanent(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Permanent
+}
 
 // Hint says what to do, as a sentence without its full stop.
 func (e *Error) Hint() string { return Lookup(e.Code).Do }

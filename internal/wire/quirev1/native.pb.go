@@ -786,7 +786,9 @@ type Error struct {
 	// again.
 	Appended []uint64 `protobuf:"varint,4,rep,packed,name=appended,proto3" json:"appended,omitempty"`
 	// With quota: when to try again; 0 if waiting does not help.
-	RetryAfterMs  uint64 `protobuf:"varint,5,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
+	RetryAfterMs uint64 `protobuf:"varint,5,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
+	// The same request cannot succeed by waiting, although its code is retryable.
+	Permanent     bool `protobuf:"varint,6,opt,name=permanent,proto3" json:"permanent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -854,6 +856,13 @@ func (x *Error) GetRetryAfterMs() uint64 {
 		return x.RetryAfterMs
 	}
 	return 0
+}
+
+func (x *Error) GetPermanent() bool {
+	if x != nil {
+		return x.Permanent
+	}
+	return false
 }
 
 // TopicSettings are the settings of a topic by their names, as text.
@@ -3171,7 +3180,9 @@ type ClusterStatusResponse struct {
 	// Nodes that others reach without TLS and without a login.
 	Exposed []string `protobuf:"bytes,9,rep,name=exposed,proto3" json:"exposed,omitempty"`
 	// The shards of the catalog, by number.
-	Vnodes        []*Vnode `protobuf:"bytes,10,rep,name=vnodes,proto3" json:"vnodes,omitempty"`
+	Vnodes []*Vnode `protobuf:"bytes,10,rep,name=vnodes,proto3" json:"vnodes,omitempty"`
+	// Conditions that need an operator before they cause a failure, each a sentence that says what to do.
+	Warnings      []string `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3276,6 +3287,13 @@ func (x *ClusterStatusResponse) GetVnodes() []*Vnode {
 	return nil
 }
 
+func (x *ClusterStatusResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // Vnode is a shard of the catalog in an operator's view.
 type Vnode struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -3288,12 +3306,8 @@ type Vnode struct {
 	Led       bool `protobuf:"varint,5,opt,name=led,proto3" json:"led,omitempty"`
 	Splitting bool `protobuf:"varint,6,opt,name=splitting,proto3" json:"splitting,omitempty"`
 	// Names of nodes.
-	Leader string   `protobuf:"bytes,7,opt,name=leader,proto3" json:"leader,omitempty"`
-	Voters []string `protobuf:"bytes,8,rep,name=voters,proto3" json:"voters,omitempty"`
-	// The number of sealed segments of its topics.
-	Segments uint64 `protobuf:"varint,9,opt,name=segments,proto3" json:"segments,omitempty"`
-	// Set when its snapshot approaches the size limit: a sentence that says what to do.
-	Warning       string `protobuf:"bytes,10,opt,name=warning,proto3" json:"warning,omitempty"`
+	Leader        string   `protobuf:"bytes,7,opt,name=leader,proto3" json:"leader,omitempty"`
+	Voters        []string `protobuf:"bytes,8,rep,name=voters,proto3" json:"voters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3382,20 +3396,6 @@ func (x *Vnode) GetVoters() []string {
 		return x.Voters
 	}
 	return nil
-}
-
-func (x *Vnode) GetSegments() uint64 {
-	if x != nil {
-		return x.Segments
-	}
-	return 0
-}
-
-func (x *Vnode) GetWarning() string {
-	if x != nil {
-		return x.Warning
-	}
-	return ""
 }
 
 // Node is a node of a cluster in an operator's view. Addresses are host:port.
@@ -6592,6 +6592,8 @@ type SyncGroupResponse struct {
 	Turn  uint64                 `protobuf:"varint,1,opt,name=turn,proto3" json:"turn,omitempty"`
 	// What the member is to read from this turn on, and from where in what is new to it. What it
 	// reads and is not in there it is to give up. Unset if it has heard of this turn.
+	// The response to a request that the member has already overtaken has the turn from that request
+	// and the member's committed cursor.
 	Cursor string `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	// The member may let go of a part of that before it has followed this turn, see lets_go.
 	MayLetGo      bool `protobuf:"varint,3,opt,name=may_let_go,json=mayLetGo,proto3" json:"may_let_go,omitempty"`
@@ -7230,13 +7232,14 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x04self\x18\x02 \x01(\tR\x04self\x12\x16\n" +
 	"\x06others\x18\x03 \x03(\tR\x06others\"\r\n" +
 	"\vPingRequest\"\x0e\n" +
-	"\fPingResponse\"\x8b\x01\n" +
+	"\fPingResponse\"\xa9\x01\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
 	"\x04cuts\x18\x03 \x03(\x06R\x04cuts\x12\x1a\n" +
 	"\bappended\x18\x04 \x03(\x04R\bappended\x12$\n" +
-	"\x0eretry_after_ms\x18\x05 \x01(\x04R\fretryAfterMs\"\x87\x01\n" +
+	"\x0eretry_after_ms\x18\x05 \x01(\x04R\fretryAfterMs\x12\x1c\n" +
+	"\tpermanent\x18\x06 \x01(\bR\tpermanent\"\x87\x01\n" +
 	"\rTopicSettings\x12;\n" +
 	"\x06values\x18\x01 \x03(\v2#.quire.v1.TopicSettings.ValuesEntryR\x06values\x1a9\n" +
 	"\vValuesEntry\x12\x10\n" +
@@ -7437,7 +7440,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x18\n" +
 	"\abatches\x18\x03 \x01(\fR\abatches\x12\x12\n" +
 	"\x04lost\x18\x04 \x01(\bR\x04lost\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xdf\x02\n" +
+	"\x14ClusterStatusRequest\"\xfb\x02\n" +
 	"\x15ClusterStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12$\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x0e.quire.v1.NodeR\x05nodes\x12\x10\n" +
@@ -7449,7 +7452,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\vrebalancing\x18\b \x01(\bR\vrebalancing\x12\x18\n" +
 	"\aexposed\x18\t \x03(\tR\aexposed\x12'\n" +
 	"\x06vnodes\x18\n" +
-	" \x03(\v2\x0f.quire.v1.VnodeR\x06vnodes\"\xfb\x01\n" +
+	" \x03(\v2\x0f.quire.v1.VnodeR\x06vnodes\x12\x1a\n" +
+	"\bwarnings\x18\v \x03(\tR\bwarnings\"\xc5\x01\n" +
 	"\x05Vnode\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x14\n" +
 	"\x05parts\x18\x02 \x01(\rR\x05parts\x12\x16\n" +
@@ -7458,10 +7462,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03led\x18\x05 \x01(\bR\x03led\x12\x1c\n" +
 	"\tsplitting\x18\x06 \x01(\bR\tsplitting\x12\x16\n" +
 	"\x06leader\x18\a \x01(\tR\x06leader\x12\x16\n" +
-	"\x06voters\x18\b \x03(\tR\x06voters\x12\x1a\n" +
-	"\bsegments\x18\t \x01(\x04R\bsegments\x12\x18\n" +
-	"\awarning\x18\n" +
-	" \x01(\tR\awarning\"\xf8\x03\n" +
+	"\x06voters\x18\b \x03(\tR\x06voters\"\xf8\x03\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x16\n" +
