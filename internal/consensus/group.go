@@ -125,6 +125,9 @@ func (g *group) step(m raftpb.Message) {
 	default:
 		return
 	}
+	if isVoteRejection(&m) {
+		g.commitByVote(&m)
+	}
 	g.input(m)
 }
 
@@ -212,6 +215,9 @@ func (g *group) pump() {
 func (g *group) asks() bool { return g.log.wanted && g.wantedAge == 0 && !g.withholds() }
 
 func (g *group) send(m raftpb.Message) {
+	if isVoteRejection(&m) {
+		g.attachCommit(&m)
+	}
 	if s, ok := g.storeOf(PeerID(m.To)); ok && s != g.h.cfg.Store {
 		g.h.out.raft(s, g.id, m)
 	}

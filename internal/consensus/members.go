@@ -3,7 +3,9 @@ package consensus
 import (
 	"slices"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/status"
@@ -23,7 +25,8 @@ type Change struct {
 // the group goes through a joint configuration, and leaves it by itself. It is
 // refused and answered as Propose; Decided means that the change is committed,
 // and Members shows it once it is applied here. status.ConditionFailed says that
-// another change is not finished, that there is nothing to change, or that this host,
+// another change is not finished, that there is nothing to change, that the voters which would
+// remain are not responding, or that this host,
 // which leads, would leave: then it hands over its leadership, and the next leader is to
 // make the change. A leader that has left cannot be elected again. If it loses touch, and
 // has entries that the others lack, those that still need its vote do not get it.
@@ -43,12 +46,39 @@ func (h *Host) ChangeMembers(id GroupID, token Token, c Change) error {
 	if err != nil {
 		return err
 	}
+	if !g.keepsQuorum(c) {
+		return status.New(status.ConditionFailed, "group %s: too few of the remaining voters have responded recently", id)
+	}
 	cc.Context = encodeRows(token, rows)
 	data, err := cc.Marshal()
 	if err != nil {
 		return status.New(status.Internal, "group %s: a change of members: %w", id, err)
 	}
 	return g.propose(token, raftpb.Entry{Type: raftpb.EntryConfChangeV2, Data: data})
+}
+
+// keepsQuorum reports whether a majority of the voters after a change have responded to this leader
+// recently. It is true of any change that removes no voter. The caller's idea of which nodes are alive can
+// be old, and removing a live voter while keeping a dead one could stop the group for good.
+func (g *group) keepsQuorum(c Change) bool {
+	m := g.membership()
+	before := m.Voters()
+	after := slices.DeleteFunc(slices.Clone(before), func(s ident.StoreID) bool { return slices.Contains(c.Remove, s) })
+	if len(after) == len(before) {
+		return true
+	}
+	for _, s := range c.Voters {
+		if !slices.Contains(after, s) {
+			after = append(after, s)
+		}
+	}
+	active := 0
+	g.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if s, ok := m.StoreOf(PeerID(id)); ok && slices.Contains(after, s) && (p.RecentActive || PeerID(id) == g.self) {
+			active++
+		}
+	})
+	return active > len(after)/2
 }
 
 // plan turns a change into raft's, and gives new members their peers. Raft takes
