@@ -48,6 +48,10 @@ func (r *Range) Recovered(epoch ident.Epoch, known Known, err error) bool {
 	case err != nil:
 		r.refuseWaiting(err)
 		return false
+	case known.Keys != nil && r.newest().Epoch > epoch:
+		// The grant came from an old view of the catalog, and the recovery has used a newer one. The index
+		// includes the records of later leaders, so this leader's open segment cannot continue it.
+		r.log.Resign()
 	default:
 		r.producers, r.keys = known.Producers, known.Keys
 		r.resume()
