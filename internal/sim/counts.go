@@ -17,12 +17,18 @@ type Counts struct {
 	Records, Reads, Resumed, Current, Trims int
 	Sessions, Moved, Partial                int
 	Gets, Unmet, Expired, Adds, Copied      int // of caches and counters
+	// Blocked counts the runs that ended without the final checks because a range had lost its majority.
+	Blocked int
 }
 
 // Add sums counts.
 func (c *Counts) Add(d Counts) { world.Add(c, &d) }
 
 // Missing names what did not happen.
-func (c *Counts) Missing() []string { return world.Missing(c) }
+func (c *Counts) Missing() []string {
+	wanted := *c
+	wanted.Blocked = 1 // not a goal of any run
+	return world.Missing(&wanted)
+}
 
 func (c Counts) String() string { return world.Text(&c) }

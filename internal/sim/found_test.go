@@ -6,6 +6,25 @@ import (
 	"github.com/quirelog/quire/internal/catalog"
 )
 
+// These seeds failed only with a full minute of faults.
+func TestLongRunRegressions(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		seed  uint64
+		topic catalog.TopicType
+		what  string
+	}{
+		{8601035, catalog.Cache, "the oracle wanted the record of an expired value"},
+		{9100045, catalog.Counter, "a leader with an old grant recovered an index from a newer catalog"},
+		{8601027, catalog.Cache, "only a removed voter knew that its removal was committed"},
+		{9200066, catalog.Cache, "a segment was opened on a lost disk and a vacant slot"},
+	} {
+		if _, err := Run(Config{Seed: c.seed, Type: c.topic}); err != nil {
+			t.Errorf("%s: %v", c.what, err)
+		}
+	}
+}
+
 // Seeds that have found something among many thousands, and what that was.
 func TestWhatOnceWasFound(t *testing.T) {
 	for _, c := range []struct {

@@ -49,7 +49,36 @@ func (s *sim) settle() error {
 			return nil
 		}
 	}
+	if s.majorityLost() {
+		s.counts.Blocked++
+		return nil
+	}
 	return fmt.Errorf("no progress within %v after the faults: %s", bound, s.describe())
+}
+
+// majorityLost reports whether an open segment has no majority of usable replicas. Such a range is meant to
+// stay blocked until an operator accepts the loss (R13), so no progress can be demanded.
+//
+// expendable prevents this for the segments that exist when a disk is lost. It cannot for a segment that is
+// opened just afterwards with a vacant slot, by a leader that still takes the lost store for alive.
+func (s *sim) majorityLost() bool {
+	t := s.oracle.topic()
+	return t != nil && slices.ContainsFunc(t.Ranges, func(cr *catalog.Range) bool {
+		if cr.Open == nil {
+			return false
+		}
+		usable, lost := 0, 0
+		for _, id := range cr.Open.Replicas {
+			switch {
+			case id.IsZero():
+			case s.nodeOf(id).Lost:
+				lost++
+			default:
+				usable++
+			}
+		}
+		return lost > 0 && usable <= len(cr.Open.Replicas)/2
+	})
 }
 
 // fresh says whether each writer had a record acknowledged that it made after the

@@ -70,7 +70,7 @@ func (p *part) get(q *lookup) bool {
 	a := keyhistory.Answer{Found: f.Found, Version: f.Version, Sum: f.Sum}
 	switch p.Currency(false) {
 	case leader.Current:
-		n.s.oracle.needs(p, []byte(q.key))
+		n.s.oracle.needs(p, []byte(q.key), &f)
 		q.answer(a)
 		return true
 	case leader.NotLeading:

@@ -42,10 +42,11 @@ func (o *oracle) remains(h *keyhistory.History) {
 }
 
 // needs checks that the record which a leader answers with is in the log (K5).
-func (o *oracle) needs(p *part, key []byte) {
+// An expired value may stay in the index after its record is gone, but no response uses it.
+func (o *oracle) needs(p *part, key []byte, f *leader.Found) {
 	e := p.Keys().Get(key)
 	at := p.Keys().PlaceOf(&e)
-	if cr, ok := o.topic().Range(at.Range); e.Size > 0 && (!ok || at.Offset < cr.Start) {
+	if cr, ok := o.topic().Range(at.Range); f.Found && e.Size > 0 && (!ok || at.Offset < cr.Start) {
 		o.s.Fail("K5: n%d: the value of %s stands at %d of %v, which has left the log", p.n.Number, key, at.Offset, at.Range)
 	}
 }
