@@ -49,6 +49,7 @@ func (l *Log) unread(ctx context.Context, s Stored, in ident.RangeID, id ident.S
 	if len(s.Batches) > 0 {
 		return s, nil // who asks for the rest is told
 	}
+	l.topic.Refresh() // the segment may have been deleted since the topic was last looked up
 	if now, e := l.stored(ctx, in, id); now == nil && e == nil {
 		return Stored{Gone: true}, nil // its copies were deleted meanwhile
 	}
