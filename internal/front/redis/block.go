@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/internal/stream"
 	"github.com/quirelog/quire/internal/tasks"
+	"github.com/quirelog/quire/status"
 )
 
 // xreadCommand answers XREAD and XREADGROUP, which may wait for entries.
@@ -25,37 +26,58 @@ func xreadCommand(grouped bool) func(*call) {
 			k.reply.fail(errLoading)
 			return
 		}
-		does := reads
-		if grouped {
-			does = writes
-		}
 		for _, key := range r.keys {
 			at := c.db.home(key)
 			if at.streams == "" {
 				k.reply.fail(errWrongType)
 				return
 			}
-			if err := c.permit(does, at.streams); err != nil {
+			if err := c.permitCall(k, at.streams); err != nil {
 				k.reply.fault(err)
 				return
 			}
 		}
-		if r.block < 0 {
-			k.readStreams(r)
-			return
+		switch {
+		case r.block >= 0:
+			c.block(k, r)
+		case r.needsCheck():
+			c.finishBefore(k)
+			k.readAndWait(r)
+		default:
+			k.readStreams(r, r.stream)
 		}
-		c.block(k, r)
 	}
 }
 
-// readStreams reads all streams of a command.
-func (k *call) readStreams(r *reading) {
+// needsCheck reports whether all groups must be checked first, so that a command that fails for one stream
+// takes no entries from the others.
+func (r *reading) needsCheck() bool { return r.grouped && len(r.keys) > 1 }
+
+// readAndWait reads all streams of a command and writes its reply. All earlier commands must be complete.
+func (k *call) readAndWait(r *reading) {
+	run := func(operation func(i int) func(*turn)) {
+		k.reply.buf = k.reply.buf[:0]
+		k.readStreams(r, operation)
+		k.conn.await()
+		k.join(k)
+		k.join = nil
+	}
+	if r.needsCheck() {
+		if run(r.checkGroup); !k.foundNothing() {
+			return
+		}
+	}
+	run(r.stream)
+}
+
+// readStreams starts an operation on each stream of a command.
+func (k *call) readStreams(r *reading, operation func(i int) func(*turn)) {
 	k.split(len(r.keys))
 	k.streamOps = slices.Grow(k.streamOps[:0], len(r.keys))[:len(r.keys)]
 	k.begin(len(r.keys))
 	k.join = func(k *call) { k.joinStreams(r) }
 	for i, key := range r.keys {
-		k.streamOps[i] = streamOp{call: k, run: r.stream(i), out: &k.parts[i], waited: r.waited}
+		k.streamOps[i] = streamOp{call: k, run: operation(i), out: &k.parts[i], anyType: r.waited}
 		at := k.conn.db.home(key)
 		k.conn.s.streams.submit(at.streams, at.key, &k.streamOps[i])
 	}
@@ -64,14 +86,28 @@ func (k *call) readStreams(r *reading) {
 // joinStreams answers with the streams that have something.
 func (k *call) joinStreams(r *reading) {
 	n := 0
+	var all outcome
+	var rejection []byte // an error of Redis, such as NOGROUP
 	for i := range r.keys {
-		if b := k.parts[i].buf; len(b) > 0 && b[0] == '-' {
-			k.reply.buf = append(k.reply.buf, b...)
-			return
+		o := &k.streamOps[i]
+		if b := o.out.buf; o.err == nil && len(b) > 0 && b[0] == '-' && rejection == nil {
+			rejection = b
 		}
-		if !k.streamOps[i].none {
+		all.add(o.changed, o.err)
+		if !o.none {
 			n++
 		}
+	}
+	switch {
+	case all.err != nil:
+		k.reply.fault(all.error())
+		return
+	case rejection != nil && all.changed: // a group was destroyed after it was checked
+		k.reply.fault(partialError{errors.New(string(bytes.TrimSpace(rejection[1:])))})
+		return
+	case rejection != nil:
+		k.reply.buf = append(k.reply.buf, rejection...)
+		return
 	}
 	if n == 0 {
 		k.reply.nullArray()
@@ -104,30 +140,34 @@ func (c *conn) block(k *call, r *reading) {
 	c.db.blocked.Add(1)
 	defer c.db.blocked.Add(-1)
 	c.whileConnected(r.block, func(ctx context.Context) {
-		for {
+		for expired := false; ; {
 			news, unwatch := c.db.watch(r.keys)
-			k.readStreams(r)
-			c.await()
-			k.join(k)
-			k.join = nil
-			if bytes.Equal(k.reply.buf, nothing(k.reply.resp3)) {
-				r.waited = true
-				news(ctx)
-			}
-			unwatch()
-			if ctx.Err() != nil || !bytes.Equal(k.reply.buf, nothing(k.reply.resp3)) {
+			k.readAndWait(r)
+			if expired || !k.foundNothing() {
+				unwatch()
 				return
 			}
-			k.reply.buf = k.reply.buf[:0]
+			r.waited = true
+			news(ctx)
+			unwatch()
+			// After the timeout the streams are read once more. Without that, a broker that could not
+			// follow the log would report that there are no entries.
+			if expired = errors.Is(ctx.Err(), context.DeadlineExceeded); ctx.Err() != nil && !expired {
+				k.reply.buf = k.reply.buf[:0]
+				k.reply.fault(errInterrupted)
+				return
+			}
 		}
 	})
 }
 
-// nothing is the answer of a command that has found nothing.
-func nothing(resp3 bool) []byte {
-	r := reply{resp3: resp3}
-	r.nullArray()
-	return r.buf
+var errInterrupted = status.New(status.Unavailable, "the wait was interrupted because the broker is stopping or the connection was closed")
+
+// foundNothing reports whether the reply is that of a read without entries.
+func (k *call) foundNothing() bool {
+	nothing := reply{resp3: k.reply.resp3}
+	nothing.nullArray()
+	return bytes.Equal(k.reply.buf, nothing.buf)
 }
 
 // whileConnected calls f with a context that ends after some milliseconds, 0 for never, and when the client leaves.
@@ -140,7 +180,11 @@ func (c *conn) whileConnected(ms int64, f func(context.Context)) {
 	}
 	heard := make(chan error, 1)
 	go func() {
+		// Keep reading: a client may send more, such as QUIT, before it closes the connection.
 		err := c.in.fill()
+		for err == nil && c.in.end-c.in.start < maxRoundBytes {
+			err = c.in.fill()
+		}
 		if err != nil {
 			cancel()
 		}
@@ -220,7 +264,7 @@ func (k *streamKey) unwatched() {
 
 // refresh brings the state up to date.
 func (k *streamKey) refresh() {
-	k.all.submit(k.topic, k.key, &streamOp{run: func(*turn) {}, out: &reply{}})
+	k.all.submit(k.topic, k.key, &streamOp{run: func(*turn) {}, out: &reply{}, anyType: true})
 }
 
 // follow has the state brought up to date when the log has new records of the stream.
@@ -232,6 +276,8 @@ func (k *streamKey) follow(ctx context.Context) {
 			Topic: k.topic, Start: from, Filter: stream.Filter{Key: k.key}, Wait: wait, MaxRecords: 1000,
 		})
 		if err != nil {
+			// The cursor may be of a topic that was deleted, so start again at the end.
+			from, wait = stream.Start{Kind: stream.StartEnd}, 0
 			tasks.Pause(ctx, 100*time.Millisecond)
 			continue
 		}

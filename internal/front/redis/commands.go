@@ -32,6 +32,8 @@ type command struct {
 	apply func(*op, *value)
 	blind func(args [][]byte) bool
 	any   bool
+	// reveals, if not nil, reports whether a write also returns stored data, and so needs the read permission.
+	reveals func(args [][]byte) bool
 	// join makes one answer of those for several keys.
 	join func(*call)
 	// stream is what it does to a stream.
@@ -66,27 +68,33 @@ func (c command) blindly(when func([][]byte) bool) command {
 	return c
 }
 
+// revealing marks a write whose reply contains stored data if when returns true.
+func (c command) revealing(when func([][]byte) bool) command {
+	c.reveals = when
+	return c
+}
+
 // commandTable has all commands.
 func commandTable() []command {
 	return slices.Concat(sessionCommands(), keyspaceCommands(), streamCommands(), pubsubCommands(), []command{
 		key("get", 2, reads, get),
-		key("set", -3, writes, set).blindly(setBlind).ofAny(),
+		key("set", -3, writes, set).blindly(setBlind).ofAny().revealing(setReturnsOld),
 		key("setnx", 3, writes, setNX).ofAny(),
 		key("setex", 4, writes, setEX(seconds)).blindly(always).ofAny(),
 		key("psetex", 4, writes, setEX(millis)).blindly(always).ofAny(),
-		key("getset", 3, writes, getSet),
-		key("getdel", 2, writes, getDel),
-		key("getex", -2, writes, getEX),
+		key("getset", 3, writes, getSet).revealing(always),
+		key("getdel", 2, writes, getDel).revealing(always),
+		key("getex", -2, writes, getEX).revealing(always),
 		key("append", 3, writes, appendTo),
 		key("strlen", 2, reads, strLen),
 		key("getrange", 4, reads, getRange),
 		key("substr", 4, reads, getRange),
 		key("setrange", 4, writes, setRange),
-		key("incr", 2, writes, incr(1)),
-		key("decr", 2, writes, incr(-1)),
-		key("incrby", 3, writes, incrBy(1)),
-		key("decrby", 3, writes, incrBy(-1)),
-		key("incrbyfloat", 3, writes, incrByFloat),
+		key("incr", 2, writes, incr(1)).revealing(always),
+		key("decr", 2, writes, incr(-1)).revealing(always),
+		key("incrby", 3, writes, incrBy(1)).revealing(always),
+		key("decrby", 3, writes, incrBy(-1)).revealing(always),
+		key("incrbyfloat", 3, writes, incrByFloat).revealing(always),
 		key("expire", -3, writes, expire(seconds)).ofAny(),
 		key("pexpire", -3, writes, expire(millis)).ofAny(),
 		key("expireat", -3, writes, expire(atSeconds)).ofAny(),
@@ -127,6 +135,10 @@ func (c *conn) run(k *call) {
 	}
 	if c.stranger() && !k.command.early() {
 		k.reply.fail(errNoAuth)
+		return
+	}
+	if c.inTransaction && !k.command.endsTransaction() {
+		k.reply.fail(errTransaction)
 		return
 	}
 	if c.restricted(k.command) {
@@ -204,9 +216,9 @@ func (c *conn) keyed(k *call) {
 		if cmd.join != nil {
 			o.out = &k.parts[i]
 		}
-		err := c.permit(cmd.does, cmp.Or(o.strings, o.streams))
+		err := c.permitCall(k, cmp.Or(o.strings, o.streams))
 		if err == nil && cmd.stream != nil && o.strings != "" && o.streams != "" { // the key may be a stream as well
-			err = c.permit(cmd.does, o.streams)
+			err = c.permitCall(k, o.streams)
 		}
 		if err != nil {
 			k.reply.fault(err)
@@ -248,7 +260,7 @@ func (c *conn) streamed(k *call) {
 		k.reply.fail(errWrongType)
 		return
 	}
-	if err := c.permit(k.command.does, at.streams); err != nil {
+	if err := c.permitCall(k, at.streams); err != nil {
 		k.reply.fault(err)
 		return
 	}
@@ -278,35 +290,32 @@ func (c *conn) now(o *op) bool {
 }
 
 func joinArray(k *call) {
+	if k.failed() {
+		return
+	}
 	k.reply.array(len(k.parts))
 	for i := range k.parts {
 		k.reply.buf = append(k.reply.buf, k.parts[i].buf...)
 	}
 }
 
-func joinOK(k *call) { k.joinWhole(k.reply.ok) }
-
-func joinSum(k *call) {
-	k.joinWhole(func() {
-		sum := int64(0)
-		for i := range k.ops {
-			n := k.ops[i].n
-			if len(k.streamOps) > 0 {
-				n = max(n, k.streamOps[i].n)
-			}
-			sum += n
-		}
-		k.reply.int(sum)
-	})
+func joinOK(k *call) {
+	if !k.failed() {
+		k.reply.ok()
+	}
 }
 
-// joinWhole answers with the first error of a part, if there is any.
-func (k *call) joinWhole(answer func()) {
-	for i := range k.parts {
-		if b := k.parts[i].buf; len(b) > 0 && b[0] == '-' {
-			k.reply.buf = append(k.reply.buf, b...)
-			return
-		}
+func joinSum(k *call) {
+	if k.failed() {
+		return
 	}
-	answer()
+	sum := int64(0)
+	for i := range k.ops {
+		n := k.ops[i].n
+		if len(k.streamOps) > 0 {
+			n = max(n, k.streamOps[i].n)
+		}
+		sum += n
+	}
+	k.reply.int(sum)
 }

@@ -44,6 +44,8 @@ type conn struct {
 	libName, libVersion string
 	resp3               bool
 	quits               bool
+	// inTransaction is set between MULTI and EXEC or DISCARD.
+	inTransaction bool
 
 	// sub is nil until the client subscribes to something.
 	sub *subscriber

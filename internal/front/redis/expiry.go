@@ -23,29 +23,25 @@ var (
 	atMillis  = timeUnit{us: 1_000, absolute: true}
 )
 
-// at is the time that n units mean now. It says false if there is no such time.
+// lastExpiryMillis is the end of the year 9999, the latest time that a record can have in JSON.
+const lastExpiryMillis = 253_402_300_799_999
+
+// at returns the expiry that n units mean now. Times in the past become the earliest expiry, and times
+// after lastExpiryMillis become that. Like Redis, it reports false if the milliseconds overflow 64 bits.
 func (u timeUnit) at(n int64, now ident.Timestamp) (ident.Timestamp, bool) {
-	// Redis counts milliseconds in 64 bits, the log microseconds: who asks for a time beyond that gets its last.
-	const last = ident.Timestamp(math.MaxInt64 / 4)
 	perMilli := u.us / 1_000
 	if n > math.MaxInt64/perMilli || n < math.MinInt64/perMilli {
 		return 0, false
 	}
-	ms := n * perMilli
-	if !u.absolute {
-		base := int64(now) / 1_000
-		if ms > math.MaxInt64-base {
-			return 0, false
-		}
-		if ms > int64(last)/1_000 {
-			return last, true
-		}
-		return max(now+ident.Timestamp(ms*1_000), 1), true
+	ms, base := n*perMilli, int64(now)
+	if u.absolute {
+		base = 0
 	}
-	if ms > int64(last)/1_000 {
-		return last, true
+	if ms > math.MaxInt64-base/1_000 {
+		return 0, false
 	}
-	return max(ident.Timestamp(max(ms, 0)*1_000), 1), true
+	us := base + min(max(ms, -lastExpiryMillis), lastExpiryMillis)*1_000
+	return ident.Timestamp(min(max(us, 1), lastExpiryMillis*1_000)), true
 }
 
 // setExpiry reads the number of an option such as EX, which has to be above zero.
@@ -148,7 +144,7 @@ func ttl(u timeUnit) func(*op, *value) {
 		if !u.absolute {
 			left = max(left-int64(v.now()), 0)
 		}
-		if u.us == seconds.us && !u.absolute {
+		if u.us == seconds.us {
 			left += u.us / 2 // rounded, as Redis does
 		}
 		o.out.int(left / u.us)

@@ -28,6 +28,8 @@ type op struct {
 	// out is where the answer goes, n a part of one.
 	out *reply
 	n   int64
+	// err is the error of the broker with which the operation failed.
+	err error
 }
 
 // name is that of the command, as errors have it.
@@ -262,7 +264,7 @@ func (at *lane) ended(version keytable.Version, err error) {
 	case err == nil:
 		if at.replaces {
 			of := &at.running[0].home
-			at.all.streams.submit(of.streams, of.key, &streamOp{run: dropStream, out: &reply{}})
+			at.all.streams.submit(of.streams, of.key, &streamOp{run: dropStream, out: &reply{}, anyType: true})
 		}
 		at.known, at.version, at.value = true, keytable.Version{}, at.next
 		if at.next.found {
@@ -279,9 +281,13 @@ func (at *lane) ended(version keytable.Version, err error) {
 	}
 }
 
-// ttlUntil is how long it is until a time, 292 years at most.
+// maxTTLMicros is the longest time to live that a time.Duration holds, about 292 years. It leaves room for a
+// leader of an older release, which overflows when it rounds up the largest duration.
+const maxTTLMicros = math.MaxInt64/int64(time.Microsecond) - 1
+
+// ttlUntil returns the time until expiry, at most maxTTLMicros.
 func ttlUntil(expiry, now ident.Timestamp) time.Duration {
-	return time.Duration(min(max(int64(expiry-now), 1), math.MaxInt64/int64(time.Microsecond))) * time.Microsecond
+	return time.Duration(min(max(int64(expiry-now), 1), maxTTLMicros)) * time.Microsecond
 }
 
 // fail answers the commands with an error.
@@ -290,6 +296,7 @@ func (at *lane) fail(err error) {
 	for _, o := range at.running {
 		o.out.buf = o.out.buf[:0]
 		o.out.fault(err)
+		o.n, o.err = 0, err
 	}
 	at.answer()
 }

@@ -123,6 +123,16 @@ func (c *command) early() bool {
 // stranger says whether the client has yet to say who it is.
 func (c *conn) stranger() bool { return c.s.cfg.Login != nil && c.may == nil }
 
+// permitCall returns an error unless the client has every permission on topic that the command needs.
+func (c *conn) permitCall(k *call, topic string) error {
+	if reveals := k.command.reveals; c.s.cfg.Login != nil && reveals != nil && reveals(k.args) {
+		if err := c.permit(reads, topic); err != nil {
+			return err
+		}
+	}
+	return c.permit(k.command.does, topic)
+}
+
 // permit is where each command says what it does to which topic.
 func (c *conn) permit(does action, topic string) error {
 	switch {

@@ -106,6 +106,10 @@ func (r *reply) fault(err error) {
 	code := status.CodeOf(err)
 	row := status.Lookup(code)
 	prefix := "ERR "
+	if partial, ok := err.(partialError); ok {
+		r.fail(prefix + partial.Error())
+		return
+	}
 	switch {
 	case code == status.WrongTopicType:
 		r.fail(errWrongType)
@@ -117,5 +121,9 @@ func (r *reply) fault(err error) {
 	case row.Retryable && row.Outcome == status.No:
 		prefix = "TRYAGAIN "
 	}
-	r.fail(prefix + err.Error() + "; " + row.Do)
+	text := prefix + err.Error() + "; " + row.Do
+	if row.Outcome == status.Maybe && !strings.Contains(row.Do, " may ") {
+		text += "; a write may have been applied"
+	}
+	r.fail(text)
 }

@@ -118,7 +118,7 @@ func waits(f func(context.Context, *call) error) func(*call) {
 			return
 		}
 		for _, topic := range c.db.topicsOf("") {
-			if err := c.permit(k.command.does, topic); err != nil {
+			if err := c.permitCall(k, topic); err != nil {
 				k.reply.fault(err)
 				return
 			}
@@ -142,8 +142,8 @@ func keyspaceCommands() []command {
 		{name: "keys", arity: 2, does: reads, run: waits(keysCommand)},
 		{name: "dbsize", arity: 1, does: reads, run: waits(dbSize)},
 		{name: "randomkey", arity: 1, does: reads, run: waits(randomKey)},
-		{name: "flushdb", arity: -1, does: writes, run: waits(flush)},
-		{name: "flushall", arity: -1, does: writes, run: waits(flush)},
+		{name: "flushdb", arity: -1, does: writes, run: flushCommand},
+		{name: "flushall", arity: -1, does: writes, run: flushCommand},
 	}
 }
 
@@ -296,25 +296,36 @@ func randomKey(ctx context.Context, k *call) error {
 	return nil
 }
 
+// flushCommand runs FLUSHDB and FLUSHALL. Their only argument is SYNC or ASYNC; both are synchronous here.
+func flushCommand(k *call) {
+	options := k.args[1:]
+	if len(options) > 1 || len(options) == 1 && !bytes.EqualFold(options[0], []byte("sync")) && !bytes.EqualFold(options[0], []byte("async")) {
+		k.reply.fail(errSyntax)
+		return
+	}
+	waits(flush)(k)
+}
+
 // flush deletes all keys, one after the other: those that are written meanwhile may stay.
 func flush(ctx context.Context, k *call) error {
 	s := k.conn.db
+	var all outcome
 	err := s.every(ctx, nil, func(topic string, page []keys.KeyValue) error {
 		done := make(chan error, len(page))
 		for i := range page {
 			if topic == s.streamTopic {
-				s.streams.submit(topic, page[i].Key, &streamOp{run: dropStream, out: &reply{}, done: func(err error) { done <- err }})
+				s.streams.submit(topic, page[i].Key, &streamOp{run: dropStream, out: &reply{}, anyType: true, done: func(err error) { done <- err }})
 				continue
 			}
 			change := leader.KeyWrite{Topic: topic, Key: page[i].Key, Change: leader.KeyDelete}
 			s.lanes.writer.alone(change, func(_ keys.KeyResult, err error) { done <- err })
 		}
-		var errs []error
 		for range page {
-			errs = append(errs, <-done)
+			all.add(true, <-done)
 		}
-		return cmp.Or(errs...)
+		return all.err
 	})
+	all.add(false, err)
 	k.reply.ok()
-	return err
+	return all.error()
 }

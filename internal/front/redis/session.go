@@ -25,6 +25,9 @@ func sessionCommands() []command {
 		plain("select", 2, selectDB),
 		plain("quit", -1, quit),
 		plain("reset", 1, reset),
+		plain("multi", 1, multi),
+		plain("exec", 1, exec),
+		plain("discard", 1, discard),
 		plain("client", -2, clientCommand),
 		plain("command", -1, commandCommand),
 		plain("info", -1, info),
@@ -168,7 +171,7 @@ func reset(k *call) {
 	c := k.conn
 	c.endMessages()
 	c.logout()
-	c.resp3, c.name = false, ""
+	c.resp3, c.name, c.inTransaction = false, "", false
 	k.reply.resp3 = false
 	k.reply.simple("RESET")
 }

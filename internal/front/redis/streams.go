@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,6 +30,8 @@ type streams struct {
 	keys map[string]*streamKey
 	// bytes is about what the states take.
 	bytes atomic.Int64
+	// logBytes estimates the bytes that commands have appended to all streams.
+	logBytes atomic.Uint64
 }
 
 // streamMemory is about what streams may take: beyond it those that nobody uses are let go of, and made again of the log
@@ -56,8 +59,10 @@ type streamOp struct {
 	// done, if there is no call, is told that it was applied, or the error.
 	done func(error)
 	err  error
-	// waited: the key was a stream when the command came, and whatever it is now counts as none.
-	waited bool
+	// changed reports whether the command changed the stream. It is meaningful only if err is nil.
+	changed bool
+	// anyType makes a key that holds a string count as a missing stream instead of a type error.
+	anyType bool
 	// none: the command found nothing, and may wait for more.
 	none bool
 	// n is a part of an answer.
@@ -106,7 +111,11 @@ type streamKey struct {
 	version  keytable.Version
 	cursor   string
 	size     int64
-	restated time.Time
+	// restated and restatedAtBytes are the time and streams.logBytes at the last restate.
+	restated        time.Time
+	restatedAtBytes uint64
+	// intervalStart is when the current restateInterval began.
+	intervalStart time.Time
 }
 
 func newStreams(b Broker, w *writer, serving context.Context) *streams {
@@ -229,78 +238,99 @@ const (
 	maxEventBytes = 4 << 20
 )
 
-// round applies commands, and says how many have their answer.
+// round applies commands until they fill a batch, and returns how many of them are complete.
+//
+// The commands run against the state in memory, which may be stale. The log then confirms the result: writes
+// are appended on the condition that the stream has not changed, and reads compare versions. If the state
+// was stale, it is brought up to date and the commands run again, up to the time until.
 func (k *streamKey) round(ops []*streamOp, until time.Time) int {
 	ctx, cancel := context.WithDeadline(context.Background(), until.Add(patience))
 	defer cancel()
-	for {
-		if err := k.load(ctx); err != nil {
+	// floor is a version that the stream had after the commands arrived. A state that includes it is fresh
+	// enough for reads, even if other brokers have appended more since.
+	var floor keytable.Version
+	for retried := false; ; retried = true {
+		err := k.load(ctx, retried)
+		if err != nil {
+			k.tell() // blocked readers may have missed an entry, and must read for themselves
 			return k.fail(ops, err)
 		}
 		n, events := k.apply(ops)
-		if k.outdated {
-			k.state, k.version, k.cursor, k.loaded, k.outdated = redisstream.Stream{}, keytable.Version{}, "", false, false
-			continue
-		}
-		if len(events) == 0 {
-			current, err := k.current(ctx)
-			if current || err != nil {
-				if err != nil {
-					return k.fail(ops[:n], err)
-				}
+		switch {
+		case k.outdated:
+			k.reset()
+		case len(events) > 0:
+			if err = k.append(events); err == nil {
+				k.all.logBytes.Add(uint64(sizeOf(events) + len(events)*len(k.key)))
+				k.restate(true)
 				return n
 			}
-			k.loaded = false
-			continue
-		}
-		err := k.append(events)
-		if err == nil {
-			k.restate()
+			k.state.Undo()
+			code := status.CodeOf(err)
+			if n > 1 && (code == status.BatchTooLarge || code == status.RecordTooLarge) {
+				ops = ops[:n/2] // bisect, so that only the oversized command fails
+			} else if code != status.ConditionFailed {
+				k.loaded = false
+				return k.fail(ops[:n], err)
+			}
+		case floor != keytable.Version{} && k.version.Compare(floor) >= 0:
 			return n
+		default:
+			var current bool
+			if floor, current, err = k.current(ctx); err != nil {
+				k.tell()
+				return k.fail(ops[:n], err)
+			}
+			if current {
+				k.restate(false)
+				return n
+			}
 		}
-		k.state.Undo()
-		k.loaded = false
-		if status.CodeOf(err) != status.ConditionFailed || time.Now().After(until) {
-			return k.fail(ops[:n], err)
+		if k.loaded = false; retried && time.Now().After(until) {
+			return k.fail(ops[:n], errContended)
 		}
 	}
 }
 
+// errContended has no effect and is retryable, so clients see it as TRYAGAIN.
+var errContended = status.New(status.Overloaded, "other brokers kept changing the stream, and the command was not applied")
+
 func (k *streamKey) fail(ops []*streamOp, err error) int {
 	for _, o := range ops {
-		o.out.buf = o.out.buf[:0]
-		o.out.fault(err)
-		o.err = err
+		o.fail(err)
 	}
 	return len(ops)
+}
+
+// fail replaces the result of the operation with an error.
+func (o *streamOp) fail(err error) {
+	o.out.buf, o.n, o.err = o.out.buf[:0], 0, err
+	o.out.fault(err)
 }
 
 // apply runs commands until they make a batch.
 func (k *streamKey) apply(ops []*streamOp) (n int, events []redisstream.Event) {
 	now, size := int64(k.all.broker.Now())/1_000, 0
-	var taken error
-	if !k.state.Exists {
-		taken = k.isString()
+	var typeErr error
+	if !k.state.Exists && slices.ContainsFunc(ops, func(o *streamOp) bool { return !o.anyType }) {
+		typeErr = k.isString()
 	}
 	var t turn
 	events = make([]redisstream.Event, 0, min(len(ops), maxEvents))
 	for n < len(ops) && len(events) < maxEvents && size < maxEventBytes {
 		o := ops[n]
 		n++
-		o.out.buf, o.none, o.n = o.out.buf[:0], false, 0
-		if taken != nil && !o.waited {
-			o.out.fault(taken)
+		o.out.buf, o.none, o.n, o.changed, o.err = o.out.buf[:0], false, 0, false, nil
+		if typeErr != nil && !o.anyType {
+			o.fail(typeErr)
 			continue
 		}
 		t = turn{Stream: &k.state, streamOp: o, key: k, now: now, events: events}
 		o.run(&t)
-		for i := range t.events[len(events):] {
-			size += len(t.events[len(events)+i].Fields)
-		}
-		events = t.events
+		size += sizeOf(t.events[len(events):])
+		o.changed, events = len(t.events) > len(events), t.events
 		if t.fault != nil {
-			o.out.buf = o.out.buf[:0]
-			o.out.fault(t.fault)
+			o.fail(t.fault)
 		}
 	}
 	return n, events
@@ -325,20 +355,24 @@ func (k *streamKey) isString() error {
 	return err
 }
 
-// current says whether the state is that of the log.
-func (k *streamKey) current(ctx context.Context) (bool, error) {
+// current reports whether the state matches the log, and returns the version of the stream's newest record.
+// The version is zero if there is no such record, and may be zero if that record deletes the stream.
+func (k *streamKey) current(ctx context.Context) (newest keytable.Version, current bool, err error) {
 	version, ok := k.all.broker.VersionNow(k.topic, k.key)
 	if !ok {
 		v, err := k.all.broker.ReadKey(ctx, keys.KeyRead{Topic: k.topic, Key: k.key})
 		if err != nil {
-			return false, err
+			return newest, false, err
 		}
 		if !v.Found {
-			return !k.state.Exists, nil // there is none, or it was deleted
+			return newest, !k.state.Exists, nil // there is none, or it was deleted
 		}
 		version = v.Version
 	}
-	return version == k.version.String(), nil
+	if version == k.version.String() {
+		return k.version, true, nil
+	}
+	return versionOf(version), false, nil
 }
 
 // append writes events, if nobody else has changed the stream.
@@ -388,27 +422,6 @@ func (k *streamKey) append(events []redisstream.Event) error {
 	return nil
 }
 
-// restateEvery is how often a stream that changes has its groups written again, so that retention may take the records
-// that made them.
-const restateEvery = 10 * time.Minute
-
-// restate writes how the stream and its groups are, apart from the entries.
-func (k *streamKey) restate() {
-	if now := time.Now(); k.restated.IsZero() {
-		k.restated = now
-	} else if now.Sub(k.restated) >= restateEvery {
-		k.restated = now
-		events := k.state.Restate()
-		for i := range events {
-			k.state.Apply(&events[i], keytable.Version{})
-		}
-		if k.append(events) != nil { // the next time will do
-			k.state.Undo()
-			k.loaded = false
-		}
-	}
-}
-
 // tell wakes those who wait for entries, or whose stream or group is gone.
 func (k *streamKey) tell() {
 	k.mu.Lock()
@@ -417,8 +430,13 @@ func (k *streamKey) tell() {
 	k.news = make(chan struct{})
 }
 
-// load brings the state up to date with the log.
-func (k *streamKey) load(ctx context.Context) error {
+// reset discards the state, so that the next load rebuilds it from the log.
+func (k *streamKey) reset() {
+	k.state, k.version, k.cursor, k.loaded, k.outdated = redisstream.Stream{}, keytable.Version{}, "", false, false
+}
+
+// load brings the state up to date unless it is loaded. stale reports that the log has just contradicted it.
+func (k *streamKey) load(ctx context.Context, stale bool) error {
 	if k.loaded {
 		return nil
 	}
@@ -426,16 +444,41 @@ func (k *streamKey) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	before := k.version
 	if k.of != t.ID() { // a deleted topic leaves nothing to the next one of its name
-		k.of, k.state, k.version, k.cursor = t.ID(), redisstream.Stream{}, keytable.Version{}, ""
+		k.of = t.ID()
+		k.reset()
 	}
-	if k.cursor == "" {
-		if current, err := k.current(ctx); current || err != nil {
-			k.loaded = current // there is nothing in the log
+	// A new stream needs no replay. A deleted one looks the same from another broker than the leader, but an
+	// append must name the version of its last record, which only a replay finds.
+	if k.cursor == "" && !stale {
+		if _, k.loaded, err = k.current(ctx); k.loaded || err != nil {
 			return err
 		}
 	}
-	before := k.version
+	if err := k.readLog(ctx); err != nil {
+		return err
+	}
+	if stale && k.version == before && before != (keytable.Version{}) {
+		// The log differs but has nothing newer: retention may have removed all records of the stream.
+		v, err := k.all.broker.ReadKey(ctx, keys.KeyRead{Topic: k.topic, Key: k.key})
+		if err == nil && !v.Found {
+			k.reset()
+			err = k.readLog(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	k.loaded = true
+	if k.version != before {
+		k.tell()
+	}
+	return nil
+}
+
+// readLog replays the records of the stream from the cursor to the end of the log.
+func (k *streamKey) readLog(ctx context.Context) error {
 	for {
 		from := stream.Start{}
 		if k.cursor != "" {
@@ -450,16 +493,10 @@ func (k *streamKey) load(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		k.cursor = d.Cursor
-		if d.AtEnd && d.Records() == 0 {
-			break
+		if k.cursor = d.Cursor; d.AtEnd {
+			return nil
 		}
 	}
-	k.loaded = true
-	if k.version != before {
-		k.tell()
-	}
-	return nil
 }
 
 // replay takes the records of a delivery that are not in the state yet.

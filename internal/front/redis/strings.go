@@ -55,6 +55,12 @@ func setBlind(args [][]byte) bool {
 	return ok && !s.nx && !s.xx && !s.get && !s.keep
 }
 
+// setReturnsOld reports whether a SET has the option GET.
+func setReturnsOld(args [][]byte) bool {
+	s, _ := parseSet(args[3:])
+	return s.get
+}
+
 func set(o *op, v *value) {
 	s, ok := parseSet(o.args[3:])
 	if !ok {
@@ -208,6 +214,7 @@ func exists(o *op, v *value) {
 }
 
 func mset(o *op, v *value) {
+	o.n = 1
 	v.set(o.args[2])
 	v.expire(0)
 }

@@ -20,6 +20,7 @@ func both(name string, arity int, does action, apply func(*op, *value), stream f
 func typeCommand() command {
 	c := both("type", 2, reads, exists, hasStream, func(k *call) {
 		switch {
+		case k.failed():
 		case k.ops[0].n > 0:
 			k.reply.simple("string")
 		case len(k.streamOps) > 0 && k.streamOps[0].n > 0:
@@ -53,7 +54,7 @@ func (c *conn) alsoStreams(k *call) {
 	for i := range k.ops {
 		if at := &k.ops[i].home; !c.s.streams.surelyNone(at) {
 			k.left.Add(1)
-			k.streamOps[i] = streamOp{call: k, run: k.command.stream, out: &reply{}}
+			k.streamOps[i] = streamOp{call: k, run: k.command.stream, out: &reply{}, anyType: true}
 			c.s.streams.submit(at.streams, at.key, &k.streamOps[i])
 		}
 	}

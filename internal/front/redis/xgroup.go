@@ -285,10 +285,6 @@ func xclaim(t *turn) {
 		t.out.fail(noGroup(t, c.group))
 		return
 	}
-	if c.last.Compare(g.Last) > 0 {
-		t.do(redisstream.SetGroup(c.group, c.last, t.CountTo(c.last)))
-	}
-	t.heard(g, c.group, c.consumer)
 	var gone []redisstream.ID
 	var claims []redisstream.Claim
 	out := reply{resp3: t.out.resp3}
@@ -300,16 +296,20 @@ func xclaim(t *turn) {
 			n++
 		}
 	}
-	t.claimed(&c, gone, claims)
+	t.claimed(g, &c, gone, claims)
 	t.out.array(n)
 	t.out.buf = append(t.out.buf, out.buf...)
 }
 
 // claimed makes the changes of a claim. What has left the stream is not pending any more.
-func (t *turn) claimed(c *claiming, gone []redisstream.ID, claims []redisstream.Claim) {
+func (t *turn) claimed(g *redisstream.Group, c *claiming, gone []redisstream.ID, claims []redisstream.Claim) {
 	if t.fault != nil {
 		return
 	}
+	if c.last.Compare(g.Last) > 0 {
+		t.do(redisstream.SetGroup(c.group, c.last, t.CountTo(c.last)))
+	}
+	t.heard(g, c.group, c.consumer)
 	if len(gone) > 0 {
 		t.do(redisstream.Acknowledge(c.group, gone))
 	}
@@ -398,7 +398,6 @@ func xautoclaim(t *turn) {
 		t.out.fail(noGroup(t, c.group))
 		return
 	}
-	t.heard(g, c.group, c.consumer)
 	var gone []redisstream.ID
 	var claims []redisstream.Claim
 	var next redisstream.ID
@@ -420,7 +419,7 @@ func xautoclaim(t *turn) {
 		}
 		return true
 	})
-	t.claimed(&c, gone, claims)
+	t.claimed(g, &c, gone, claims)
 	t.out.array(3)
 	t.out.id(next)
 	t.out.array(n)

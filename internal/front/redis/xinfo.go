@@ -27,12 +27,12 @@ func streamCommands() []command {
 		one("xsetid", -3, writes, xsetid),
 		one("xack", -4, writes, xack),
 		one("xpending", -3, reads, xpending),
-		one("xclaim", -6, writes, xclaim),
-		one("xautoclaim", -6, writes, xautoclaim),
+		one("xclaim", -6, writes, xclaim).revealing(always),
+		one("xautoclaim", -6, writes, xautoclaim).revealing(always),
 		second("xgroup", -3, writes, xgroup),
 		second("xinfo", -3, reads, xinfo),
 		{name: "xread", arity: -4, does: reads, run: xreadCommand(false)},
-		{name: "xreadgroup", arity: -7, does: writes, run: xreadCommand(true)},
+		{name: "xreadgroup", arity: -7, does: writes, reveals: always, run: xreadCommand(true)},
 	}
 }
 

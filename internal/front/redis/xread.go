@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/quirelog/quire/internal/redisstream"
@@ -12,6 +13,9 @@ import (
 
 // entry writes an entry with its fields.
 func (t *turn) entry(id redisstream.ID, e *redisstream.Entry) {
+	if t.fault != nil {
+		return // the reply will be the error, and each further read could wait for its timeout
+	}
 	t.out.array(2)
 	t.out.id(id)
 	t.out.buf = append(t.out.buf, t.fields(e)...)
@@ -123,6 +127,8 @@ type reading struct {
 	keys, ids       [][]byte
 	// from is where each stream is read on, as soon as it is known.
 	from []*redisstream.ID
+	// fromEnd marks the streams whose ID is $.
+	fromEnd []bool
 }
 
 func parseReading(args [][]byte, grouped bool) (r *reading, fault string) {
@@ -162,7 +168,7 @@ func parseReading(args [][]byte, grouped bool) (r *reading, fault string) {
 				return nil, "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified."
 			}
 			r.keys, r.ids = rest[:len(rest)/2], rest[len(rest)/2:]
-			r.from = make([]*redisstream.ID, len(r.keys))
+			r.from, r.fromEnd = make([]*redisstream.ID, len(r.keys)), make([]bool, len(r.keys))
 			if grouped && !r.grouped {
 				return nil, "ERR Missing GROUP option for XREADGROUP"
 			}
@@ -183,6 +189,7 @@ func (r *reading) check() (fault string) {
 				return "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer " +
 					"by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set."
 			}
+			r.fromEnd[i] = true
 		case ">":
 			if !r.grouped {
 				return "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."
@@ -205,8 +212,10 @@ func (r *reading) stream(i int) func(*turn) {
 			r.shared(t, i)
 			return
 		}
-		if r.from[i] == nil {
-			last := t.Last // $ is what was there when the command came
+		// $ is the last ID when the command arrived. The first read may run on a stale state and be repeated,
+		// so every run before the command blocks resolves it again.
+		if r.fromEnd[i] && !r.waited {
+			last := t.Last
 			r.from[i] = &last
 		}
 		from, more := r.from[i].Next()
@@ -219,15 +228,27 @@ func (r *reading) stream(i int) func(*turn) {
 	}
 }
 
+// findGroup returns the group in stream number i. If there is none, it writes an error and returns nil.
+func (r *reading) findGroup(t *turn, i int) *redisstream.Group {
+	g := t.Group(r.group)
+	switch {
+	case g == nil && r.waited && !t.Exists:
+		t.out.fail("UNBLOCKED the stream key no longer exists")
+	case g == nil:
+		t.out.fail("NOGROUP No such key '" + string(r.keys[i]) + "' or consumer group '" + r.group + "' in XREADGROUP with GROUP option")
+	}
+	return g
+}
+
+// checkGroup returns an operation that only checks that stream number i has the group.
+func (r *reading) checkGroup(i int) func(*turn) {
+	return func(t *turn) { t.none = r.findGroup(t, i) != nil }
+}
+
 // shared reads for a consumer of a group: new entries, or from an id on those that it has not acknowledged.
 func (r *reading) shared(t *turn, i int) {
-	g := t.Group(r.group)
-	if g == nil && r.waited && !t.Exists {
-		t.out.fail("UNBLOCKED the stream key no longer exists")
-		return
-	}
+	g := r.findGroup(t, i)
 	if g == nil {
-		t.out.fail("NOGROUP No such key '" + string(r.keys[i]) + "' or consumer group '" + r.group + "' in XREADGROUP with GROUP option")
 		return
 	}
 	if r.from[i] != nil {
@@ -269,9 +290,9 @@ func (t *turn) heard(g *redisstream.Group, group, consumer string) {
 	t.do(redisstream.AddConsumer(group, consumer, t.now))
 }
 
-// again gives a consumer what it has not acknowledged, also what has left the stream.
+// again gives a consumer what it has not acknowledged, also what has left the stream. As in Redis, this counts as
+// another delivery of each entry that still exists.
 func (r *reading) again(t *turn, g *redisstream.Group, after redisstream.ID) {
-	t.heard(g, r.group, r.consumer)
 	var list []redisstream.ID
 	if from, more := after.Next(); more {
 		g.EachPending(from, redisstream.MaxID, func(id redisstream.ID, p *redisstream.Pending) bool {
@@ -282,13 +303,22 @@ func (r *reading) again(t *turn, g *redisstream.Group, after redisstream.ID) {
 		})
 	}
 	t.out.array(len(list))
+	var claims []redisstream.Claim
 	for _, id := range list {
 		if e := t.Entry(id); e != nil {
 			t.entry(id, e)
+			claims = append(claims, redisstream.Claim{ID: id, Count: g.Pending(id).Count + 1})
 			continue
 		}
 		t.out.array(2)
 		t.out.id(id)
 		t.out.nullArray()
+	}
+	if t.fault != nil {
+		return
+	}
+	t.heard(g, r.group, r.consumer)
+	for part := range slices.Chunk(claims, maxDelivered) {
+		t.do(redisstream.Assign(r.group, r.consumer, t.now, part))
 	}
 }

@@ -111,8 +111,12 @@ func (t *turn) trim(how *trimming) int64 {
 		return true
 	})
 	if n > 0 {
-		next, _ := first.Next()
-		t.do(redisstream.Trim(next))
+		if next, ok := first.Next(); ok {
+			t.do(redisstream.Trim(next))
+		} else { // no ID is greater, so a trim cannot remove this entry
+			t.do(redisstream.Trim(first))
+			t.do(redisstream.Remove([]redisstream.ID{first}))
+		}
 	}
 	return n
 }

@@ -1,0 +1,63 @@
+package redis
+
+import (
+	"fmt"
+
+	"github.com/quirelog/quire/status"
+)
+
+// outcome combines the results of a command that handles each of its keys separately. Clients retry
+// after TRYAGAIN, so the error of one key may be passed on unchanged only if no other key was changed.
+type outcome struct {
+	// err is the first ambiguous error, or else the first error.
+	err error
+	// changed reports whether the command is known to have changed a key.
+	changed bool
+}
+
+// add records the result for one key. If err is nil, changed reports whether the key was changed.
+func (o *outcome) add(changed bool, err error) {
+	switch {
+	case err == nil:
+		o.changed = o.changed || changed
+	case o.err == nil, isAmbiguous(err) && !isAmbiguous(o.err):
+		o.err = err
+	}
+}
+
+// error returns the error of the whole command, or nil if it succeeded for every key.
+func (o *outcome) error() error {
+	if o.err != nil && o.changed {
+		return partialError{o.err}
+	}
+	return o.err
+}
+
+// isAmbiguous reports whether a write that failed with err may have been applied.
+func isAmbiguous(err error) bool { return status.Lookup(status.CodeOf(err)).Outcome == status.Maybe }
+
+// partialError is the error of a command that failed for one key after it had changed another.
+type partialError struct{ cause error }
+
+func (e partialError) Error() string {
+	return fmt.Sprintf("the command was applied only in part, and any of its keys may have changed: %v", e.cause)
+}
+
+// failed reports whether a command with several keys failed for any of them, and if so writes the error.
+func (k *call) failed() bool {
+	var all outcome
+	mutates := k.command.does == writes
+	for i := range k.ops {
+		o := &k.ops[i]
+		all.add(mutates && o.n > 0, o.err)
+		// A string hides a stream with the same key, so a read that found one needs nothing else.
+		if len(k.streamOps) > 0 && (mutates || o.n == 0) {
+			all.add(k.streamOps[i].changed, k.streamOps[i].err)
+		}
+	}
+	if all.err == nil {
+		return false
+	}
+	k.reply.fault(all.error())
+	return true
+}
