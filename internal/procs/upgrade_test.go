@@ -1,4 +1,4 @@
-//go:build upgrade
+//go:build ci && upgrade
 
 package procs
 
@@ -35,6 +35,7 @@ func TestAReleasedClusterIsUpgradedUnderLoad(t *testing.T) {
 	}
 	c.status("three released nodes", whole(3))
 	cl, ctx := c.dial(), t.Context()
+	level := releasedLevel(t, cl)
 	c.create("t", c.nodes[0])
 	for name, typ := range map[string]string{"values": "cache", "sums": "counter", "work": "log"} {
 		if _, err := cl.CreateTopic(ctx, name, client.TopicConfig{Type: typ}); err != nil {
@@ -88,8 +89,8 @@ func TestAReleasedClusterIsUpgradedUnderLoad(t *testing.T) {
 		m.released, m.extra = "", []string{"--secret", secret}
 		c.restart(m)
 		everybody()
-		if i == len(c.nodes)-1 {
-			break
+		if i == len(c.nodes)-1 || level > 1 { // later releases know the setting and vnodes
+			continue
 		}
 		_, err := c.dial(m).CreateTopic(ctx, "new", client.TopicConfig{Settings: map[string]string{"duplicate-window": "1m"}})
 		if status.CodeOf(err) != status.NotSupported {
