@@ -3,6 +3,7 @@ package backup
 import (
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"flag"
 	"os"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/zeebo/xxh3"
 
+	"github.com/quirelog/quire/internal/access"
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/status"
@@ -82,6 +84,46 @@ func TestManifestsAreReadForEver(t *testing.T) {
 	}
 }
 
+// The golden file has a tenant, and a stand-in for the authority that is encrypted with the key of goldenSecret.
+func TestManifestWithAccessStaysReadable(t *testing.T) {
+	const path, goldenSecret = "testdata/manifest-v1-access.txt", "the backup key of the golden manifest"
+	key, err := access.DeriveBackupKey(goldenSecret)
+	if err != nil {
+		t.Fatal(err)
+	}
+	entries := []access.Entry{
+		{Name: "authority", Value: []byte("stand-in")}, {Name: access.BackupKeyEntry, Value: key[:]}, {Name: "tenant/acme", Value: []byte(`{"v":1}`)},
+	}
+	about, state := example(t)
+	page, _, err := access.ExportAfter(entries, "", access.Nonce{1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	about.Access = &access.Export{Pages: []access.ExportPage{page}}
+	if _, err := os.Stat(path); err != nil && *update {
+		b, err := encodeManifest(&about, state)
+		if err = errors.Join(err, os.WriteFile(path, []byte(hex.EncodeToString(b)+"\n"), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b, err := hex.DecodeString(strings.TrimSpace(string(text)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, _, err := decodeManifest(b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	decrypted, _, err := got.accessEntries(&key)
+	if diff := cmp.Diff(about, got) + cmp.Diff(entries, decrypted); err != nil || diff != "" {
+		t.Errorf("%v\n%s", err, diff)
+	}
+}
+
 // FuzzManifest: whatever a file has, it is refused, or is a catalog that holds.
 func FuzzManifest(f *testing.F) {
 	about, state := example(f)
@@ -95,7 +137,11 @@ func FuzzManifest(f *testing.F) {
 		if n := len(b) - 8; n >= 0 { // with the right checksum, to get behind it
 			b = binary.LittleEndian.AppendUint64(b[:n:n], xxh3.Hash(b[:n]))
 		}
-		_, state, err := decodeManifest(b)
+		about, state, err := decodeManifest(b)
+		if err == nil { // errors are expected, panics are not
+			_, _, _ = about.accessEntries(nil)
+			_, _, _ = about.accessEntries(&access.BackupKey{})
+		}
 		if err == nil && state.Check() != nil {
 			t.Error("a catalog that does not hold")
 		}

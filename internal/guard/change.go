@@ -162,7 +162,7 @@ func changeOf(q *quirev1.AccessRequest) string {
 		quirev1.AccessRequest_ACTION_CREATE_TENANT:    "create tenant",
 		quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA: "set tenant quota",
 		quirev1.AccessRequest_ACTION_DELETE_TENANT:    "delete tenant",
-		quirev1.AccessRequest_ACTION_SET_BACKUP_KEY:   "set backup key",
+		quirev1.AccessRequest_ACTION_SET_BACKUP_KEY:   "change backup key",
 	}[q.Action]
 }
 
