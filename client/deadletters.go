@@ -58,7 +58,8 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 }
 
 // Redrive appends dead letters to their topic again, each once, and all who read the topic see
-// them there. An id that names none is a [status.DeadLetterNotFound]; the others are redriven.
+// them there. Readers recognize such a record by [record.Record.OriginalID]. An id that names no dead
+// letter is a [status.DeadLetterNotFound]; the others are redriven.
 func (q *Queue) Redrive(ctx context.Context, ids ...string) error {
 	return q.settleDead(ctx, true, ids)
 }

@@ -74,8 +74,13 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 // whenReady waits until a record can be claimed, by somebody who wants n, and calls take with the lock held. It
 // says false if there is none until a time.
 func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func(now time.Duration)) (bool, error) {
+	var short topUp
 	for look := uint64(0); ; {
 		q.mu.Lock()
+		if short.claim == 0 {
+			q.reader.claims++
+			short.claim = q.reader.claims
+		}
 		if q.ended != nil || q.moving {
 			defer q.mu.Unlock()
 			return false, cmp.Or(q.ended, error(errElsewhere))
@@ -86,7 +91,15 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 		q.fire()
 		q.used = time.Now()
 		now := q.now()
-		if q.state.Expire(now); q.state.Ready() > 0 {
+		if q.state.Expire(now); q.state.Ready() > 0 && q.awaitsMore(&short, n) {
+			changed := q.changed
+			q.mu.Unlock()
+			if err := q.c.await(ctx, changed, time.Until(short.deadline)); err != nil {
+				return false, err
+			}
+			continue
+		}
+		if q.state.Ready() > 0 {
 			defer q.mu.Unlock()
 			take(now)
 			return true, nil

@@ -5,22 +5,13 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"slices"
-	"strings"
 
-	"github.com/zeebo/xxh3"
-
-	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keys"
-	"github.com/quirelog/quire/internal/keyspace"
-	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/ledger"
 	"github.com/quirelog/quire/internal/peer/peerpb"
-	"github.com/quirelog/quire/internal/producers"
 	"github.com/quirelog/quire/internal/reading/keytable"
-	"github.com/quirelog/quire/internal/topics"
 	"github.com/quirelog/quire/internal/wire/quirev1"
-	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
@@ -96,7 +87,7 @@ func (q *queue) write(places []keytable.Place) (int, error) {
 	if err := dead.Write(values...); err != nil {
 		return 0, err
 	}
-	if err := dead.Write(changes...); err != nil {
+	if err := q.store(dead, changes); err != nil {
 		return 0, err
 	}
 	if err := q.settled(q.c.ctx, scheduled); err != nil {
@@ -237,24 +228,17 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 	if _, err := q.askOthers(ctx, release); err != nil {
 		return nil, err
 	}
-	out := &quirev1.SettleDeadLettersResponse{}
-	for i, id := range m.Ids {
-		key, ok := q.letterKey(id)
-		if ok {
-			ok, err = q.settleLetter(ctx, dead, key, m.Redrive)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if !ok {
-			out.Unknown = append(out.Unknown, uint32(i))
-		}
+	select {
+	case q.deadLock <- struct{}{}:
+		defer func() { <-q.deadLock }()
+	case <-ctx.Done():
+		return nil, canceled(ctx)
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.state.DeadSettled(uint64(len(m.Ids) - len(out.Unknown)))
-	q.unsaved = true
-	return out, nil
+	unknown, err := q.settleLetters(ctx, dead, m.Ids, m.Redrive)
+	if err != nil {
+		return nil, err
+	}
+	return &quirev1.SettleDeadLettersResponse{Unknown: unknown}, nil
 }
 
 // buried returns when it is durable that dead letters are not in the queue as well: whoever
@@ -272,50 +256,99 @@ func (q *queue) buried(ctx context.Context, ids []string) error {
 	return q.saved(ctx, done)
 }
 
-// settleLetter says false if there is no such letter.
-func (q *queue) settleLetter(ctx context.Context, dead *ledger.Ledger, key []byte, redrive bool) (bool, error) {
-	v, err := dead.Get(ctx, key)
-	if err != nil || !v.Found {
-		return false, err
-	}
-	if redrive {
-		v.Key = key
-		letter, err := q.letter(ctx, dead, &v)
-		if err == nil && letter != nil {
-			err = q.redrive(ctx, key, letter.Record)
-		}
-		if letter == nil || err != nil {
-			return false, err
-		}
-	}
-	if isApart(v.Value) {
-		if err := dead.Delete(ctx, apartKey(key)); err != nil {
-			return false, err
-		}
-	}
-	return true, dead.Delete(ctx, key)
+// storedLetter is a dead letter that is being redriven or discarded.
+type storedLetter struct {
+	key []byte
+	// size is the number of bytes that the letter holds in memory.
+	size int
+	// apart is set if the record's value is stored under a key of its own.
+	apart bool
+	// letter is the decoded dead letter. It is nil for a discard, which must also work for a damaged one.
+	letter *quirev1.DeadLetter
+	// marker is the cursor of the letter's redrive marker, or empty if it has none.
+	marker string
 }
 
-// redrive appends a record again, as a producer that is named by its dead letter: to do that
-// twice appends it once.
-func (q *queue) redrive(ctx context.Context, key []byte, r *quirev1.QueueRecord) error {
-	as := batch.Producer{ID: producers.ChosenID(xxh3.Hash128(key).Bytes()), Session: 1, First: 1, KeyRange: keyspace.Full()}
-	again := batch.Record{Key: r.Key, Value: r.Value, Time: ident.Timestamp(r.TimeUs), Sequence: 1}
-	for _, h := range r.Headers {
-		if h.Key != record.MessageIDHeader { // the topic knows that message, and would not take it again
-			again.Headers = append(again.Headers, record.Header{Key: strings.ToValidUTF8(h.Key, "\uFFFD"), Value: h.Value})
+// settleLetters redrives or discards dead letters in batches of about errandBytes. It returns the indexes of the
+// IDs that name no dead letter.
+func (q *queue) settleLetters(ctx context.Context, dead *ledger.Ledger, ids []string, redrive bool) (unknown []uint32, err error) {
+	markers, err := q.loadMarkers(ctx, dead)
+	if err != nil {
+		return nil, err
+	}
+	var letters []*storedLetter
+	size, seen := 0, map[string]bool{}
+	for i, id := range ids {
+		var l *storedLetter
+		if key, ok := q.letterKey(id); ok && !seen[string(key)] {
+			seen[string(key)] = true
+			if l, err = q.loadLetter(ctx, dead, key, redrive); err != nil {
+				return nil, err
+			}
+		}
+		if l == nil {
+			unknown = append(unknown, uint32(i))
+			continue
+		}
+		if size += l.size; size > errandBytes {
+			if err := q.settleBatch(ctx, dead, letters, redrive); err != nil {
+				return nil, err
+			}
+			letters, size = nil, l.size
+		}
+		l.marker = markers[string(q.markerKey(l.key))]
+		letters = append(letters, l)
+	}
+	return unknown, q.settleBatch(ctx, dead, letters, redrive)
+}
+
+// loadLetter returns the dead letter at key, with its record if decode is set, or nil if there is none.
+func (q *queue) loadLetter(ctx context.Context, dead *ledger.Ledger, key []byte, decode bool) (*storedLetter, error) {
+	v, err := dead.Get(ctx, key)
+	if err != nil || !v.Found {
+		return nil, err
+	}
+	l := &storedLetter{key: key, apart: isApart(v.Value)}
+	if decode {
+		v.Key = key
+		if l.letter, err = q.letter(ctx, dead, &v); l.letter == nil || err != nil {
+			return nil, err
+		}
+		l.size = l.letter.SizeVT()
+	}
+	return l, nil
+}
+
+// settleBatch deletes dead letters, after appending their records again if redrive is set.
+func (q *queue) settleBatch(ctx context.Context, dead *ledger.Ledger, letters []*storedLetter, redrive bool) error {
+	if redrive {
+		if err := q.redrive(ctx, dead, letters); err != nil {
+			return err
 		}
 	}
-	b := batch.NewBuilder(batch.Options{Producer: &as})
-	if err := b.Add(&again); err != nil {
+	var values, letterKeys, markers [][]byte
+	for _, l := range letters {
+		letterKeys = append(letterKeys, l.key)
+		if l.apart {
+			values = append(values, apartKey(l.key))
+		}
+		if l.marker != "" {
+			markers = append(markers, q.markerKey(l.key))
+		}
+	}
+	if err := dead.Delete(ctx, values...); err != nil {
 		return err
 	}
-	done := make(chan error, 1)
-	q.c.b.Produce(topics.ProduceRequest{Topic: q.topic, Batch: b.Finish()}, func(_ leader.Result, err error) { done <- err })
-	select {
-	case err := <-done:
+	if err := dead.Delete(ctx, letterKeys...); err != nil {
 		return err
-	case <-ctx.Done():
-		return status.New(status.Unknown, "it is not known whether the record is appended again")
 	}
+	q.mu.Lock()
+	q.state.DeadSettled(uint64(len(letters)))
+	q.unsaved = true
+	q.mu.Unlock()
+	// A marker must outlive its letter. One that is left behind is harmless, and goes with the queue.
+	if err := dead.Delete(ctx, markers...); err != nil {
+		q.c.log.Warn("redrive markers were not deleted", "topic", q.topic, "queue", q.name, "err", err)
+	}
+	return nil
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/keys"
+	"github.com/quirelog/quire/internal/ledger"
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
@@ -66,6 +68,15 @@ func (q *queue) run(e *errand, places []keytable.Place) {
 		q.feed()
 		q.readAhead()
 	})
+}
+
+// store writes dead letters or entries of the schedule. Once all nodes support it, the write is fenced, so that it
+// cannot revive a settled record if it is applied late.
+func (q *queue) store(l *ledger.Ledger, changes []keys.Change) error {
+	if q.c.b.Level() < ledger.FencedLevel {
+		return l.Write(changes...)
+	}
+	return l.WriteFenced(q.c.ctx, q.sure, changes...)
 }
 
 // reached returns when an errand has done what it was given before, or after errandLimit.

@@ -119,7 +119,7 @@ func (d *session) shared(members int) {
 }
 
 // A member that was given up cannot commit any more, nor can one that says that it has read what
-// another one reads, or that goes back.
+// another one reads. A commit that goes back is a late duplicate, and changes nothing.
 func TestAMemberCommitsOnlyWhatItReads(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
@@ -136,11 +136,16 @@ func TestAMemberCommitsOnlyWhatItReads(t *testing.T) {
 	for name, err := range map[string]error{
 		"a stranger":                commit(99, 1, 3),
 		"a member of no key ranges": func() error { d.joins(2); return commit(2, 0, 3) }(),
-		"one that goes back":        commit(1, first.Turn, 1),
 	} {
 		if status.CodeOf(err) != status.MemberFenced {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+	if err := commit(1, first.Turn, 1); err != nil {
+		t.Errorf("late commit: %v", err)
+	}
+	if _, err := d.say(&quirev1.SyncGroupRequest{Member: 1, Turn: first.Turn, Leave: true}); err != nil {
+		t.Errorf("member is gone after its late commit: %v", err)
 	}
 	again := d.joins(3)
 	if now, err := lineage.Decode(again.Cursor); err != nil || now.Entries[0].Place.Offset != 2 {

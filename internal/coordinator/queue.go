@@ -46,6 +46,8 @@ type queue struct {
 	used  time.Time
 	// burial makes dead letters, parking copies records into the schedule.
 	burial, parking errand
+	// deadLock is held while dead letters are redriven or discarded, so that two requests cannot both redrive one.
+	deadLock chan struct{}
 
 	meter rq.Meter
 	// cutting: a cut is under way. cutInto is how many parts the next write makes.
@@ -62,7 +64,7 @@ func (q *queue) now() time.Duration { return time.Since(q.began) + 1 }
 func newQueue(memory *readAhead) session {
 	q := &queue{
 		stock: stock{memory: memory}, reader: reader{ahead: fewAhead},
-		began: time.Now(), used: time.Now(), changed: make(chan struct{}),
+		began: time.Now(), used: time.Now(), changed: make(chan struct{}), deadLock: make(chan struct{}, 1),
 		leaving: map[keytable.Place]ident.Timestamp{}, apart: map[keytable.Place]bool{},
 	}
 	q.burial = errand{what: "dead letters are not written yet", few: q.write}

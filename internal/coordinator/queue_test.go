@@ -271,8 +271,7 @@ func TestARecordIsGivenUpAfterItsAttempts(t *testing.T) {
 			t.Errorf("redrive %d: %v are no dead letters", i, res.Unknown)
 		}
 	}
-	d.want(d.claim(10, 0), "b1/2")
-	d.want(d.await(10), "a1/1")
+	d.want(d.claim(10, 0), "b1/2", "a1/1")
 }
 
 func (d *session) set(name, value string) map[string]string {

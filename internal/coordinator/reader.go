@@ -48,6 +48,9 @@ type reader struct {
 	// A look is one reading of what there is. begun counts them; done is the last one that
 	// has ended, needed the last one that somebody has asked for.
 	begun, done, needed uint64
+	// claims numbers the claims as they arrive. atEndSince is the last claim that had arrived before the reader
+	// last saw the end of the topic.
+	claims, atEndSince uint64
 	// reserved is how many records the look under way may bring.
 	reserved int
 	// wake ends the wait for more, if that goes on.
@@ -223,6 +226,7 @@ func (q *queue) look(wait time.Duration) (more bool, err error) {
 		request.MaxRecords = min(request.MaxRecords, (q.state.Room()+1)/2)
 	}
 	r.reserved = request.MaxRecords
+	claims := r.claims
 	q.mu.Unlock()
 	d, err := q.c.b.Fetch(ctx, request)
 	q.mu.Lock()
@@ -241,6 +245,12 @@ func (q *queue) look(wait time.Duration) (more bool, err error) {
 		return false, err
 	}
 	r.more = !d.AtEnd || lagging
+	if wait > 0 {
+		claims = r.claims // a long poll reads when it returns
+	}
+	if d.AtEnd || d.Cursor == request.Start.Cursor {
+		r.atEndSince = claims
+	}
 	if q.state.IsCut() && d.Cursor != request.Start.Cursor {
 		q.unsaved = true // a part that only passes the records of others must not hold them in the log
 	}

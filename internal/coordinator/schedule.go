@@ -90,7 +90,7 @@ func (q *queue) copy(places []keytable.Place) (int, error) {
 	if err := schedule.Write(values...); err != nil {
 		return 0, err
 	}
-	if err := schedule.Write(changes...); err != nil {
+	if err := q.store(schedule, changes); err != nil {
 		return 0, err
 	}
 	q.mu.Lock()

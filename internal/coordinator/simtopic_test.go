@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/stream"
 	"github.com/quirelog/quire/internal/topics"
+	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
@@ -22,10 +23,11 @@ type simTopic struct {
 	graph lineage.Graph
 	logs  map[ident.RangeID][]*simRecord
 	all   []*simRecord // in the order of their appends
-	// producers are those who have appended, each of which does that once.
-	producers map[batch.ProducerID]bool
-	clock     ident.Timestamp
-	news      chan struct{} // closed and replaced with each append
+	// messages holds the append time of each message ID. window is the duplicate window, or 0 for an unlimited one.
+	messages map[string]time.Time
+	window   time.Duration
+	clock    ident.Timestamp
+	news     chan struct{} // closed and replaced with each append
 }
 
 type simRecord struct {
@@ -43,7 +45,7 @@ var simTopicID = ident.TopicID{1}
 
 func newSimTopic() *simTopic {
 	s := &simTopic{
-		graph: lineage.Graph{Next: 1}, logs: map[ident.RangeID][]*simRecord{}, producers: map[batch.ProducerID]bool{}, news: make(chan struct{}),
+		graph: lineage.Graph{Next: 1}, logs: map[ident.RangeID][]*simRecord{}, messages: map[string]time.Time{}, news: make(chan struct{}),
 	}
 	s.add(keyspace.Full())
 	return s
@@ -105,23 +107,27 @@ func (s *simTopic) retain(i, n int) {
 	}
 }
 
-// append says false if the producer has appended before.
+// append returns nil for a duplicate message.
 func (s *simTopic) append(b []byte) (*simRecord, error) {
 	var r batch.Reader
 	if err := r.Reset(b); err != nil {
 		return nil, err
 	}
-	as, numbered := r.Producer()
 	if !r.Next() {
 		return nil, r.Err()
 	}
-	if numbered && s.producers[as.ID] {
+	v, id := r.Record(), ""
+	for key, value := range v.Headers() {
+		if string(key) == record.MessageIDHeader {
+			id = string(value)
+		}
+	}
+	if at, ok := s.messages[id]; id != "" && ok && (s.window == 0 || time.Since(at) < s.window) {
 		return nil, nil
 	}
-	s.producers[as.ID] = s.producers[as.ID] || numbered
-	v := r.Record()
+	s.messages[id] = time.Now()
 	s.clock = max(s.clock+1, now())
-	rec := &simRecord{name: s.clock, key: string(v.Key), value: string(v.Value), notBefore: v.NotBefore, again: numbered}
+	rec := &simRecord{name: s.clock, key: string(v.Key), value: string(v.Value), notBefore: v.NotBefore, again: id != ""}
 	for _, activeRange := range s.activeRanges() {
 		if activeRange.KeyRange.Contains(keyspace.PositionOf(v.Key)) {
 			rec.place = keytable.Place{Range: activeRange.ID, Offset: ident.Offset(len(s.logs[activeRange.ID]))}

@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -120,12 +121,18 @@ func (l *Ledger) Delete(ctx context.Context, gone ...[]byte) error {
 
 // Get gives the value of a key.
 func (l *Ledger) Get(ctx context.Context, key []byte) (keys.KeyValue, error) {
-	return l.keys.Value(ctx, key)
+	v, err := l.keys.Value(ctx, key)
+	if IsReservation(v.Value) {
+		v = keys.KeyValue{}
+	}
+	return v, err
 }
 
 // Scan lists the keys with a prefix, as Broker.ScanKeys does.
 func (l *Ledger) Scan(ctx context.Context, prefix, after []byte, limit int) (keys.KeyPage, error) {
-	return l.keys.Page(ctx, keys.KeyScan{Prefix: prefix, After: after, Limit: limit})
+	page, err := l.keys.Page(ctx, keys.KeyScan{Prefix: prefix, After: after, Limit: limit})
+	page.Items = slices.DeleteFunc(page.Items, func(v keys.KeyValue) bool { return IsReservation(v.Value) })
+	return page, err
 }
 
 // Home is the broker that has to coordinate what a key stands for: the leader of its range.

@@ -154,6 +154,9 @@ func (s *State) Ahead() (lineage.Cursor, uint64) {
 // only is the key range of one position.
 func only(p ident.Position) keyspace.KeyRange { return keyspace.KeyRange{First: p, Last: p} }
 
+// HasLaggingKeys reports whether any key has records that were left in the log for later.
+func (s *State) HasLaggingKeys() bool { return len(s.lagging) > 0 }
+
 // Hungry says whether there are keys that lag and of which few records are left.
 func (s *State) Hungry() bool {
 	for p := range s.lagging {

@@ -1,0 +1,106 @@
+package coordinator_test
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/coordinator"
+	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/keys"
+	"github.com/quirelog/quire/internal/leader"
+	"github.com/quirelog/quire/internal/ledger"
+	"github.com/quirelog/quire/internal/node"
+	"github.com/quirelog/quire/internal/topics"
+	"github.com/quirelog/quire/status"
+)
+
+// faultyBroker is a real broker that can delay a ledger write, and lose an append or its response.
+type faultyBroker struct {
+	*node.Broker
+	// skew is added to the coordinator's clock.
+	skew atomic.Int64
+	// holdValue, if set, selects one ledger write by a part of its value. That write fails with an unknown outcome,
+	// and held receives a function that applies it.
+	holdValue atomic.Pointer[string]
+	held      chan func()
+	// loseAppend and loseResponse each fail the next append with an unknown outcome, before and after it is applied.
+	loseAppend, loseResponse atomic.Bool
+	// producerBatches counts appends that had producer fields.
+	producerBatches atomic.Int64
+}
+
+var errLost = status.New(status.Unknown, "the connection broke")
+
+func openFaulty(t *testing.T, fs vfs.FS) (*session, *faultyBroker) {
+	b := &faultyBroker{held: make(chan func(), 1)}
+	return openAs(t, fs, 0, coordinator.Config{MaintenanceEvery: 10 * time.Millisecond}, func(inner *node.Broker) coordinator.Broker {
+		b.Broker = inner
+		return b
+	}), b
+}
+
+func (b *faultyBroker) Now() ident.Timestamp {
+	return b.Broker.Now() + ident.Timestamp(time.Duration(b.skew.Load()).Microseconds())
+}
+
+func (b *faultyBroker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
+	if hasProducer(req.Batch) {
+		b.producerBatches.Add(1)
+	}
+	switch {
+	case b.loseAppend.Swap(false):
+		done(leader.Result{}, errLost)
+	case b.loseResponse.Swap(false):
+		b.Broker.Produce(req, func(leader.Result, error) { done(leader.Result{}, errLost) })
+	default:
+		b.Broker.Produce(req, done)
+	}
+}
+
+func (b *faultyBroker) Ledger(ctx context.Context, name string) (*ledger.Ledger, error) {
+	own, err := b.OwnKeys(ctx, name)
+	return ledger.New(faultyKeys{own, b}), err
+}
+
+type faultyKeys struct {
+	*keys.OwnKeys
+	b *faultyBroker
+}
+
+// hold reports whether the write of these changes is the one to delay, and if so keeps apply for later.
+func (k faultyKeys) hold(changes []keys.Change, apply func(done func())) bool {
+	part := k.b.holdValue.Load()
+	matches := func(c keys.Change) bool { return bytes.Contains(c.Value, []byte(*part)) }
+	if part == nil || !slices.ContainsFunc(changes, matches) || !k.b.holdValue.CompareAndSwap(part, nil) {
+		return false
+	}
+	k.b.held <- func() {
+		applied := make(chan struct{})
+		apply(func() { close(applied) })
+		<-applied
+	}
+	return true
+}
+
+func (k faultyKeys) Change(w leader.KeyWrite, done func(keys.KeyResult, error)) {
+	apply := func(done func()) { k.OwnKeys.Change(w, func(keys.KeyResult, error) { done() }) }
+	if k.hold([]keys.Change{{Value: w.Value}}, apply) {
+		done(keys.KeyResult{}, errLost)
+		return
+	}
+	k.OwnKeys.Change(w, done)
+}
+
+func (k faultyKeys) ChangeAll(changes []keys.Change, done func(error)) {
+	if k.hold(changes, func(done func()) { k.OwnKeys.ChangeAll(changes, func(error) { done() }) }) {
+		done(errLost)
+		return
+	}
+	k.OwnKeys.ChangeAll(changes, done)
+}

@@ -1,0 +1,40 @@
+package coordinator
+
+import "time"
+
+// topUpTimeout limits how long a claim holds back ready records to wait for more from the log or the schedule.
+const topUpTimeout = time.Second
+
+// topUp is the state of a claim that has found fewer ready records than it wants.
+//
+// A queue reads ahead only as much as recent claims suggest, so the topic may have more records than are ready.
+// Callers take a short claim to mean that the queue is drained. Such a claim therefore waits until the reader has
+// reached the end of the topic, but never for new records to be appended.
+type topUp struct {
+	// claim is the claim's number among those of the queue, see reader.claims.
+	claim    uint64
+	deadline time.Time
+}
+
+// awaitsMore reports whether a claim for n records should wait although some are ready, and starts the reader if
+// necessary. The caller holds the lock.
+func (q *queue) awaitsMore(t *topUp, n int) bool {
+	if q.state.Ready() >= n {
+		return false
+	}
+	if t.deadline.IsZero() {
+		t.deadline = time.Now().Add(topUpTimeout)
+	}
+	if time.Until(t.deadline) <= 0 {
+		return false
+	}
+	r := &q.reader
+	atEnd := r.atEndSince >= t.claim || r.wake != nil // a reader only long-polls at the end of the topic
+	// With lagging keys the rest of the topic may be a long backlog of those keys, and nothing of it claimable.
+	if atEnd || r.err != nil || q.state.HasLaggingKeys() {
+		return q.firing
+	}
+	r.note(0, n)
+	q.readAhead()
+	return r.running || q.firing
+}
