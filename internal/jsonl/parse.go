@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/bits"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -30,6 +32,7 @@ var (
 // fields are those of a record. What is not set from a line is there because it is printed.
 var fields = []string{
 	"type", "key", "value", "headers", "time", "append_time", "deleted", "expires", "not_before", "version", "written", "record_id",
+	"delta", "sum",
 }
 
 // Parse reads the object of a record over rec, whose fields stay as they are where the object has none. The
@@ -76,11 +79,28 @@ func parse(line []byte, rec *record.Record, when func(string) (time.Time, error)
 	if len(s.trim()) > 0 {
 		return errors.New("there is more than one JSON value in it")
 	}
+	if err := checkDerived(seen); err != nil {
+		return err
+	}
 	if rec.Deleted && (rec.Key == nil || len(rec.Value) > 0) {
 		return errors.New(`a record that is "deleted" has a key, and no value`)
 	}
 	return nil
 }
+
+// checkDerived accepts "delta" and "sum" only in a printed record, where they repeat the value. In any other
+// object they are data, which must not be dropped silently. seen has a bit for each field that is present.
+func checkDerived(seen int) error {
+	if seen&derivedFields == 0 || seen&appendTimeField != 0 {
+		return nil
+	}
+	return fmt.Errorf("%w %q", ErrField, fields[bits.TrailingZeros(uint(seen&derivedFields))])
+}
+
+var (
+	derivedFields   = 1<<slices.Index(fields, "delta") | 1<<slices.Index(fields, "sum")
+	appendTimeField = 1 << slices.Index(fields, "append_time")
+)
 
 // fieldOf finds a field by its name, in whatever case.
 func fieldOf(name []byte) int {
