@@ -20,6 +20,8 @@ type csvSource struct {
 	names  []string
 	named  uint64
 	headed bool
+	// padded reports whether the header has a space after every separator. Such spaces are then not data.
+	padded bool
 	// columns are where the fields stand that the shape names.
 	columns columns
 	rec     csvRecord
@@ -55,12 +57,12 @@ func (s *csvSource) item() (item, error) {
 		return item{}, err
 	}
 	if at := s.columns.value; at >= 0 {
-		it.rec.Value = s.rec.field(at)
+		it.rec.Value = s.text(at)
 	} else {
 		it.rec.Value = append([]byte{}, s.rec.text...)
 	}
 	if at := s.columns.key; at >= 0 {
-		if it.rec.Key = s.rec.field(at); len(it.rec.Key) == 0 {
+		if it.rec.Key = s.text(at); len(it.rec.Key) == 0 {
 			s.remark(emptyKey, "line %d has no text in the field %s, and an empty key", it.line, s.shape.keyField)
 		}
 	}
@@ -78,6 +80,22 @@ func (s *csvSource) item() (item, error) {
 	s.checkText(it.line, it.rec.Value)
 	it.remark = s.take()
 	return it, nil
+}
+
+// text returns a field for use as a key or value. Spaces around an unquoted field are data, as in RFC 4180,
+// except for the padding after the separators of a padded file. The user is warned once about any that remain.
+func (s *csvSource) text(i int) []byte {
+	text := s.rec.field(i)
+	if !bytes.Equal(text, s.rec.raw(i)) {
+		return text // it is quoted
+	}
+	if s.padded && i > 0 {
+		text = bytes.TrimLeft(text, " ")
+	}
+	if bytes.HasPrefix(text, []byte{' '}) || i == s.columns.key && len(bytes.TrimSpace(text)) < len(text) {
+		s.remark(spaceInField, "line %d: the spaces around %.40q in field %d are stored with it", s.rec.line, text, i+1)
+	}
+	return text
 }
 
 // fits checks a record against the names: where one has more fields or fewer, its separators may not be
@@ -246,6 +264,16 @@ func (r *csvRecord) field(i int) []byte {
 		text = bytes.ReplaceAll(text, []byte(`""`), []byte{'"'})
 	}
 	return text
+}
+
+// padded reports whether the record has several fields, and a space before each but the first.
+func (r *csvRecord) padded() bool {
+	for i := 1; i < len(r.ends); i++ {
+		if raw := r.raw(i); len(raw) > 0 && raw[0] != ' ' {
+			return false
+		}
+	}
+	return r.filled(1) > 0
 }
 
 // filled counts the fields from number from on that are not empty.

@@ -100,6 +100,7 @@ func (s *csvSource) doubt() error {
 func (s *csvSource) locate() error {
 	if !s.shape.headless() {
 		s.named, s.names = s.rec.line, make([]string, len(s.rec.ends))
+		s.padded = s.rec.padded()
 		for i := range s.names {
 			s.names[i] = string(s.rec.field(i))
 		}

@@ -27,6 +27,7 @@ const (
 	emptyKey
 	otherWidth
 	noZone
+	spaceInField
 	remarkKinds
 )
 

@@ -143,11 +143,20 @@ func TestACSVOfOneColumnHasWholeTextsWhateverStandsInThem(t *testing.T) {
 
 func TestSpacesAroundATextOfACSVArePartOfItAndNotOfAName(t *testing.T) {
 	const input = "id, name ,when\n1, ann, 2016-01-03T04:34:59Z\n2,bob \t,\n3, \"eve \" ,\n"
-	want := []string{" ann=1", "bob \t=2", "eve =3"}
+	want := []string{`remark: line 2: the spaces around " ann" in field 2 are stored with it`, " ann=1", "bob \t=2", "eve =3"}
 	for _, name := range []string{"name", " name ", "Name", "2"} {
 		same(t, shape{format: "csv", keyField: name, valueField: "id", timeField: "when"}, input, want...)
 	}
 	same(t, shape{format: "csv", keyField: " id"}, "id, id\n1,2\n", "2=1,2") // the name that is the same goes first
+}
+
+func TestCSVPaddingAfterEverySeparatorIsSkipped(t *testing.T) {
+	const input = "id, name, note\n1, Ann, \" door, ring twice\"\n2,   Bob, none\n3, Eve , x\n"
+	same(t, shape{format: "csv", keyField: "name", valueField: "note"}, input,
+		"Ann= door, ring twice", "Bob=none", `remark: line 4: the spaces around "Eve " in field 2 are stored with it`, "Eve =x")
+	same(t, shape{format: "csv", keyField: "2"}, "id; name\n1; Ann\n", "Ann=1; Ann")
+	same(t, shape{format: "csv", keyField: "2", header: line(0)}, "1, Ann\n",
+		`remark: line 1: the spaces around " Ann" in field 2 are stored with it`, " Ann=1, Ann")
 }
 
 func TestAQuoteThatStaysOpenIsNamedWithItsLine(t *testing.T) {
