@@ -38,6 +38,9 @@ func (a *app) consumeCommand() *cobra.Command {
 			"retention, for one) are objects of type gap. With --key each record has its\n" +
 			"version, for `quire produce --if-version`. One that deletes its key in a cache has\n" +
 			"deleted, and a value that ends has expires: `quire produce --format jsonl` copies both.\n\n" +
+			"Of a counter it prints the delta of each add, and =SUM where compaction has replaced\n" +
+			"earlier adds; --json adds the fields delta and sum. On a terminal, control characters\n" +
+			"in keys and values are escaped. A pipe or a file gets the exact bytes.\n\n" +
 			"With --group the readers of that name share the topic, and the broker remembers how\n" +
 			"far they are: each record is printed by one of them. --from counts for a new group.\n" +
 			"What the reader of a pipe has not read, as with `| head`, comes again.",
@@ -107,6 +110,7 @@ func (a *app) consume(ctx context.Context, topic string, f consumeFlags) error {
 	}
 
 	p := a.newPrinter(f, stop)
+	p.isCounter = a.counterDetector(reading, c, topic)
 	err = p.print(r, f.max)
 	if e := p.flush(); e != nil {
 		err = e

@@ -212,9 +212,9 @@ func (a *app) sumLine(sum *client.Sum) (line []byte) {
 	case a.json:
 		line = jsonl.AppendSum(nil, &jsonl.Sum{Key: sum.Key, Sum: sum.Sum, Deleted: sum.Deleted, Expires: sum.Expires})
 	case sum.Deleted:
-		line = sum.Key
+		line = a.appendData(nil, sum.Key)
 	case sum.Key != nil:
-		line = fmt.Appendf(nil, "%s\t%d", sum.Key, sum.Sum)
+		line = fmt.Appendf(a.appendData(nil, sum.Key), "\t%d", sum.Sum)
 	default:
 		line = strconv.AppendInt(nil, sum.Sum, 10)
 	}

@@ -250,9 +250,9 @@ func (a *app) printItem(out *bufio.Writer, item *client.Item, key bool) error {
 	case a.json:
 		line = itemJSON("", item)
 	case key:
-		line = append(append(append(line, item.Key...), '\t'), item.Value...)
+		line = a.appendPair(nil, item.Key, item.Value)
 	default:
-		line = item.Value
+		line = item.Value // on a terminal, stdout escapes all but its newlines and tabs
 	}
 	_, err := out.Write(append(line, '\n'))
 	return err
@@ -354,9 +354,9 @@ func (a *app) printChange(c *client.Change) error {
 	case bracket:
 		return nil
 	case c.Kind == client.ValueDeleted:
-		line = c.Item.Key
+		line = a.appendData(nil, c.Item.Key)
 	default:
-		line = append(append(append(line, c.Item.Key...), '\t'), c.Item.Value...)
+		line = a.appendPair(nil, c.Item.Key, c.Item.Value)
 	}
 	_, err := a.stdout.Write(append(line, '\n'))
 	return err

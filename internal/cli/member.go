@@ -34,6 +34,7 @@ func (a *app) consumeGroup(ctx context.Context, topic string, f consumeFlags) er
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
 	p := a.newPrinter(f, stop)
+	p.isCounter = a.counterDetector(reading, c, topic)
 	p.reader.unread = unreadOf(fileOf(a.stdout))
 	if !f.follow {
 		p.reader.patience = readerIdle

@@ -24,6 +24,8 @@ type printer struct {
 	stderr   io.Writer
 	// appendData is [app.appendData].
 	appendData func(line, data []byte) []byte
+	// isCounter, if not nil, reports whether a record is a change of a counter, whose value is printed in decimal.
+	isCounter func(record.Record) bool
 	// reader is who takes what a member of a group prints.
 	reader pipeReader
 	// stop ends the reading: nobody takes what it would print.
@@ -47,14 +49,20 @@ func (a *app) newPrinter(f consumeFlags, stop func()) *printer {
 
 // record prints one record, and its version if that is not empty.
 func (p *printer) record(rec record.Record, version string) error {
+	counter := p.isCounter != nil && p.isCounter(rec)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.line = p.line[:0]
+	if p.keys && !p.json {
+		p.line = append(p.appendData(p.line, rec.Key), '\t')
+	}
 	switch {
+	case p.json && counter:
+		p.line = jsonl.AppendCounterRecord(p.line, &rec, version)
 	case p.json:
 		p.line = recordJSON(p.line, rec, version)
-	case p.keys:
-		p.line = p.appendData(append(p.appendData(p.line, rec.Key), '\t'), rec.Value)
+	case counter:
+		p.line = jsonl.AppendCounterText(p.line, &rec)
 	default:
 		p.line = p.appendData(p.line, rec.Value)
 	}

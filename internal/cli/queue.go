@@ -84,7 +84,7 @@ func (a *app) printJob(out *bufio.Writer, job *client.Job) error {
 	if a.json {
 		line = jsonl.AppendJob(nil, &jsonl.Job{Receipt: job.Receipt, Attempt: job.Attempt, Record: &job.Record, ID: job.ID})
 	} else {
-		line = append(append([]byte(job.Receipt), '\t'), job.Value...)
+		line = a.appendPair(nil, []byte(job.Receipt), job.Value)
 	}
 	_, err := out.Write(append(line, '\n'))
 	return err

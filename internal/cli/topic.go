@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/status"
 )
 
@@ -65,32 +66,16 @@ func (a *app) topicCreateCommand() *cobra.Command {
 	flags.StringVar(&topicType, "type", "log", "what compaction may drop: log (nothing), cache or counter")
 	flags.BoolVar(&keyIndex, "key-index", false, "a log finds its keys: for produce --if-version, and fast reads of one key")
 	flags.IntVar(&ranges, "ranges", 1, "into how many ranges to split it at once, for a load that is known; they stay. Else brokers split it as they need")
-	// The broker is the one judge of a setting's value, so these are text here.
-	settings := []struct{ name, usage string }{
-		{"replicas", "on how many stores each record is kept: auto or a number"},
-		{"spread", "the node attribute whose values are zones: copies are spread over them"},
-		{"spread-min", "in how many zones each record is to be kept"},
-		{"spread-mode", "whether spread-min is a demand: hard or soft"},
-		{"ack", "who has a record when it is acknowledged: quorum or primary"},
-		{"fsync", "when appends are synced: always, never or an interval such as 100ms"},
-		{"segment-bytes", "size at which a segment is sealed"},
-		{"segment-age", "age at which a segment is sealed"},
-		{"retention-bytes", "how many bytes are kept; 0 keeps all"},
-		{"retention-age", "how long records are kept; 0 keeps them"},
-		{"retention-hold-bytes", "how much is kept beyond that for groups and queues that are behind"},
-		{"max-value-bytes", "largest value of a record"},
-		{"split-bytes", "how much a range stores before it is split; 0 is never"},
-		{"split-rate", "how much is written to a range each second before it is split; 0 leaves the ranges as they are"},
-		{"duplicate-window", "for how long a message is recognized by its identity, and taken once; 0 takes each"},
-	}
+	// The flags come from the settings table, so that none can be missing. The broker validates the values.
+	settings := slices.DeleteFunc(catalog.SettingsTable(), func(s catalog.Setting) bool { return s.Name == "key-index" })
 	for _, s := range settings {
-		flags.String(s.name, "", s.usage)
+		flags.String(s.Name, "", fmt.Sprintf("%s (%s; default %s)", strings.ReplaceAll(s.Meaning, "`", ""), s.Allowed, s.Default))
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg := client.TopicConfig{Type: topicType, Settings: map[string]string{}}
 		for _, s := range settings {
-			if f := cmd.Flags().Lookup(s.name); f.Changed {
-				cfg.Settings[s.name] = f.Value.String()
+			if f := cmd.Flags().Lookup(s.Name); f.Changed {
+				cfg.Settings[s.Name] = f.Value.String()
 			}
 		}
 		if keyIndex {

@@ -97,10 +97,10 @@ func (a *app) whyCommand() *cobra.Command {
 				if a.json {
 					err = a.printJSON(r)
 				} else {
-					_, err = fmt.Fprintf(a.stdout, "%s: %s\ndo: %s\n", r.Cause, r.What, r.Do)
+					_, err = fmt.Fprintf(a.stdout, "%s: %s\ndo: %s\n", r.Cause, printable(r.What), printable(r.Do))
 				}
 				if err == nil && !a.json && r.Also != "" {
-					_, err = fmt.Fprintf(a.stdout, "also: %s\n", r.Also)
+					_, err = fmt.Fprintf(a.stdout, "also: %s\n", printable(r.Also))
 				}
 				if err == nil && r.Code != "" {
 					// Scripts tell an unknown topic from a reader at its end.
