@@ -14,6 +14,9 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
+// Topic is the log that holds the streams of a tenant.
+const Topic = "streams"
+
 // StateHeader is the only header of a record that holds a State or a list of forks. Data records have no headers.
 const StateHeader = "quire-stream"
 

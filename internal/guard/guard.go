@@ -5,6 +5,7 @@
 package guard
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -21,6 +22,7 @@ import (
 	"github.com/quirelog/quire/internal/node"
 	"github.com/quirelog/quire/internal/provider"
 	"github.com/quirelog/quire/internal/quota"
+	"github.com/quirelog/quire/internal/readtoken"
 	"github.com/quirelog/quire/internal/tasks"
 	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/internal/wire"
@@ -67,6 +69,7 @@ type Guard struct {
 
 	throttle transport.Throttle
 	provider Provider
+	loginLog *loginLog
 	// audit is told of changes and refusals, nil for nobody.
 	audit *Audit
 
@@ -105,7 +108,7 @@ type Config struct {
 func New(cfg Config) *Guard {
 	g := &Guard{
 		catalog: cfg.Catalog, clock: cfg.Clock, log: cfg.Log, certs: cfg.Certificates, asks: cfg.Asks, audit: cfg.Audit, provider: cfg.Provider, sessions: map[*Session]struct{}{},
-		used: make(chan *Session, 100), hits: newHits(),
+		used: make(chan *Session, 100), hits: newHits(), loginLog: newLoginLog(cfg.Log),
 	}
 	g.book.Store(&book{})
 	changed := g.learn()
@@ -153,7 +156,7 @@ func (g *Guard) learn() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for s := range g.sessions {
-		if who, _, err := next.find(s.name, s.token, g.clock()); err != nil || !s.Broker.same(who, next) {
+		if who, _, err := next.find(s.name, s.token, g.clock()); err != nil || !s.Broker.same(restrict(who, s.Scope), next) {
 			s.end()
 		}
 	}
@@ -166,38 +169,52 @@ type Session struct {
 	Broker *Broker
 	// Over ends when the client has other rights than it had, or none any more.
 	Over context.Context
+	// Scope is set if the client logged in with a read token.
+	Scope *readtoken.Scope
 
 	guard *Guard
 
 	name string
 	// token is what it has logged in with, nil if somebody else has said who it is.
 	token *access.Hash
-	end   context.CancelFunc
+	// expires is when its credentials expire, zero for never.
+	expires time.Time
+	end     context.CancelFunc
 }
 
 // Login finds who a client is, and gives it the part of a broker that it may use. Close the session.
 func (g *Guard) Login(claim transport.Claim, b *node.Broker, c Coordinator) (*Session, error) {
-	s, err := g.login(claim, b, c)
+	s := &Session{guard: g}
+	err := g.login(s, claim, b, c)
 	if err != nil {
+		if g.provider != nil && provider.IsToken(claim.Login) {
+			g.loginLog.failed(g.clock(), claim.From, s.name, err)
+		}
 		if !g.throttle.Slowed(claim.From, g.clock()) || g.audit.samplesFlood() {
 			name, _, _ := access.ParseCredential(claim.Login)
-			g.audit.note(Event{Who: name, From: claim.From, Action: "log in"}, err)
+			g.audit.note(Event{Who: cmp.Or(name, s.name), From: claim.From, Action: "log in"}, err)
 		}
 		if status.CodeOf(err) != status.Quota {
 			tasks.Pause(g.running, g.throttle.Refused(claim.From, g.clock()))
 		}
+		return nil, err
 	}
-	return s, err
+	return s, nil
 }
 
-func (g *Guard) login(claim transport.Claim, b *node.Broker, c Coordinator) (*Session, error) {
-	s := &Session{guard: g}
-	var ends time.Time // of a token of the provider
+// login authenticates the claim and opens s. After a failure, s.name is set if the claim got as far as a name.
+func (g *Guard) login(s *Session, claim transport.Claim, b *node.Broker, c Coordinator) error {
+	var ends time.Time // of a read token or a token of the provider
 	switch {
+	case claim.ReadToken != "":
+		var err error
+		if ends, err = s.useReadToken(claim.ReadToken); err != nil {
+			return err
+		}
 	case g.provider != nil && provider.IsToken(claim.Login):
 		name, until, err := g.provider.Verify(context.Background(), claim.Login)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		s.name, ends = name, until
 	case claim.Login == "" && len(claim.Names) > 0:
@@ -205,7 +222,7 @@ func (g *Guard) login(claim transport.Claim, b *node.Broker, c Coordinator) (*Se
 	default:
 		name, token, err := access.ParseCredential(claim.Login)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		hash := access.HashOf(token)
 		s.name, s.token = name, &hash
@@ -216,19 +233,18 @@ func (g *Guard) login(claim transport.Claim, b *node.Broker, c Coordinator) (*Se
 	now, book := g.clock(), g.book.Load()
 	who, expires, err := book.find(s.name, s.token, now)
 	if err != nil {
-		return nil, err
+		return err
 	}
+	who = restrict(who, s.Scope)
 	meter := book.meter(who)
 	if err := meter.Connect(); err != nil {
-		return nil, err
+		return err
 	}
-	if !ends.IsZero() {
-		expires = ends
-	}
-	if s.Broker = (&Broker{g, b, c, who, claim.From, meter}); expires.IsZero() {
+	s.expires = earliest(expires, ends)
+	if s.Broker = (&Broker{g, b, c, who, claim.From, meter}); s.expires.IsZero() {
 		s.Over, s.end = context.WithCancel(context.Background())
 	} else {
-		s.Over, s.end = context.WithTimeout(context.Background(), expires.Sub(now))
+		s.Over, s.end = context.WithTimeout(context.Background(), s.expires.Sub(now))
 	}
 	g.sessions[s] = struct{}{}
 	if s.token != nil && book.isNew(s.name, *s.token, now) {
@@ -237,7 +253,7 @@ func (g *Guard) login(claim transport.Claim, b *node.Broker, c Coordinator) (*Se
 		default: // it comes again
 		}
 	}
-	return s, nil
+	return nil
 }
 
 // Close ends the session.

@@ -126,6 +126,8 @@ func (c *Certificates) Follow(ctx context.Context, f Files, log *slog.Logger) {
 type Claim struct {
 	// Login is NAME.TOKEN, or empty.
 	Login string
+	// ReadToken replaces Login and Names if it is set. Only the HTTP server accepts one.
+	ReadToken string
 	// Names are those of its certificate.
 	Names []string
 	// From is its address.

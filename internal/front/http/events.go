@@ -45,9 +45,15 @@ type feed struct {
 	cursor string
 }
 
+// lastEventID returns the ID of the last event that the client received. A new EventSource can pass it only in the
+// query. The header takes precedence, because the browser sends it with the same URL on later reconnects.
+func (q *request) lastEventID() string {
+	return cmp.Or(q.Header.Get("Last-Event-ID"), q.query.Get("last-event-id"))
+}
+
 // resumed is where a stream begins: behind the last event that the client has seen, if it says which.
 func (q *request) resumed(start stream.Start) stream.Start {
-	if id := q.Header.Get("Last-Event-ID"); id != "" {
+	if id := q.lastEventID(); id != "" {
 		return stream.Start{Kind: stream.StartCursor, Cursor: id}
 	}
 	return start
@@ -143,8 +149,8 @@ func (q *request) events(
 			return q.last(ctx, send, err)
 		}
 	}
-	if f.cursor != "" { // it is no event without data, and the client keeps its id
-		if err := send(func(e *events) error { e.text("id: " + f.cursor + "\n\n"); return nil }); err != nil {
+	if f.cursor != "" {
+		if err := send(func(e *events) error { e.position(f.cursor, q.readScope != nil); return nil }); err != nil {
 			return err
 		}
 	}
@@ -213,6 +219,18 @@ type events struct {
 }
 
 func (e *events) text(s string) { e.buf = append(e.buf, s...) }
+
+// position writes the ID at which a stream begins. The browser keeps an ID without data to itself. A page that must
+// open a new EventSource when its token expires needs to see the ID, so for that page it is an event.
+func (e *events) position(id string, visible bool) {
+	if !visible {
+		e.text("id: " + id + "\n\n")
+		return
+	}
+	e.event(id, "cursor")
+	e.buf = append(jsonl.AppendString(append(e.buf, `data: {"type":"cursor","cursor":`...), id), '}')
+	e.done()
+}
 
 // delivery writes the gap and the records of a delivery.
 func (e *events) delivery(d *stream.Delivery) error {

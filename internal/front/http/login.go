@@ -6,8 +6,10 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/quirelog/quire/internal/quota"
+	"github.com/quirelog/quire/internal/readtoken"
 	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/status"
 )
@@ -22,6 +24,10 @@ type Login struct {
 	Meter  quota.Meter
 	// Monitor: the client may see the metrics. Admin: it may do everything.
 	Monitor, Admin bool
+	// ReadScope is set if the client logged in with a read token.
+	ReadScope *readtoken.Scope
+	// NewReadToken returns a read token of the client and its expiry.
+	NewReadToken func(readtoken.Scope, time.Duration) (string, time.Time, error)
 	// Over ends when the client has other rights than it had, or none any more.
 	Over context.Context
 	// Done is called when the request has ended.
@@ -47,6 +53,9 @@ func (q *request) login() (leave func(), err error) {
 		return func() {}, err
 	}
 	q.broker, q.coordinator, q.tenant, q.meter = l.Broker, l.Coordinator, l.Tenant, l.Meter
+	if q.readScope, q.newReadToken = l.ReadScope, l.NewReadToken; q.readScope != nil {
+		q.w.Header().Set("Referrer-Policy", "no-referrer") // the URL may contain the token
+	}
 	ctx, cancel := context.WithCancelCause(q.Context())
 	stop := context.AfterFunc(l.Over, func() { cancel(errRights) })
 	q.Request = q.WithContext(ctx)
@@ -78,7 +87,15 @@ func (s *Server) identify(r *http.Request) (Login, error) {
 	if s.tls != nil && r.TLS == nil {
 		return Login{}, errPlain
 	}
-	l, err := s.logins(transport.Claim{Login: loginOf(r.Header), Names: transport.Names(r.TLS), From: r.RemoteAddr})
+	claim := transport.Claim{Login: loginOf(r.Header), Names: transport.Names(r.TLS), From: r.RemoteAddr}
+	token, err := readTokenOf(r, claim.Login)
+	if err != nil {
+		return Login{}, err
+	}
+	if token != "" {
+		claim = transport.Claim{ReadToken: token, From: r.RemoteAddr}
+	}
+	l, err := s.logins(claim)
 	if nc, ok := r.Context().Value(connKey{}).(net.Conn); ok && err == nil {
 		transport.Welcome(nc)
 	}

@@ -61,12 +61,29 @@ func document(routes []route) []byte {
 			"description": "Topics of another tenant and namespace are under /v1/tenants/{tenant}/namespaces/{namespace}/topics, with the same routes as under /v1/topics.",
 		},
 		"paths":      paths,
-		"components": object{"schemas": object{"Problem": problemSchema()}},
+		"components": object{"schemas": object{"Problem": problemSchema()}, "securitySchemes": securitySchemes()},
+		"security":   security("bearer", "basic"),
 	}, "", " ")
 	if err != nil {
 		panic("httpfront: the table of routes: " + err.Error())
 	}
 	return append(text, '\n')
+}
+
+func securitySchemes() object {
+	return object{
+		"bearer":    object{"type": "http", "scheme": "bearer", "description": "NAME.TOKEN as `quire access create` prints it, or a token of the identity provider."},
+		"basic":     object{"type": "http", "scheme": "basic", "description": "The name of an identity as the user and its token as the password."},
+		"readToken": object{"type": "apiKey", "in": "query", "name": accessTokenParameter, "description": "A token from POST /v1/read-tokens."},
+	}
+}
+
+// security lists schemes of which a request must use one. A broker without logins ignores them.
+func security(schemes ...string) (alternatives []object) {
+	for _, name := range schemes {
+		alternatives = append(alternatives, object{name: []string{}})
+	}
+	return alternatives
 }
 
 // operation is a route in the document.
@@ -87,6 +104,9 @@ func (r *route) operation() object {
 	op := object{
 		"summary": r.what + ".", "operationId": r.name(), "x-action": r.does, "parameters": r.parameters(),
 		"responses": object{strconv.Itoa(code): success, "default": refused},
+	}
+	if r.takesReadToken() {
+		op["security"] = security("bearer", "basic", "readToken")
 	}
 	if len(r.takes) > 0 {
 		op["requestBody"] = object{"content": content(r.takes)}

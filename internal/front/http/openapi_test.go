@@ -60,6 +60,33 @@ func TestEveryRouteIsInTheDocumentAndAnswers(t *testing.T) {
 	}
 }
 
+func TestOpenAPIDeclaresSecuritySchemes(t *testing.T) {
+	type requirements []map[string][]string
+	var doc struct {
+		Security   requirements
+		Components struct {
+			SecuritySchemes map[string]struct{ Type, Scheme, In, Name string }
+		}
+		Paths map[string]map[string]struct{ Security requirements }
+	}
+	if err := json.Unmarshal(document(table()), &doc); err != nil {
+		t.Fatal(err)
+	}
+	schemes, records := doc.Components.SecuritySchemes, doc.Paths[aTopic+"/records"]
+	if schemes["bearer"].Scheme != "bearer" || schemes["readToken"].Name != "access_token" {
+		t.Errorf("schemes: %v", schemes)
+	}
+	for _, tt := range []struct {
+		list   requirements
+		scheme string
+		want   bool
+	}{{doc.Security, "bearer", true}, {doc.Security, "readToken", false}, {records["get"].Security, "readToken", true}, {records["post"].Security, "readToken", false}} {
+		if slices.ContainsFunc(tt.list, func(r map[string][]string) bool { return r[tt.scheme] != nil }) != tt.want {
+			t.Errorf("%v includes %s: want %v", tt.list, tt.scheme, tt.want)
+		}
+	}
+}
+
 func TestTheTypeOfAProblemLeadsToItsExplanation(t *testing.T) {
 	s := open(t)
 	p := s.refused(404, "topic_not_found", "GET", "/v1/topics/nothing", "")

@@ -54,8 +54,10 @@ var (
 		{name: "read", what: "what the answer rests on: lease, quorum or stale-ok"},
 		{name: "json", what: "the key as an object, with its version and times"},
 		{name: "retained", what: "a watch begins with what is there"},
+		resumes,
 	}, byKey...)
-	waits = param{name: "wait", what: "how long to wait for a first record, at most 60s"}
+	resumes = param{name: "last-event-id", what: "where server-sent events resume if the request has no Last-Event-ID header"}
+	waits   = param{name: "wait", what: "how long to wait for a first record, at most 60s"}
 )
 
 // Paths that several routes begin with.
@@ -96,7 +98,7 @@ func ofRecords() []route {
 			query: append([]param{
 				{name: "from", what: "start, end, a time, how long ago (90m, 7d), a cursor, or of one key the version of its last record that was read; start without it"},
 				{name: "max", what: "at most so many records, up to 10000"},
-				waits, byPrefix,
+				waits, byPrefix, resumes,
 				{name: "raw", what: "events have the value alone as their data"},
 			}, byKey...),
 		},
@@ -106,7 +108,13 @@ func ofRecords() []route {
 			query: []param{
 				{name: "topic", what: "a topic, up to 32 of them", many: true},
 				{name: "from", what: "start, end, a time, or how long ago; start without it"},
+				resumes,
 			},
+		},
+		{
+			method: http.MethodPost, path: "/v1/read-tokens", does: reads, serve: (*request).createReadToken,
+			takes: []any{readTokenRequest{}}, gives: []any{readTokenResponse{}},
+			what: "Create a short-lived token that can only read the named topics and streams, for use in a URL",
 		},
 	}
 }

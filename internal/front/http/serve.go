@@ -11,6 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/access"
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/quota"
+	"github.com/quirelog/quire/internal/readtoken"
 	"github.com/quirelog/quire/status"
 )
 
@@ -26,6 +27,9 @@ type request struct {
 	// tenant and meter are those of its Login.
 	tenant string
 	meter  quota.Meter
+	// readScope and newReadToken are copied from its Login.
+	readScope    *readtoken.Scope
+	newReadToken func(readtoken.Scope, time.Duration) (string, time.Time, error)
 	// topic is the full name of the topic that it is about, scope what that begins with where it was said.
 	topic, scope string
 	parts        []string
@@ -107,6 +111,7 @@ func (q *request) begin() (err error) {
 	if q.query, err = url.ParseQuery(q.URL.RawQuery); err != nil {
 		return invalid("the query is not well formed: %w", err)
 	}
+	q.query.Del(accessTokenParameter) // login has used it
 	if err = q.route.check(q.query); err != nil {
 		return err
 	}
@@ -149,7 +154,7 @@ func (q *request) permit(does action, topic string) error {
 		return status.New(status.LimitReached, "the broker has %d HTTP connections, which is the most", q.s.connections)
 	}
 	q.s.log.Debug("request", "method", q.Method, "path", q.route.path, "does", does, "topic", topic)
-	return nil
+	return q.checkReadScope(topic)
 }
 
 var errLocal = &refusal{

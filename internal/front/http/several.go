@@ -50,7 +50,7 @@ func (q *request) followSeveral() error {
 	reading, stop := context.WithCancel(ctx)
 	m.stop = stop
 	defer m.Close()
-	seen := seenOf(q.Header.Get("Last-Event-ID"))
+	seen := seenOf(q.lastEventID())
 	for _, name := range names {
 		name, err := q.topicName(name)
 		if err != nil {

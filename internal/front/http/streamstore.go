@@ -23,7 +23,7 @@ import (
 
 const (
 	// streamTopic has the streams. Whoever creates the first one creates it too.
-	streamTopic = "streams"
+	streamTopic = durablestream.Topic
 	// stateHeader marks the records that have the state of a stream. All others have its data.
 	stateHeader = durablestream.StateHeader
 )

@@ -43,7 +43,7 @@ func (q *request) watch() error {
 	if w.behind, err = q.flag("retained"); err != nil {
 		return err
 	}
-	w.behind = w.behind && q.Header.Get("Last-Event-ID") == ""
+	w.behind = w.behind && q.lastEventID() == ""
 	ctx, cancel := q.waiting()
 	defer cancel()
 	w.ctx = ctx
