@@ -94,8 +94,8 @@ func allow(h http.Header, origin string) {
 		"Accept, Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, Producer-Epoch, Producer-Id, Producer-Seq, "+
 			"Stream-Closed, Stream-Expires-At, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Stream-Forked-From, Stream-Seq, Stream-TTL")
 	h.Set("Access-Control-Expose-Headers",
-		"ETag, Location, Producer-Epoch, Producer-Expected-Seq, Producer-Received-Seq, Producer-Seq, Quire-Cursor, Quire-Expires, "+
-			"Quire-Written, Retry-After, Stream-Closed, Stream-Cursor, Stream-Expires-At, Stream-Next-Offset, Stream-SSE-Data-Encoding, "+
+		"ETag, Location, Producer-Epoch, Producer-Expected-Seq, Producer-Received-Seq, Producer-Seq, Quire-Cursor, Quire-Duplicate-Window, "+
+			"Quire-Expires, Quire-Repeated, Quire-Written, Retry-After, Stream-Closed, Stream-Cursor, Stream-Expires-At, Stream-Next-Offset, Stream-SSE-Data-Encoding, "+
 			"Stream-TTL, Stream-Up-To-Date")
 	h.Set("Access-Control-Max-Age", "600")
 }

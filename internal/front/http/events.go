@@ -171,6 +171,8 @@ func (q *request) events(
 // last tells why a stream ends, unless the client has left or the broker stops: then it comes back by itself.
 func (q *request) last(ctx context.Context, send sender, err error) error {
 	switch {
+	case errors.Is(context.Cause(ctx), errRights): // the client reconnects and logs in again
+		return nil
 	case errors.Is(err, errGone):
 		return err
 	case ctx.Err() == nil:

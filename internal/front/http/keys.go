@@ -205,14 +205,14 @@ func (q *request) write(w leader.KeyWrite) (res keys.KeyResult, err error) {
 			c = leader.Condition{IfVersion: impossibleVersion()}
 		}
 		w.IfAbsent, w.IfVersion = c.IfAbsent, c.IfVersion
-		res, err = q.writeKey(w)
+		res, err = q.submitKeyWrite(w)
 		return err
 	})
 	return res, err
 }
 
-// writeKey submits a write and waits for its result.
-func (q *request) writeKey(w leader.KeyWrite) (res keys.KeyResult, err error) {
+// submitKeyWrite submits a write and waits for its result.
+func (q *request) submitKeyWrite(w leader.KeyWrite) (res keys.KeyResult, err error) {
 	type answer struct {
 		res keys.KeyResult
 		err error

@@ -37,7 +37,7 @@ func (q *request) slowDown(use quota.Use) {
 // use is what a route counts as. To look after topics and to settle what was read is always admitted.
 func (r *route) use() (use quota.Use, counts bool) {
 	switch r.path {
-	case "/v1/topics", aTopic, aQueue + "/settle", aGroup + "/leave":
+	case "/v1/topics", aTopic, aQueue + "/settle", aGroup + "/leave", aGroup + "/heartbeat":
 		return 0, false
 	}
 	switch {

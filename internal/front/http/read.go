@@ -94,19 +94,12 @@ func (q *request) behind(key []byte, version string) (stream.Start, error) {
 		return stream.Start{}, err
 	}
 	v.Offset++
-	req, err := q.recordsFrom(key, v)
-	return req.Start, err
+	return stream.StartAtVersion(key, v), nil
 }
 
 // recordsFrom asks for the records of a key, from the one with a version on.
-func (q *request) recordsFrom(key []byte, v keytable.Version) (stream.FetchRequest, error) {
-	t, err := q.broker.Lookup(q.topic)
-	if err != nil {
-		return stream.FetchRequest{}, err
-	}
-	return stream.FetchRequest{
-		Topic: q.topic, Filter: stream.Filter{Key: key}, Start: stream.Start{Kind: stream.StartCursor, Cursor: t.Log().CursorAt(key, v)},
-	}, nil
+func (q *request) recordsFrom(key []byte, v keytable.Version) stream.FetchRequest {
+	return stream.FetchRequest{Topic: q.topic, Filter: stream.Filter{Key: key}, Start: stream.StartAtVersion(key, v)}
 }
 
 // fetch reads a stretch, with memory borrowed for it. Where a filter has found nothing it goes on for a while,

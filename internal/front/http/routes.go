@@ -210,6 +210,10 @@ func ofGroups() []route {
 			method: http.MethodPost, path: aGroup + "/leave", does: reads, serve: (*request).leave, takes: []any{farewell{}},
 			what: "Commit what was done, and leave the group",
 		},
+		{
+			method: http.MethodPost, path: aGroup + "/heartbeat", does: reads, serve: (*request).heartbeat, takes: []any{heartbeat{}},
+			what: "Keep a member's session alive while it works on a batch, without committing",
+		},
 		{method: http.MethodGet, path: aTopic + "/groups", does: reads, serve: (*request).groups, gives: []any{lineOf}, what: "List the groups of a topic"},
 		{
 			method: http.MethodGet, path: aGroup, does: reads, serve: (*request).describeGroup, gives: []any{groupInfo{}},

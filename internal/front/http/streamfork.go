@@ -120,7 +120,7 @@ func (q *request) noteFork(source *storedStream) error {
 			}
 		}
 		if len(list.Forks) >= maxForks {
-			return status.New(status.LimitReached, "the stream %q has %d forks, which is the most", source.Name, len(list.Forks))
+			return status.NewPermanent(status.LimitReached, "the stream %q has %d forks, which is the most", source.Name, len(list.Forks))
 		}
 		list.Forks = append(list.Forks, name)
 		if _, err = q.writeState(forksOf(source.Name), version, nil, list); status.CodeOf(err) != status.ConditionFailed {

@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/durablestream"
 	"github.com/quirelog/quire/internal/reading/keytable"
+	"github.com/quirelog/quire/internal/stream"
 	"github.com/quirelog/quire/status"
 )
 
@@ -230,10 +231,7 @@ func (r *streamReader) read(ctx context.Context) (data [][]byte, err error) {
 
 // readPart reads whole appends of a part, up to about so many bytes.
 func (r *streamReader) readPart(ctx context.Context, p *durablestream.Part, most int) (data [][]byte, err error) {
-	req, err := r.q.recordsFrom([]byte(p.Name), keytable.Version(p.After(r.at)))
-	if err != nil {
-		return nil, err
-	}
+	req := r.q.recordsFrom([]byte(p.Name), keytable.Version(p.After(r.at)))
 	req.MaxBytes = readBytes
 	var reader batch.Reader
 	whole, size := 0, 0 // of data: what belongs to whole appends, and all bytes
@@ -245,7 +243,8 @@ func (r *streamReader) readPart(ctx context.Context, p *durablestream.Part, most
 		if d.Gap != nil {
 			d.Release()
 			return nil, &refusal{
-				status: http.StatusGone, err: status.New(status.CursorInvalid, "what comes after offset %s has left the log", r.at), hint: "read from now on, with offset=now",
+				status: http.StatusGone, hint: "read from now on, with offset=now",
+				err: status.New(status.CursorInvalid, "the data after offset %s is no longer in the log, or the offset is newer than the backup that this cluster was restored from", r.at),
 			}
 		}
 		err = d.Each(&reader, func(v *batch.View, _ int) error {
@@ -273,7 +272,7 @@ func (r *streamReader) readPart(ctx context.Context, p *durablestream.Part, most
 		if err != nil {
 			return nil, err
 		}
-		req.Start.Cursor = d.Cursor
+		req.Start = stream.Start{Kind: stream.StartCursor, Cursor: d.Cursor}
 		if d.AtEnd { // this broker has not heard of all that there is yet
 			req.Wait = time.Second
 		}
@@ -290,10 +289,7 @@ func (r *streamReader) wait(ctx context.Context, until time.Time) error {
 	for r.at == r.End() && !r.Closed {
 		behind := keytable.Version(r.At)
 		behind.Offset++
-		req, err := r.q.recordsFrom([]byte(r.Name), behind)
-		if err != nil {
-			return err
-		}
+		req := r.q.recordsFrom([]byte(r.Name), behind)
 		req.MaxRecords = 1
 		d, release, err := r.q.fetch(ctx, req, time.Until(until))
 		if err != nil {

@@ -143,7 +143,7 @@ func (q *request) changeStream(find func() (*storedStream, error), decide func(*
 // writeStream makes a change.
 func (q *request) writeStream(s *storedStream, c *change) error {
 	if end := s.End(); end.Epoch >= durablestream.MaxNumber || end.Offset >= durablestream.MaxNumber {
-		return status.New(status.LimitReached, "the offsets of the stream have no more digits: begin another one")
+		return status.NewPermanent(status.LimitReached, "the offsets of the stream have no more digits: begin another one")
 	}
 	version, err := q.writeState(s.Name, s.version, c.data, c.next)
 	if err == nil {
