@@ -145,6 +145,25 @@ func (c *creation) run(ctx context.Context) (Created, error) {
 	return c.finish(ctx)
 }
 
+// catalog asks what the cluster has: one topic, or all.
+func (c *creation) catalog(ctx context.Context, topic, after string) (*catalog.State, []byte, error) {
+	var topics []*catalog.Topic
+	for {
+		answer, err := c.from.BackupCatalog(ctx, topic, after)
+		if err != nil {
+			return nil, nil, err
+		}
+		state, err := loadState(answer.Chunks)
+		if err != nil {
+			return nil, nil, err
+		}
+		topics = slices.AppendSeq(topics, state.After(catalog.Name{}))
+		if after = answer.More; after == "" {
+			return state.Excerpt(topics), answer.Store, nil
+		}
+	}
+}
+
 // resolveWithout returns the short names of the topics to leave out. A name that matches nothing is an error, because
 // the topic that was meant would be copied.
 func resolveWithout(state *catalog.State, names []string) (short []string, err error) {
@@ -164,25 +183,6 @@ func resolveWithout(state *catalog.State, names []string) (short []string, err e
 		}
 	}
 	return short, nil
-}
-
-// catalog asks what the cluster has: one topic, or all.
-func (c *creation) catalog(ctx context.Context, topic, after string) (*catalog.State, []byte, error) {
-	var topics []*catalog.Topic
-	for {
-		answer, err := c.from.BackupCatalog(ctx, topic, after)
-		if err != nil {
-			return nil, nil, err
-		}
-		state, err := loadState(answer.Chunks)
-		if err != nil {
-			return nil, nil, err
-		}
-		topics = slices.AppendSeq(topics, state.After(catalog.Name{}))
-		if after = answer.More; after == "" {
-			return state.Excerpt(topics), answer.Store, nil
-		}
-	}
 }
 
 // prepare sums what is to be copied, and refuses to begin if there is no room for it. Of the segments that
