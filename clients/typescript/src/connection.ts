@@ -1,96 +1,187 @@
-import { QuireError } from './errors.js';
+import { type Problem, problemError, QuireError } from './errors.js';
+import { Exchange, type Transport } from './exchange.js';
+import type { Reply, Request } from './request.js';
+import { RetryState } from './retry.js';
+import { EventParser, type ServerEvent } from './sse.js';
+import { sleep } from './time.js';
 
-/** A request, which any broker of the cluster may answer. */
-export interface Request {
-	method?: string;
-	body?: string | Uint8Array | undefined;
-	headers?: Record<string, string> | undefined;
-	signal?: AbortSignal | undefined;
-	/** For how long the broker may wait until it answers, in milliseconds. */
-	wait?: number;
-	/** The request does no harm if it is made twice. */
-	repeatable?: boolean;
+/** The client's options after validation, with defaults applied. */
+export interface Config extends Transport {
+	urls: string[];
+	retryTimeout: number;
+	reconnectTimeout: number;
+	onRetry: ((error: QuireError) => void) | undefined;
+	onShortDuplicateWindow: (topic: string, seconds: number) => void;
 }
 
-/** A token, or where to get one that may change. */
-export type Token = string | (() => string | Promise<string>);
+/** A broker sends a comment on an idle event stream at this interval. */
+const eventKeepAliveInterval = 15_000;
 
-/** How long an answer may take beside what the broker waits. */
-const answerIn = 20_000;
+/** An event stream that stayed open this long counts as a success, which resets the backoff. */
+const stableStreamAge = 1000;
 
-/** Sends requests to one of several brokers, and goes on with the next one when that is away. */
+/** The attempts at one request. */
+interface Attempts {
+	state: RetryState;
+	started: number;
+}
+
+/** Connection sends requests to one of several brokers, retries them, and moves to the next broker after a failure. */
 export class Connection {
-	readonly #addresses: string[];
-	readonly #patience: number;
-	readonly #token: Token | undefined;
-	#at = 0;
+	readonly #config: Config;
+	#current = 0;
+	/** Until a broker has responded, the addresses may be wrong, so even long-running loops stop after retryTimeout. */
+	#reached = false;
 
-	constructor(addresses: string[], patience: number, token?: Token) {
-		this.#addresses = addresses.map((a) => (a.includes('://') ? a : `http://${a}`).replace(/\/+$/, ''));
-		this.#patience = patience;
-		this.#token = token;
+	constructor(config: Config) {
+		this.#config = config;
 	}
 
-	/** Gives the answer of a broker, or throws a QuireError. What fails for a while is tried again. */
-	async send(path: string, request: Request = {}): Promise<Response> {
-		const { signal, wait = 0, repeatable = (request.method ?? 'GET') === 'GET' } = request;
-		const until = Date.now() + this.#patience;
-		for (let pause = 50; ; pause = Math.min(2 * pause, 2000)) {
-			signal?.throwIfAborted();
-			let error: QuireError;
+	/** The base URL of the broker that gets the next request. */
+	get address(): string {
+		return this.#config.urls[this.#current] ?? '';
+	}
+
+	/** Sends a request whose response body is not needed. */
+	async send(request: Request): Promise<Reply> {
+		return this.call(request, (reply) => reply);
+	}
+
+	/**
+	 * Sends a request and parses the response. The whole body is read and parsed inside the retry loop, so a response
+	 * that is cut, stalled or malformed is retried like one that never arrived. If `request` is a function, it is called
+	 * for each attempt.
+	 */
+	async call<T>(request: Request | (() => Request), parse: (reply: Reply) => T): Promise<T> {
+		const build = typeof request === 'function' ? request : () => request;
+		let attempt = build();
+		for (const attempts = this.#start(attempt); ; attempt = build()) {
+			throwIfCanceled(attempt, attempts.state);
+			const broker = this.#current;
+			let reply: Reply, result: T;
 			try {
-				return await this.#once(path, request, wait);
-			} catch (e) {
-				signal?.throwIfAborted();
-				error = e instanceof QuireError ? e : unanswered(e);
+				reply = await this.#fetch(broker, attempt);
+				result = parseReply(reply, parse);
+			} catch (error) {
+				await this.#waitOrThrow(error, broker, attempt, attempts);
+				continue;
 			}
-			if (!error.again || (error.unknown && !repeatable) || Date.now() + error.retryAfter + pause > until) {
-				throw error;
-			}
-			this.#at++;
-			await sleep(error.retryAfter + pause * (0.5 + Math.random() / 2), signal);
+			this.#reportDuplicateWindow(attempt, reply);
+			return result;
 		}
 	}
 
-	async #once(path: string, request: Request, wait: number): Promise<Response> {
-		const address = this.#addresses[this.#at % this.#addresses.length] ?? '';
-		const token = typeof this.#token === 'function' ? await this.#token() : this.#token;
-		const late = new AbortController();
-		const timer = setTimeout(() => { late.abort(new Error('no answer came in time')); }, wait + answerIn);
+	/** Follows server-sent events. `build` is called for each connection, and returns the request that resumes the stream. */
+	async *events(build: () => Request): AsyncGenerator<ServerEvent> {
+		let request = build();
+		for (let attempts = this.#start(request); ; request = build()) {
+			request.signal?.throwIfAborted();
+			const broker = this.#current;
+			const exchange = this.#exchange(broker, request);
+			let opened = Infinity;
+			try {
+				await exchange.open();
+				this.#reached = true;
+				opened = Date.now();
+				yield* readEvents(exchange);
+			} catch (error) {
+				exchange.close();
+				if (Date.now() - opened >= stableStreamAge) {
+					attempts = this.#start(request);
+				}
+				await this.#waitOrThrow(error, broker, request, attempts);
+			} finally {
+				exchange.close();
+			}
+		}
+	}
+
+	#start(request: Request): Attempts {
+		return { state: new RetryState(request, this.#config.urls.length), started: Date.now() };
+	}
+
+	#exchange(broker: number, request: Request): Exchange {
+		return new Exchange(this.#config, this.#config.urls[broker] ?? '', request);
+	}
+
+	async #fetch(broker: number, request: Request): Promise<Reply> {
+		const exchange = this.#exchange(broker, request);
 		try {
-			const response = await fetch(address + path, {
-				method: request.method ?? 'GET',
-				body: (request.body ?? null) as BodyInit | null,
-				headers: { ...request.headers, ...(token === undefined ? {} : { Authorization: `Bearer ${token}` }) },
-				signal: request.signal ? AbortSignal.any([request.signal, late.signal]) : late.signal,
-			});
-			if (!response.ok) {
-				throw await QuireError.of(response);
-			}
-			return response;
+			const { status, headers } = await exchange.open();
+			this.#reached = true;
+			return { status, headers, text: await exchange.readAll() };
 		} finally {
-			clearTimeout(timer);
+			exchange.close();
+		}
+	}
+
+	/** Handles a failed attempt: returns when it is time to retry, or throws the final error. */
+	async #waitOrThrow(error: unknown, broker: number, request: Request, { state, started }: Attempts): Promise<void> {
+		if (!(error instanceof QuireError)) {
+			throw error;
+		}
+		const { urls, retryTimeout, reconnectTimeout, onRetry } = this.#config;
+		const limit = request.longRunning && this.#reached ? reconnectTimeout : retryTimeout;
+		const deadline = started + (this.#reached ? (request.wait ?? 0) : 0) + Math.min(limit, request.timeout ?? Infinity);
+		const pause = state.backoff(error, deadline - Date.now(), Math.random());
+		throwIfCanceled(request, state);
+		// Concurrent requests that fail on the same broker move on by one broker, not by one each.
+		if (this.#current === broker && (pause !== undefined || error.again)) {
+			this.#current = (broker + 1) % urls.length;
+		}
+		if (pause === undefined) {
+			throw state.outcome(error);
+		}
+		onRetry?.(error);
+		await sleep(pause, request.signal);
+		// After the machine was suspended, the broker may have forgotten the message ID, and a retry could write twice.
+		if (request.write !== undefined && Date.now() > deadline + this.#config.requestTimeout) {
+			throw state.outcome(error);
+		}
+	}
+
+	#reportDuplicateWindow({ topic }: Request, reply: Reply): void {
+		const seconds = reply.headers.get('Quire-Duplicate-Window');
+		if (topic !== undefined && seconds !== null) {
+			this.#config.onShortDuplicateWindow(topic, Number(seconds));
 		}
 	}
 }
 
-/** The error of a request without an answer, which may have reached a broker. */
-function unanswered(cause: unknown): QuireError {
-	const refused = cause instanceof Error && (cause.cause as { code?: string } | undefined)?.code === 'ECONNREFUSED';
-	return new QuireError('unavailable', 'no broker answered', 'check the address, and that the broker runs with --http', true, !refused, undefined, { cause });
+/** A canceled write throws a QuireError, because the caller needs its outcome. A read throws the signal's reason. */
+function throwIfCanceled({ signal, write }: Request, state: RetryState): void {
+	if (signal?.aborted && write !== undefined) {
+		throw state.outcome(new QuireError('canceled', 'the write was canceled', '', false, false, undefined, { cause: signal.reason }));
+	}
+	signal?.throwIfAborted();
 }
 
-/** Waits, but no longer than the signal lets it. */
-export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
-	return new Promise((resolve, reject) => {
-		const stop = () => {
-			clearTimeout(timer);
-			reject(signal?.reason as Error);
-		};
-		const timer = setTimeout(() => {
-			signal?.removeEventListener('abort', stop);
-			resolve();
-		}, ms);
-		signal?.addEventListener('abort', stop, { once: true });
-	});
+function parseReply<T>(reply: Reply, parse: (reply: Reply) => T): T {
+	try {
+		return parse(reply);
+	} catch (error) {
+		throw error instanceof QuireError ? error : malformedResponse();
+	}
+}
+
+function malformedResponse(): QuireError {
+	const hint = "check that the address is a broker's HTTP port, and any proxy in front of it";
+	return new QuireError('unavailable', 'the response is incomplete or does not come from a broker', hint, true, true);
+}
+
+/** Yields the events of one connection. It always ends by throwing, because an event stream has no regular end. */
+async function* readEvents(exchange: Exchange): AsyncGenerator<ServerEvent> {
+	const parser = new EventParser();
+	for (;;) {
+		const text = await exchange.read(eventKeepAliveInterval);
+		if (text === undefined) {
+			throw new QuireError('unavailable', 'the broker closed the event stream', '', true);
+		}
+		for (const event of parser.push(text)) {
+			if (event.type === 'error') {
+				throw problemError(JSON.parse(event.data) as Problem);
+			}
+			yield event;
+		}
+	}
 }

@@ -1,5 +1,5 @@
-/** What a broker says of a request that it refuses. */
-interface Problem {
+/** The body of an error response (RFC 9457), with the members that Quire adds. */
+export interface Problem {
 	code?: string;
 	detail?: string;
 	title?: string;
@@ -8,46 +8,119 @@ interface Problem {
 	outcome?: string;
 	line?: number;
 	records?: number;
+	refused?: string[];
 }
 
-/** A refusal of a broker, or that none has answered. docs/errors.md lists the codes. */
+/** A request was rejected by a broker or could not be completed. docs/errors.md lists the codes. */
 export class QuireError extends Error {
 	override readonly name = 'QuireError';
-	/** With the code quota: after how many milliseconds to try again; 0 if waiting does not help. */
+	/** The number of milliseconds to wait before a retry, if a quota or a rate limit asked for that. Otherwise 0. */
 	retryAfter = 0;
+	/** For an upload: the number of the first line that failed, counted from 1. */
+	line: number | undefined;
+	/** For `stale_receipt` and `dead_letter_not_found`: the receipts or IDs that were rejected. The others were applied. */
+	refused: string[] = [];
+	/** The message without the code and the hint. */
+	readonly detail: string;
 
 	constructor(
-		/** One of the table of codes, such as topic_not_found. */
+		/** The error code, such as `topic_not_found`. */
 		readonly code: string,
 		message: string,
-		/** What to do about it. */
+		/** Advice on how to fix the error. */
 		readonly hint = '',
-		/** The same request may succeed later. */
+		/** Whether the same request may succeed later. */
 		readonly again = false,
-		/** A write may have been applied all the same. */
+		/** Whether the write may have been applied despite the error. If false, it was not applied. */
 		readonly unknown = false,
-		/** Of an upload: how many records are there. */
+		/** For an upload: the number of records that were stored despite the error. */
 		readonly records?: number,
 		options?: ErrorOptions,
 	) {
 		super(hint === '' ? `${message} (${code})` : `${message} (${code}): ${hint}`, options);
+		this.detail = message;
 	}
 
-	/** Reads the refusal of a response. */
+	/** Reads the error from a failed response. */
 	static async of(response: Response): Promise<QuireError> {
-		let problem: Problem = {};
-		try {
-			problem = (await response.json()) as Problem;
-		} catch {
-			// What is between here and the broker may answer as well, with anything.
-		}
-		const error = new QuireError(
-			problem.code ?? 'unavailable', problem.detail ?? problem.title ?? `the answer is ${response.status}`, problem.hint,
-			problem.again ?? response.status >= 500, problem.outcome === 'unknown', problem.records,
-		);
-		if (error.code === 'quota') {
-			error.retryAfter = 1000 * (Number(response.headers.get('Retry-After')) || 0);
-		}
-		return error;
+		return responseError(response.status, response.headers, await response.text().catch(() => ''));
 	}
+}
+
+/** Throw this from the handler of `Queue.process` to dead-letter the job at once instead of retrying it. */
+export class RejectError extends Error {
+	override readonly name = 'RejectError';
+}
+
+/** Reports whether an error is a QuireError with one of the codes. */
+export function hasCode(error: unknown, ...codes: string[]): error is QuireError {
+	return error instanceof QuireError && codes.includes(error.code);
+}
+
+/** Returns the error for an argument that the client rejects before sending anything. */
+export function invalidArgument(message: string, hint = ''): QuireError {
+	return new QuireError('invalid_argument', message, hint);
+}
+
+/** Returns a copy of an error with the given outcome. */
+export function withOutcome(error: QuireError, unknown: boolean): QuireError {
+	const options = error.cause === undefined ? undefined : { cause: error.cause };
+	const copy = new QuireError(error.code, error.detail, error.hint, error.again, unknown, error.records, options);
+	return Object.assign(copy, { retryAfter: error.retryAfter, line: error.line, refused: error.refused });
+}
+
+/** Converts a broker's problem document to an error. */
+export function problemError(problem: Problem): QuireError {
+	const error = new QuireError(
+		problem.code ?? 'internal',
+		problem.detail ?? problem.title ?? 'the request failed',
+		problem.hint,
+		problem.again,
+		problem.outcome === 'unknown',
+		problem.records,
+	);
+	return Object.assign(error, { line: problem.line, refused: problem.refused ?? [] });
+}
+
+/** Converts a failed response to an error. The response may come from a proxy instead of a broker. */
+export function responseError(status: number, headers: Headers, body: string): QuireError {
+	const problem = parseProblem(body);
+	const error = problem ? problemError(problem) : proxyError(status, body);
+	if (error.code === 'quota' || (!problem && status === 429)) {
+		error.retryAfter = 1000 * (Number(headers.get('Retry-After')) || 0);
+	}
+	return error;
+}
+
+function parseProblem(body: string): Problem | undefined {
+	try {
+		const problem = JSON.parse(body) as Problem | null;
+		return typeof problem?.code === 'string' ? problem : undefined;
+	} catch {
+		return undefined;
+	}
+}
+
+const proxyCodes: Record<number, string> = {
+	401: 'login_needed',
+	403: 'not_permitted',
+	408: 'timeout',
+	413: 'batch_too_large',
+	429: 'overloaded',
+	504: 'timeout',
+};
+
+const maxQuotedLength = 200;
+
+function proxyError(status: number, body: string): QuireError {
+	const quoted = body.replace(/<[^>]*>/g, ' ').replace(/[\s\p{Cc}]+/gu, ' ').trim().slice(0, maxQuotedLength);
+	// A proxy that reports a server error may have forwarded the request first.
+	const ambiguous = status >= 500 || status === 408;
+	return new QuireError(
+		proxyCodes[status] ?? 'unavailable',
+		quoted === '' ? `HTTP status ${status}` : `HTTP status ${status}: ${quoted}`,
+		'check the address and its scheme, and any proxy in front of the broker',
+		ambiguous || status === 429,
+		ambiguous,
+	);
 }

@@ -1,25 +1,48 @@
 import type { Connection } from './connection.js';
-import { QuireError } from './errors.js';
-import { type Gap, linesOf, QuireRecord } from './records.js';
-import { longestWait, warn } from './topic.js';
+import { hasCode } from './errors.js';
+import { Member } from './member.js';
+import { type Gap, QuireRecord, reportGap } from './records.js';
+import type { CallOptions } from './request.js';
+import { anchorStart } from './start.js';
+import { milliseconds } from './time.js';
 
 /** How a member takes part in a group. */
 export interface GroupOptions {
-	/** What people see of this member. */
+	/** The member's name in `quire group describe`. */
 	member?: string;
-	/** Where the group begins if there is none yet: start, end, a time or a cursor. */
-	from?: string;
-	/** How many records are taken at a time, which is what may come again when the program ends. Default: 100. */
+	/** Where the group starts if it does not exist yet: `start`, `end`, a time or a cursor. Default: `start`. */
+	from?: string | Date;
+	/** The maximum number of records in a batch, which is also the most that a crash delivers again. Default: 100. */
 	max?: number;
-	/** For how long the program may work on these, such as 5m. Default: 30s. */
+	/** How long the group waits for a silent member before it reassigns the member's keys. Default: `30s`. */
 	session?: string;
+	/** Ends the loop, which throws the signal's reason. */
 	signal?: AbortSignal;
+	/** Called when records were deleted before they were read. Default: a warning on the console. */
 	onGap?: (gap: Gap) => void;
+	/**
+	 * Called when the group has reassigned this member's keys, with the records that the loop received but could not
+	 * commit. They may be delivered again, to any member. The loop rejoins after the callback returns, and ends if it
+	 * throws. Default: a warning on the console if there are such records.
+	 */
+	onFenced?: (uncommitted: QuireRecord[]) => unknown;
+}
+
+/** How far a group or a member is behind the end of the topic. */
+export interface Lag {
+	lag_records: number;
+	lag_seconds: number;
+}
+
+/** The state of a group. */
+export interface GroupInfo extends Lag {
+	cursor: string;
+	members: (Lag & { member: string; parts: number })[];
 }
 
 /**
- * A member of a group: `for await (const record of group)`. What was taken at a time is committed when the next is asked
- * for. A loop that ends gives the rest back to the others at once.
+ * A consumer group. Each `for await (const record of group)` loop is one member. A batch is committed when the loop asks
+ * for the record after it. When the loop ends, the member leaves and its unfinished batch goes to the other members.
  */
 export class Group implements AsyncIterable<QuireRecord> {
 	readonly #connection: Connection;
@@ -33,41 +56,70 @@ export class Group implements AsyncIterable<QuireRecord> {
 	}
 
 	async *[Symbol.asyncIterator](): AsyncGenerator<QuireRecord> {
-		const { member, from, max = 100, session, signal, onGap = warn } = this.#options;
-		let done = '';
-		let next = '';
+		const { member: name, from, max = 100, session = '30s', signal, onFenced } = this.#options;
+		const start = from === undefined ? () => undefined : anchorStart(from);
+		const config = { name, start, max, session: milliseconds('session', session), signal };
+		for (;;) {
+			const uncommitted = yield* this.#consume(new Member(this.#connection, this.#path, config));
+			await (onFenced ?? warnFenced)(uncommitted);
+		}
+	}
+
+	/** Returns the group's members and its lag. */
+	async describe({ signal }: CallOptions = {}): Promise<GroupInfo> {
+		return this.#connection.call({ path: this.#path, signal }, (reply) => JSON.parse(reply.text) as GroupInfo);
+	}
+
+	/** Moves the group to `start`, `end`, a time or a cursor. */
+	async reset(to: string | Date, { signal }: CallOptions = {}): Promise<void> {
+		await this.#connection.send({ method: 'POST', path: `${this.#path}/reset`, body: JSON.stringify({ to }), write: 'once', signal });
+	}
+
+	/** Deletes the group and its position. */
+	async delete({ signal }: CallOptions = {}): Promise<void> {
+		await this.#connection.send({ method: 'DELETE', path: this.#path, write: 'once', signal });
+	}
+
+	/** Yields records until the member is fenced, and then returns the uncommitted ones. */
+	async *#consume(member: Member): AsyncGenerator<QuireRecord, QuireRecord[]> {
+		const { signal, onGap } = this.#options;
+		let uncommitted: QuireRecord[] = [];
+		let batchFinished = true;
+		let stopHeartbeats: (() => void) | undefined;
 		try {
 			for (;;) {
-				const joins = done === '';
-				const body = { done: done || undefined, member, from, session: joins ? session : undefined, max, wait: `${longestWait}s` };
-				let response: Response;
-				try {
-					response = await this.#connection.send(`${this.#path}/next`, {
-						method: 'POST', body: JSON.stringify(body), signal, wait: longestWait * 1000, repeatable: true,
-					});
-				} catch (error) {
-					if (error instanceof QuireError && error.code === 'member_fenced') {
-						done = next = ''; // it was silent for too long: what was not committed comes again, to whoever reads it now
-						continue;
-					}
-					throw error;
-				}
-				for await (const line of linesOf(response)) {
-					if (line.type === 'record') {
-						yield new QuireRecord(line);
+				const lines = await member.next();
+				[uncommitted, batchFinished, stopHeartbeats] = [[], false, member.startHeartbeats()];
+				for (const line of lines) {
+					signal?.throwIfAborted();
+					if (member.fenced) {
+						return uncommitted;
 					} else if (line.type === 'gap') {
-						onGap({ reason: line.reason ?? '', records: line.records ?? null });
-					} else if (line.type === 'cursor') {
-						next = line.cursor ?? '';
+						reportGap(line, onGap);
+					} else if (line.type === 'record') {
+						const record = new QuireRecord(line);
+						uncommitted.push(record);
+						yield record;
 					}
 				}
-				done = next;
+				batchFinished = true;
+				stopHeartbeats();
 			}
+		} catch (error) {
+			if (!hasCode(error, 'member_fenced')) {
+				throw error;
+			}
+			member.fenced = true;
+			return uncommitted;
 		} finally {
-			if (done !== '') {
-				// Without this the others wait until the session is over.
-				await this.#connection.send(`${this.#path}/leave`, { method: 'POST', body: JSON.stringify({ done }), repeatable: true }).catch(() => undefined);
-			}
+			stopHeartbeats?.();
+			await member.leave(batchFinished && !member.fenced);
 		}
+	}
+}
+
+function warnFenced(uncommitted: QuireRecord[]): void {
+	if (uncommitted.length > 0) {
+		console.warn(`quire: the group reassigned this member's keys; ${uncommitted.length} uncommitted records may be delivered again`);
 	}
 }

@@ -1,111 +1,89 @@
+import { type Bytes, requireBytes } from './bytes.js';
 import type { Connection } from './connection.js';
-import { QuireError } from './errors.js';
-import { type Bytes, linesOf, QuireRecord, stored } from './records.js';
-import { keyParameter } from './topic.js';
+import { listAll } from './listing.js';
+import { type Line, parseLine } from './ndjson.js';
+import { keyQuery, type Query, topicPath, withQuery } from './paths.js';
+import type { CallOptions, Reply, Request } from './request.js';
+import { type Change, watchKeys, type WatchOptions } from './watch.js';
+import { type Condition, writeHeaders } from './write.js';
 
-/** A value and its version. */
-export interface Entry {
-	value: Uint8Array;
-	text: string;
-	version: string;
+/** How a key is read. */
+export interface GetOptions extends CallOptions {
+	/**
+	 * `lease` asks the leader. `quorum` also confirms its leadership with a majority, so it does not depend on clocks.
+	 * `stale-ok` works without the leader and may return an old value. Default: `lease`.
+	 */
+	consistency?: 'lease' | 'quorum' | 'stale-ok';
 }
 
-/** Conditions of a change, and how long it holds. */
-export interface PutOptions {
-	/** How long the key stays, such as 30m. */
+/** The options of every write to a key. */
+export interface WriteOptions extends CallOptions {
+	/**
+	 * Only the first write to the key with this ID is applied, for at least two hours. Use a job's `id` to apply its
+	 * effect once even if the job is delivered again. Default: a random ID, which covers the client's own retries.
+	 */
+	messageId?: string;
+}
+
+/** When a key expires after a write. Without these options it never expires. */
+export interface ExpiryOptions {
+	/** How long the key lives, such as `30m`. */
 	ttl?: string;
-	/** Only if the key has this version still. */
-	ifVersion?: string;
-	/** Only if the key has no value. */
-	ifAbsent?: boolean;
+	/** Keep the expiry time of an existing key. `ttl` then applies only to a new key. */
+	keepTtl?: boolean;
 }
 
-/** What all kinds of keys have in common. */
-class Keys {
+/** A write to a key, without the parts that the caller's options decide. */
+interface KeyWrite {
+	method: 'PUT' | 'POST' | 'DELETE';
+	action?: '/add' | '/touch';
+	query?: Query;
+	body?: Bytes;
+}
+
+/** KeyRequests sends the requests that caches and counters have in common. */
+export class KeyRequests {
+	readonly #connection: Connection;
+	readonly #topic: string;
 	readonly #path: string;
 
-	constructor(protected readonly connection: Connection, topic: string) {
-		this.#path = `/v1/topics/${encodeURIComponent(topic)}/keys`;
+	constructor(connection: Connection, topic: string) {
+		this.#connection = connection;
+		this.#topic = topic;
+		this.#path = `${topicPath(topic)}/keys`;
 	}
 
-	/** The path of a key, which may be any bytes. */
-	protected at(key: Bytes, action = '', more: Record<string, string> = {}): string {
-		const query = new URLSearchParams({ ...more });
-		query.set(...keyParameter(key));
-		return `${this.#path}${action}?${query.toString()}`;
+	/** Reads a key as JSON. Versions are always taken from bodies, because compressing proxies rewrite or remove ETags. */
+	async get(key: Bytes, { consistency, signal }: GetOptions, version?: string): Promise<Line> {
+		const path = withQuery(this.#path, { ...keyQuery(key), json: 'true', read: consistency, version });
+		return this.#connection.call({ path, signal }, (reply) => parseLine(reply.text));
 	}
 
-	protected list(query: Record<string, string>): string {
-		return `${this.#path}?${new URLSearchParams(query).toString()}`;
-	}
-}
-
-/** A cache: the newest value of each key, on the disks of a majority before a change is answered. */
-export class Cache extends Keys {
-	/** Gives the value of a key, undefined if it has none. */
-	async get(key: Bytes): Promise<Entry | undefined> {
-		let response: Response;
-		try {
-			response = await this.connection.send(this.at(key));
-		} catch (error) {
-			if (error instanceof QuireError && error.code === 'key_not_found') {
-				return undefined;
-			}
-			throw error;
-		}
-		const value = new Uint8Array(await response.arrayBuffer());
-		return { value, text: new TextDecoder().decode(value), version: versionOf(response) };
+	async write<T>(key: Bytes, write: KeyWrite, options: WriteOptions & Condition, parse: (reply: Reply) => T): Promise<T> {
+		const { method, action = '', query, body } = write;
+		const request: Request = {
+			method,
+			path: withQuery(this.#path + action, { ...keyQuery(key), ...query }),
+			headers: writeHeaders(options, options.messageId),
+			write: 'idempotent',
+			topic: this.#topic,
+			signal: options.signal,
+		};
+		return this.#connection.call(body === undefined ? request : { ...request, body }, parse);
 	}
 
-	/** Sets a value, and gives its version. A condition that does not hold is condition_failed. */
-	async put(key: Bytes, value: unknown, options: PutOptions = {}): Promise<string> {
-		const response = await this.connection.send(this.at(key, '', options.ttl === undefined ? {} : { ttl: options.ttl }), {
-			method: 'PUT', body: stored(value), headers: conditions(options), repeatable: true,
-		});
-		await response.body?.cancel();
-		return versionOf(response);
-	}
-
-	/** Deletes a key, whether or not it has a value. */
-	async delete(key: Bytes, options: Pick<PutOptions, 'ifVersion'> = {}): Promise<void> {
-		const response = await this.connection.send(this.at(key), { method: 'DELETE', headers: conditions(options), repeatable: true });
-		await response.body?.cancel();
-	}
-
-	/** Lists keys that begin with a prefix. */
-	async *scan(prefix = ''): AsyncGenerator<{ key: Bytes | null; text: string }> {
-		const response = await this.connection.send(this.list({ prefix }));
-		for await (const line of linesOf(response)) {
-			if (line.key !== undefined) {
-				const record = new QuireRecord(line);
-				yield { key: record.key, text: record.text };
-			}
+	async *scan<Item>(prefix: Bytes, { signal }: CallOptions, decode: (line: Line) => Item): AsyncGenerator<Item> {
+		for await (const line of listAll(this.#connection, this.#path, { prefix: requireBytes('a prefix', prefix) }, signal)) {
+			yield decode(line);
 		}
 	}
-}
 
-/** A counter: sums that are exact, whoever adds. */
-export class Counter extends Keys {
-	/** Adds to a key, and gives the sum. */
-	async add(key: Bytes, delta: number | bigint = 1): Promise<bigint> {
-		const response = await this.connection.send(this.at(key, '/add', { delta: delta.toString() }), {
-			method: 'POST', headers: { 'Idempotency-Key': crypto.randomUUID() }, repeatable: true,
-		});
-		return BigInt((await response.text()).trim());
+	watch<Item>(options: WatchOptions, decode: (line: Line) => Item): AsyncGenerator<Change<Item>> {
+		return watchKeys(this.#connection, this.#path, options, decode);
 	}
 }
 
-function versionOf(response: Response): string {
-	return (response.headers.get('ETag') ?? '').replaceAll('"', '');
-}
-
-function conditions(options: PutOptions): Record<string, string> {
-	const headers: Record<string, string> = { 'Idempotency-Key': crypto.randomUUID() };
-	if (options.ifVersion !== undefined) {
-		headers['If-Match'] = `"${options.ifVersion}"`;
-	}
-	if (options.ifAbsent === true) {
-		headers['If-None-Match'] = '*';
-	}
-	return headers;
+/** Returns the query parameters for expiry options. */
+export function expiryQuery({ ttl, keepTtl }: ExpiryOptions): Query {
+	return { ttl, 'keep-ttl': keepTtl ? 'true' : undefined };
 }

@@ -1,77 +1,43 @@
 import type { Connection } from './connection.js';
-import { QuireError } from './errors.js';
-import { type Line, linesOf, QuireRecord } from './records.js';
-import { longestWait } from './topic.js';
+import { type DeadLetter, decodeDeadLetter } from './deadletters.js';
+import { hasCode, QuireError } from './errors.js';
+import { Job } from './job.js';
+import { defaultLease, Lease, type Settle, type Verdicts } from './lease.js';
+import { listAll } from './listing.js';
+import { parseLines } from './ndjson.js';
+import { withQuery } from './paths.js';
+import { type JobHandler, processJobs, type ProcessOptions, warnJobFailed } from './process.js';
+import { type CallOptions, pollWait } from './request.js';
+import { encodeSettings, type TopicSettings } from './settings.js';
+import { milliseconds } from './time.js';
 
-/** How records are taken from a queue. */
+const firstAbandonDelay = 100;
+const maxAbandonDelay = 60_000;
+
+/** How jobs are claimed from a queue. */
 export interface QueueOptions {
-	/** How many are claimed at a time. Default: 10. */
+	/** @deprecated Has no effect: a loop claims one job at a time. Use `process` with `concurrency` for more throughput. */
 	max?: number;
-	/** For how long each is this program's alone, such as 5m. Default: 30s. */
+	/** How long a job stays claimed without an extension, which is how long a crash delays it. Default: `30s`. */
 	lease?: string;
+	/** Cancels claims. A `for await` loop then throws the signal's reason, and `process` returns. */
 	signal?: AbortSignal;
 }
 
-/** What is said of claimed records, by their receipts. */
-interface Verdicts {
-	ack?: string[];
-	nack?: string[];
-	reject?: string[];
-	extend?: string[];
-	delay?: string | undefined;
-	lease?: string | undefined;
-	reason?: string | undefined;
-}
-
-/** A record that this program has under a lease. */
-export class Job extends QuireRecord {
-	readonly receipt: string;
-	/** How often the record was handed out. */
-	readonly attempt: number;
-	readonly #queue: Queue;
-	#settled = false;
-
-	constructor(queue: Queue, line: Line) {
-		super(line);
-		this.#queue = queue;
-		this.receipt = line.receipt ?? '';
-		this.attempt = line.attempt ?? 1;
-	}
-
-	/** Says whether there was a verdict. */
-	get settled(): boolean {
-		return this.#settled;
-	}
-
-	/** The record is done. */
-	async ack(): Promise<void> {
-		await this.#settle({ ack: [this.receipt] });
-	}
-
-	/** Gives the record back, to be handed out again, after a delay such as 10s if there is one. */
-	async nack(options: { delay?: string; reason?: string } = {}): Promise<void> {
-		await this.#settle({ nack: [this.receipt], ...options });
-	}
-
-	/** Gives the record up: it becomes a dead letter. */
-	async reject(reason?: string): Promise<void> {
-		await this.#settle({ reject: [this.receipt], reason });
-	}
-
-	/** Has the lease go on for so long from now, such as 5m. */
-	async extend(lease: string): Promise<void> {
-		await this.#queue.settle({ extend: [this.receipt], lease });
-	}
-
-	async #settle(verdicts: Verdicts): Promise<void> {
-		this.#settled = true;
-		await this.#queue.settle(verdicts);
-	}
+/** The state of a queue. */
+export interface QueueInfo {
+	depth: number;
+	in_flight: number;
+	delayed: number;
+	dead: number;
+	missed: number;
+	oldest_seconds: number;
+	settings: Record<string, string>;
 }
 
 /**
- * A work queue: `for await (const job of queue)`. A job without a verdict is acknowledged when the next one is asked for,
- * and given back when the loop ends in the middle of it.
+ * A work queue. In `for await (const job of queue)`, an unsettled job is acknowledged when the loop asks for the next
+ * one, and returned to the queue if the loop ends first. Its lease is extended while the loop body runs.
  */
 export class Queue implements AsyncIterable<Job> {
 	readonly #connection: Connection;
@@ -84,53 +50,121 @@ export class Queue implements AsyncIterable<Job> {
 		this.#options = options;
 	}
 
-	/** Claims records, and waits for a first one for so many seconds. */
+	/** Claims up to `max` jobs, waiting up to `waitSeconds` for the first. The caller must extend and settle them. */
 	async claim(max = 1, waitSeconds = 0): Promise<Job[]> {
-		const query = new URLSearchParams({ max: `${max}`, wait: `${waitSeconds}s`, lease: this.#options.lease ?? '30s' });
-		const response = await this.#connection.send(`${this.#path}/claim?${query.toString()}`, {
-			method: 'POST', signal: this.#options.signal, wait: waitSeconds * 1000, repeatable: true,
-		});
-		const jobs: Job[] = [];
-		for await (const line of linesOf(response)) {
-			jobs.push(new Job(this, line));
-		}
-		return jobs;
+		return this.#claim(max, Math.round(waitSeconds * 1000), this.#options.signal, false);
 	}
 
-	/** Says what becomes of records. It throws stale_receipt if a lease had ended: somebody else may have the record now. */
-	async settle(verdicts: Verdicts): Promise<void> {
-		const response = await this.#connection.send(`${this.#path}/settle`, {
-			method: 'POST', body: JSON.stringify(verdicts), repeatable: true,
-		});
-		await response.body?.cancel();
+	/** Settles or extends jobs by receipt. If some leases have ended, it applies the rest and throws `stale_receipt`. */
+	async settle(verdicts: Verdicts, { signal }: CallOptions = {}): Promise<void> {
+		await this.#settle(verdicts, { signal });
 	}
 
+	/**
+	 * Runs a handler on each job until the signal aborts, and extends the leases while handlers run. A job whose handler
+	 * throws is retried after a delay that doubles from one second to one minute. The promise rejects only if jobs can no
+	 * longer be claimed, for example because the topic was deleted.
+	 */
+	async process(handler: JobHandler, options: ProcessOptions = {}): Promise<void> {
+		const signal = options.signal ?? this.#options.signal;
+		await processJobs((max, stopped) => this.#claim(max, pollWait, stopped, true), handler, signal ? { ...options, signal } : options);
+	}
+
+	// Every claim uses up one of a job's attempts, even if the job is never started. Prefetching would let one job that
+	// always throws or crashes the process turn the jobs behind it into dead letters.
 	async *[Symbol.asyncIterator](): AsyncGenerator<Job> {
-		let jobs: Job[] = [];
-		try {
-			for (;;) {
-				jobs = await this.claim(this.#options.max ?? 10, longestWait);
-				for (let job = jobs[0]; job; job = jobs[0]) {
+		for (;;) {
+			for (const job of await this.#claim(1, pollWait, this.#options.signal, true)) {
+				let finished = false;
+				try {
 					yield job;
-					jobs.shift();
-					if (!job.settled) {
-						await job.ack().catch(late);
-					}
+					finished = true;
+				} finally {
+					await settleAfterLoopBody(job, finished);
 				}
 			}
-		} finally {
-			const open = jobs.filter((job) => !job.settled).map((job) => job.receipt);
-			if (open.length > 0) {
-				await this.settle({ nack: open }).catch(() => undefined); // their leases end all the same
-			}
 		}
+	}
+
+	/** Returns the queue's counts and settings. */
+	async describe({ signal }: CallOptions = {}): Promise<QueueInfo> {
+		return this.#connection.call({ path: this.#path, signal }, (reply) => JSON.parse(reply.text) as QueueInfo);
+	}
+
+	/** Changes the settings `max_attempts`, `backoff` or `order`. */
+	async configure(settings: TopicSettings, { signal }: CallOptions = {}): Promise<void> {
+		const body = JSON.stringify({ settings: encodeSettings(settings) });
+		await this.#connection.send({ method: 'PATCH', path: this.#path, body, write: 'idempotent', signal });
+	}
+
+	/** Deletes the queue and its dead letters. The topic keeps its records. */
+	async delete({ signal }: CallOptions = {}): Promise<void> {
+		await this.#connection.send({ method: 'DELETE', path: this.#path, write: 'once', signal });
+	}
+
+	/** Lists all dead letters. */
+	async *deadLetters({ signal }: CallOptions = {}): AsyncGenerator<DeadLetter> {
+		for await (const line of listAll(this.#connection, `${this.#path}/dead`, {}, signal)) {
+			yield decodeDeadLetter(line);
+		}
+	}
+
+	/** Delivers dead letters again. */
+	async redrive(ids: string[], { signal }: CallOptions = {}): Promise<void> {
+		await this.#settleDeadLetters('redrive', ids, signal);
+	}
+
+	/** Deletes dead letters. */
+	async discard(ids: string[], { signal }: CallOptions = {}): Promise<void> {
+		await this.#settleDeadLetters('discard', ids, signal);
+	}
+
+	/** The broker recognizes a repeated verdict, so the request can be retried. */
+	readonly #settle: Settle = async (verdicts, limits) => {
+		await this.#connection.send({ method: 'POST', path: `${this.#path}/settle`, body: JSON.stringify(verdicts), write: 'idempotent', ...limits });
+	};
+
+	async #settleDeadLetters(action: string, ids: string[], signal: AbortSignal | undefined): Promise<void> {
+		if (ids.length > 0) {
+			await this.#connection.send({ method: 'POST', path: `${this.#path}/dead/${action}`, body: JSON.stringify({ ids }), write: 'once', signal });
+		}
+	}
+
+	/** Claims jobs. For a loop, it also survives outages and starts extending the leases. */
+	async #claim(max: number, wait: number, signal: AbortSignal | undefined, forLoop: boolean): Promise<Job[]> {
+		const duration = milliseconds('lease', this.#options.lease ?? '0') || defaultLease;
+		const path = withQuery(`${this.#path}/claim`, { max, wait: `${wait}ms`, lease: `${duration}ms` });
+		const lines = await this.#connection.call({ method: 'POST', path, signal, wait, longRunning: forLoop }, parseLines);
+		return lines.map((line) => {
+			const lease = new Lease(this.#settle, line.receipt ?? '', duration);
+			if (forLoop) {
+				lease.startExtending();
+			}
+			return new Job(this, line, lease);
+		});
 	}
 }
 
-/** A lease that has ended is no reason to stop: the record comes again, to whoever claims it. */
-function late(error: unknown): void {
-	if (!(error instanceof QuireError && error.code === 'stale_receipt')) {
-		throw error;
+/**
+ * Returns the delay for a job during which the loop ended. The first time, another worker gets it at once. If it keeps
+ * ending the loop, the delay grows until a restarted worker reaches the jobs behind it first.
+ */
+function abandonDelay(attempt: number): number {
+	return attempt === 1 ? 0 : Math.min(firstAbandonDelay * 2 ** (attempt - 2), maxAbandonDelay);
+}
+
+/** A lost lease or an outage does not end the loop, because the queue delivers the job again in both cases. */
+async function settleAfterLoopBody(job: Job, finished: boolean): Promise<void> {
+	if (job.settled) {
+		return;
 	}
-	console.warn(`quire: a record took longer than its lease, and comes again: ${error.message}`);
+	try {
+		await (finished ? job.ack() : job.nack({ delay: `${abandonDelay(job.attempt)}ms` }));
+	} catch (error) {
+		const transient = (error instanceof QuireError && error.again) || hasCode(error, 'stale_receipt');
+		if (finished && !transient) {
+			throw error;
+		}
+		warnJobFailed(error, job);
+	}
 }

@@ -1,69 +1,78 @@
-import { Connection, type Token } from './connection.js';
-import { Cache, Counter } from './keys.js';
-import { linesOf } from './records.js';
+import { Cache } from './cache.js';
+import { Connection } from './connection.js';
+import { Counter } from './counter.js';
+import { listAll } from './listing.js';
+import { type Options, resolveOptions } from './options.js';
+import { topicPath, withQuery } from './paths.js';
+import type { CallOptions } from './request.js';
+import { encodeSettings, type TopicSettings } from './settings.js';
 import { Topic } from './topic.js';
 
-/** How a client behaves. */
-export interface Options {
-	/** For how long a request is tried again while no broker can answer it, in milliseconds. Default: 60,000. */
-	patience?: number;
-	/** Who the client is, NAME.TOKEN as `quire access create` prints it, or a token of an identity provider. A function is asked for each request. */
-	token?: Token;
-}
-
-/** Settings of a topic by their names, such as retention_age. */
-export type TopicSettings = Record<string, string | number | boolean>;
-
-/** What a topic is. */
+/** A topic's name and type. */
 export interface TopicInfo {
 	name: string;
 	type: string;
 }
 
-/** A client of a cluster. It holds no connection that would have to be closed. */
+/** A topic's settings and size. */
+export interface TopicDescription extends TopicInfo {
+	settings: Record<string, string>;
+	records: number;
+	bytes: number;
+}
+
+/** A client of one cluster. Share it across a program. It does not need to be closed. */
 export class Quire {
 	readonly #connection: Connection;
 
-	/** Addresses are those of the HTTP ports of some brokers, such as http://127.0.0.1:4680. */
+	/**
+	 * `addresses` are the HTTP addresses of one or more brokers, as a list or separated by commas, or a credential URL
+	 * from `quire access create`. An address without a scheme uses HTTPS if there is a token, and HTTP otherwise.
+	 */
 	constructor(addresses: string | string[] = 'http://127.0.0.1:4680', options: Options = {}) {
-		this.#connection = new Connection(typeof addresses === 'string' ? addresses.split(',') : addresses, options.patience ?? 60_000, options.token);
+		this.#connection = new Connection(resolveOptions(addresses, options));
 	}
 
-	/** A log. It has to be there, see create. */
+	/** Returns a handle for an existing log. */
 	topic(name: string): Topic {
 		return new Topic(this.#connection, name);
 	}
 
-	/** A topic of type cache. */
+	/** Returns a handle for an existing cache. It can also read the keys of a log with `key_index`. */
 	cache(name: string): Cache {
 		return new Cache(this.#connection, name);
 	}
 
-	/** A topic of type counter. */
+	/** Returns a handle for an existing counter. */
 	counter(name: string): Counter {
 		return new Counter(this.#connection, name);
 	}
 
-	/** Creates a topic, and says whether it was not there yet. */
-	async create(name: string, type: 'log' | 'cache' | 'counter' = 'log', settings: TopicSettings = {}): Promise<boolean> {
-		const response = await this.#connection.send(`/v1/topics/${encodeURIComponent(name)}`, {
-			method: 'PUT', body: JSON.stringify({ type, settings }), repeatable: true,
-		});
-		await response.body?.cancel();
-		return response.status === 201;
+	/** Creates a topic. Returns false if it already exists with this type and these settings, even from a retry of this call. */
+	async create(name: string, type: 'log' | 'cache' | 'counter' = 'log', settings: TopicSettings = {}, { signal }: CallOptions = {}): Promise<boolean> {
+		const body = JSON.stringify({ type, settings: encodeSettings(settings) });
+		const reply = await this.#connection.send({ method: 'PUT', path: topicPath(name), body, write: 'idempotent', signal });
+		return reply.status === 201;
+	}
+
+	/** Returns a topic's settings and size. */
+	async describe(name: string, { signal }: CallOptions = {}): Promise<TopicDescription> {
+		return this.#connection.call({ path: topicPath(name), signal }, (reply) => JSON.parse(reply.text) as TopicDescription);
+	}
+
+	/** Changes some of a topic's settings. */
+	async configure(name: string, settings: TopicSettings, { signal }: CallOptions = {}): Promise<void> {
+		const body = JSON.stringify({ settings: encodeSettings(settings) });
+		await this.#connection.send({ method: 'PATCH', path: topicPath(name), body, write: 'idempotent', signal });
 	}
 
 	/** Lists the topics. */
-	async *topics(): AsyncGenerator<TopicInfo> {
-		for await (const line of linesOf(await this.#connection.send('/v1/topics'))) {
-			yield line as unknown as TopicInfo;
-		}
+	topics({ signal }: CallOptions = {}): AsyncGenerator<TopicInfo> {
+		return listAll(this.#connection, '/v1/topics', {}, signal) as AsyncGenerator<TopicInfo>;
 	}
 
 	/** Deletes a topic and all its records. */
-	async delete(name: string): Promise<void> {
-		const topic = encodeURIComponent(name);
-		const response = await this.#connection.send(`/v1/topics/${topic}?confirm=${topic}`, { method: 'DELETE' });
-		await response.body?.cancel();
+	async delete(name: string, { signal }: CallOptions = {}): Promise<void> {
+		await this.#connection.send({ method: 'DELETE', path: withQuery(topicPath(name), { confirm: name }), write: 'once', signal });
 	}
 }

@@ -1,44 +1,25 @@
-/** Bytes are text where they are UTF-8, and an array otherwise. */
-export type Bytes = string | Uint8Array;
+import { type Bytes, fromWire, toText } from './bytes.js';
+import { type Line, optionalDate } from './ndjson.js';
+import { messageIdHeader } from './write.js';
 
-/** A record to be appended. Other values than text and bytes are written as JSON. */
-export interface NewRecord {
-	key?: Bytes;
-	value: unknown;
-	headers?: Record<string, string>;
-	time?: Date;
-}
-
-/** Records that a reader does not get, and why. */
+/** A span of records that a reader missed, for example because retention deleted them. */
 export interface Gap {
 	reason: string;
-	/** How many, if that is known. */
+	/** The number of missed records, or null if it is not known. */
 	records: number | null;
 }
 
-type WireBytes = string | { base64: string } | null;
-
-/** A line of JSON as the broker writes it. */
-export interface Line {
-	type: string;
-	key?: WireBytes;
-	value?: WireBytes;
-	headers?: Record<string, WireBytes | WireBytes[]>;
-	time?: string;
-	append_time?: string;
-	version?: string;
-	record_id?: string;
-	id?: string;
-	deleted?: boolean;
-	receipt?: string;
-	attempt?: number;
-	cursor?: string;
-	at_end?: boolean;
-	reason?: string;
-	records?: number | null;
+/** Passes a gap to the caller's handler, or logs a warning if there is none. */
+export function reportGap(line: Line, onGap: ((gap: Gap) => void) | undefined): void {
+	const gap = { reason: line.reason ?? '', records: line.records ?? null };
+	if (onGap) {
+		onGap(gap);
+	} else {
+		console.warn(`quire: ${gap.records ?? 'some'} records are missing: ${gap.reason}`);
+	}
 }
 
-/** A record of a topic. */
+/** A record that was read from a topic. */
 export class QuireRecord {
 	readonly #line: Line;
 
@@ -46,106 +27,70 @@ export class QuireRecord {
 		this.#line = line;
 	}
 
-	/** The key, null for none. */
+	/** The key, or null if the record has none. */
 	get key(): Bytes | null {
-		return bytesOf(this.#line.key ?? null);
+		const key = this.#line.key ?? null;
+		return key === null ? null : fromWire(key);
 	}
 
+	/** The value: a string if it is valid UTF-8, and an array otherwise. */
 	get value(): Bytes {
-		return bytesOf(this.#line.value ?? '') ?? '';
+		return fromWire(this.#line.value ?? '');
 	}
 
-	/** The value as text. */
+	/** The value decoded as UTF-8. */
 	get text(): string {
-		const value = this.value;
-		return typeof value === 'string' ? value : new TextDecoder().decode(value);
+		return toText(this.value);
 	}
 
-	/** Parses the value as JSON. Nothing checks that it is a T. */
+	/** Parses the value as JSON. The type is not checked. */
 	// eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters
 	json<T>(): T {
 		return JSON.parse(this.text) as T;
 	}
 
-	/** The headers; of a name that repeats the last one. */
+	/**
+	 * The headers. If a name repeats, the last value wins.
+	 *
+	 * `quire-message-id` can be read by name but is not enumerable. Copying these headers to new records therefore does
+	 * not copy the message ID, which would make the broker drop those records as duplicates.
+	 */
 	get headers(): Record<string, Bytes> {
-		const out: Record<string, Bytes> = {};
-		for (const [name, value] of Object.entries(this.#line.headers ?? {})) {
-			out[name] = bytesOf(Array.isArray(value) ? (value.at(-1) ?? null) : value) ?? '';
+		const headers: Record<string, Bytes> = {};
+		for (const [name, values] of Object.entries(this.#line.headers ?? {})) {
+			const value = fromWire([values].flat().at(-1) ?? '');
+			Object.defineProperty(headers, name, { value, enumerable: name !== messageIdHeader, writable: true, configurable: true });
 		}
-		return out;
+		return headers;
 	}
 
-	/** When its producer says that it happened. */
+	/** The event time that the producer set. */
 	get time(): Date {
 		return new Date(this.#line.time ?? 0);
 	}
 
-	/** When the broker has appended it. */
+	/** The time at which the broker appended the record. */
 	get appendTime(): Date {
 		return new Date(this.#line.append_time ?? 0);
 	}
 
-	/** Names the record for good: one that comes again has the same. Only readers of groups and queues have it. */
+	/** An ID that stays the same when the record is delivered again. It is empty outside groups and queues. */
 	get id(): string {
 		return this.#line.record_id ?? this.#line.id ?? '';
 	}
-}
 
-function bytesOf(wire: WireBytes): Bytes | null {
-	if (wire === null || typeof wire === 'string') {
-		return wire;
+	/** The key's version after this record, for `ifVersion`. It is set only when reading a single key. */
+	get version(): string | undefined {
+		return this.#line.version;
 	}
-	return Uint8Array.from(atob(wire.base64), (c) => c.charCodeAt(0));
-}
 
-function wireOf(bytes: Bytes): WireBytes {
-	if (typeof bytes === 'string') {
-		return bytes;
+	/** Whether the record deletes its key from a cache. */
+	get deleted(): boolean {
+		return this.#line.deleted ?? false;
 	}
-	let text = '';
-	for (const b of bytes) {
-		text += String.fromCharCode(b);
-	}
-	return { base64: btoa(text) };
-}
 
-/** A value as it is stored: text and bytes as they are, all else as JSON. */
-export function stored(value: unknown): Bytes {
-	if (typeof value === 'string' || value instanceof Uint8Array) {
-		return value;
-	}
-	const text = JSON.stringify(value) as string | undefined;
-	if (text === undefined) {
-		throw new TypeError(`a value of type ${typeof value} cannot be written`);
-	}
-	return text;
-}
-
-/** The line of a record that is appended. */
-export function lineOf(record: NewRecord): string {
-	return JSON.stringify({
-		key: record.key === undefined ? undefined : wireOf(record.key),
-		value: wireOf(stored(record.value)),
-		headers: record.headers,
-		time: record.time?.toISOString(),
-	});
-}
-
-/** Reads the lines of an answer as they come. */
-export async function* linesOf(response: Response): AsyncGenerator<Line> {
-	const decoder = new TextDecoder();
-	let rest = '';
-	for await (const chunk of response.body ?? []) {
-		const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n');
-		rest = lines.pop() ?? '';
-		for (const line of lines) {
-			if (line !== '') {
-				yield JSON.parse(line) as Line;
-			}
-		}
-	}
-	if (rest !== '') {
-		yield JSON.parse(rest) as Line;
+	/** The time at which the value expires from a cache. */
+	get expires(): Date | undefined {
+		return optionalDate(this.#line.expires);
 	}
 }

@@ -1,98 +1,77 @@
 import type { Connection } from './connection.js';
+import { invalidArgument } from './errors.js';
+import { type EventSourceOptions, eventSourceUrl } from './eventsource.js';
 import { Group, type GroupOptions } from './group.js';
+import { parseLine, parseRecordPage, required } from './ndjson.js';
+import { encodeLine, encodeSingle, type NewRecord } from './newrecord.js';
+import { pathSegment, topicPath, withQuery } from './paths.js';
 import { Producer } from './producer.js';
 import { Queue, type QueueOptions } from './queue.js';
-import { type Bytes, type Gap, linesOf, type NewRecord, QuireRecord } from './records.js';
+import { type Reading, type ReadOptions, TopicReading } from './reading.js';
+import type { CallOptions } from './request.js';
+import { upload } from './upload.js';
+import { type Condition, writeHeaders } from './write.js';
 
-/** From where and what is read. */
-export interface ReadOptions {
-	/** start, end, a cursor, a time, or how long ago, such as 90m. Default: start. */
-	from?: string | Date;
-	/** Only records with this key. */
-	key?: Bytes;
-	/** End where the topic ends now, instead of waiting for more. */
-	untilEnd?: boolean;
-	signal?: AbortSignal;
-	/** Hears of records that retention took before they were read. Default: a warning on the console. */
-	onGap?: (gap: Gap) => void;
-}
-
-/** A reading of a topic. It reconnects by itself. */
-export interface Reading extends AsyncIterable<QuireRecord> {
-	/** Behind the last answer of which all records were taken: a later reading goes on from there. */
-	readonly cursor: string;
-}
-
-/** The longest that a request waits for records, in seconds. */
-export const longestWait = 30;
-
-/** A log: append to it, read it, share it. */
+/** A log, which can be appended to and read as a stream, by a consumer group or as a work queue. */
 export class Topic {
 	readonly #connection: Connection;
 	readonly #path: string;
 
 	constructor(connection: Connection, readonly name: string) {
 		this.#connection = connection;
-		this.#path = `/v1/topics/${encodeURIComponent(name)}`;
+		this.#path = topicPath(name);
 	}
 
-	/** Appends many records in their order; see Producer. */
+	/** Returns a producer, which appends many records in order and in batches. */
 	producer(): Producer {
-		return new Producer(this.#connection, `${this.#path}/records`);
+		return new Producer(this.#connection, this.name);
 	}
 
-	/** Appends one record. It is on the disks of a majority when the promise is kept. */
-	async append(record: NewRecord): Promise<void> {
-		await this.producer().append(record);
+	/** Appends one record. The promise resolves when a majority of replicas has it on disk. */
+	async append(record: NewRecord, options: CallOptions = {}): Promise<void> {
+		await upload(this.#connection, this.name, [encodeLine(record)], options.signal);
 	}
 
-	/** Reads records, those of each key in their order: `for await (const r of topic.read())`. */
+	/** Appends one record if its key meets a condition, and returns the key's new version. The topic needs `key_index`. */
+	async appendIf(record: NewRecord, options: Condition & CallOptions): Promise<string> {
+		if (options.ifVersion === undefined && options.ifAbsent !== true) {
+			throw invalidArgument('appendIf needs ifVersion or ifAbsent', 'use append for a record without a condition');
+		}
+		const { query, body, messageId } = encodeSingle(record);
+		const path = withQuery(`${this.#path}/records`, query);
+		const headers = { ...writeHeaders(options, messageId), 'Content-Type': 'application/octet-stream' };
+		return this.#connection.call(
+			{ method: 'POST', path, headers, body, write: 'idempotent', topic: this.name, signal: options.signal },
+			(reply) => required(parseLine(reply.text).version),
+		);
+	}
+
+	/** Reads records, in order for each key: `for await (const record of topic.read())`. */
 	read(options: ReadOptions = {}): Reading {
-		const { from = 'start', key, untilEnd = false, signal, onGap = warn } = options;
-		const connection = this.#connection;
-		const path = `${this.#path}/records`;
-		const reading = {
-			cursor: from instanceof Date ? from.toISOString() : from,
-			async *[Symbol.asyncIterator](): AsyncGenerator<QuireRecord> {
-				for (let atEnd = false; !atEnd || !untilEnd; ) {
-					const query = new URLSearchParams({ from: reading.cursor, wait: untilEnd ? '0' : `${longestWait}s` });
-					if (key !== undefined) {
-						query.set(...keyParameter(key));
-					}
-					const response = await connection.send(`${path}?${query.toString()}`, { signal, wait: longestWait * 1000 });
-					for await (const line of linesOf(response)) {
-						if (line.type === 'record') {
-							yield new QuireRecord(line);
-						} else if (line.type === 'gap') {
-							onGap({ reason: line.reason ?? '', records: line.records ?? null });
-						} else if (line.type === 'cursor') {
-							reading.cursor = line.cursor ?? reading.cursor;
-							atEnd = line.at_end ?? false;
-						}
-					}
-				}
-			},
-		};
-		return reading;
+		return new TopicReading(this.#connection, `${this.#path}/records`, options);
 	}
 
-	/** Reads as a member of a group, whose members share the topic. */
+	/** Returns a cursor at the current end of the topic. A read from it receives every record appended afterwards. */
+	async endCursor({ signal }: CallOptions = {}): Promise<string> {
+		const path = withQuery(`${this.#path}/records`, { from: 'end', max: 1 });
+		return (await this.#connection.call({ path, signal }, parseRecordPage)).cursor;
+	}
+
+	/**
+	 * Returns a URL for `new EventSource(url)`, which cannot send a token in a header. The URL contains a short-lived
+	 * token that can only read this topic, so a server can pass it to a page that has no credentials.
+	 */
+	async eventSourceUrl(options: EventSourceOptions = {}): Promise<string> {
+		return eventSourceUrl(this.#connection, this.name, options);
+	}
+
+	/** Returns a consumer group, whose members share the topic's keys. */
 	group(name: string, options: GroupOptions = {}): Group {
-		return new Group(this.#connection, `${this.#path}/groups/${encodeURIComponent(name)}`, options);
+		return new Group(this.#connection, `${this.#path}/groups/${pathSegment(name)}`, options);
 	}
 
-	/** Reads as a work queue, which hands out each record under a lease. */
+	/** Returns a work queue, which delivers each record to one worker at a time, under a lease. */
 	queue(name: string, options: QueueOptions = {}): Queue {
-		return new Queue(this.#connection, `${this.#path}/queues/${encodeURIComponent(name)}`, options);
+		return new Queue(this.#connection, `${this.#path}/queues/${pathSegment(name)}`, options);
 	}
-}
-
-/** How a query names a key. */
-export function keyParameter(key: Bytes): [name: string, value: string] {
-	return typeof key === 'string' ? ['key', key] : ['key64', btoa(String.fromCharCode(...key))];
-}
-
-/** Tells of a gap if nobody else wants to know. */
-export function warn(gap: Gap): void {
-	console.warn(`quire: ${gap.records ?? 'some'} records are missing: ${gap.reason}`);
 }

@@ -5,25 +5,25 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 
 import { Quire, QuireError } from '../dist/index.js';
-import { Broker } from './broker.js';
+import { brokenAddress, collect, startBroker } from './support.js';
 
 const some = (n) => Array.from({ length: n }, (_, i) => ({ key: `k${i % 7}`, value: `v${i}` }));
 
-test('a quota says when to try again', async () => {
+test('a quota error has the retry delay', async () => {
 	const refusal = new Response('{"code":"quota","again":true}', { status: 429, headers: { 'Retry-After': '3' } });
 	assert.equal((await QuireError.of(refusal)).retryAfter, 3000);
 });
 
-test('a client logs in where brokers ask for that', async (t) => {
-	const broker = await Broker.start(t, '--secure');
+test('a client logs in to a secure broker', async (t) => {
+	const broker = await startBroker(t, '--secure');
 	const url = `@${join(broker.dir, 'data', 'admin-url')}`;
 	const ca = join(broker.dir, 'ca.pem');
 	await writeFile(ca, execFileSync(process.env.QUIRE, ['--addr', url, 'access', 'ca']));
 	const text = execFileSync(process.env.QUIRE, ['--addr', url, 'access', 'create', 'shop', '--allow', 'manage,read,write:orders'], { encoding: 'utf8' });
-	// Node reads further authorities when it starts.
+	// Node reads extra certificate authorities only at startup.
 	const program = `
 		import { Quire } from ${JSON.stringify(new URL('../dist/index.js', import.meta.url).href)};
-		const address = ${JSON.stringify(broker.address.replace('http:', 'https:'))};
+		const address = ${JSON.stringify(broker.address)};
 		const quire = new Quire(address, { token: async () => process.env.TOKEN });
 		await quire.create('orders');
 		await quire.topic('orders').append({ value: 'a book' });
@@ -33,11 +33,11 @@ test('a client logs in where brokers ask for that', async (t) => {
 		}
 		console.log(codes.join(' '));`;
 	const env = { ...process.env, NODE_EXTRA_CA_CERTS: ca, TOKEN: text.slice('quire://'.length, text.indexOf('@')) };
-	const said = execFileSync(process.execPath, ['--input-type=module', '--eval', program], { env, encoding: 'utf8' });
-	assert.equal(said, 'not_permitted login_needed login_needed\n');
+	const output = execFileSync(process.execPath, ['--input-type=module', '--eval', program], { env, encoding: 'utf8' });
+	assert.equal(output, 'not_permitted login_needed login_needed\n');
 });
 
-/** take gives the first n of something that has no end. */
+/** Returns the first n items of an endless iterable. */
 async function take(n, from, of = (r) => r.text) {
 	const list = [];
 	for await (const r of from) {
@@ -46,8 +46,8 @@ async function take(n, from, of = (r) => r.text) {
 	return list;
 }
 
-test('records are appended once and read in their order, through a kill of the broker', async (t) => {
-	const broker = await Broker.start(t);
+test('records are stored once and in order across a broker crash', async (t) => {
+	const broker = await startBroker(t);
 	const quire = new Quire(broker.address);
 	assert.equal(await quire.create('orders'), true);
 	assert.equal(await quire.create('orders'), false);
@@ -58,8 +58,8 @@ test('records are appended once and read in their order, through a kill of the b
 	const appended = written.slice(0, 1000).map((r) => producer.append(r));
 	await Promise.all(appended);
 	const rest = written.slice(1000).map((r) => producer.append(r));
-	await broker.end();
-	await broker.begin();
+	await broker.kill();
+	await broker.start();
 	await Promise.all(rest);
 	await producer.close();
 	const read = await reading;
@@ -70,16 +70,15 @@ test('records are appended once and read in their order, through a kill of the b
 	await assert.rejects(producer.append({ value: 'late' }), { code: 'canceled' });
 });
 
-test('a reading ends where the topic ends, goes on from its cursor, and tells keys apart', async (t) => {
-	const broker = await Broker.start(t);
+test('a read stops at the end, resumes from its cursor and filters by key', async (t) => {
+	const broker = await startBroker(t);
 	const quire = new Quire(broker.address);
 	await quire.create('t');
 	const topic = quire.topic('t');
 	await topic.append({ key: 'a', value: { id: 7 }, headers: { from: 'test' } });
 	await topic.append({ key: new Uint8Array([0xff]), value: new Uint8Array([1, 0xfe]) });
 	const reading = topic.read({ untilEnd: true });
-	const records = [];
-	for await (const r of reading) records.push(r);
+	const records = await collect(reading);
 	assert.deepEqual(records[0].json(), { id: 7 });
 	assert.equal(records[0].headers.from, 'test');
 	assert.ok(Date.now() - records[0].appendTime < 60_000);
@@ -93,23 +92,23 @@ test('a reading ends where the topic ends, goes on from its cursor, and tells ke
 	await assert.rejects(take(9, topic.read({ signal: stop.signal })), /enough/);
 });
 
-test('members of a group share a topic, and what one left comes to another', async (t) => {
-	const broker = await Broker.start(t);
+test('a group redelivers uncommitted records across a broker crash', async (t) => {
+	const broker = await startBroker(t);
 	const quire = new Quire(broker.address);
 	await quire.create('t');
 	const topic = quire.topic('t');
 	const producer = topic.producer();
 	await Promise.all(some(50).map((r) => producer.append(r)));
 	const first = await take(20, topic.group('g', { max: 10 }));
-	await broker.end();
+	await broker.kill();
 	const second = take(40, topic.group('g', { max: 10 }));
-	await broker.begin();
+	await broker.start();
 	const all = new Set([...first, ...(await second)]);
 	assert.equal(all.size, 50);
 });
 
-test('a queue hands out each record until it is done', async (t) => {
-	const broker = await Broker.start(t);
+test('a queue delivers a job until it is settled', async (t) => {
+	const broker = await startBroker(t);
 	const quire = new Quire(broker.address);
 	await quire.create('t');
 	const topic = quire.topic('t');
@@ -119,7 +118,7 @@ test('a queue hands out each record until it is done', async (t) => {
 		seen.push(`${job.text}${job.attempt}`);
 		if (job.text === 'a' && job.attempt === 1) await job.nack({ reason: 'again' });
 		if (job.text === 'b') await job.reject('bad');
-		if (seen.length === 4) break; // the last one is given back
+		if (seen.length === 4) break; // The last job returns to the queue.
 	}
 	assert.deepEqual(seen.slice(0, 3), ['a1', 'b1', 'c1']);
 	const [last] = await topic.queue('q').claim(1, 10);
@@ -128,9 +127,9 @@ test('a queue hands out each record until it is done', async (t) => {
 	await assert.rejects(topic.queue('q').settle({ ack: ['rubbish'] }), QuireError);
 });
 
-test('caches and counters keep what they answered', async (t) => {
-	const broker = await Broker.start(t);
-	const quire = new Quire([broker.address, 'http://127.0.0.1:1']);
+test('caches and counters keep acknowledged writes across a broker crash', async (t) => {
+	const broker = await startBroker(t);
+	const quire = new Quire([broker.address, await brokenAddress(t)]);
 	await quire.create('sessions', 'cache');
 	await quire.create('visits', 'counter');
 	const cache = quire.cache('sessions');
@@ -140,8 +139,8 @@ test('caches and counters keep what they answered', async (t) => {
 	assert.notEqual(next, version);
 	const counter = quire.counter('visits');
 	assert.equal(await counter.add('home', 2), 2n);
-	await broker.end();
-	await broker.begin();
+	await broker.kill();
+	await broker.start();
 	assert.equal((await cache.get('../ada')).text, 'online');
 	assert.equal(await counter.add('home', 2n ** 60n), 2n ** 60n + 2n);
 	assert.deepEqual(await take(1, cache.scan('..'), (e) => e.key), ['../ada']);
@@ -149,11 +148,11 @@ test('caches and counters keep what they answered', async (t) => {
 	assert.equal(await cache.get('../ada'), undefined);
 });
 
-test('errors say what to do', async (t) => {
-	const broker = await Broker.start(t);
+test('errors have a code and a hint', async (t) => {
+	const broker = await startBroker(t);
 	const quire = new Quire(broker.address, { patience: 300 });
 	await assert.rejects(quire.topic('none').append({ value: 'x' }), (e) => e.code === 'topic_not_found' && /create it/.test(e.hint));
 	assert.throws(() => quire.topic('t').producer().append({ value: undefined }), TypeError);
-	await broker.end();
+	await broker.kill();
 	await assert.rejects(quire.create('t'), { code: 'unavailable' });
 });

@@ -1,16 +1,15 @@
-// Runs the example of the package as it was installed in a directory: node installed.js DIRECTORY
+// Runs the example from an installed copy of the package: node installed.js DIRECTORY
 import { spawn } from 'node:child_process';
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 
-import { Broker } from './broker.js';
+import { Broker } from '../../scenarios/broker.js';
 
 const directory = resolve(process.argv[2]);
 const require = createRequire(join(directory, 'index.js'));
 const { Quire } = await import(pathToFileURL(require.resolve('@quirelog/client')).href);
-const ends = [];
-const broker = await Broker.start({ after: (end) => ends.push(end) });
+const broker = await Broker.create();
 const quire = new Quire(broker.address);
 await quire.create('orders');
 await quire.topic('orders').append({ key: 'ann', value: '1 book' });
@@ -21,7 +20,7 @@ const consumer = spawn(process.execPath, [example, 'orders', '--group', 'workers
 const line = await new Promise((found) => consumer.stdout.once('data', (chunk) => found(String(chunk).trim())));
 consumer.kill('SIGINT');
 const status = await new Promise((ended) => consumer.once('exit', ended));
-for (const end of ends) await end();
+await broker.remove();
 if (line !== 'ann 1 book' || status !== 0) {
 	throw new Error(`the example printed ${line} and ended with ${status}`);
 }

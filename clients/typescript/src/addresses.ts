@@ -1,0 +1,73 @@
+import { invalidArgument } from './errors.js';
+
+const credentialScheme = /^quire:\/\//i;
+
+/** The brokers to connect to, and the token of a credential URL. */
+export interface Addresses {
+	/** Base URLs without a trailing slash. */
+	urls: string[];
+	token: string | undefined;
+}
+
+/**
+ * Parses broker addresses. An address without a scheme uses HTTPS if the client has a token, so that a token is sent
+ * unencrypted only to an address that starts with `http://`. Errors never quote an address, which may hold a secret.
+ */
+export function parseAddresses(addresses: string | string[], hasToken: boolean, httpPort: number): Addresses {
+	const entries = [addresses].flat().map((entry) => entry.trim());
+	const tokens = new Set(entries.map(tokenOfCredentialURL).filter((token) => token !== undefined));
+	if (tokens.size > 1) {
+		throw invalidArgument('the credential URLs have different tokens', 'create one client for each identity');
+	}
+	const [token] = tokens;
+	const scheme = hasToken || token !== undefined ? 'https' : 'http';
+	const urls = entries.flatMap((entry) =>
+		credentialScheme.test(entry) ? credentialHosts(entry, httpPort) : splitList(entry).map((address) => baseURL(address, scheme)),
+	);
+	if (urls.length === 0) {
+		throw invalidArgument('no broker address was given', 'pass one such as http://127.0.0.1:4680');
+	}
+	return { urls: [...new Set(urls)], token };
+}
+
+/** Returns the NAME.TOKEN of `quire://NAME.TOKEN@HOST:PORT,…?pin=PIN`, or undefined for any other text. */
+export function tokenOfCredentialURL(text: string): string | undefined {
+	const login = credentialScheme.test(text) ? splitCredentialURL(text).login : undefined;
+	try {
+		return login === undefined ? undefined : decodeURIComponent(login);
+	} catch {
+		throw invalidArgument('the name in the credential URL has an invalid escape', 'use the URL exactly as `quire access create` printed it');
+	}
+}
+
+function splitCredentialURL(url: string): { login: string | undefined; hosts: string } {
+	const authority = url.replace(credentialScheme, '').replace(/\/?(\?.*)?$/s, '');
+	const at = authority.lastIndexOf('@');
+	return { login: at < 0 ? undefined : authority.slice(0, at), hosts: authority.slice(at + 1) };
+}
+
+/** The ports of a credential URL belong to the native protocol, so they are replaced by the HTTP port. */
+function credentialHosts(url: string, httpPort: number): string[] {
+	return splitList(splitCredentialURL(url).hosts).map((host) => baseURL(`${host.replace(/:\d+$/, '')}:${httpPort}`, 'https'));
+}
+
+function splitList(list: string): string[] {
+	return list.split(',').map((item) => item.trim()).filter((item) => item !== '');
+}
+
+function baseURL(address: string, defaultScheme: string): string {
+	const hint = 'use the form https://HOST:PORT, and pass a token with the option `token`';
+	let url: URL;
+	try {
+		url = new URL(address.includes('://') ? address : `${defaultScheme}://${address}`);
+	} catch {
+		throw invalidArgument('a broker address is not a valid URL', hint);
+	}
+	if (url.protocol !== 'http:' && url.protocol !== 'https:') {
+		throw invalidArgument('a broker address must start with http://, https:// or quire://', hint);
+	}
+	if (url.username + url.password + url.search + url.hash !== '') {
+		throw invalidArgument('a broker address must not have a user, a password, a query or a fragment', hint);
+	}
+	return url.origin + url.pathname.replace(/\/+$/, '');
+}

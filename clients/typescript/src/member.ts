@@ -1,0 +1,99 @@
+import type { Connection } from './connection.js';
+import { hasCode } from './errors.js';
+import { type Line, parseRecordPage } from './ndjson.js';
+import { pollWait, type Request } from './request.js';
+import { repeat } from './time.js';
+import { randomId } from './write.js';
+
+/** The settings of a membership. */
+export interface MemberConfig {
+	name: string | undefined;
+	/** Returns where the group starts if it does not exist yet. */
+	start: () => string | undefined;
+	max: number;
+	/** In milliseconds. */
+	session: number;
+	signal: AbortSignal | undefined;
+}
+
+/** Leaving only saves the other members the wait for the session to expire, so it does not delay shutdown for long. */
+const leaveTimeout = 5000;
+
+const heartbeatsPerSession = 3;
+
+/** Member is one membership in a group, from joining until it leaves or is fenced. */
+export class Member {
+	/** Whether a heartbeat found that the group has reassigned this member's keys. */
+	fenced = false;
+	readonly #connection: Connection;
+	readonly #path: string;
+	readonly #config: MemberConfig;
+	/** The broker's token for the current batch. Sending it as `done` commits that batch. */
+	#token: string | undefined;
+	#committedToken: string | undefined;
+
+	constructor(connection: Connection, path: string, config: MemberConfig) {
+		this.#connection = connection;
+		this.#path = path;
+		this.#config = config;
+	}
+
+	/** Commits the current batch and returns the next one. The first call joins the group. */
+	async next(): Promise<Line[]> {
+		const page = await this.#connection.call(this.#token === undefined ? this.#joinRequest() : this.#pollRequest(), parseRecordPage);
+		this.#committedToken = this.#token;
+		this.#token = page.cursor;
+		return page.lines;
+	}
+
+	/** Keeps the session alive until the returned function is called. */
+	startHeartbeats(): () => void {
+		const interval = this.#config.session / heartbeatsPerSession;
+		return repeat(interval, async (signal) => {
+			try {
+				await this.#connection.send({ ...this.#post('heartbeat', { done: this.#token }), signal, timeout: interval });
+			} catch (error) {
+				// Other errors need no handling: if the session expires because of them, the next commit reports it.
+				this.fenced ||= hasCode(error, 'member_fenced');
+			}
+		});
+	}
+
+	/** Leaves the group, and commits the current batch if asked to. It does not throw. */
+	async leave(commit: boolean): Promise<void> {
+		if (this.#token === undefined) {
+			return;
+		}
+		const withoutCommit = { done: this.#token, commit: false };
+		const error = await this.#tryLeave(commit ? { done: this.#token } : withoutCommit);
+		if (commit && hasCode(error, 'member_fenced')) {
+			await this.#tryLeave(withoutCommit);
+		} else if (hasCode(error, 'invalid_argument') && this.#committedToken !== undefined) {
+			// Older brokers do not know `commit`. Committing the previous batch again has the same effect.
+			await this.#tryLeave({ done: this.#committedToken });
+		}
+	}
+
+	async #tryLeave(body: object): Promise<unknown> {
+		return this.#connection.send({ ...this.#post('leave', body), timeout: leaveTimeout }).then(
+			() => undefined,
+			(error: unknown) => error,
+		);
+	}
+
+	/** A join does not wait for records, because the member cannot leave until it has received its first token. */
+	#joinRequest(): () => Request {
+		const { name, start, max, session, signal } = this.#config;
+		const headers = { 'Idempotency-Key': randomId() };
+		return () => ({ ...this.#post('next', { member: name, from: start(), session: `${session}ms`, max }), headers, signal, longRunning: true });
+	}
+
+	#pollRequest(): Request {
+		const { max, signal } = this.#config;
+		return { ...this.#post('next', { done: this.#token, max, wait: `${pollWait}ms` }), signal, wait: pollWait, longRunning: true };
+	}
+
+	#post(action: string, body: object): Request {
+		return { method: 'POST', path: `${this.#path}/${action}`, body: JSON.stringify(body) };
+	}
+}

@@ -1,0 +1,73 @@
+import { parseAddresses } from './addresses.js';
+import type { Config } from './connection.js';
+import { invalidArgument, type QuireError } from './errors.js';
+import type { Token } from './token.js';
+
+/** The options of a client. Times are in milliseconds. */
+export interface Options {
+	/** The NAME.TOKEN or the URL that `quire access create` prints, or a token from an identity provider. */
+	token?: Token;
+	/** The HTTP port of the hosts in a `quire://` URL, which names only their native ports. Default: 4680. */
+	httpPort?: number;
+	/** How long a broker may be silent, before or during a response, until the attempt fails. Default: 20,000. */
+	requestTimeout?: number;
+	/** How long a single call is retried. Keep it below the `duplicate-window` of your topics. Default: 60,000. */
+	retryTimeout?: number;
+	/** How long live reads, groups, queue loops and watches try to reconnect after an outage. Default: no limit. */
+	reconnectTimeout?: number;
+	/** The default for both `retryTimeout` and `reconnectTimeout`. */
+	patience?: number;
+	/** Called with the error of each failed attempt that will be retried. */
+	onRetry?: (error: QuireError) => void;
+	/**
+	 * Called after a write if the topic had to drop message IDs early, with the number of seconds for which it still
+	 * recognizes duplicates. Default: one warning on the console for each topic.
+	 */
+	onShortDuplicateWindow?: (topic: string, seconds: number) => void;
+	/** Replaces the global fetch, for example to use a proxy or a client certificate. */
+	fetch?: typeof fetch;
+}
+
+/** Validates the addresses and options, and applies the defaults. */
+export function resolveOptions(addresses: string | string[], options: Options): Config {
+	const { patience, httpPort = 4680, requestTimeout = 20_000 } = options;
+	const { retryTimeout = patience ?? 60_000, reconnectTimeout = patience ?? Infinity } = options;
+	for (const [name, value] of Object.entries({ retryTimeout, reconnectTimeout })) {
+		if (!(value >= 0)) {
+			throw invalidArgument(`${name} must be a number of milliseconds that is not negative, got ${value}`);
+		}
+	}
+	if (!(requestTimeout > 0)) {
+		throw invalidArgument(`requestTimeout must be a positive number of milliseconds, got ${requestTimeout}`);
+	}
+	if (!Number.isInteger(httpPort) || httpPort < 1 || httpPort > 65_535) {
+		throw invalidArgument(`httpPort must be between 1 and 65535, got ${httpPort}`);
+	}
+	const { urls, token } = parseAddresses(addresses, options.token !== undefined, httpPort);
+	return {
+		urls,
+		token: options.token ?? token,
+		fetch: options.fetch,
+		requestTimeout,
+		retryTimeout,
+		reconnectTimeout,
+		onRetry: options.onRetry,
+		onShortDuplicateWindow: options.onShortDuplicateWindow ?? warnOncePerTopic(),
+	};
+}
+
+const maxWarnedTopics = 1000;
+
+function warnOncePerTopic(): (topic: string, seconds: number) => void {
+	const warned = new Set<string>();
+	return (topic, seconds) => {
+		if (warned.has(topic)) {
+			return;
+		}
+		if (warned.size === maxWarnedTopics) {
+			warned.clear();
+		}
+		warned.add(topic);
+		console.warn(`quire: topic ${topic} recognizes duplicate writes for only ${seconds} s, because it had to drop message IDs early`);
+	};
+}

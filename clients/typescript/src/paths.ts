@@ -1,0 +1,36 @@
+import { byteString, type Bytes, requireBytes, toArray } from './bytes.js';
+import { QuireError } from './errors.js';
+
+/** Query parameters. An undefined value is omitted, and a list repeats the parameter. */
+export type Query = Record<string, Bytes | Bytes[] | number | undefined>;
+
+/** Returns the path of a topic. */
+export function topicPath(name: string): string {
+	return `/v1/topics/${pathSegment(name)}`;
+}
+
+/** Escapes a name for a path. URL parsers remove `.` and `..`, which would send the request to another resource. */
+export function pathSegment(name: string): string {
+	if (name === '' || name === '.' || name === '..') {
+		throw new QuireError('invalid_name', `a name must not be empty, "." or "..", got ${JSON.stringify(name)}`);
+	}
+	return encodeURIComponent(name);
+}
+
+/** Appends a query to a path. Unlike URLSearchParams, it can encode bytes that are not UTF-8. */
+export function withQuery(path: string, query: Query): string {
+	const pairs = Object.entries(query).flatMap(([name, values]) =>
+		[values ?? []].flat().map((value) => `${name}=${percentEncode(typeof value === 'number' ? String(value) : value)}`),
+	);
+	return pairs.length === 0 ? path : `${path}?${pairs.join('&')}`;
+}
+
+/** Returns the query parameter that names a key. */
+export function keyQuery(key: Bytes): Query {
+	const bytes = requireBytes('a key', key);
+	return typeof bytes === 'string' ? { key: bytes } : { key64: btoa(byteString(bytes)) };
+}
+
+function percentEncode(value: Bytes): string {
+	return byteString(toArray(value)).replace(/[^\w.~-]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`);
+}

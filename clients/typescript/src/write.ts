@@ -1,0 +1,45 @@
+import { byteString, toArray } from './bytes.js';
+import { invalidArgument } from './errors.js';
+
+/** The record header that holds a message ID. */
+export const messageIdHeader = 'quire-message-id';
+
+const maxMessageIdBytes = 255;
+
+/** A condition on the key of a write. If it does not hold, the write fails with `condition_failed`. */
+export interface Condition {
+	/** Write only if the key still has this version. */
+	ifVersion?: string;
+	/** Write only if the key has no value. */
+	ifAbsent?: boolean;
+}
+
+/** Returns 128 random bits as text. crypto.randomUUID is not used because pages served over plain HTTP lack it. */
+export function randomId(): string {
+	return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, '0')).join('');
+}
+
+/** Throws if a message ID would not reach the broker unchanged, which could make two different IDs equal. */
+export function checkMessageId(id: unknown): asserts id is string {
+	if (typeof id !== 'string' || id === '' || toArray(id).length > maxMessageIdBytes || /^[ "]|[ "]$|\p{Cc}|\p{Cs}/u.test(id)) {
+		throw invalidArgument(
+			`messageId must be text of 1 to ${maxMessageIdBytes} bytes, without control characters and without a space or quote at either end, got ${JSON.stringify(id)}`,
+		);
+	}
+}
+
+/** Returns the HTTP headers of a single write. Without a message ID it generates one, so that retries are deduplicated. */
+export function writeHeaders({ ifVersion, ifAbsent }: Condition, messageId = randomId()): Record<string, string> {
+	checkMessageId(messageId);
+	const headers: Record<string, string> = { 'Idempotency-Key': byteString(toArray(messageId)) };
+	if (ifVersion !== undefined) {
+		if (!/^[\x21\x23-\x7e]+$/.test(ifVersion)) {
+			throw invalidArgument(`ifVersion must be a version that the broker returned, got ${JSON.stringify(ifVersion)}`);
+		}
+		headers['If-Match'] = `"${ifVersion}"`;
+	}
+	if (ifAbsent === true) {
+		headers['If-None-Match'] = '*';
+	}
+	return headers;
+}

@@ -1,0 +1,78 @@
+// Implements the driver commands of ../../../scenarios/README.md. This module runs unchanged in Node and in a page.
+import { Quire, QuireError } from '../../dist/index.js';
+import { openLoop } from './loops.js';
+import { decodeBytes, encodeItem, encodeSum, toNewRecord, toOptions } from './values.js';
+
+const sessions = new Map();
+
+async function collect(iterable, encode) {
+	const items = [];
+	for await (const item of iterable) items.push(encode(item));
+	return items;
+}
+
+const commands = {
+	async disconnect({ loops }) {
+		await Promise.allSettled([...loops.values()].map((loop) => loop.close()));
+	},
+	append: ({ quire }, { topic, record }) => quire.topic(topic).append(toNewRecord(record)),
+	append_if: ({ quire }, args) => quire.topic(args.topic).appendIf(toNewRecord(args.record), toOptions(args)),
+	async produce({ quire }, { topic, records }) {
+		const producer = quire.topic(topic).producer();
+		const outcomes = Promise.all(records.map((record) => producer.append(toNewRecord(record)).then(() => 'ok', encodeError)));
+		await producer.close();
+		return outcomes;
+	},
+	async fan_out({ quire }, { topic, to, values }) {
+		for await (const { key, headers } of quire.topic(topic).read({ untilEnd: true })) {
+			for (const value of values) await quire.topic(to).append({ key, value, headers });
+		}
+	},
+	async get({ quire }, { topic, key }) {
+		const item = await quire.cache(topic).get(decodeBytes(key));
+		return item && encodeItem(item);
+	},
+	put: ({ quire }, args) => quire.cache(args.topic).put(decodeBytes(args.key), decodeBytes(args.value), toOptions(args)),
+	delete: ({ quire }, args) => quire.cache(args.topic).delete(decodeBytes(args.key), toOptions(args)),
+	touch: ({ quire }, { topic, key, ttl }) => quire.cache(topic).touch(decodeBytes(key), ttl),
+	scan: ({ quire }, { topic, prefix = '' }) => collect(quire.cache(topic).scan(decodeBytes(prefix)), encodeItem),
+	add: async ({ quire }, args) => String(await quire.counter(args.topic).add(decodeBytes(args.key), BigInt(args.delta), toOptions(args))),
+	get_sum: async ({ quire }, { topic, key }) => String(await quire.counter(topic).get(decodeBytes(key))),
+	delete_sum: ({ quire }, { topic, key }) => quire.counter(topic).delete(decodeBytes(key)),
+	scan_sums: ({ quire }, { topic, prefix = '' }) => collect(quire.counter(topic).scan(decodeBytes(prefix)), encodeSum),
+	open({ quire, loops }, args) {
+		loops.set(args.loop, openLoop(quire, args));
+	},
+	async next({ loops }, { loop, count = Infinity }) {
+		const items = [];
+		while (items.length < count) {
+			const item = await loops.get(loop).next();
+			if (item === undefined) break;
+			items.push(item);
+		}
+		return items;
+	},
+	close: ({ loops }, { loop }) => loops.get(loop).close(),
+	cursor: ({ loops }, { loop }) => loops.get(loop).cursor(),
+	fenced: ({ loops }, { loop }) => loops.get(loop).fenced,
+	finish: ({ loops }, { loop, value, outcome }) => loops.get(loop).finish(value, outcome),
+	lease_lost: ({ loops }, { loop, value }) => loops.get(loop).leaseLost(value),
+};
+
+function encodeError(error) {
+	return error instanceof QuireError ? { code: error.code, unknown: error.unknown, message: error.message } : { message: String(error?.stack) };
+}
+
+/** Executes one command and returns its response. */
+export async function execute({ id, op, client, ...args }) {
+	try {
+		if (op === 'connect') {
+			const options = { requestTimeout: args.request_timeout_ms, retryTimeout: args.retry_timeout_ms };
+			sessions.set(client, { quire: new Quire(args.addresses, options), loops: new Map() });
+			return { id, result: null };
+		}
+		return { id, result: (await commands[op](sessions.get(client), { loop: 'main', ...args })) ?? null };
+	} catch (error) {
+		return { id, error: encodeError(error) };
+	}
+}
