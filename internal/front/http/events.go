@@ -13,7 +13,6 @@ import (
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/jsonl"
 	"github.com/quirelog/quire/internal/lineage"
-	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/stream"
 	"github.com/quirelog/quire/status"
 )
@@ -286,16 +285,17 @@ func (e *events) event(id, kind string) {
 
 // data writes a record.
 func (e *events) data(v *batch.View) {
-	if e.raw {
-		e.buf = appendData(e.buf, "data: ", v.Value)
-		e.buf = e.buf[:len(e.buf)-1]
+	if !e.raw {
+		e.text("data: ")
+		e.record(v)
 		return
 	}
-	rec, version := v.Shared(), ""
-	if e.versions {
-		version = keytable.VersionOf(e.reader.Header(), v).String()
+	value := v.Value
+	if isCounterChange(v) {
+		value = jsonl.AppendCounterText(nil, new(v.Shared()))
 	}
-	e.buf = jsonl.AppendRecord(append(e.buf, "data: "...), &rec, version)
+	e.buf = appendData(e.buf, "data: ", value)
+	e.buf = e.buf[:len(e.buf)-1]
 }
 
 // done ends an event.

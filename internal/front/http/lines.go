@@ -66,11 +66,7 @@ func (l *lines) delivery(d *stream.Delivery) error {
 		}
 	}
 	return d.Each(&l.reader, func(v *batch.View, entry int) error {
-		rec, version := v.Shared(), ""
-		if l.versions {
-			version = keytable.VersionOf(l.reader.Header(), v).String()
-		}
-		l.buf = jsonl.AppendRecord(l.buf, &rec, version)
+		l.record(v)
 		if l.ids {
 			at := keytable.Place{Range: begin.Entries[entry].Place.Range, Offset: v.Offset}
 			l.buf = append(l.buf[:len(l.buf)-1], `,"record_id":`...)
@@ -80,6 +76,22 @@ func (l *lines) delivery(d *stream.Delivery) error {
 		return l.err
 	})
 }
+
+// record appends the record that the reader is at as a JSON object.
+func (l *lines) record(v *batch.View) {
+	rec, version := v.Shared(), ""
+	if l.versions {
+		version = keytable.VersionOf(l.reader.Header(), v).String()
+	}
+	if isCounterChange(v) {
+		l.buf = jsonl.AppendCounterRecord(l.buf, &rec, version)
+	} else {
+		l.buf = jsonl.AppendRecord(l.buf, &rec, version)
+	}
+}
+
+// isCounterChange reports whether the value of a record is an encoded number. Only counters have these kinds.
+func isCounterChange(v *batch.View) bool { return v.Kind == batch.Delta || v.Kind == batch.Checkpoint }
 
 func (l *lines) gap(g *stream.Gap) {
 	l.buf = jsonl.AppendGap(l.buf, reasonOf(g.Reason), g.Records, g.Known)

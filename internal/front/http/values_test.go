@@ -1,6 +1,8 @@
 package httpfront
 
 import (
+	"bufio"
+	"net/http"
 	"strings"
 	"testing"
 )
@@ -56,4 +58,32 @@ func TestLongestLifetimesDoNotOverflow(t *testing.T) {
 	}
 	s.expectStatus(400, "POST", "/v1/topics/log/queues/q/claim?lease="+longest, "")
 	s.expectStatus(400, "POST", "/v1/topics/log/groups/g/next", `{"wait":"0","session":"`+longest+`"}`)
+}
+
+func TestCounterRecordsShowDeltas(t *testing.T) {
+	s := open(t)
+	s.must("POST", "/v1/topics/counter/keys/k/add?delta=12", "")
+	s.must("POST", "/v1/topics/counter/keys/k/add?delta=-5", "")
+	const path = "/v1/topics/counter/records"
+	if got := s.must("GET", path, "").text; !strings.Contains(got, `"delta":12,"sum":12`) || !strings.Contains(got, `"delta":-5,"sum":7`) {
+		t.Errorf("records: %s", got)
+	}
+	for query, want := range map[string]string{"": `"delta":12,"sum":12}`, "?raw": "data: 12"} {
+		req, err := http.NewRequestWithContext(t.Context(), "GET", s.url+path+query, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header.Set("Accept", "text/event-stream")
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		lines := bufio.NewScanner(resp.Body)
+		for lines.Scan() && !strings.HasPrefix(lines.Text(), "data:") {
+		}
+		if !strings.HasSuffix(lines.Text(), want) {
+			t.Errorf("first event of %q: %q, want %s", query, lines.Text(), want)
+		}
+		_ = resp.Body.Close()
+	}
 }
