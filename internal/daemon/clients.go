@@ -64,7 +64,7 @@ func (c clients) http(claim transport.Claim) (httpfront.Login, error) {
 	who := s.Broker.Who()
 	return httpfront.Login{
 		Broker: s.Broker, Coordinator: s.Broker, Monitor: who.Monitor, Admin: who.Admin, Over: s.Over, Done: s.Close,
-		Tenant: who.Tenant, Meter: s.Broker.Meter(),
+		Tenant: who.Tenant, Meter: s.Broker.Meter(), ReadScope: s.Scope, NewReadToken: s.NewReadToken,
 	}, nil
 }
 
