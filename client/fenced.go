@@ -17,4 +17,10 @@ type Fenced struct {
 // goroutine, before any record of the next membership is returned. It must not call those methods or
 // [Member.Close]; to stop the member, cancel the poll's context. Close does not call f: it returns an error if
 // its own commit is rejected.
-func OnFenced(f func(Fenced)) MemberOption { return func(cfg *memberConfig) { cfg.onFenced = f } }
+func OnFenced(f func(Fenced)) MemberOption {
+	return func(cfg *memberConfig) {
+		if cfg.onFenced = nil; f != nil {
+			cfg.onFenced = &f
+		}
+	}
+}

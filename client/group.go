@@ -68,7 +68,7 @@ type memberConfig struct {
 	patient bool // polls end only with records
 	wait    time.Duration
 
-	onFenced func(Fenced)
+	onFenced *func(Fenced) // a pointer keeps the struct comparable
 }
 
 // defaultSession is that of the broker.

@@ -282,6 +282,6 @@ func (m *Member) fence(err error) {
 	m.gone = err
 	m.mu.Unlock()
 	if !reported && m.cfg.onFenced != nil {
-		m.cfg.onFenced(event)
+		(*m.cfg.onFenced)(event)
 	}
 }
