@@ -39,6 +39,35 @@ const (
 // are made that nobody hears of, ranges are split and merged, and retention takes records.
 func TestReadersKeepTheirRulesUnderFaults(t *testing.T) { underFaults(t, false) }
 
+// At feature level 4 the rules also hold when writes of dead letters and delayed records are applied long after
+// later writes of the same keys, and when a redrive is retried outside the topic's duplicate window.
+func TestQueuesKeepTheirRulesWithLateWrites(t *testing.T) {
+	first, last := seeds(t)
+	if os.Getenv(seedVariable)+os.Getenv(countVariable) == "" {
+		last /= 3
+	}
+	late := 0
+	for seed := first; seed <= last && !t.Failed(); seed++ {
+		w := run(t, seed, seed%2 == 0, os.Getenv(seedVariable) != "", (*world).withLateWrites)
+		late += w.counts["late writes"]
+		for _, broken := range w.broken[:min(len(w.broken), 3)] {
+			t.Errorf("seed %d: %s\n\tagain: %s=%d go test ./internal/coordinator -run %s\n%s",
+				seed, broken, seedVariable, seed, t.Name(), strings.Join(w.trace, "\n"))
+		}
+	}
+	if late == 0 && last > first {
+		t.Error("no write was late")
+	}
+}
+
+// withLateWrites raises the cluster to level 4, and enables the faults that only this level tolerates.
+func (w *world) withLateWrites() {
+	w.lateWrites.Store(true)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.topic.window = 5 * time.Second
+}
+
 // Queues keep the same rules under the same faults while they are cut, and while their parts move.
 func TestCutQueuesKeepTheirRulesUnderFaults(t *testing.T) {
 	underFaults(t, true, "plain cut", "ordered cut", "parts moved", "deleted when cut")
@@ -90,14 +119,14 @@ func TestTheSameSeedGivesTheSameRun(t *testing.T) {
 
 // run is one run in a bubble. The order of goroutines is that of the seed if one runs at a time, and none
 // is interrupted.
-func run(t *testing.T, seed uint64, cuts, tracing bool) (w *world) {
+func run(t *testing.T, seed uint64, cuts, tracing bool, options ...func(*world)) (w *world) {
 	runtime.GC()
 	threads, collects := runtime.GOMAXPROCS(1), debug.SetGCPercent(-1)
 	defer func() {
 		runtime.GOMAXPROCS(threads)
 		debug.SetGCPercent(collects)
 	}()
-	synctest.Test(t, func(*testing.T) { w = live(seed, cuts, tracing) })
+	synctest.Test(t, func(*testing.T) { w = live(seed, cuts, tracing, options) })
 	return w
 }
 
@@ -143,6 +172,8 @@ type world struct {
 	// cuts: the cluster is upgraded so far that queues are cut. level is the one that it has then.
 	cuts  bool
 	level atomic.Int32
+	// lateWrites is set by withLateWrites.
+	lateWrites atomic.Bool
 	// calm: there are no more faults.
 	calm   bool
 	broken []string
@@ -178,9 +209,12 @@ func (w *world) close() {
 }
 
 // live is one run.
-func live(seed uint64, cuts, tracing bool) *world {
+func live(seed uint64, cuts, tracing bool, options []func(*world)) *world {
 	w := newWorld(seed, cuts, tracing)
 	queues, group := w.openQueues(), w.openGroup()
+	for _, option := range options {
+		option(w)
+	}
 	producer := w.user()
 	for range 3 {
 		consumer, reader := w.user(), w.user()
@@ -190,7 +224,9 @@ func live(seed uint64, cuts, tracing bool) *world {
 	w.users.Go(producer.write)
 	w.faults.Go(w.misfortune)
 	if cuts {
-		w.faults.Go(w.upgrade)
+		if !w.lateWrites.Load() {
+			w.faults.Go(w.upgrade)
+		}
 		w.users.Go(w.user().cutAndDelete)
 	}
 	w.faults.Wait()

@@ -70,6 +70,9 @@ func (b *simBroker) Now() ident.Timestamp            { return now() }
 
 // Level is that of a cluster that is upgraded on the way.
 func (b *simBroker) Level() int {
+	if b.w.lateWrites.Load() {
+		return 4
+	}
 	if b.w.cuts {
 		return max(int(b.w.level.Load()), 1)
 	}
@@ -137,7 +140,7 @@ func (c *simCache) change(w *leader.KeyWrite) (keys.KeyResult, error) {
 		return keys.KeyResult{}, errCondition
 	}
 	c.writes++
-	if c.heard != nil {
+	if c.heard != nil && !ledger.IsReservation(w.Value) {
 		c.heard(key, w.Value)
 	}
 	if w.Change == leader.KeyDelete {
@@ -169,6 +172,18 @@ func (k simKeys) Change(w leader.KeyWrite, done func(keys.KeyResult, error)) {
 			return
 		}
 		world.mu.Lock()
+		// Only dead letters and the schedule have a listener.
+		if world.lateWrites.Load() && !world.calm && k.heard != nil && w.Change != leader.KeyDelete && k.b.rng.IntN(10) == 0 {
+			world.counts["late writes"]++
+			time.AfterFunc(draw(k.b.rng, faulty), func() {
+				world.mu.Lock()
+				defer world.mu.Unlock()
+				_, _ = k.change(&w)
+			})
+			world.mu.Unlock()
+			done(keys.KeyResult{}, status.New(status.Unknown, "the connection broke"))
+			return
+		}
 		if !world.calm && k.b.rng.IntN(30) == 0 {
 			// It is made some time, or with the next one of this key.
 			made := false

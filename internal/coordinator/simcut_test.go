@@ -3,6 +3,7 @@ package coordinator_test
 import (
 	"context"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -17,10 +18,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// BusyQueueRate has any queue be busy that hands out records.
-func (b *simBroker) BusyQueueRate() int { return 0 }
-func (b *simBroker) NodeCount() int     { return simBrokers }
-func (b *simBroker) NodeName() string   { return fmt.Sprint("n", b.at) }
+// BusyQueueRate makes any queue that delivers records busy, in runs that cut queues.
+func (b *simBroker) BusyQueueRate() int {
+	if !b.w.cuts {
+		return math.MaxInt32
+	}
+	return 0
+}
+
+func (b *simBroker) NodeCount() int   { return simBrokers }
+func (b *simBroker) NodeName() string { return fmt.Sprint("n", b.at) }
 
 // PlanMove wants parts moved now and then.
 func (b *simBroker) PlanMove([]string, int) func(context.Context) {

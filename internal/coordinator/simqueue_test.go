@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/ledger"
 	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/wire"
 	"github.com/quirelog/quire/internal/wire/quirev1"
@@ -483,8 +484,8 @@ func (w *world) checkLetters(queues []*simQueue) {
 
 // keeps says whether there is the dead letter of a record.
 func (q *simQueue) keeps(f *fate) bool {
-	for key := range q.w.caches["_quire.dead"].values {
-		if key[0] != 0xff && queueOf(key) == q.name && placeOf(key) == f.place {
+	for key, v := range q.w.caches["_quire.dead"].values {
+		if key[0] != 0xff && !ledger.IsReservation(v.Value) && queueOf(key) == q.name && placeOf(key) == f.place {
 			return true
 		}
 	}

@@ -215,6 +215,19 @@ func (s *simTopic) lag(at lineage.Cursor) (lag stream.Lag, err error) {
 	}
 }
 
+// endCursor returns the cursor after the last record.
+func (s *simTopic) endCursor(at lineage.Cursor) (lineage.Cursor, error) {
+	for {
+		d, any, err := s.read(at, 1<<30)
+		if err == nil {
+			at, err = lineage.Decode(d.Cursor)
+		}
+		if err != nil || !any && d.AtEnd {
+			return at, err
+		}
+	}
+}
+
 // The methods of a broker that are about the topic.
 
 func (b *simBroker) TopicID(string) (ident.TopicID, error)    { return simTopicID, nil }
@@ -247,6 +260,9 @@ func (b *simBroker) Resolve(_ context.Context, _ string, s stream.Start) (lineag
 		if at, err = lineage.Decode(s.Cursor); err != nil {
 			return at, err
 		}
+	}
+	if s.Kind == stream.StartEnd {
+		return b.w.topic.endCursor(at)
 	}
 	f, err := b.w.topic.graph.Normalize(at)
 	return f.Cursor, err
