@@ -56,7 +56,7 @@ func (c Split) apply(s *State) (Result, error) {
 // RoomToSplit is why the topic may not have one more range, or nil.
 func (t *Topic) RoomToSplit() error {
 	if n := t.ActiveRanges(); n >= int(t.Settings.MaxRanges) {
-		return status.New(status.LimitReached, "topic %s has %d ranges, and max-ranges=%d", t.Name.Short(), n, t.Settings.MaxRanges)
+		return status.NewPermanent(status.LimitReached, "topic %s has %d ranges, and max-ranges=%d", t.Name.Short(), n, t.Settings.MaxRanges)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -214,6 +215,7 @@ func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Mess
 		indexes[number] = append(indexes[number], uint32(i))
 	}
 	var settling errgroup.Group
+	var transient atomic.Bool // some part has failed in a way that a retry may fix
 	for number, some := range indexes {
 		if len(some) == len(m.Receipts) {
 			return r.ask(ctx, number, wire.TypeSettleRequest, m)
@@ -221,6 +223,9 @@ func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Mess
 		if len(some) > 0 {
 			settling.Go(func() (err error) {
 				refused[number], err = r.settleSome(ctx, number, m, some)
+				if err != nil && !status.IsPermanent(err) {
+					transient.Store(true)
+				}
 				return err
 			})
 		}
@@ -229,7 +234,9 @@ func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Mess
 	case status.CodeOf(err) == status.InvalidArgument: // at each part
 		return nil, err
 	case err != nil:
-		return nil, status.New(status.Unknown, "only some of the records may be settled: %w", err)
+		unknown := status.New(status.Unknown, "only some of the records may be settled: %w", err)
+		unknown.Permanent = !transient.Load()
+		return nil, unknown
 	}
 	out := &quirev1.SettleResponse{Refused: slices.Concat(refused[:]...)}
 	slices.Sort(out.Refused)

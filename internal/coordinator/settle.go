@@ -82,7 +82,7 @@ func (q *queue) conclude(ctx context.Context, m *quirev1.SettleRequest, s *settl
 		err = q.finish(ctx, s.saved, s.scheduled)
 	}
 	if err == nil && s.unknown > 0 {
-		err = status.New(status.Unknown, "%d of %d receipts are of leases that ended with a broker, which may have settled their records",
+		err = status.NewPermanent(status.Unknown, "%d of %d receipts are of leases that ended with a broker, which may have settled their records",
 			s.unknown, len(m.Receipts))
 	}
 	if err != nil {

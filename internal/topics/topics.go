@@ -139,7 +139,7 @@ func (b *Base) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType
 	b.control.View(func(s *catalog.Catalog) { cmd.Deletions, topics = s.Of(n).Deletions(), s.Len() })
 	if topics >= b.cfg.MaxTopics {
 		b.metrics.Limit("topics")
-		return TopicInfo{}, status.New(status.LimitReached, "there are %d topics, which is the most", topics)
+		return TopicInfo{}, status.NewPermanent(status.LimitReached, "there are %d topics, which is the most", topics)
 	}
 	res, err := b.Propose(ctx, cmd)
 	if err != nil {

@@ -25,7 +25,9 @@ func ErrorMessage(err error) *quirev1.Error {
 	}
 	// Other languages refuse strings that are not UTF-8, and a text may quote
 	// bytes that a client sent.
-	return &quirev1.Error{Code: string(e.Code), Message: strings.ToValidUTF8(text, "\uFFFD"), RetryAfterMs: uint64(e.RetryAfter.Milliseconds())}
+	return &quirev1.Error{
+		Code: string(e.Code), Message: strings.ToValidUTF8(text, "\uFFFD"), RetryAfterMs: uint64(e.RetryAfter.Milliseconds()), Permanent: e.Permanent,
+	}
 }
 
 func asStatus(err error) *status.Error {
@@ -52,5 +54,6 @@ func StatusError(m *quirev1.Error) *status.Error {
 	if text == "" {
 		text = status.Lookup(code).What
 	}
-	return &status.Error{Code: code, Message: text, RetryAfter: time.Duration(min(m.GetRetryAfterMs(), math.MaxUint32)) * time.Millisecond}
+	retryAfter := time.Duration(min(m.GetRetryAfterMs(), math.MaxUint32)) * time.Millisecond
+	return &status.Error{Code: code, Message: text, RetryAfter: retryAfter, Permanent: m.GetPermanent()}
 }

@@ -56,3 +56,9 @@ func TestErrorOfANewerBrokerKeepsItsCode(t *testing.T) {
 		t.Errorf("%v", got)
 	}
 }
+
+func TestPermanentErrorStaysPermanentOverWire(t *testing.T) {
+	if got := StatusError(ErrorMessage(status.NewPermanent(status.Unknown, "lease ended"))); got.Retryable() {
+		t.Errorf("%v is retryable", got)
+	}
+}

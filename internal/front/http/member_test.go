@@ -112,3 +112,17 @@ func TestLeaveWithoutCommit(t *testing.T) {
 		t.Errorf("group is %+v, want no members and a lag of 2", info)
 	}
 }
+
+func TestHeartbeatCommitsNothing(t *testing.T) {
+	s := open(t)
+	s.appendKeyed(2)
+	member := &work{s: s}
+	member.next("")
+	body := fmt.Sprintf(`{"done":%q}`, member.done)
+	s.must("POST", auditGroup+"/heartbeat", body)
+	if info := s.auditInfo(); len(info.Members) != 1 || info.Records != 2 {
+		t.Errorf("group is %+v, want one member and a lag of 2", info)
+	}
+	s.must("POST", auditGroup+"/leave", body)
+	s.refused(409, "member_fenced", "POST", auditGroup+"/heartbeat", body)
+}

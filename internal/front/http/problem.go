@@ -80,7 +80,7 @@ func problem(err error, own *refusal) (code int, body map[string]any) {
 	if !errors.As(err, &known) {
 		known = status.New(status.Internal, "%w", err)
 	}
-	row := status.Lookup(known.Code)
+	row, again := status.Lookup(known.Code), known.Retryable()
 	if code = own.status; code == 0 {
 		code = statuses[known.Code]
 	}
@@ -88,7 +88,7 @@ func problem(err error, own *refusal) (code int, body map[string]any) {
 		code = http.StatusBadRequest
 	}
 	if known.Code == status.Quota && known.RetryAfter == 0 { // waiting does not help
-		code, row.Retryable = http.StatusInsufficientStorage, false
+		code, again = http.StatusInsufficientStorage, false
 	}
 	hint := own.hint
 	if hint == "" {
@@ -100,7 +100,7 @@ func problem(err error, own *refusal) (code int, body map[string]any) {
 	}
 	body = map[string]any{
 		"type": "/v1/errors/" + string(known.Code), "title": row.What, "status": code, "code": known.Code,
-		"detail": known.Message, "hint": hint, "outcome": outcome, "again": row.Retryable,
+		"detail": known.Message, "hint": hint, "outcome": outcome, "again": again,
 	}
 	for name, value := range own.more {
 		body[name] = value
@@ -128,7 +128,7 @@ func tell(w http.ResponseWriter, r *http.Request, err error) {
 	}
 	h.Set("Content-Type", "application/problem+json")
 	h.Set("Cache-Control", "no-store")
-	if code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable {
+	if (code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable) && !status.IsPermanent(err) {
 		h.Set("Retry-After", strconv.Itoa(max(int(math.Ceil(status.RetryAfterOf(err).Seconds())), 1)))
 	}
 	text, _ := json.Marshal(body) // it has strings and numbers only

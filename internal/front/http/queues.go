@@ -50,7 +50,9 @@ func (q *request) claim() error {
 	return out.flush()
 }
 
-func millis(d time.Duration) uint64 { return uint64((d + time.Millisecond - 1) / time.Millisecond) }
+func millis(d time.Duration) uint64 {
+	return (uint64(d) + uint64(time.Millisecond) - 1) / uint64(time.Millisecond)
+}
 
 func recordOf(r *quirev1.QueueRecord) record.Record {
 	out := record.Record{
@@ -98,6 +100,7 @@ func (q *request) settle() error {
 		return err
 	}
 	n, refused := 0, []string{}
+	var unknown error
 	for _, part := range []struct {
 		verdict  quirev1.SettleRequest_Verdict
 		receipts []string
@@ -114,6 +117,10 @@ func (q *request) settle() error {
 			Topic: q.topic, Queue: q.part("queue"), Verdict: part.verdict, Receipts: part.receipts, DelayMs: millis(delay), LeaseMs: millis(lease),
 			Reason: s.Reason,
 		})
+		if status.IsPermanent(err) { // the request is not retried, so the other lists must be settled now
+			unknown = err
+			continue
+		}
 		if err != nil {
 			return settledSoFar(err, n)
 		}
@@ -123,6 +130,8 @@ func (q *request) settle() error {
 		}
 	}
 	switch {
+	case unknown != nil:
+		return settledSoFar(unknown, n)
 	case len(refused) > 0:
 		return &refusal{
 			err:  status.New(status.StaleReceipt, "%d of %d receipts name no lease that goes on; the others are settled", len(refused), n+len(refused)),
@@ -171,7 +180,7 @@ type changes struct {
 }
 
 func (q *request) alterQueue() error {
-	var c changes
+	var c settingChanges
 	if err := q.object(&c); err != nil {
 		return err
 	}
