@@ -1,5 +1,5 @@
 // The broker that the tests of others are run against.
-import { Broker } from '../typescript/test/broker.js';
+import { Broker } from '../scenarios/broker.js';
 
 export async function setup() {
 	let end;
