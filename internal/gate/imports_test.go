@@ -14,7 +14,7 @@ import (
 // that its row is a decision. ARCHITECTURE.md says what each row is for.
 var importTable = [][]string{
 	{"record", "status", "internal/ident", "internal/tasks"},
-	{"internal/keyspace", "internal/varint", "internal/jsonl", "internal/faultfs", "internal/catalog/catalogpb", "internal/wire/quirev1", "internal/peer/peerpb", "internal/access", "internal/transport", "internal/provider"},
+	{"internal/keyspace", "internal/varint", "internal/jsonl", "internal/faultfs", "internal/catalog/catalogpb", "internal/wire/quirev1", "internal/peer/peerpb", "internal/access", "internal/transport", "internal/provider", "internal/readtoken"},
 	{"internal/batch", "internal/lineage", "internal/quota"},
 	{"internal/catalog", "internal/producers", "internal/wire", "internal/segment", "internal/reading/keytable"},
 	{"internal/consensus", "internal/quorum", "internal/peer", "internal/reading/cache", "internal/reading/counter", "internal/reading/history", "internal/reading/group", "internal/reading/queue", "internal/durablestream", "internal/redisstream"},

@@ -15,7 +15,7 @@ var pureCores = []string{
 	"record", "status", "internal/keyspace", "internal/varint", "internal/batch", "internal/lineage", "internal/catalog",
 	"internal/catalog/catalogpb", "internal/producers", "internal/consensus", "internal/quorum", "internal/reconcile", "internal/leader",
 	"internal/reading/keytable", "internal/reading/cache", "internal/reading/counter", "internal/reading/history", "internal/reading/group", "internal/reading/queue", "internal/durablestream",
-	"internal/redisstream", "internal/access",
+	"internal/redisstream", "internal/access", "internal/readtoken",
 }
 
 // impureImports are what a core does not import; a name that ends in / stands
