@@ -3,6 +3,7 @@ package catalog
 import (
 	"maps"
 	"strconv"
+	"time"
 )
 
 // Level is the newest set of formats and requests that this code knows. Level 1 is that of
@@ -76,6 +77,9 @@ func (s *State) Level() int {
 
 // Level is the one that all nodes must have before a topic has these settings.
 func (s Settings) Level() int {
+	if s.DuplicateWindow > time.Hour { // the maximum below level 4
+		return 4
+	}
 	switch sinceSettings(s) {
 	case 7:
 		return 3

@@ -110,9 +110,9 @@ var settingsTable = []Setting{
 	size("split-bytes", "64GiB", 64<<10, 1<<50, true,
 		"a range whose sealed segments have this much is split, unless split-rate is 0; 0 is never",
 		func(s *Settings) *uint64 { return &s.SplitBytes }),
-	span("duplicate-window", "2m", time.Second, time.Hour, true,
-		"for how long a message that is written again is recognized by its identity, the header "+record.MessageIDHeader+
-			"; 0 takes each",
+	span("duplicate-window", "2m", time.Second, 7*24*time.Hour, true,
+		"how long a record with the same key and message ID (the header "+record.MessageIDHeader+
+			") is a duplicate; 0 stores every record. Puts, deletes and adds have at least 2h",
 		func(s *Settings) *time.Duration { return &s.DuplicateWindow }),
 	{
 		Name: "key-index", Default: "false", Allowed: "true, false",

@@ -5,6 +5,7 @@ package keys
 import (
 	"context"
 	"errors"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -37,6 +38,10 @@ type KeyResult struct {
 	Version string
 	// Sum includes the delta of an add.
 	Sum int64
+	// Repeated is set if the write was a duplicate. Version and Sum are then those of the first attempt.
+	Repeated bool
+	// ShortWindow is as in leader.Result.
+	ShortWindow time.Duration
 }
 
 // KeyRead asks for the value or the sum of a key.

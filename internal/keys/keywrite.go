@@ -34,13 +34,17 @@ func (k *Keys) writeKey(t *topics.Topic, w leader.KeyWrite, cached bool, done fu
 		k.touch(t, w, done)
 	case cached && w.Change == leader.KeyPut && w.TTL == 0 && !w.KeepTTL: // only the leader knows when a value expires
 		key, value := w.Key, w.Value
-		t.Append(w.Append(k.base.Elapsed(), func(res leader.Result, err error) {
+		t.AppendFenced(w.Append(k.base.Elapsed(), func(res leader.Result, err error) {
 			if err == nil && !res.Repeated { // what was written is often read next
 				k.values.put(valueOf(t, keyspace.PositionOf(key), res.Version), &KeyValue{Value: value, Written: res.AppendTime})
 			}
-			done(KeyResult{res.Version.String(), res.Sum}, err)
+			done(resultOf(&res), err)
 		}))
 	default:
-		t.Append(w.Append(k.base.Elapsed(), func(res leader.Result, err error) { done(KeyResult{res.Version.String(), res.Sum}, err) }))
+		t.AppendFenced(w.Append(k.base.Elapsed(), func(res leader.Result, err error) { done(resultOf(&res), err) }))
 	}
+}
+
+func resultOf(res *leader.Result) KeyResult {
+	return KeyResult{Version: res.Version.String(), Sum: res.Sum, Repeated: res.Repeated, ShortWindow: res.ShortWindow}
 }

@@ -3,6 +3,7 @@ package leader
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/ident"
@@ -27,6 +28,10 @@ type Append struct {
 	Own bool
 	// Doubtful: an earlier try at another broker had no answer, and may be in the log.
 	Doubtful bool
+	// Fences is set if the append has no records and fences a producer's earlier sessions, see Fence.
+	Fences bool
+	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
+	UploadKey string
 
 	// numbered is set if the batch has a producer's sequences. messages are the records with an
 	// identity of their own. condition, if not nil, must hold of the batch's key.
@@ -56,6 +61,9 @@ type Result struct {
 	// BatchBytes is a hint: the topic wants later batches to be no larger; 0 if this one
 	// was not.
 	BatchBytes int
+	// ShortWindow is set if the write has a message ID and its range had to drop IDs early. It is the
+	// time for which the range still detects duplicates.
+	ShortWindow time.Duration
 }
 
 // Size is what the append takes while it waits.

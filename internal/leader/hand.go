@@ -5,6 +5,7 @@ import (
 
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/producers"
 	"github.com/quirelog/quire/internal/quorum"
 	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/status"
@@ -46,7 +47,7 @@ func (r *Range) take(a Append) error {
 
 // roomForKey refuses an append that may bring a new key when there is no memory for it.
 func (r *Range) roomForKey(a *Append) error {
-	if r.keys == nil {
+	if r.keys == nil || a.Fences {
 		return nil
 	}
 	err := r.cfg.World.RoomForKeys()
@@ -66,10 +67,13 @@ func (r *Range) hand(a *Append) bool {
 			return r.turnedAway(a, err)
 		}
 	}
-	if a.numbered != nil && r.judge(a, at) {
-		return true
+	if a.Fences {
+		return r.fence(a, at)
 	}
-	a, answered := r.repeats(a, at)
+	byID, answered := r.deduplicate(a, at)
+	if !answered {
+		a, answered = r.repeats(a, at)
+	}
 	if answered {
 		return true
 	}
@@ -79,9 +83,8 @@ func (r *Range) hand(a *Append) bool {
 	}
 	var res Result
 	if a.Write != nil {
-		var answered bool
 		var err error
-		if res, answered, err = r.prepare(a, at); answered || err != nil {
+		if res, answered, err = r.prepare(a, byID, at); answered || err != nil {
 			return answered || r.turnedAway(a, err)
 		}
 	}
@@ -97,10 +100,15 @@ func (r *Range) hand(a *Append) bool {
 	if r.producers == nil {
 		return true // the log is read again, and has it
 	}
-	if a.numbered != nil {
+	r.producers.Remember(a.messages, r.log.Epoch(), base, at)
+	if byID {
+		r.producers.RememberKeyWrite(a.Write.ID, producers.Place{Epoch: r.log.Epoch(), Offset: base, AppendTime: at, Sum: res.Sum})
+	} else if a.numbered != nil {
 		r.accept(a.numbered, base, at)
 	}
-	r.remember(a.messages, base, at)
+	if r.producers != nil { // after the IDs are stored, so that the write which evicts some is told too
+		r.pending[len(r.pending)-1].res.ShortWindow = r.shortWindow(a, at)
+	}
 	if r.log.Tail().Bytes >= r.snapshot.bytes+r.rollBytes() {
 		r.Succeed(Full)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keyspace"
+	"github.com/quirelog/quire/internal/producers"
 	"github.com/quirelog/quire/internal/quorum"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -36,6 +37,9 @@ type KeyWrite struct {
 	// TTL is that of a key which is new.
 	TTL     time.Duration
 	KeepTTL bool
+	// TTLMicros, if positive, replaces a TTL that does not fit into a time.Duration. TTL must be set too,
+	// for nodes of an older release.
+	TTLMicros int64
 	// IfAbsent and IfVersion are conditions of a put or a delete: that the key has no
 	// value, or the one of this version. At most one is set.
 	IfAbsent  bool
@@ -45,7 +49,27 @@ type KeyWrite struct {
 	// Number, if not nil, has the range recognize the write when it is sent again. Prev is
 	// the floor: writes have no order among each other.
 	Number *batch.Producer
+	// ID is the digest of the write's message ID, or zero. Set it with Identify.
+	ID producers.MessageID
 }
+
+// Identify gives the write a message ID: within the duplicate window, a later write with the same key,
+// kind of change and ID changes nothing and returns the result of this one. Key and Change must be set.
+//
+// Nodes below producers.Level deduplicate only by producer, so the write also gets a producer of its
+// own in Number, unless the caller has chosen one. At that level the leader does not store it.
+func (w *KeyWrite) Identify(id []byte) error {
+	if len(id) > producers.MaxMessageIDBytes {
+		return status.New(status.InvalidArgument, "a message ID must have at most %d bytes, got %d", producers.MaxMessageIDBytes, len(id))
+	}
+	w.ID = producers.KeyWriteID(id, w.Key, uint8(w.Change))
+	if w.Number == nil {
+		w.Number = NumberOf(producers.DrawnID(w.ID), 1, 1, 0)
+	}
+	return nil
+}
+
+func (w *KeyWrite) hasID() bool { return w.ID != producers.MessageID{} && w.Number != nil }
 
 // Check refuses what no broker can do.
 func (w *KeyWrite) Check(typ catalog.TopicType, settings *catalog.Settings) error {
@@ -98,17 +122,25 @@ func (w *KeyWrite) Append(began quorum.Instant, done func(Result, error)) Append
 	return a
 }
 
-// expiry is that of a key which is written at a time, zero for none.
+// lastExpiry is the end of the year 9999, the latest time that RFC 3339 can represent.
+const lastExpiry = 253_402_300_799_999_000
+
+// expiry returns when a key that is written at a time expires, or zero if it does not.
 func (w *KeyWrite) expiry(at ident.Timestamp) ident.Timestamp {
 	if w.TTL <= 0 {
 		return 0
 	}
-	return at + ident.Timestamp((w.TTL+time.Microsecond-1)/time.Microsecond)
+	micros := w.TTLMicros
+	if micros <= 0 {
+		micros = int64((w.TTL-1)/time.Microsecond) + 1 // rounds up without overflowing
+	}
+	return min(at+ident.Timestamp(min(micros, lastExpiry)), lastExpiry)
 }
 
 // prepare makes the batch of a change, at log time at, unless it is refused:
-// then it is answered when what that rests on is committed.
-func (r *Range) prepare(a *Append, at ident.Timestamp) (res Result, answered bool, err error) {
+// then it is answered when what that rests on is committed. With byID the batch
+// stores the write's message ID instead of its producer.
+func (r *Range) prepare(a *Append, byID bool, at ident.Timestamp) (res Result, answered bool, err error) {
 	w := a.Write
 	version, err := ParseVersion(w.IfVersion)
 	if err != nil {
@@ -123,11 +155,15 @@ func (r *Range) prepare(a *Append, at ident.Timestamp) (res Result, answered boo
 		err = r.deny(a, res, d.refused, at)
 		return res, err == nil, err
 	}
+	fields := w.Number
+	if byID {
+		fields = new(producers.KeyWriteFields(w.ID))
+	}
 	if res.Sum = d.sum; a.numbered != nil {
-		d.record.Sequence = w.Number.First
+		d.record.Sequence = fields.First
 		a.numbered.records[0].Sum = d.sum
 	}
-	one := batch.Borrow(batch.Options{Producer: w.Number})
+	one := batch.Borrow(batch.Options{Producer: fields})
 	defer one.Release()
 	if err := one.Add(&d.record); err != nil {
 		return res, false, InvalidBatch(err)

@@ -92,7 +92,7 @@ type Config struct {
 	// Waiting bounds what waits for a leader or a segment, over all ranges of the process.
 	Waiting *Budget
 	// SnapshotBytes is after how many bytes of a segment what the range knows of producers is
-	// written into it again; at least 16 times what that takes.
+	// written into it again. A large snapshot is written less often, see snapshotRatio.
 	SnapshotBytes int64
 	// SegmentBytes, if not 0, is the size at which a segment is rolled, whatever its topic says.
 	SegmentBytes uint64

@@ -6,19 +6,27 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/batch"
+	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/producers"
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// window is for how long a message is recognized by its identity.
-func (r *Range) window() time.Duration { return r.cfg.World.Topic().Settings.DuplicateWindow }
+func policyOf(t *catalog.Topic, level int) producers.Policy {
+	return producers.Policy{Window: t.Settings.DuplicateWindow, Unscoped: level < producers.Level}
+}
+
+// updatePolicy passes the current duplicate window and feature level to the state of producers.
+func (r *Range) updatePolicy() {
+	level := r.cfg.World.Level()
+	r.producers.Policy, r.producers.Patient = policyOf(r.cfg.World.Topic(), level), level < 2
+}
 
 // note counts a record of the batch, and notes the identity that it has: without a key it
 // belongs where that says, unless its producer has said it.
 func (a *Append) note(v *batch.View) {
 	if id, ok := producers.MessageOf(v); ok {
-		a.messages = append(a.messages, producers.Message{Index: a.Records, ID: id})
+		a.messages = append(a.messages, producers.NewMessage(a.Records, v.Key, id))
 		if v.Key == nil && v.Sequence == 0 {
 			a.Span = a.Span.With(id.Position())
 		}
@@ -30,22 +38,19 @@ func (a *Append) note(v *batch.View) {
 // shorter one, that knows the whole. If nothing is left, it is answered when what is there is
 // committed, as an append that was made before.
 func (r *Range) repeats(a *Append, at ident.Timestamp) (rest *Append, answered bool) {
-	if len(a.messages) == 0 {
+	messages := a.messages
+	if a.UploadKey != "" && r.producers.Messages() > 0 {
+		messages = a.lineMessages()
+	}
+	if len(messages) == 0 || r.producers.Policy.Window == 0 {
 		return a, false
 	}
-	window := r.window()
-	if window == 0 {
-		return a, false
-	}
-	repeated, last := r.producers.Repeated(a.messages, at, window)
+	repeated, last := r.producers.Repeated(messages, at)
 	if len(repeated) == 0 {
 		return a, false
 	}
 	if len(repeated) == a.Records {
-		p := pending{a: *a}
-		p.res.Repeated, p.res.AppendTime = true, last.AppendTime
-		p.res.Version = keytable.Version{Epoch: last.Epoch, Offset: last.Offset}
-		r.rest(p, ruleEarlyAnswer)
+		r.duplicate(a, last, at)
 		return a, true
 	}
 	rest, err := a.without(repeated)
@@ -101,11 +106,74 @@ func (a *Append) anew() Append {
 	return next
 }
 
-// remember notes the messages of a batch that the log was handed.
-func (r *Range) remember(messages []producers.Message, base ident.Offset, at ident.Timestamp) {
-	if len(messages) == 0 {
-		return
+// lineMessages returns the messages of an upload's batch, and for each other record the message that it
+// was if the upload was first tried before an upgrade to producers.Level.
+func (a *Append) lineMessages() []producers.Message {
+	var in batch.Reader
+	if in.Reset(a.Batch) != nil {
+		return a.messages
 	}
-	r.producers.Forget(at, r.window())
-	r.producers.Remember(messages, r.log.Epoch(), base, at)
+	all, own := make([]producers.Message, 0, a.Records), a.messages
+	for i := 0; in.Next(); i++ {
+		if len(own) > 0 && own[0].Index == i {
+			all, own = append(all, own[0]), own[1:]
+		} else {
+			all = append(all, producers.LineMessage(a.UploadKey, i, in.Record()))
+		}
+	}
+	return all
+}
+
+// duplicate completes an append with the result of its first attempt, once that is committed.
+func (r *Range) duplicate(a *Append, first producers.Place, at ident.Timestamp) {
+	r.rest(pending{a: *a, res: Result{
+		Repeated: true, AppendTime: first.AppendTime, Sum: first.Sum,
+		Version:     keytable.Version{Epoch: first.Epoch, Offset: first.Offset},
+		ShortWindow: r.shortWindow(a, at),
+	}}, ruleEarlyAnswer)
+}
+
+// deduplicate completes an append whose producer sequences or key write ID are in the log already, or
+// whose sequences are rejected. byID is set if the message ID of a key write replaces its sequence.
+func (r *Range) deduplicate(a *Append, at ident.Timestamp) (byID, answered bool) {
+	if a.numbered == nil && len(a.messages) == 0 {
+		return false, false
+	}
+	r.updatePolicy()
+	if w := a.Write; w != nil && w.hasID() {
+		if first, ok := r.producers.RepeatedKeyWrite(w.ID, at); ok {
+			r.duplicate(a, first, at)
+			return true, true
+		}
+		// The first attempt may have been stored as a producer, before an upgrade.
+		if !r.producers.Policy.Unscoped && !r.producers.Knows(w.Number.ID, at) {
+			return true, false
+		}
+	}
+	return false, a.numbered != nil && r.judge(a, at)
+}
+
+// shortWindow returns Result.ShortWindow for an append, and counts it in the metrics.
+func (r *Range) shortWindow(a *Append, at ident.Timestamp) (covered time.Duration) {
+	if a.Write != nil && a.Write.hasID() {
+		covered = r.producers.ShortKeyWriteWindow(at)
+	}
+	if len(a.messages) > 0 {
+		covered = r.producers.ShortAppendWindow(at)
+	}
+	if a.UploadKey != "" {
+		covered = Shorter(covered, r.producers.ShortUploadWindow(at))
+	}
+	if covered > 0 {
+		r.cfg.World.Limit("message_ids")
+	}
+	return covered
+}
+
+// Shorter combines two values of Result.ShortWindow.
+func Shorter(a, b time.Duration) time.Duration {
+	if a == 0 || b == 0 {
+		return a + b
+	}
+	return min(a, b)
 }

@@ -105,14 +105,14 @@ func moved(t *catalog.Topic) *Refusal {
 // at log time at. An answer rests on what is in the log so far, so it is given
 // when that is committed (I13).
 func (r *Range) judge(a *Append, at ident.Timestamp) (answered bool) {
-	r.producers.Patient = r.cfg.World.Level() < 2
 	v := r.producers.Judge(&a.numbered.fields, a.numbered.records, at)
 	p := pending{a: *a}
 	switch {
 	case v.Decision == producers.Append, r.overlooks(&v):
 		return false
 	case v.Decision == producers.Duplicate:
-		p.res.Repeated = true
+		p.res.Repeated, p.res.ShortWindow = true, r.shortWindow(a, at)
+		r.producers.RenewUpload(&a.numbered.fields, at)
 		for i := range v.Results {
 			place := &v.Results[i].Place
 			p.res.AppendTime = max(p.res.AppendTime, place.AppendTime)
@@ -132,6 +132,8 @@ func (r *Range) judge(a *Append, at ident.Timestamp) (answered bool) {
 // refusal is the error of a verdict.
 func (r *Range) refusal(a *Append, v *producers.Verdict) error {
 	switch v.Err.Code {
+	case status.LimitReached:
+		r.cfg.World.Limit("producers")
 	case status.PartialDuplicate:
 		refusal := &Refusal{Err: v.Err}
 		for i, known := range v.Results {

@@ -57,6 +57,10 @@ func (r *Range) Shrink() {
 	if len(r.pending) == 0 {
 		r.pending, r.pendingRoom = nil, nil
 	}
+	if r.open {
+		r.updatePolicy()
+		r.producers.Expire(r.now())
+	}
 }
 
 // rest answers an append that the log does not get, when what it rests on is committed. With a

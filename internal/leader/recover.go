@@ -37,12 +37,13 @@ type Recovery struct {
 	// Workers replay the index of keys; nil is one.
 	Workers *Workers
 
+	policy producers.Policy
 	broken rule
 }
 
 // Recovery is one for this range.
 func (r *Range) Recovery(t *catalog.Topic, log Segments, workers *Workers) Recovery {
-	x := Recovery{Topic: t, Log: log, Workers: workers, broken: r.cfg.broken}
+	x := Recovery{Topic: t, Log: log, Workers: workers, policy: policyOf(t, r.cfg.World.Level()), broken: r.cfg.broken}
 	var ok bool
 	if x.Range, ok = t.Range(r.cfg.Range); !ok {
 		x.Range = &catalog.Range{ID: r.cfg.Range, KeyRange: r.cfg.KeyRange} // forgotten
@@ -84,31 +85,28 @@ func (x *Recovery) producersOf(cr *catalog.Range) (*producers.State, error) {
 // producersIn replays a segment, from the last snapshot on that stands in it. It gives none if the
 // segment does not have all of the state.
 func (x *Recovery) producersIn(cr *catalog.Range, g *catalog.OpenSegment) (*producers.State, error) {
-	end := x.Log.End(cr, g)
-	if end <= g.Base {
-		return nil, nil
+	// Only the end of a segment can hold a snapshot that a crash cut short. The log before it has the same state.
+	for end := x.Log.End(cr, g); end > g.Base; {
+		from, err := x.lastSnapshot(cr, g, end)
+		if err != nil {
+			return nil, err
+		}
+		state, err := x.replayProducers(cr, g, from, end)
+		if err != nil {
+			return nil, fmt.Errorf("recover the producers of range %v: %w", cr.ID, err)
+		}
+		if state.Complete() {
+			return state, nil
+		}
+		end = from
 	}
-	from, err := x.lastSnapshot(cr, g, end)
-	if err != nil {
-		return nil, err
-	}
-	state, err := x.replayProducers(cr, g, from, end)
-	if err == nil && from > g.Base && !state.Complete() {
-		// A crash cut it off there: what came before has it all.
-		state, err = x.replayProducers(cr, g, g.Base, end)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("recover the producers of range %v: %w", cr.ID, err)
-	}
-	if !state.Complete() {
-		return nil, nil
-	}
-	return state, nil
+	return nil, nil
 }
 
 // replayProducers gives the state of producers that a segment tells of from an offset on.
 func (x *Recovery) replayProducers(cr *catalog.Range, g *catalog.OpenSegment, from, end ident.Offset) (*producers.State, error) {
 	state := producers.New(cr.ID, cr.KeyRange)
+	state.Policy = x.policy
 	for list, err := range x.Log.Read(cr, g, from, end) {
 		for i := 0; err == nil && i < len(list); i++ {
 			var h batch.Header

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/catalog"
@@ -183,6 +184,7 @@ type joined struct {
 	made  bool // a part is in the log
 	fresh bool // a part was not there before
 	last  ident.Timestamp
+	short time.Duration
 	first error
 	done  func(Result, error)
 }
@@ -191,7 +193,7 @@ func (j *joined) one(res Result, err error) {
 	j.mu.Lock()
 	j.left--
 	j.made, j.fresh = j.made || err == nil, j.fresh || !res.Repeated
-	j.last = max(j.last, res.AppendTime)
+	j.last, j.short = max(j.last, res.AppendTime), Shorter(j.short, res.ShortWindow)
 	if err != nil && j.first == nil {
 		j.first = err
 	}
@@ -201,13 +203,13 @@ func (j *joined) one(res Result, err error) {
 		return
 	}
 	if j.first != nil && j.made {
-		j.first = notNone("a part of the batch is in the log, and another one was refused", j.first)
+		j.first = NotNone("a part of the batch is in the log, and another one was refused", j.first)
 	}
 	if j.first != nil {
 		j.done(Result{}, j.first)
 		return
 	}
-	j.done(Result{AppendTime: j.last, Repeated: !j.fresh}, nil)
+	j.done(Result{AppendTime: j.last, Repeated: !j.fresh, ShortWindow: j.short}, nil)
 }
 
 // truly is what an append is told that ended with err. After a try without an answer "no
@@ -221,15 +223,15 @@ func (a *Append) truly(err error) error {
 		// again, also not for an earlier try that arrives late.
 		return err
 	}
-	return notNone("an earlier try had no answer, and then", err)
+	return NotNone("an earlier try had no answer, and then", err)
 }
 
 func (a *Append) ifVersion() bool {
 	return a.Write != nil && a.Write.IfVersion != "" || a.condition != nil && a.condition.said.IfVersion != ""
 }
 
-// notNone is err if that leaves the effect open itself, and otherwise an error that does.
-func notNone(what string, err error) error {
+// NotNone returns err if its outcome is unknown already, and otherwise wraps it in unknown_outcome.
+func NotNone(what string, err error) error {
 	if status.Lookup(status.CodeOf(err)).Outcome != status.No {
 		return err
 	}

@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/quorum"
 )
@@ -16,7 +15,17 @@ type snapshot struct {
 	next    uint64
 	// bytes is what all snapshots take in the segment, beside what users wrote.
 	bytes uint64
+	// last is the size of the newest snapshot.
+	last uint64
 }
+
+// A snapshot is written again once the log has grown by snapshotRatio times its size, which bounds its
+// share of the disk. maxSnapshotInterval takes precedence: a new leader replays everything after the
+// last snapshot, and must be ready within a second even with a full table of message IDs.
+const (
+	snapshotRatio       = 16
+	maxSnapshotInterval = 96 << 20
+)
 
 func (s *snapshot) due(tail *quorum.Tail) bool { return !s.written || tail.Bytes >= s.next }
 
@@ -29,32 +38,35 @@ func (r *Range) writeSnapshot(at ident.Timestamp) error {
 			return err
 		}
 	}
-	// What is known may be large: it takes a sixteenth of the log at most.
 	now := r.log.Tail().Bytes
 	s := &r.snapshot
 	s.written, s.end = true, r.end
-	s.bytes += now - before
-	s.next = now + max(uint64(r.cfg.SnapshotBytes), 16*(now-before))
+	s.last = now - before
+	s.bytes += s.last
+	s.next = now + max(uint64(r.cfg.SnapshotBytes), min(snapshotRatio*s.last, maxSnapshotInterval))
 	return nil
 }
 
-// writeProducers writes the parts of the state. The last one has the messages with it: a
-// state that is complete has them all.
+// writeProducers writes the state of producers and message IDs as control batches.
 func (r *Range) writeProducers(at ident.Timestamp) error {
-	var last *batch.Record
-	for rec := range r.producers.Snapshot(at) {
-		if last != nil {
-			if err := r.control(at, pending{}, last); err != nil {
-				return err
-			}
+	r.updatePolicy()
+	r.producers.Expire(at)
+	for records := range r.producers.Checkpoint(at) {
+		if err := r.control(at, pending{}, records...); err != nil {
+			return err
 		}
-		last = &rec
 	}
-	r.producers.Forget(at, r.window())
-	if messages, some := r.producers.SnapshotMessages(); some {
-		return r.control(at, pending{}, last, &messages)
+	return nil
+}
+
+// snapshotAllowance returns the bytes by which a large snapshot raises the thresholds for rolling a
+// segment and for compacting. Each roll writes the snapshot again, and compaction counts it as garbage,
+// so without the allowance a snapshot larger than a threshold would trigger the next roll by itself.
+func (r *Range) snapshotAllowance() uint64 {
+	if r.snapshot.last < minRollBytes {
+		return 0
 	}
-	return r.control(at, pending{}, last)
+	return 2 * r.snapshot.last
 }
 
 // HasSnapshot says whether the open segment has all that the range knows of producers, so

@@ -80,10 +80,11 @@ func (r *Range) rollBytes() uint64 {
 	if r.cfg.SegmentBytes > 0 {
 		return r.cfg.SegmentBytes
 	}
-	if s.RetentionBytes == 0 {
-		return s.SegmentBytes
+	size := s.SegmentBytes
+	if s.RetentionBytes > 0 {
+		size = min(size, max(s.RetentionBytes/4, minRollBytes))
 	}
-	return min(s.SegmentBytes, max(s.RetentionBytes/4, minRollBytes))
+	return max(size, r.snapshotAllowance())
 }
 
 // RollAge is likewise the age at which a segment that is not empty is rolled.

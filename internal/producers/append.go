@@ -31,7 +31,7 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 	j := judgement{entries: s.session(p, h.Session)}
 	switch known := j.lookUp(records); {
 	case known == 0:
-	case now >= crowdedExpiry(h.ID, p.last):
+	case now >= crowdedExpiry(h.ID, p.last), p.isUpload():
 		p = nil // whoever appended the batch had forgotten the producer
 	default:
 		return fmt.Errorf("%w: %d records of producer %x from sequence %d are there twice", ErrLog, known, h.ID, h.First)
@@ -44,12 +44,26 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 		s.evict(now)
 	}
 	s.put(h.ID, &producer{h.Session, now, entries})
+	if s.uploads > s.trimAt {
+		s.trimUploads(now)
+	}
 	return nil
 }
 
 func (s *State) put(id batch.ProducerID, p *producer) {
+	s.remove(id)
 	s.producers[id] = p
 	s.soonest = min(s.soonest, crowdedExpiry(id, p.last))
+	if p.isUpload() {
+		s.uploads++
+	}
+}
+
+func (s *State) remove(id batch.ProducerID) {
+	if p := s.producers[id]; p != nil && p.isUpload() {
+		s.uploads--
+	}
+	delete(s.producers, id)
 }
 
 // take adds the records of a batch at a place that lie in the key range of e.

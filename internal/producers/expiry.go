@@ -63,19 +63,25 @@ func expiryOf(id batch.ProducerID, last ident.Timestamp, drawn time.Duration) id
 	return last + lifetime
 }
 
-func expired(id batch.ProducerID, last, now ident.Timestamp) bool { return now >= expiry(id, last) }
+// expiryOf returns when a producer expires if it is not used again.
+func (s *State) expiryOf(id batch.ProducerID, p *producer) ident.Timestamp {
+	if p.isUpload() {
+		return p.last + ident.Timestamp(s.Policy.Window.Microseconds())
+	}
+	return expiry(id, p.last)
+}
 
 // gone is when a crowded range may forget a producer.
-func (s *State) gone(id batch.ProducerID, last ident.Timestamp) ident.Timestamp {
-	if s.Patient {
-		return expiry(id, last)
+func (s *State) gone(id batch.ProducerID, p *producer) ident.Timestamp {
+	if s.Patient || p.isUpload() {
+		return s.expiryOf(id, p)
 	}
-	return crowdedExpiry(id, last)
+	return crowdedExpiry(id, p.last)
 }
 
 // room says whether one more producer may be remembered.
 func (s *State) room(now ident.Timestamp) bool {
-	if len(s.producers) < MaxProducers {
+	if len(s.producers)-s.uploads < MaxProducers {
 		return true
 	}
 	if now < s.soonest {
@@ -83,7 +89,7 @@ func (s *State) room(now ident.Timestamp) bool {
 	}
 	live := 0
 	for id, p := range s.producers {
-		if now < s.gone(id, p.last) {
+		if now < s.gone(id, p) && !p.isUpload() {
 			live++
 		}
 	}
@@ -92,14 +98,14 @@ func (s *State) room(now ident.Timestamp) bool {
 
 // evict forgets the producers that a crowded range has no room for.
 func (s *State) evict(now ident.Timestamp) {
-	if len(s.producers) < ManyProducers || now < s.soonest {
+	if len(s.producers)-s.uploads < ManyProducers || now < s.soonest {
 		return
 	}
 	s.soonest = forever
 	for id, p := range s.producers {
-		if at := s.gone(id, p.last); now >= at {
-			delete(s.producers, id)
-		} else {
+		if at := s.gone(id, p); now >= at {
+			s.remove(id)
+		} else if !p.isUpload() {
 			s.soonest = min(s.soonest, at)
 		}
 	}

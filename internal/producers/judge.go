@@ -72,11 +72,8 @@ func (s *State) Judge(h *batch.Producer, records []Record, now ident.Timestamp) 
 		return refuse(status.InvalidArgument, "%w", err)
 	}
 	p := s.live(h.ID, now)
-	switch {
-	case p != nil && h.Session < p.session:
-		return refuse(status.ProducerFenced, "session %d of the producer was followed by session %d", h.Session, p.session)
-	case p == nil && !s.room(now):
-		return refuse(status.LimitReached, "the range has %d producers, the most that it remembers", MaxProducers)
+	if err := s.checkSession(p, h.Session, now); err != nil {
+		return Verdict{Err: err}
 	}
 	if p.continuedBy(h, records) {
 		return Verdict{Decision: Append}

@@ -1,126 +1,64 @@
 package producers
 
 import (
-	"cmp"
-	"encoding/binary"
-	"fmt"
-	"iter"
-	"slices"
+	"math"
 	"time"
-
-	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/varint"
-	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// MaxMessages is how many messages with an identity a range remembers; of more it forgets
-// the oldest, also if they are within the topic's window.
-const MaxMessages = 100_000
+const (
+	// MaxMessages is how many message IDs of appends a range keeps, and how many of key writes. Beyond
+	// it the oldest are dropped, even within the duplicate window.
+	MaxMessages = 1 << 20
+	// maxUnscoped is the limit below feature level 4, where all IDs must fit into one record.
+	maxUnscoped = 100_000
+	// MinKeyWriteWindow is the shortest duplicate window for puts, deletes, adds and touches.
+	MinKeyWriteWindow = 2 * time.Hour
+	// Level is the feature level that added scoped message IDs, IDs of key writes, uploads and fences.
+	Level = 4
+)
 
-// MessagesKey is that of the control record with the messages of a range.
-const MessagesKey = "messages"
-
-// messagesVersion is the first byte of its value.
-const messagesVersion = 1
-
-// MessageID is the xxh3_128 of what the header says.
-type MessageID [16]byte
-
-// Message is a record of a batch that has an identity.
-type Message struct {
-	Index int // in the batch
-	ID    MessageID
-	// again: one before it in the batch has the same identity.
-	again bool
+// Policy is the part of deduplication that the topic and the cluster decide.
+type Policy struct {
+	// Window is the topic's duplicate-window. Zero turns off deduplication of appends by ID.
+	Window time.Duration
+	// Unscoped is set while a node below Level may become the leader. Appends are then deduplicated
+	// by their ID alone, in the format that such a node reads.
+	Unscoped bool
 }
 
-// MarkRepeated notes which messages of a batch have come in it before.
-func MarkRepeated(list []Message) {
-	if len(list) < 2 {
-		return
-	}
-	met := make(map[MessageID]struct{}, len(list))
-	for i := range list {
-		_, list[i].again = met[list[i].ID]
-		met[list[i].ID] = struct{}{}
-	}
-}
+func (p *Policy) keyWriteWindow() time.Duration { return max(p.Window, MinKeyWriteWindow) }
 
-// MessageOf gives the identity of a record, if it has one.
-func MessageOf(v *batch.View) (id MessageID, ok bool) {
-	if v.NumHeaders() == 0 {
-		return id, false
-	}
-	for key, value := range v.Headers() {
-		if string(key) == record.MessageIDHeader && len(value) > 0 {
-			return MessageID(xxh3.Hash128(value).Bytes()), true
-		}
-	}
-	return id, false
-}
-
-// MessageIn is MessageOf for headers that are not encoded yet.
-func MessageIn(headers []record.Header) (id MessageID, ok bool) {
-	for i := range headers {
-		if h := &headers[i]; h.Key == record.MessageIDHeader && len(h.Value) > 0 {
-			return MessageID(xxh3.Hash128(h.Value).Bytes()), true
-		}
-	}
-	return id, false
-}
-
-// Position is that of a message without a key: whoever sends it, it comes to the range that
-// may know it. It is part of the storage format and never changes.
-func (id *MessageID) Position() ident.Position {
-	return ident.Position(binary.BigEndian.Uint64(id[:]))
-}
-
-// readMessages gives those of a batch without producer fields, and reads it to its end.
-func readMessages(r *batch.Reader) (list []Message, err error) {
-	for i := 0; r.Next(); i++ {
-		if id, ok := MessageOf(r.Record()); ok {
-			list = append(list, Message{Index: i, ID: id})
-		}
-	}
-	return list, r.Err()
-}
-
-// messages are those that a range has taken lately.
+// messages are the message IDs that a range has seen lately. Appends and key writes have different
+// windows, and a table expires in arrival order, so each has its own.
 type messages struct {
-	seen map[MessageID]seen
-	// order has them as they came, the oldest first. One that was taken again after the
-	// window stands there twice, and counts where it stands last.
-	order []arrival
+	appends, keyWrites idTable
+	// unscoped has the appends from below Level. It drains within one window after an upgrade.
+	unscoped idTable
+	// uploadsDroppedUntil is the last use of the newest upload that was evicted early.
+	uploadsDroppedUntil ident.Timestamp
 }
 
-type arrival struct {
-	id MessageID
-	at ident.Timestamp
+func (s *State) placeOf(e *idEntry) Place {
+	return Place{Range: s.id, Epoch: e.epoch, Offset: e.offset, AppendTime: e.at, Sum: e.sum}
 }
 
-// seen is where a message stands.
-type seen struct {
-	at     ident.Timestamp
-	epoch  ident.Epoch
-	offset ident.Offset
-	// own: in the log of the range itself, and not of one before it.
-	own bool
-}
-
-// Repeated says which messages of a batch the range has taken since so long before now, or
-// which the batch has twice, and where the last of them stands. A message that is the first
-// of two in the batch is not repeated.
-func (s *State) Repeated(list []Message, now ident.Timestamp, window time.Duration) (repeated []int, last Place) {
-	since := now - ident.Timestamp(window.Microseconds())
+// Repeated returns the indices of the messages that are duplicates of an append within the window, or
+// of an earlier record in their batch, and the place of the last one that is in the log.
+func (s *State) Repeated(list []Message, now ident.Timestamp) (repeated []int, last Place) {
+	since := windowStart(now, s.Policy.Window)
 	for i := range list {
 		m := &list[i]
-		known, ok := s.messages.seen[m.ID]
+		e := s.messages.appends.find(m.ID, since)
+		if e == nil {
+			e = s.messages.unscoped.find(m.Unscoped, since)
+		}
 		switch {
-		case ok && known.at > since:
-			last = Place{Range: s.id, Epoch: known.epoch, Offset: known.offset, AppendTime: known.at}
+		case e != nil:
+			last = s.placeOf(e)
 		case !m.again:
 			continue
 		}
@@ -129,127 +67,93 @@ func (s *State) Repeated(list []Message, now ident.Timestamp, window time.Durati
 	return repeated, last
 }
 
-// Remember notes the messages of a batch that was appended with its first record at base.
+// Remember records the messages of a batch that was appended with its first record at base.
 func (s *State) Remember(list []Message, epoch ident.Epoch, base ident.Offset, now ident.Timestamp) {
-	for _, m := range list {
-		s.messages.put(m.ID, seen{now, epoch, base + ident.Offset(m.Index), true})
+	if s.Policy.Window == 0 {
+		return
 	}
-}
-
-func (m *messages) put(id MessageID, at seen) {
-	if m.seen == nil {
-		m.seen = map[MessageID]seen{}
-	}
-	m.seen[id] = at
-	m.order = append(m.order, arrival{id, at.at})
-	m.drop(len(m.order) - MaxMessages)
-}
-
-// drop forgets the oldest.
-func (m *messages) drop(n int) {
-	for range max(n, 0) {
-		if a := m.order[0]; m.seen[a.id].at == a.at {
-			delete(m.seen, a.id)
+	since := windowStart(now, s.Policy.Window)
+	for i := range list {
+		e := idEntry{id: list[i].ID, at: now, epoch: epoch, offset: base + ident.Offset(list[i].Index)}
+		if s.Policy.Unscoped {
+			e.id = list[i].Unscoped
+			s.messages.unscoped.add(&e, since, maxUnscoped)
+		} else {
+			s.messages.appends.add(&e, since, MaxMessages)
 		}
-		m.order = m.order[1:]
 	}
 }
 
-// Forget forgets the messages that no window has any more.
-func (s *State) Forget(now ident.Timestamp, window time.Duration) {
-	m, since := &s.messages, now-ident.Timestamp(window.Microseconds())
-	n := 0
-	for n < len(m.order) && m.order[n].at <= since {
-		n++
-	}
-	m.drop(n)
+// keyWriteSession marks producer fields that carry the message ID of a key write instead of a
+// producer. Unlike a header, they are invisible to readers and are not copied with the record.
+const keyWriteSession = math.MaxUint64
+
+// KeyWriteFields returns the producer fields that store a key write's message ID in its batch.
+func KeyWriteFields(id MessageID) batch.Producer {
+	return batch.Producer{ID: batch.ProducerID(id), Session: keyWriteSession, First: 1, KeyRange: keyspace.Full()}
 }
 
-// Messages is how many the range remembers.
-func (s *State) Messages() int { return len(s.messages.seen) }
+// RepeatedKeyWrite returns the result of the key write with this ID, if there was one within the window.
+func (s *State) RepeatedKeyWrite(id MessageID, now ident.Timestamp) (Place, bool) {
+	e := s.messages.keyWrites.find(id, windowStart(now, s.Policy.keyWriteWindow()))
+	if e == nil {
+		return Place{}, false
+	}
+	return s.placeOf(e), true
+}
 
-// discard forgets what the range's own log held at offset from and behind it.
+// RememberKeyWrite records the result of a key write that was appended with KeyWriteFields.
+func (s *State) RememberKeyWrite(id MessageID, at Place) {
+	e := idEntry{id: id, at: at.AppendTime, epoch: at.Epoch, offset: at.Offset, sum: at.Sum}
+	s.messages.keyWrites.add(&e, windowStart(at.AppendTime, s.Policy.keyWriteWindow()), MaxMessages)
+}
+
+// ShortAppendWindow returns the time that the IDs of appends cover if the range had to drop some
+// early, and zero if they cover the whole window.
+func (s *State) ShortAppendWindow(now ident.Timestamp) time.Duration {
+	return shortWindow(max(s.messages.appends.droppedUntil, s.messages.unscoped.droppedUntil), now, s.Policy.Window)
+}
+
+// ShortKeyWriteWindow is ShortAppendWindow for key writes.
+func (s *State) ShortKeyWriteWindow(now ident.Timestamp) time.Duration {
+	return shortWindow(s.messages.keyWrites.droppedUntil, now, s.Policy.keyWriteWindow())
+}
+
+// Expire releases the message IDs and uploads that have left their windows.
+func (s *State) Expire(now ident.Timestamp) {
+	since := windowStart(now, s.Policy.Window)
+	s.messages.appends.expire(since)
+	s.messages.unscoped.expire(since)
+	s.messages.keyWrites.expire(windowStart(now, s.Policy.keyWriteWindow()))
+	s.trimUploads(now)
+}
+
+// Messages returns the number of message IDs in memory; some may have expired.
+func (s *State) Messages() int {
+	return s.messages.appends.count + s.messages.keyWrites.count + s.messages.unscoped.count
+}
+
 func (m *messages) discard(from ident.Offset) {
-	for n := len(m.order) - 1; n >= 0; n-- {
-		a := m.order[n]
-		if at, known := m.seen[a.id]; known && (!at.own || at.offset < from) {
-			return
-		}
-		delete(m.seen, a.id)
-		m.order = m.order[:n]
+	m.appends.discard(from)
+	m.keyWrites.discard(from)
+	m.unscoped.discard(from)
+}
+
+// child returns the IDs that one child of a split needs. An unscoped ID does not reveal its key, so
+// both children get all of those.
+func (m *messages) child(keyRange keyspace.KeyRange) messages {
+	return messages{
+		appends: m.appends.within(keyRange), keyWrites: m.keyWrites.within(keyRange),
+		unscoped: m.unscoped.within(keyspace.Full()), uploadsDroppedUntil: m.uploadsDroppedUntil,
 	}
 }
 
-// handedOn are the messages for a range that continues others.
-func handedOn(from ...*messages) (all messages) {
-	var order []arrival
-	places := map[arrival]seen{}
-	for _, m := range from {
-		for a, at := range m.each() {
-			at.own = false
-			if _, both := places[a]; !both {
-				order, places[a] = append(order, a), at
-			}
-		}
-	}
-	slices.SortStableFunc(order, func(a, b arrival) int { return cmp.Compare(a.at, b.at) })
-	for _, a := range order {
-		all.put(a.id, places[a])
-	}
-	return all
-}
+func mergeMessages(a, b *messages) messages {
+	return messages{
+		appends:   mergeTables(&a.appends, &b.appends, MaxMessages),
+		keyWrites: mergeTables(&a.keyWrites, &b.keyWrites, MaxMessages),
+		unscoped:  mergeTables(&a.unscoped, &b.unscoped, maxUnscoped),
 
-// each gives the messages, the oldest first.
-func (m *messages) each() iter.Seq2[arrival, seen] {
-	return func(yield func(arrival, seen) bool) {
-		for _, a := range m.order {
-			if at := m.seen[a.id]; at.at == a.at && !yield(a, at) {
-				return
-			}
-		}
+		uploadsDroppedUntil: max(a.uploadsDroppedUntil, b.uploadsDroppedUntil),
 	}
-}
-
-// SnapshotMessages gives the messages as a control record, which is to stand in one batch with
-// the last record of Snapshot, behind it. It is false without any.
-func (s *State) SnapshotMessages() (r batch.Record, ok bool) {
-	if len(s.messages.seen) == 0 {
-		return r, false
-	}
-	b := []byte{messagesVersion}
-	var before seen
-	for a, at := range s.messages.each() {
-		b = append(b, a.id[:]...)
-		b = varint.AppendDifference(b, uint64(at.at), uint64(before.at))
-		b = varint.AppendDifference(b, uint64(at.epoch), uint64(before.epoch))
-		b = varint.AppendDifference(b, uint64(at.offset), uint64(before.offset))
-		before = at
-	}
-	return batch.Record{Key: []byte(MessagesKey), Value: b}, true
-}
-
-func (s *State) replayMessages(value []byte) error {
-	if len(value) == 0 || value[0] != messagesVersion {
-		return fmt.Errorf("%w: its messages are of another version", ErrCorrupt)
-	}
-	in := varint.Scanner{Rest: value[1:]}
-	var all messages
-	var before seen
-	for len(in.Rest) > 0 && !in.Bad {
-		id := in.Take(16)
-		at := seen{
-			at:     ident.Timestamp(in.Difference(uint64(before.at))),
-			epoch:  ident.Epoch(in.Difference(uint64(before.epoch))),
-			offset: ident.Offset(in.Difference(uint64(before.offset))),
-		}
-		if !in.Bad {
-			all.put(MessageID(id), at)
-		}
-		before = at
-	}
-	if in.Bad {
-		return fmt.Errorf("%w: its messages", ErrCorrupt)
-	}
-	s.messages = all
-	return nil
 }

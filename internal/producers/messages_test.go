@@ -1,7 +1,8 @@
 package producers
 
 import (
-	"encoding/binary"
+	"fmt"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -16,21 +17,29 @@ import (
 
 const window = 2 * time.Minute
 
-func messageNo(n int) (id MessageID) {
-	binary.BigEndian.PutUint64(id[:], uint64(n))
-	return id
+func after(d time.Duration) ident.Timestamp { return t0 + ident.Timestamp(d.Microseconds()) }
+
+func newWindowed() *State {
+	s := New(1, keyspace.Full())
+	s.Policy.Window = window
+	return s
 }
 
+// messagesNo returns a batch of messages with these IDs. Odd ones have a key.
 func messagesNo(numbers ...int) (list []Message) {
 	for i, n := range numbers {
-		list = append(list, Message{Index: i, ID: messageNo(n)})
+		var key []byte
+		if n%2 == 1 {
+			key = fmt.Append(nil, "key ", n%1000)
+		}
+		list = append(list, NewMessage(i, key, digest(fmt.Append(nil, n))))
 	}
 	MarkRepeated(list)
 	return list
 }
 
 func repeated(s *State, now ident.Timestamp, numbers ...int) []int {
-	found, _ := s.Repeated(messagesNo(numbers...), now, window)
+	found, _ := s.Repeated(messagesNo(numbers...), now)
 	return found
 }
 
@@ -41,54 +50,157 @@ func wantRepeated(t *testing.T, what string, got []int, want ...int) {
 	}
 }
 
+// checkpoint returns the control batches of a state's snapshot.
+func checkpoint(s *State, now ident.Timestamp) (batches [][]byte) {
+	for records := range s.Checkpoint(now) {
+		b := batch.NewBuilder(batch.Options{Kind: batch.Control})
+		for _, r := range records {
+			if err := b.Add(r); err != nil {
+				panic(err)
+			}
+		}
+		batches = append(batches, b.Finish())
+	}
+	return batches
+}
+
+// reload returns the state that a new leader reads from a snapshot of s.
+func reload(t rapid.TB, s *State, now ident.Timestamp) *State {
+	next := New(s.id, s.keyRange)
+	next.Policy = s.Policy
+	batches := checkpoint(s, now)
+	for i, b := range batches {
+		if err := next.Replay(b); err != nil {
+			t.Fatal(err)
+		}
+		if Begins(b) != (i == 0) || next.Complete() != (i == len(batches)-1) {
+			t.Fatalf("batch %d of %d: begins %v, complete %v", i, len(batches), Begins(b), next.Complete())
+		}
+	}
+	return next
+}
+
 func TestAMessageIsRecognizedWithinTheWindow(t *testing.T) {
-	s := New(1, keyspace.Full())
+	s := newWindowed()
 	wantRepeated(t, "in one batch", repeated(s, t0, 1, 2, 1), 2)
 	s.Remember(messagesNo(1, 2), 3, 10, t0)
 	wantRepeated(t, "at once", repeated(s, t0, 2, 3), 0)
-	if _, at := s.Repeated(messagesNo(2), t0, window); at != (Place{Range: 1, Epoch: 3, Offset: 11, AppendTime: t0}) {
+	if _, at := s.Repeated(messagesNo(2), t0); at != (Place{Range: 1, Epoch: 3, Offset: 11, AppendTime: t0}) {
 		t.Errorf("it stands at %+v", at)
 	}
-	end := t0 + ident.Timestamp(window.Microseconds())
+	end := after(window)
 	wantRepeated(t, "in time", repeated(s, end-1, 1), 0)
 	wantRepeated(t, "too late", repeated(s, end, 1))
 	s.Remember(messagesNo(1), 3, 12, end)
-	s.Forget(end, window)
 	wantRepeated(t, "taken again", repeated(s, end, 1, 2), 0)
 	if s.Messages() != 1 {
 		t.Errorf("%d messages are remembered", s.Messages())
 	}
 }
 
-func TestOnlySoManyMessagesAreRemembered(t *testing.T) {
-	s := New(1, keyspace.Full())
-	for n := range MaxMessages + 5 {
-		s.Remember(messagesNo(n), 1, ident.Offset(n), t0)
-	}
-	if s.Messages() != MaxMessages {
-		t.Errorf("%d messages are remembered", s.Messages())
-	}
-	wantRepeated(t, "the oldest and the newest", repeated(s, t0, 4, 5, MaxMessages+4), 1, 2)
+func TestMessageIDIsScopedToKey(t *testing.T) {
+	s, id := newWindowed(), digest([]byte("order-17"))
+	s.Remember([]Message{NewMessage(0, []byte("a"), id)}, 1, 0, t0)
+	got, _ := s.Repeated([]Message{
+		NewMessage(0, []byte("b"), id), NewMessage(1, nil, id), NewMessage(2, []byte{}, id), NewMessage(3, []byte("a"), id),
+	}, t0)
+	wantRepeated(t, "one ID with four keys", got, 3)
 }
 
-// Both children of a split know all messages, and a merge has each of them once.
-func TestSplitsAndMergesDoNotMultiplyMessages(t *testing.T) {
-	s := New(1, keyspace.Full())
-	for n := range MaxMessages {
-		s.Remember(messagesNo(n), 1, ident.Offset(n), t0)
+func TestUnscopedIDsSurviveUpgrade(t *testing.T) {
+	s := newWindowed()
+	s.Policy.Unscoped = true
+	s.Remember(messagesNo(1, 2), 1, 0, t0)
+	for records := range s.Checkpoint(t0) {
+		if len(records) != 2 || string(records[0].Key) != SnapshotKey || string(records[1].Key) != MessagesKey {
+			t.Fatalf("an older node cannot read a snapshot that begins with %q", records[0].Key)
+		}
+	}
+	s.Policy.Unscoped = false
+	s.Remember(messagesNo(3), 1, 2, t0)
+	wantRepeated(t, "after the upgrade", repeated(reload(t, s, t0), t0, 1, 2, 3, 4), 0, 1, 2)
+}
+
+func TestKeyWriteIDLastsTwoHoursOrWindow(t *testing.T) {
+	id, first := KeyWriteID([]byte("job"), []byte("total"), 2), Place{Range: 1, Epoch: 3, Offset: 7, AppendTime: t0, Sum: -12}
+	for setting, want := range map[time.Duration]time.Duration{0: 2 * time.Hour, window: 2 * time.Hour, 48 * time.Hour: 48 * time.Hour} {
+		s := New(1, keyspace.Full())
+		s.Policy.Window = setting
+		s.RememberKeyWrite(id, first)
+		s.Expire(after(want) - 1)
+		s = reload(t, s, after(want)-1)
+		if got, ok := s.RepeatedKeyWrite(id, after(want)-1); !ok || got != first {
+			t.Errorf("window %v: just before %v the result is %+v, %v", setting, want, got, ok)
+		}
+		if _, ok := s.RepeatedKeyWrite(id, after(want)); ok {
+			t.Errorf("window %v: still a duplicate after %v", setting, want)
+		}
+	}
+}
+
+func TestFullTableFitsBudgetAndReportsEviction(t *testing.T) {
+	heap := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	idOf := func(n int) MessageID { return KeyWriteID(fmt.Append(nil, n), []byte("total"), 2) }
+	s, before := newWindowed(), heap()
+	add := func(from, to int) {
+		for n := from; n < to; n++ {
+			s.RememberKeyWrite(idOf(n), Place{Epoch: 1, Offset: ident.Offset(n), AppendTime: t0 + ident.Timestamp(n), Sum: int64(n)})
+		}
+	}
+	const million = 1_000_000
+	add(0, million)
+	if each := (heap() - before) / million; each > 64 {
+		t.Errorf("an ID takes %d bytes, want at most 64", each)
+	}
+	add(million, MaxMessages)
+	now := after(time.Minute)
+	if _, ok := s.RepeatedKeyWrite(idOf(0), now); !ok || s.ShortKeyWriteWindow(now) != 0 {
+		t.Fatal("an ID was dropped before the table was full")
+	}
+	add(MaxMessages, MaxMessages+5)
+	s = reload(t, s, now)
+	for _, n := range []int{0, 4, 5, million, MaxMessages + 4} {
+		if got, ok := s.RepeatedKeyWrite(idOf(n), now); ok != (n >= 5) || ok && got.Sum != int64(n) {
+			t.Errorf("ID %d: %+v, %v", n, got, ok)
+		}
+	}
+	if got, want := s.ShortKeyWriteWindow(now), time.Minute-4*time.Microsecond; got != want {
+		t.Errorf("the IDs cover %v, want %v", got, want)
+	}
+	if got := s.ShortKeyWriteWindow(after(2*time.Hour) + 4); got != 0 {
+		t.Errorf("the window is still reported as %v after the evicted IDs would have expired", got)
+	}
+	if s.Expire(after(3 * time.Hour)); heap()-before > 1<<20 {
+		t.Error("expired IDs still take memory")
+	}
+	runtime.KeepAlive(s)
+}
+
+func TestSplitDividesIDsAndMergeRejoinsThem(t *testing.T) {
+	const n = 5000
+	s := newWindowed()
+	for i := range n {
+		s.Remember(messagesNo(i), 1, ident.Offset(i), t0)
 	}
 	for range 3 {
 		lower, upper, err := s.Split(1<<63, 2, 3)
 		if err != nil {
 			t.Fatal(err)
 		}
+		if l, u := lower.Messages(), upper.Messages(); l+u != n || min(l, u) < n/3 {
+			t.Fatalf("the children have %d and %d of %d IDs", l, u, n)
+		}
 		if s, err = Merge(lower, upper, 1, t0); err != nil {
 			t.Fatal(err)
 		}
 	}
-	wantRepeated(t, "the oldest", repeated(s, t0, 0), 0)
-	if s.Messages() != MaxMessages {
-		t.Errorf("%d messages are remembered", s.Messages())
+	for i := range n {
+		wantRepeated(t, "after merging", repeated(s, t0, i), 0)
 	}
 }
 
@@ -123,72 +235,48 @@ func TestAnOldClientSaysWhereItsMessagesBelong(t *testing.T) {
 	t.Fatal("no sequence is in the other half")
 }
 
-// What a range knows of messages is the same whether it was there when they came, or reads
-// of it: in its log, from what stands at a segment's head, or from the ranges before it.
+// The state is compared with a map across snapshots, splits, merges, truncations and an upgrade.
 func TestWhatIsKnownOfMessagesGoesOn(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s, now, end := New(1, keyspace.Full()), ident.Timestamp(t0), ident.Offset(0)
-		for range rapid.IntRange(0, 30).Draw(t, "steps") {
+		s, now, end := newWindowed(), ident.Timestamp(t0), ident.Offset(0)
+		s.Policy.Unscoped = rapid.Bool().Draw(t, "old cluster")
+		model := map[int]Place{}
+		for range rapid.IntRange(0, 40).Draw(t, "steps") {
 			now += ident.Timestamp(rapid.IntRange(0, 30).Draw(t, "seconds")) * 1e6
-			switch rapid.IntRange(0, 4).Draw(t, "step") {
-			case 0: // a new leader begins with the snapshot
-				next := New(1, keyspace.Full())
-				if r, some := s.SnapshotMessages(); some {
-					if err := next.replayMessages(r.Value); err != nil {
-						t.Fatal(err)
-					}
-				}
-				compareMessages(t, s, next, now)
-				s = next
+			switch rapid.IntRange(0, 7).Draw(t, "step") {
+			case 0:
+				s = reload(t, s, now)
 			case 1:
-				lower, upper, err := s.Split(1<<63, 2, 3)
+				lower, upper, err := s.Split(ident.Position(rapid.Uint64Min(1).Draw(t, "at")), 2, 3)
+				if err == nil {
+					s, err = Merge(lower, upper, 1, now)
+				}
 				if err != nil {
 					t.Fatal(err)
 				}
-				compareMessages(t, s, lower, now)
-				if s, err = Merge(lower, upper, 1, now); err != nil {
-					t.Fatal(err)
-				}
-				compareMessages(t, lower, s, now)
-			case 2: // an append that leaves the log again
-				list := messagesNo(rapid.IntRange(100, 200).Draw(t, "message"))
-				s.Remember(list, 1, end, now)
+			case 2:
+				s.Remember(messagesNo(100, 101), 1, end, now)
 				s.Discard(end)
-				if got, _ := s.Repeated(list, now, window); len(got) > 0 {
-					t.Fatal("a message that is in no log is taken for repeated")
-				}
+			case 3:
+				s.Policy.Unscoped = false
 			default:
-				list := messagesNo(rapid.IntRange(0, 20).Draw(t, "message"))
-				if got, _ := s.Repeated(list, now, window); len(got) == 0 {
-					s.Remember(list, 1, end, now)
-					end++
+				for _, n := range rapid.SliceOfN(rapid.IntRange(0, 99), 1, 20).Draw(t, "messages") {
+					if len(repeated(s, now, n)) == 0 {
+						s.Remember(messagesNo(n), 1, end, now)
+						model[n] = Place{Range: 1, Epoch: 1, Offset: end, AppendTime: now}
+						end++
+					}
+				}
+			}
+			for n := range 102 {
+				want := model[n]
+				if want.AppendTime <= windowStart(now, window) {
+					want = Place{}
+				}
+				if _, got := s.Repeated(messagesNo(n), now); got != want {
+					t.Fatalf("message %d is at %+v, want %+v", n, got, want)
 				}
 			}
 		}
 	})
-}
-
-func compareMessages(t *rapid.T, a, b *State, now ident.Timestamp) {
-	for n := range 20 {
-		was, at := a.Repeated(messagesNo(n), now, window)
-		is, there := b.Repeated(messagesNo(n), now, window)
-		if at.Range, there.Range = 0, 0; !slices.Equal(was, is) || at != there {
-			t.Fatalf("message %d: %v at %+v, then %v at %+v", n, was, at, is, there)
-		}
-	}
-}
-
-func TestDamagedMessagesAreToldApart(t *testing.T) {
-	s := New(1, keyspace.Full())
-	s.Remember(messagesNo(1, 2), 3, 10, t0)
-	r, _ := s.SnapshotMessages()
-	b := batch.NewBuilder(batch.Options{Kind: batch.Control})
-	for _, value := range [][]byte{nil, {2}, r.Value[:len(r.Value)-1]} {
-		if err := b.Add(&batch.Record{Key: []byte(MessagesKey), Value: value}); err != nil {
-			t.Fatal(err)
-		}
-		if err := New(1, keyspace.Full()).Replay(b.Finish()); err == nil {
-			t.Errorf("%x was taken", value)
-		}
-	}
 }

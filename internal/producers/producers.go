@@ -68,8 +68,13 @@ type State struct {
 	pending *snapshotParts
 	// Patient: brokers of level 1 may read the log, which forget nobody early.
 	Patient bool
-	// messages are those with an identity of their own.
+	// Policy must be kept current by the caller, and set before a replay.
+	Policy Policy
+	// messages has the message IDs. loading is not nil while a replay is reading their parts.
 	messages messages
+	loading  *idLoader
+	// uploads counts the producers that are uploads. They are trimmed when there are trimAt.
+	uploads, trimAt int
 }
 
 // producer is what a range knows of one. The sets of its entries are replaced and never
@@ -108,16 +113,19 @@ func (s *State) Len() int { return len(s.producers) }
 
 // Complete says whether all of a snapshot has been replayed. A state
 // that is not complete may not be asked.
-func (s *State) Complete() bool { return s.pending == nil }
+func (s *State) Complete() bool { return s.pending == nil && s.loading == nil }
 
 // live is the producer of that id, unless it has expired.
 func (s *State) live(id batch.ProducerID, now ident.Timestamp) *producer {
 	p := s.producers[id]
-	if p == nil || expired(id, p.last, now) {
+	if p == nil || now >= s.expiryOf(id, p) {
 		return nil
 	}
 	return p
 }
+
+// Knows reports whether the range has a producer that has not expired.
+func (s *State) Knows(id batch.ProducerID, now ident.Timestamp) bool { return s.live(id, now) != nil }
 
 // ids are the producers in the order of their ids.
 func (s *State) ids() []batch.ProducerID {
@@ -129,7 +137,7 @@ func (s *State) ids() []batch.ProducerID {
 // named, and of one that is not known it does nothing.
 func (s *State) Close(id batch.ProducerID, session uint64) {
 	if s.Closes(id, session) {
-		delete(s.producers, id)
+		s.remove(id)
 	}
 }
 

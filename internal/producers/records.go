@@ -66,7 +66,7 @@ func readRecords(r *batch.Reader) ([]Record, []Message, error) {
 		v := r.Record()
 		records = append(records, RecordOf(&h, v))
 		if id, ok := MessageOf(v); ok {
-			messages = append(messages, Message{Index: i, ID: id})
+			messages = append(messages, NewMessage(i, v.Key, id))
 		}
 	}
 	return records, messages, r.Err()

@@ -7,8 +7,8 @@ import (
 )
 
 // Replay takes a stored batch of the range's log into the state: the batches of
-// producers, and of the broker's control batches what Snapshot and CloseRecord
-// made. Others say nothing here. Batches come whole, in the order of the log,
+// producers, and of the broker's control batches what Checkpoint, CloseRecord and
+// FenceRecord made. Others say nothing here. Batches come whole, in the order of the log,
 // and each once, from a segment's head on. Errors wrap those of package batch,
 // ErrCorrupt or ErrLog; the state is of no use then.
 func (s *State) Replay(stored []byte) error {
@@ -17,6 +17,9 @@ func (s *State) Replay(stored []byte) error {
 		return fmt.Errorf("fold producers: %w", err)
 	}
 	h := r.Header()
+	if h.Kind == batch.Data {
+		s.loading = nil // the snapshot was cut short, and its retry had nothing to store
+	}
 	var err error
 	switch p, has := r.Producer(); {
 	case h.Kind == batch.Control:
@@ -43,6 +46,10 @@ func (s *State) replayData(r *batch.Reader, p *batch.Producer) error {
 	if err != nil {
 		return err
 	}
+	if p.Session == keyWriteSession {
+		s.RememberKeyWrite(MessageID(p.ID), Place{Epoch: h.Epoch, Offset: h.Base, AppendTime: h.AppendTime, Sum: records[0].Sum})
+		return nil
+	}
 	if err := s.Accept(p, records, h.Epoch, h.Base, h.AppendTime); err != nil {
 		return err
 	}
@@ -59,7 +66,11 @@ func (s *State) replayControl(r *batch.Reader) error {
 		case CloseKey:
 			err = s.replayClose(v.Value)
 		case MessagesKey:
-			err = s.replayMessages(v.Value)
+			err = s.replayUnscoped(v.Value)
+		case IDsKey:
+			err = s.replayIDs(v.Value)
+		case FenceKey:
+			err = s.replayFence(v.Value, r.Header().AppendTime)
 		}
 		if err != nil {
 			return err

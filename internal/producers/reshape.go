@@ -41,7 +41,7 @@ func (s *State) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*State, err
 		}
 		c.put(producerID, &producer{p.session, p.last, entries})
 	}
-	c.messages = handedOn(&s.messages)
+	c.Policy, c.messages = s.Policy, s.messages.child(keyRange)
 	return c, nil
 }
 
@@ -65,7 +65,7 @@ func Merge(lower, upper *State, id ident.RangeID, now ident.Timestamp) (*State, 
 			m.merge(producerID, lower, upper, now)
 		}
 	}
-	m.messages = handedOn(&lower.messages, &upper.messages)
+	m.Policy, m.messages = lower.Policy, mergeMessages(&lower.messages, &upper.messages)
 	return m, nil
 }
 

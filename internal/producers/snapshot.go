@@ -63,11 +63,18 @@ func (s *State) Snapshot(now ident.Timestamp) iter.Seq[batch.Record] {
 // from which on a replay needs nothing of what comes before.
 func Begins(stored []byte) bool {
 	var r batch.Reader
-	if r.Reset(stored) != nil || r.Header().Kind != batch.Control || !r.Next() || string(r.Record().Key) != SnapshotKey {
+	if r.Reset(stored) != nil || r.Header().Kind != batch.Control || !r.Next() {
 		return false
 	}
 	in := varint.Scanner{Rest: r.Record().Value}
-	in.Take(2)
+	switch string(r.Record().Key) {
+	case IDsKey:
+		in.Take(1)
+	case SnapshotKey:
+		in.Take(2)
+	default:
+		return false
+	}
 	return in.Uvarint() == 0 && !in.Bad
 }
 
@@ -143,6 +150,7 @@ func (s *State) replayPart(value []byte) error {
 	c := s.pending
 	if index == 0 {
 		c = &snapshotParts{state: New(s.id, s.keyRange)}
+		c.state.Policy, c.state.messages = s.Policy, s.takeLoaded()
 	}
 	if c == nil || index != c.parts {
 		return fmt.Errorf("%w: part %d does not follow", ErrCorrupt, index)
@@ -238,21 +246,13 @@ func (c *snapshotParts) producer(in *varint.Scanner) error {
 // CloseRecord is the control record that closes a producer of a session, see
 // Close.
 func CloseRecord(id batch.ProducerID, session uint64) batch.Record {
-	value := append([]byte{version}, id[:]...)
-	return batch.Record{Key: []byte(CloseKey), Value: binary.AppendUvarint(value, session)}
+	return batch.Record{Key: []byte(CloseKey), Value: sessionValue(id, session)}
 }
 
 func (s *State) replayClose(value []byte) error {
-	in := varint.Scanner{Rest: value}
-	v := in.Take(1)
-	id := in.Take(uint64(len(batch.ProducerID{})))
-	session := in.Uvarint()
-	if in.Bad || len(in.Rest) > 0 || v[0] == 0 || v[0] > version {
-		return fmt.Errorf("%w: a close of %d bytes", ErrCorrupt, len(value))
+	id, session, err := s.parseSession("close", value)
+	if err == nil {
+		s.Close(id, session)
 	}
-	if s.pending != nil {
-		return fmt.Errorf("%w: a close behind %d parts of a state", ErrLog, s.pending.parts)
-	}
-	s.Close(batch.ProducerID(id), session)
-	return nil
+	return err
 }

@@ -38,7 +38,7 @@ func (r *Range) Append(now Instant, at ident.Timestamp, token uint64, b []byte) 
 		return ErrNotLeader
 	case r.refusing():
 		return ErrNoRoom
-	case r.out.uncommitted()+len(b) > r.cfg.MaxUncommittedBytes && r.out.uncommitted() > 0:
+	case r.out.uncommitted()+len(b) > r.cfg.MaxUncommittedBytes+r.out.snapshotCredit() && r.out.uncommitted() > 0:
 		return ErrOverloaded
 	}
 	s := r.out

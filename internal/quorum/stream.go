@@ -26,6 +26,9 @@ type stream struct {
 	source ident.StoreID
 	// sealed is how it ended in the catalog, if it did.
 	sealed *catalog.Seal
+	// credit raises the limit on uncommitted bytes until creditEnd is committed, see snapshotCredit.
+	credit    int
+	creditEnd ident.Offset
 }
 
 // entry is a batch in memory.
@@ -93,9 +96,25 @@ func (s *stream) tailAt(at ident.Offset) (Tail, bool) {
 // uncommitted counts the bytes that are not committed.
 func (s *stream) uncommitted() int { return int(s.tail.Bytes - s.commit.Bytes) }
 
+// snapshotPartBytes is the size from which a control batch counts as a part of a large snapshot.
+const snapshotPartBytes = 256 << 10
+
+// snapshotCredit returns the bytes that may be uncommitted beyond the limit. The leader writes its
+// snapshot in one go, and with a million message IDs that is about as large as the limit. Each part earns
+// twice its size, so that once the first is accepted neither the rest nor the next appends are rejected.
+func (s *stream) snapshotCredit() int {
+	if s.commit.End >= s.creditEnd {
+		return 0
+	}
+	return s.credit
+}
+
 // push puts a batch behind the tail.
 func (s *stream) push(h *batch.Header, b []byte, token uint64) {
 	s.tail = s.tail.after(h, b)
+	if h.Kind == batch.Control && len(b) >= snapshotPartBytes {
+		s.credit, s.creditEnd = s.snapshotCredit()+2*len(b), s.tail.End
+	}
 	s.entries.push(entry{s.tail, b, token})
 }
 

@@ -16,6 +16,11 @@ type ProduceRequest struct {
 	KeyRanges int
 	// If is what must hold of the key that all records have, for any to be appended.
 	If leader.Condition
+	// Fence fences the earlier sessions of the batch's producer in all ranges before the batch is
+	// appended. Producers that called OpenProducer do not need it. Such a batch may be overtaken by later ones.
+	Fence bool
+	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
+	UploadKey string
 }
 
 // TopicInfo is what anyone may know of a topic.

@@ -85,6 +85,8 @@ type Base struct {
 	names map[string]*Topic
 
 	strays strays
+	// fenced has the producer sessions that this node has fenced in all ranges of their topic.
+	fenced fenceCache
 	// written are topics to which something was written, restless those that may have something to maintain.
 	written, restless notes
 	// maps say where logs with a key index have their keys.

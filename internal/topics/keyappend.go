@@ -2,6 +2,7 @@ package topics
 
 import (
 	"errors"
+	"math"
 	"time"
 
 	"github.com/quirelog/quire/internal/ident"
@@ -9,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/membership"
 	"github.com/quirelog/quire/internal/peer"
 	"github.com/quirelog/quire/internal/peer/peerpb"
+	"github.com/quirelog/quire/internal/producers"
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
@@ -22,6 +24,12 @@ func requestOf(r *Range, w *leader.KeyWrite) *peerpb.WriteKeyRequest {
 	}
 	if n := w.Number; n != nil {
 		m.Producer, m.Session, m.Sequence, m.Floor = n.ID[:], n.Session, n.First, n.Floor
+	}
+	if w.TTLMicros > 0 && r.b.Level() >= producers.Level {
+		m.TtlUs = w.TTLMicros
+	}
+	if w.ID != (producers.MessageID{}) {
+		m.MessageId = w.ID[:]
 	}
 	return m
 }
@@ -39,15 +47,20 @@ func (b *Base) writeKey(m *peer.Message, answer func(peer.Message, error)) {
 		return
 	}
 	w := leader.KeyWrite{
-		Topic: r.t.name.Short(), Key: q.Key, Change: leader.KeyChange(q.Change), Value: q.Value, TTL: time.Duration(q.TtlUs) * time.Microsecond,
+		Topic: r.t.name.Short(), Key: q.Key, Change: leader.KeyChange(q.Change), Value: q.Value,
+		TTL: time.Duration(min(q.TtlUs, math.MaxInt64/int64(time.Microsecond))) * time.Microsecond, TTLMicros: q.TtlUs,
 		IfAbsent: q.IfAbsent, IfVersion: q.IfVersion, Delta: q.Delta, KeepTTL: q.KeepTtl,
 	}
 	if len(q.Producer) > 0 {
 		w.Number = leader.NumberOf(membership.StoreOf(q.Producer), q.Session, q.Sequence, q.Floor)
 	}
+	copy(w.ID[:], q.MessageId)
 	info := r.t.Info()
 	a := w.Append(b.replicas.Now(), func(res leader.Result, err error) {
-		body, merr := membership.Marshal(&peerpb.WriteKeyResponse{Epoch: uint64(res.Version.Epoch), Offset: uint64(res.Version.Offset), Sum: res.Sum})
+		body, merr := membership.Marshal(&peerpb.WriteKeyResponse{
+			Epoch: uint64(res.Version.Epoch), Offset: uint64(res.Version.Offset), Sum: res.Sum,
+			Repeated: res.Repeated, ShortWindowUs: res.ShortWindow.Microseconds(),
+		})
 		answer(peer.Message{Type: membership.TypeWriteKey, Body: body}, errors.Join(err, merr))
 	})
 	if err = w.Check(info.Type, &info.Settings); err == nil {
@@ -63,6 +76,6 @@ func written(m *peer.Message) (res leader.Result, err error) {
 	var a peerpb.WriteKeyResponse
 	err = a.UnmarshalVT(m.Body)
 	res.Version = keytable.Version{Epoch: ident.Epoch(a.Epoch), Offset: ident.Offset(a.Offset)}
-	res.Sum = a.Sum
+	res.Sum, res.Repeated, res.ShortWindow = a.Sum, a.Repeated, time.Duration(a.ShortWindowUs)*time.Microsecond
 	return res, err
 }

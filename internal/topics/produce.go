@@ -41,6 +41,11 @@ func (b *Base) Produce(req ProduceRequest, done func(leader.Result, error)) {
 			done(res, err)
 		}
 	}
+	a.UploadKey = req.UploadKey
+	if req.Fence {
+		t.AppendFenced(a)
+		return
+	}
 	t.Append(a)
 }
 

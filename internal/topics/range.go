@@ -244,7 +244,7 @@ func (b *Base) conclude(a *leader.Answer, now quorum.Instant) {
 	switch {
 	case !due:
 		return
-	case a.Own && a.Records == 0:
+	case a.Own && a.Records == 0, a.Fences:
 	case err != nil:
 		m.ProduceErrors.Inc()
 	case res.Repeated:

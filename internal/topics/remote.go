@@ -39,10 +39,13 @@ func (r *Range) elsewhereOf(cr *catalog.Range) ident.StoreID {
 func (r *Range) forward(to ident.StoreID, a leader.Append) {
 	typ, produce := membership.TypeProduce, &peerpb.ProduceRequest{Topic: r.t.id[:], Range: uint64(r.id)}
 	req := wire.Message(produce)
-	if a.Write != nil {
+	switch {
+	case a.Write != nil:
 		typ, req = membership.TypeWriteKey, requestOf(r, a.Write)
-	} else {
-		produce.IfAbsent, produce.IfVersion = a.If().IfAbsent, a.If().IfVersion
+	case a.Fences:
+		produce.FenceProducer, produce.FenceSession = a.Producer().ID[:], a.Producer().Session
+	default:
+		produce.IfAbsent, produce.IfVersion, produce.UploadKey = a.If().IfAbsent, a.If().IfVersion, []byte(a.UploadKey)
 	}
 	body, err := membership.Marshal(req)
 	if err != nil {
@@ -84,7 +87,10 @@ func answered(a *leader.Append, m *peer.Message) (leader.Result, error) {
 		err = refusalFromPB(&res)
 	}
 	version := keytable.Version{Epoch: ident.Epoch(res.Epoch), Offset: ident.Offset(res.Offset)}
-	return leader.Result{AppendTime: ident.Timestamp(res.AppendTimeUs), Repeated: res.Repeated, Version: version}, err
+	return leader.Result{
+		AppendTime: ident.Timestamp(res.AppendTimeUs), Repeated: res.Repeated, Version: version,
+		ShortWindow: time.Duration(res.ShortWindowUs) * time.Microsecond,
+	}, err
 }
 
 // askHighWatermark asks the leader of a range, which is elsewhere, how far it may be read. It

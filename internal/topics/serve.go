@@ -157,9 +157,9 @@ func (b *Base) produce(m *peer.Message, answer func(peer.Message, error)) {
 		answer(peer.Message{}, err)
 		return
 	}
-	a, err := r.t.Accept(m.Payload, func(res leader.Result, err error) {
+	done := func(res leader.Result, err error) {
 		out := &peerpb.ProduceResponse{
-			AppendTimeUs: int64(res.AppendTime), Repeated: res.Repeated,
+			AppendTimeUs: int64(res.AppendTime), Repeated: res.Repeated, ShortWindowUs: res.ShortWindow.Microseconds(),
 			Epoch: uint64(res.Version.Epoch), Offset: uint64(res.Version.Offset),
 		}
 		if leader.AsRefusal(err) != nil {
@@ -167,8 +167,12 @@ func (b *Base) produce(m *peer.Message, answer func(peer.Message, error)) {
 		}
 		body, merr := membership.Marshal(out)
 		answer(peer.Message{Type: membership.TypeProduce, Body: body}, errors.Join(err, merr))
-	})
-	if err == nil {
+	}
+	var a leader.Append
+	if len(q.FenceProducer) > 0 {
+		a = leader.Fence(batch.ProducerID(membership.StoreOf(q.FenceProducer)), q.FenceSession, r.catalogRange().KeyRange, b.replicas.Now(), done)
+	} else if a, err = r.t.Accept(m.Payload, done); err == nil {
+		a.UploadKey = string(q.UploadKey)
 		err = a.Demand(r.t.Info(), leader.Condition{IfAbsent: q.IfAbsent, IfVersion: q.IfVersion})
 	}
 	if err == nil {

@@ -13,10 +13,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// OpenProducer begins a session of a producer that a user has named, and gives
-// its id and the session. From the first batch of the session on, a range takes
-// nothing of the sessions before. The errors are topic_not_found, invalid_name,
-// disk_full and unavailable when too many are begun.
+// OpenProducer starts a session of a named producer and returns its ID and the session. From then on
+// every range of the topic rejects the earlier sessions. The errors are topic_not_found, invalid_name,
+// disk_full, limit_reached, and unavailable if too many sessions start at once or a range has no leader.
 func (b *Base) OpenProducer(topic, name string) (id batch.ProducerID, session uint64, err error) {
 	t, err := b.Lookup(topic)
 	if err != nil {
@@ -25,7 +24,19 @@ func (b *Base) OpenProducer(topic, name string) (id batch.ProducerID, session ui
 	if name == "" || len(name) > MaxProducerName {
 		return id, 0, status.New(status.InvalidName, "the name of a producer has 1 to %d bytes, not %d", MaxProducerName, len(name))
 	}
-	digest := xxh3.HashString128(name).Bytes()
+	id = producers.ChosenID(xxh3.HashString128(name).Bytes())
+	if session, err = t.nextSession(); err != nil {
+		return id, 0, err
+	}
+	if err = t.fence(id, session); err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.No {
+		err = status.New(status.Unavailable, "fence the producer's earlier sessions: %w", err) // no record was written
+	}
+	return id, session, err
+}
+
+// nextSession increments the topic's session counter in the catalog.
+func (t *Topic) nextSession() (session uint64, err error) {
+	b := t.b
 	t.sessionMu.Lock() // those of this process do not get in each other's way
 	defer t.sessionMu.Unlock()
 	const attempts = 10
@@ -33,17 +44,17 @@ func (b *Base) OpenProducer(topic, name string) (id batch.ProducerID, session ui
 		var info *catalog.Topic
 		b.control.View(func(s *catalog.Catalog) { info, _ = s.Topic(t.id) })
 		if info == nil {
-			return id, 0, cmp.Or(t.over(), error(status.New(status.TopicNotFound, "topic %q was deleted", t.name.Short())))
+			return 0, cmp.Or(t.over(), error(status.New(status.TopicNotFound, "topic %q was deleted", t.name.Short())))
 		}
 		var res catalog.Result
 		if res, err = b.Propose(b.ctx, catalog.OpenSession{Topic: t.id, Sessions: info.Sessions}); err == nil {
-			return producers.ChosenID(digest), res.Topic.Sessions, nil
+			return res.Topic.Sessions, nil
 		}
 		if !errors.Is(err, catalog.ErrConflict) {
-			return id, 0, err
+			return 0, err
 		}
 	}
-	return id, 0, status.New(status.Unavailable, "too many producers begin: %w", err)
+	return 0, status.New(status.Unavailable, "too many producers begin: %w", err)
 }
 
 // MaxProducerName bounds the bytes of a producer's name.

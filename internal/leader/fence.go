@@ -1,0 +1,36 @@
+package leader
+
+import (
+	"github.com/quirelog/quire/internal/batch"
+	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/keyspace"
+	"github.com/quirelog/quire/internal/producers"
+	"github.com/quirelog/quire/internal/quorum"
+)
+
+// Fence returns an append without records that makes the range with this key range reject the sessions
+// of a producer before the given one. It fails with range_moved if that range has been split.
+func Fence(id batch.ProducerID, session uint64, keyRange keyspace.KeyRange, began quorum.Instant, done func(Result, error)) Append {
+	return Append{
+		Fences: true, Span: keyRange, Located: true, Began: began, Done: done,
+		numbered: &numbered{fields: batch.Producer{ID: id, Session: session, KeyRange: keyRange}},
+	}
+}
+
+// fence is hand for an append that was made by Fence. It writes the record even if the session is known:
+// the state keeps a session whose batches were truncated, so the log may not have it.
+func (r *Range) fence(a *Append, at ident.Timestamp) bool {
+	id, session := a.numbered.fields.ID, a.numbered.fields.Session
+	r.updatePolicy()
+	if err := r.producers.CheckSession(id, session, at); err != nil {
+		r.rest(pending{a: *a, err: err}, ruleEarlyAnswer)
+		return true
+	}
+	rec := producers.FenceRecord(id, session)
+	if err := r.control(at, pending{}, &rec); err != nil {
+		return r.turnedAway(a, err)
+	}
+	r.producers.Fence(id, session, at)
+	r.rest(pending{a: *a}, ruleEarlyAnswer)
+	return true
+}

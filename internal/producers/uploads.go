@@ -1,0 +1,80 @@
+package producers
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/quirelog/quire/internal/batch"
+	"github.com/quirelog/quire/internal/ident"
+)
+
+// An upload is a stream of records with one idempotency key. It is a producer whose ID derives from
+// the key and whose sequences are line numbers, so its state does not grow with its length. Unlike
+// other producers, an upload expires one duplicate window after its last use, and uploads never use
+// up the slots of producers: a range with too many evicts the oldest.
+
+const (
+	// UploadSession is the session that marks a producer as an upload.
+	UploadSession = math.MaxUint64 - 1
+	// MaxUploads is how many uploads a range is sure to keep within the duplicate window.
+	MaxUploads = 100_000
+	// minTrimInterval is the least number of new uploads between two passes over all producers.
+	minTrimInterval = 1024
+)
+
+// UploadID returns the producer ID of the upload with an idempotency key.
+func UploadID(key string) batch.ProducerID { return DrawnID(digest([]byte("upload\x00" + key))) }
+
+// LineID returns the message ID that a line of an upload gets below Level.
+func LineID(key string, line uint64) string { return key + "/" + strconv.FormatUint(line, 10) }
+
+// LineMessage returns the Message that the record at an index of an upload's batch would have had
+// below Level. Looking it up deduplicates an upload that is retried across an upgrade.
+func LineMessage(key string, index int, v *batch.View) Message {
+	return NewMessage(index, v.Key, digest([]byte(LineID(key, v.Sequence))))
+}
+
+func (p *producer) isUpload() bool { return p.session == UploadSession }
+
+// RenewUpload restarts the window of an upload whose retry is in progress. Otherwise a retry that takes
+// longer than the window would append its remaining lines again. The renewal is not logged, so it is
+// lost in a failover unless a snapshot was written since.
+func (s *State) RenewUpload(h *batch.Producer, now ident.Timestamp) {
+	if p := s.live(h.ID, now); p != nil && p.isUpload() && h.Floor > 0 {
+		p.last = now
+	}
+}
+
+// ShortUploadWindow is ShortAppendWindow for uploads.
+func (s *State) ShortUploadWindow(now ident.Timestamp) time.Duration {
+	return shortWindow(s.messages.uploadsDroppedUntil, now, s.Policy.Window)
+}
+
+// trimUploads removes expired uploads, and the oldest ones beyond MaxUploads. It visits all producers,
+// so it schedules its next run for when the uploads have grown by an eighth.
+func (s *State) trimUploads(now ident.Timestamp) {
+	if s.uploads == 0 {
+		return
+	}
+	until := windowStart(now, s.Policy.Window)
+	if s.uploads > MaxUploads {
+		times := make([]ident.Timestamp, 0, s.uploads)
+		for _, p := range s.producers {
+			if p.isUpload() {
+				times = append(times, p.last)
+			}
+		}
+		slices.Sort(times)
+		if beyond := times[len(times)-MaxUploads] - 1; beyond > until && beyond >= times[0] {
+			until, s.messages.uploadsDroppedUntil = beyond, beyond
+		}
+	}
+	for id, p := range s.producers {
+		if p.isUpload() && p.last <= until {
+			s.remove(id)
+		}
+	}
+	s.trimAt = s.uploads + max(s.uploads/8, minTrimInterval)
+}
