@@ -24,6 +24,8 @@ func (c *Client) Append(ctx context.Context, topic string, recs []record.Record,
 	switch {
 	case p.err != nil:
 		return "", p.err
+	case p.m.MessageId != nil:
+		return "", invalid("the option MessageID is for key writes; give a record its ID with the header record.MessageID")
 	case !p.m.IfAbsent && p.m.IfVersion == "", p.m.TtlUs > 0, p.m.Number != nil:
 		return "", invalid("an append has the condition IfAbsent or IfVersion; without one there is Produce")
 	}
@@ -40,5 +42,6 @@ func (c *Client) Append(ctx context.Context, topic string, recs []record.Record,
 			doing: "appending to " + topic + "; the records may have been written",
 		}, err
 	})
+	c.reportShortWindow(topic, resp.ShortWindowUs)
 	return resp.Version, err
 }

@@ -35,8 +35,8 @@ type Sum struct {
 // [github.com/quirelog/quire/status.Unknown] the delta may have been added.
 //
 // With [TTL] the counter expires so long after this add, and begins at 0 again; with [KeepTTL] as
-// well, so long after the first one. An add without TTL changes no expiry. The other option is
-// [Sequence].
+// well, so long after the first one. An add without TTL changes no expiry. With [MessageID] or
+// [Sequence] the add counts once even if a restarted program repeats it.
 func (k *Counter) Add(ctx context.Context, key []byte, delta int64, opts ...PutOption) (sum int64, err error) {
 	_, sum, err = k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_ADD, delta: delta}, opts)
 	return sum, err
@@ -53,7 +53,12 @@ func (k *Counter) Touch(ctx context.Context, key []byte, ttl time.Duration) erro
 // to take out what was counted so far, and lose nothing that is added meanwhile, add the sum with a
 // minus instead.
 func (k *Counter) Delete(ctx context.Context, key []byte) error {
-	_, _, err := k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_DELETE}, nil)
+	return k.DeleteWith(ctx, key)
+}
+
+// DeleteWith is [Counter.Delete] with the option [MessageID] or [Sequence].
+func (k *Counter) DeleteWith(ctx context.Context, key []byte, opts ...PutOption) error {
+	_, _, err := k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_DELETE}, opts)
 	return err
 }
 

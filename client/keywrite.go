@@ -43,8 +43,11 @@ func (c *Client) writeKey(ctx context.Context, change keyChange, opts []PutOptio
 		return "", 0, w.options.err
 	}
 	named := m.Number
+	if named != nil && m.MessageId != nil {
+		return "", 0, invalid("a write may have the option MessageID or Sequence, not both")
+	}
 	err = c.write(ctx, m.Topic, 1, func(as *batch.Producer) (call, error) {
-		if m.Number = named; named == nil && as != nil {
+		if m.Number = named; named == nil && m.MessageId == nil && as != nil {
 			w.number = quirev1.WriteNumber{Producer: as.ID[:], Session: as.Session, Sequence: as.First, Floor: as.Floor}
 			m.Number = &w.number
 		}
@@ -53,5 +56,6 @@ func (c *Client) writeKey(ctx context.Context, change keyChange, opts []PutOptio
 			final: m.IfVersion != "", doing: "writing to %s; the change may have been made", topic: m.Topic, level: levelOf(m),
 		}, nil
 	})
+	c.reportShortWindow(m.Topic, w.response.ShortWindowUs)
 	return w.response.Version, w.response.Sum, err
 }

@@ -19,6 +19,9 @@ func (cn *conn) knows(level uint32) error {
 // levelOf is what a broker has to know for a change. One of the first release would put an empty value
 // where it is told to touch one, and let go of an expiry that is to be kept.
 func levelOf(m *quirev1.WriteKeyRequest) uint32 {
+	if m.MessageId != nil {
+		return producers.Level
+	}
 	if m.KeepTtl || m.Change == quirev1.WriteKeyRequest_CHANGE_TOUCH {
 		return 2
 	}

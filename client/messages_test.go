@@ -7,6 +7,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
 )
 
 // A program that is started again writes all that it does not know to be written. With an
@@ -58,5 +59,26 @@ func TestAProgramThatIsStartedAgainWritesAMessageOnce(t *testing.T) {
 	slices.Sort(got)
 	if once := slices.Compact(slices.Clone(got)); len(got) != messages || len(once) != messages {
 		t.Errorf("%d records of %d messages, want %d", len(got), len(once), messages)
+	}
+}
+
+func TestMessageIDDeduplicatesAcrossClients(t *testing.T) {
+	b := startBroker(t)
+	ctx := t.Context()
+	if _, err := b.client().CreateTopic(ctx, "n", client.TopicConfig{Type: "counter"}); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		id  string
+		sum int64
+	}{{"b", 5}, {"a", 10}, {"b", 5}, {"c", 15}} {
+		if sum, err := b.client().Counter("n").Add(ctx, []byte("total"), 5, client.MessageID(step.id)); err != nil || sum != step.sum {
+			t.Errorf("add %q returns %d, %v, want %d", step.id, sum, err, step.sum)
+		}
+	}
+	for _, opts := range [][]client.PutOption{{client.MessageID("")}, {client.MessageID("d"), client.Sequence("p", 1)}} {
+		if _, err := b.client().Counter("n").Add(ctx, []byte("total"), 5, opts...); status.CodeOf(err) != status.InvalidArgument {
+			t.Errorf("invalid options return %v", err)
+		}
 	}
 }

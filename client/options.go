@@ -46,6 +46,8 @@ type config struct {
 	dialTimeout      time.Duration
 	reconnectTimeout reconnectTimeout
 	produceRetries   int
+	// onShortWindow may be nil.
+	onShortWindow func(topic string, covered time.Duration)
 }
 
 // reconnectTimeout is how long a broker that serves is waited for; 0 is as long as the caller's

@@ -77,6 +77,7 @@ func (k *pack) answer(f wire.Frame) (bool, error) {
 	if err := expect(f, wire.TypeProduceResponse, &resp); err != nil {
 		return false, err
 	}
+	k.p.c.reportShortWindow(k.p.topic.Topic, resp.ShortWindowUs)
 	k.p.settle(k, nil)
 	if len(resp.Cuts) > 0 || resp.BatchBytes > 0 {
 		k.p.mu.Lock()

@@ -50,6 +50,7 @@ func (c *Client) Produce(ctx context.Context, topic string, recs ...record.Recor
 		again: c.cfg.produceRetries,
 		doing: "writing to " + topic + "; the records may have been written",
 	})
+	c.reportShortWindow(topic, resp.ShortWindowUs)
 	return ident.Timestamp(resp.AppendTimeUs).Time(), err
 }
 

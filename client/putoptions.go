@@ -57,11 +57,11 @@ func IfVersion(version string) PutOption {
 	}
 }
 
-// Sequence has the write made once for each producer and sequence, also when a program that
-// was started again makes it: a job that counts, say, and the number of its step. The
-// sequences of a producer rise, from 1 on: a write that is not above the last one is taken for
-// made. A producer is remembered for 7 days after its last write. Without this option only
-// what a client sends again itself is recognized.
+// Sequence makes a write idempotent by its position in a program's ordered stream of writes. Sequences
+// start at 1 and must rise: a write whose sequence is not above the producer's last one is treated as a
+// duplicate and changes nothing. A range keeps 65,536 producers, each for 7 days after its last write.
+//
+// For writes that arrive in any order, such as the jobs of a queue, use [MessageID].
 func Sequence(producer string, sequence uint64) PutOption {
 	return func(p *put) {
 		if producer == "" || sequence == 0 {

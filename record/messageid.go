@@ -1,10 +1,10 @@
 package record
 
-// MessageIDHeader names the header that has the identity of a message: one that its
-// program chose, the same each time that it writes the message. A topic takes a message
-// once within its duplicate-window, also from a program that was started again.
+// MessageIDHeader is the name of the header that holds a record's message ID. Within its
+// duplicate-window, a topic stores only the first record with a given key and message ID,
+// whichever program sends it.
 const MessageIDHeader = "quire-message-id"
 
-// MessageID is the header for the identity of a message, such as the number of an order. The
-// key of the message has to be the same each time too, if it has one.
+// MessageID returns the header for a message ID, such as an order number. The ID is scoped to the
+// record's key: records with different keys are never duplicates of each other.
 func MessageID(id string) Header { return Header{Key: MessageIDHeader, Value: []byte(id)} }

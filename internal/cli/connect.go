@@ -2,8 +2,10 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/quirelog/quire/client"
@@ -71,7 +73,7 @@ func (a *app) connect(ctx context.Context, opts ...client.Option) (*client.Clien
 	if token := a.getenv("QUIRE_TOKEN", ""); token != "" {
 		opts = append(opts, client.WithToken(func(context.Context) (string, error) { return fromFile(token) }))
 	}
-	c, err := client.Dial(ctx, addr, append(opts,
+	c, err := client.Dial(ctx, addr, append(opts, client.OnShortDuplicateWindow(a.warnShortWindow()),
 		client.WithName("quire/"+buildVersion().Version), client.WithDialTimeout(a.timeout))...)
 	if status.CodeOf(err) == status.Unavailable {
 		err = withHint(err, "start one with `quire serve`, or name another address with --addr or QUIRE_ADDR")
@@ -107,4 +109,15 @@ func (a *app) stay(ctx context.Context, request func(context.Context, *client.Cl
 		return err
 	}
 	return nil
+}
+
+// warnShortWindow returns a function that warns, on its first call, that a range drops message IDs early.
+func (a *app) warnShortWindow() func(topic string, covered time.Duration) {
+	var once sync.Once
+	return func(topic string, covered time.Duration) {
+		once.Do(func() {
+			fmt.Fprintf(a.stderr, "quire: warning: a range of topic %q has too many message IDs, and detects duplicates only for %v; "+
+				"`quire topic split` adds capacity\n", topic, covered.Round(time.Millisecond))
+		})
+	}
 }

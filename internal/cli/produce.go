@@ -66,9 +66,9 @@ func (a *app) produceCommand() *cobra.Command {
 			"The last line on stdout is produced=N bytes=N seconds=S: what was acknowledged,\n" +
 			"and its bytes in keys, values and headers. What was not is named on stderr, and\n" +
 			"the exit status is then 1.\n\n" +
-			fmt.Sprintf("With --id-field or --message-id a topic takes each record once, also if the input is\n"+
-				"loaded again, for as long as its duplicate-window: 2 minutes, unless it was created\n"+
-				"with another one, and the last %d records of a range.\n\n", producers.MaxMessages) +
+			fmt.Sprintf("With --id-field or --message-id, a record with the same key and ID is stored once within\n"+
+				"the topic's duplicate-window (2 minutes by default), even if the input is loaded again.\n"+
+				"A range keeps %d IDs; the command warns when it has to drop some early.\n\n", producers.MaxMessages) +
 			"With --if-absent or --if-version the records, which have one key, are one batch,\n" +
 			"and the last line ends with version=V. The topic needs --key-index.",
 		Example: "  quire produce orders --key alice --value 'two apples'\n" +

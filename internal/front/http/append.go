@@ -32,7 +32,7 @@ func (q *request) append() error {
 		return status.New(status.WrongTopicType, "topic %q is a counter, and records do not change its sums: add to its keys", q.topic)
 	}
 	if isLines(q.Header.Get("Content-Type")) {
-		return q.appendLines(int(info.Settings.MaxValueBytes))
+		return q.appendLines(info)
 	}
 	return q.appendValue(int(info.Settings.MaxValueBytes), info.Settings.KeyIndex)
 }
@@ -61,21 +61,20 @@ func (q *request) appendValue(most int, indexed bool) error {
 	if err != nil {
 		return err
 	}
-	cond := leader.Condition{}
-	if cond.IfAbsent, cond.IfVersion, err = q.condition(); err != nil {
-		return err
-	}
 	value, release, err := q.value(most)
 	if err != nil {
 		return err
 	}
 	defer release()
 	rec.Value = value
-	b, err := one(&rec, by)
-	if err != nil {
+	var res leader.Result
+	err = q.writeIf(rec.Key, func(cond leader.Condition) error {
+		b, err := one(&rec, by)
+		if err == nil {
+			res, err = q.produce(topics.ProduceRequest{Topic: q.topic, Batch: b, If: cond, Fence: true})
+		}
 		return err
-	}
-	res, err := q.produce(topics.ProduceRequest{Topic: q.topic, Batch: b, If: cond})
+	})
 	if err != nil {
 		return err
 	}
@@ -88,7 +87,8 @@ func (q *request) appendValue(most int, indexed bool) error {
 		q.w.Header().Set("ETag", tagOf(version))
 		line = jsonl.AppendString(append(line, `,"version":`...), version)
 	}
-	return q.json(append(line, '}', '\n'))
+	q.reportDeduplication(res.Repeated, res.ShortWindow)
+	return q.json(append(appendWindowWarning(line, res.ShortWindow), '}', '\n'))
 }
 
 // one is the batch of a single record, with its producer's number if that is not nil.

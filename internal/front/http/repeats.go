@@ -1,30 +1,30 @@
 package httpfront
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/keyspace"
+	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/producers"
-	"github.com/quirelog/quire/status"
 )
 
-// A request that is sent again is applied once if its client says which one it is:
+// A retried request is applied once if the client identifies it in one of two ways:
 //
-//   - with Idempotency-Key, any text that no other request has. A record gets it as the identity of its message, which
-//     its topic knows for its duplicate-window; a change of a key is a producer of its own, known for two hours;
-//   - with Producer-Id, Producer-Epoch and Producer-Seq, which number the requests of one program. It is known for a
-//     week after its last request.
+//   - Idempotency-Key is the message ID of a single write. For an upload it names a short-lived producer.
+//   - Producer-Id, Producer-Epoch and Producer-Seq number the requests of one program.
 
 // producerWindow is how many requests of a producer may be under way. What is further behind the newest one is
 // taken for made.
 const producerWindow = 1000
 
 // maxIdentity bounds the text of an identity.
-const maxIdentity = 255
+const maxIdentity = producers.MaxMessageIDBytes
 
 // idempotencyKey is what the client has sent, empty for none. The draft of its standard has it in quotes.
 func (q *request) idempotencyKey() (string, error) {
@@ -89,32 +89,39 @@ func (q *request) change(key []byte) (*batch.Producer, error) {
 	return numbered(producers.DrawnID(xxh3.HashString128(text).Bytes()), 1, 1), nil
 }
 
-// condition is what If-Match and If-None-Match demand of a key that is to be changed.
-func (q *request) condition() (absent bool, version string, err error) {
-	match, none := q.Header.Get("If-Match"), q.Header.Get("If-None-Match")
-	switch {
-	case match != "" && none != "":
-		return false, "", invalid("the request has If-Match and If-None-Match, and may have one of them")
-	case none == "*":
-		return true, "", nil
-	case none != "":
-		return false, "", invalid("If-None-Match is %s, and a change knows only *, which is that the key has no value", none)
-	case match == "":
-		return false, "", nil
+// identify applies Idempotency-Key or the producer headers to a write whose key and kind of change are set.
+func (q *request) identify(w *leader.KeyWrite) error {
+	id, err := q.idempotencyKey()
+	if err != nil {
+		return err
 	}
-	if version, err = versionOf(match); err != nil {
-		return false, "", invalid("If-Match is %s, and has to be the ETag of an answer", match)
+	if id == "" {
+		w.Number, err = q.producer()
+		return err
 	}
-	return false, version, nil
+	// Nodes below feature level 4 derive this producer from the key, so a retry is detected across an upgrade.
+	text := q.Method + "\x00" + q.route.path + "\x00" + id + "\x00" + string(w.Key)
+	w.Number = numbered(producers.DrawnID(xxh3.HashString128(text).Bytes()), 1, 1)
+	return w.Identify([]byte(id))
 }
 
-// versionOf is the version that an entity tag names.
-func versionOf(tag string) (string, error) {
-	version := strings.Trim(strings.TrimSpace(tag), `"`)
-	if version == "" || strings.ContainsAny(version, "\", *") {
-		return "", status.New(status.InvalidArgument, "%s is no version", tag)
+// reportDeduplication sets the response headers that tell a writer whether its request was a duplicate,
+// and whether the range had to drop message IDs early.
+func (q *request) reportDeduplication(repeated bool, shortWindow time.Duration) {
+	if repeated {
+		q.w.Header().Set("Quire-Repeated", "true")
 	}
-	return version, nil
+	if shortWindow > 0 {
+		q.w.Header().Set("Quire-Duplicate-Window", strconv.Itoa(int(shortWindow/time.Second)))
+	}
+}
+
+// appendWindowWarning adds the warning about a short duplicate window to an open JSON object.
+func appendWindowWarning(object []byte, shortWindow time.Duration) []byte {
+	if shortWindow == 0 {
+		return object
+	}
+	return fmt.Appendf(object, `,"warning":"the range has too many message IDs, and detects duplicates only for %v"`, shortWindow.Round(time.Millisecond))
 }
 
 func tagOf(version string) string { return `"` + version + `"` }

@@ -3,14 +3,15 @@ package httpfront
 import (
 	"bufio"
 	"bytes"
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
-	"sync"
 	"time"
 
 	"github.com/quirelog/quire/internal/batch"
+	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/jsonl"
 	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/producers"
@@ -23,55 +24,40 @@ import (
 const (
 	// uploadBuffer is how much of a body is read at a time.
 	uploadBuffer = 256 << 10
-	// uploadBatch is how large a batch grows at most, but for its last record.
-	uploadBatch = 1 << 20
-	// uploadWindow is how many batches of a body wait for their answer. With more, the body is not read.
-	uploadWindow = 8
-	// uploadBytes is about what a body of many records takes.
-	uploadBytes = uploadWindow*uploadBatch/2 + 2*uploadBuffer
+	// uploadBytes is the approximate memory of an upload: the batch that is filling, and the copies of the one in flight.
+	uploadBytes = 4*uploadBatchBytes + 2*uploadBuffer
 	// maxLine bounds a line, as the command line does: the largest value, with room for its escapes and the rest.
 	maxLine = 2*record.MaxValueBound + 1<<20
 )
 
-// upload appends the lines of a body, however many they are. Batches go out when a read of the body may wait, so
-// that what a slow client has sent is there soon.
+// upload appends the lines of a body, however many there are. The handler's goroutine parses them, and a
+// second one appends them in order. A batch is sent whenever reading the body may block, so the records
+// of a slow client are stored without delay.
 type upload struct {
-	q       *request
-	body    io.Reader
-	builder *batch.Builder
-	most    int
-	id      string        // of the request, which gives each line one that has none
-	line    int           // the last one that was read
-	begin   int           // that of the first record in builder
-	slots   chan struct{} // a token for each batch that has no answer
-	pending sync.WaitGroup
+	q     *request
+	queue *uploadQueue
+
+	// The fields of the parsing goroutine.
+	maxValue int
+	line     int // the last one that was read
+	// firstSequence is the producer sequence of line 1.
+	firstSequence uint64
+	// lineKey, if set, gives each line a message ID. It replaces sequences below producers.Level.
+	lineKey string
 	// long is where a line is put together that is longer than the buffer, release gives its memory back.
 	long    []byte
 	release func()
 
-	mu       sync.Mutex
+	// The fields of the appending goroutine. producer is nil if the lines have no sequences.
+	sender   topics.Upload
+	producer *batch.Producer
 	appended int
-	failed   int // the first line of the first batch that has failed
-	err      error
 }
 
 // appendLines writes each line of the body as a record.
-func (q *request) appendLines(most int) error {
-	for _, name := range []string{"key", "key64", "header", "time", "delay"} {
-		if q.query.Has(name) {
-			return invalid("%s is for a single value: each line has its own", name)
-		}
-	}
-	for _, name := range []string{"If-Match", "If-None-Match", "Producer-Id"} {
-		if q.Header.Get(name) != "" {
-			return invalid("%s is for a single value: many records are sent again with the same Idempotency-Key", name)
-		}
-	}
-	id, err := q.idempotencyKey()
+func (q *request) appendLines(topic *catalog.Topic) error {
+	u, err := q.newUpload(topic)
 	if err != nil {
-		return err
-	}
-	if err := q.plain(); err != nil {
 		return err
 	}
 	release, err := q.borrow(uploadBytes)
@@ -79,23 +65,58 @@ func (q *request) appendLines(most int) error {
 		return err
 	}
 	defer release()
-	u := &upload{q: q, body: q.Body, most: most, id: id, slots: make(chan struct{}, uploadWindow)}
-	u.builder = builders.Get().(*batch.Builder)
-	defer builders.Put(u.builder)
-	u.builder.Reset(batch.Options{})
+	builder := builders.Get().(*batch.Builder)
+	defer builders.Put(builder)
+	builder.Reset(batch.Options{Producer: u.producer})
+	u.queue = newUploadQueue(builder)
+
+	stop := context.AfterFunc(q.Context(), u.interruptRead)
+	sent := make(chan error, 1)
+	go func() { sent <- u.sendAll() }()
 	err = u.run()
-	u.pending.Wait()
+	_ = u.queue.flush(true)
+	err = cmp.Or(<-sent, err) // a failed batch comes before the line at which parsing stopped
+	stop()
 	if u.release != nil {
 		u.release()
 	}
-	if u.err != nil {
-		err = &lineError{u.failed, u.err}
-	}
+	q.reportDeduplication(err == nil && u.appended > 0 && !u.sender.Appended, u.sender.ShortWindow)
 	if err != nil {
 		return u.refused(err)
 	}
 	_ = q.w.control.SetReadDeadline(time.Time{})
-	return q.json(fmt.Appendf(nil, "{\"records\":%d}\n", u.appended))
+	body := fmt.Appendf(nil, `{"records":%d`, u.appended)
+	return q.json(append(appendWindowWarning(body, u.sender.ShortWindow), '}', '\n'))
+}
+
+// newUpload validates the request and decides how its lines are deduplicated.
+func (q *request) newUpload(topic *catalog.Topic) (*upload, error) {
+	for _, name := range []string{"key", "key64", "header", "time", "delay"} {
+		if q.query.Has(name) {
+			return nil, invalid("%s is for a single value: each line has its own", name)
+		}
+	}
+	if q.conditions.present() {
+		return nil, invalid("If-Match and If-None-Match are for a single value, not for an upload")
+	}
+	key, err := q.idempotencyKey()
+	if err != nil {
+		return nil, err
+	}
+	u := &upload{q: q, maxValue: int(topic.Settings.MaxValueBytes), firstSequence: 1}
+	u.sender = topics.Upload{Request: topics.ProduceRequest{Topic: q.topic}, Produce: q.broker.Produce, Cuts: leader.Cuts(topic)}
+	switch u.producer, err = q.producer(); {
+	case err != nil:
+		return nil, err
+	case u.producer != nil:
+		u.firstSequence, u.sender.Request.Fence = u.producer.First, true
+	case key == "" || topic.Settings.DuplicateWindow == 0:
+	case q.broker.Needs(producers.Level, "") != nil:
+		u.lineKey = key
+	default:
+		u.producer, u.sender.Request.UploadKey = numbered(producers.UploadID(key), producers.UploadSession, 1), key
+	}
+	return u, q.plain()
 }
 
 // lineError is the error of a line.
@@ -124,19 +145,14 @@ func (u *upload) refused(err error) error {
 	}
 }
 
-// run reads the body to its end, or to the first line that is refused. What was read before is sent.
+// run queues the lines of the body, up to its end or the first line that is rejected.
 func (u *upload) run() error {
-	in := bufio.NewReaderSize(u, uploadBuffer)
+	in := bufio.NewReaderSize(jsonl.NewTextReader(u, nil), uploadBuffer)
 	for {
 		u.line++
 		line, err := u.next(in)
 		if err == nil || errors.Is(err, io.EOF) {
-			if e := u.add(bytes.TrimSpace(line)); e != nil {
-				err = e
-			}
-		}
-		if err != nil {
-			u.send()
+			err = cmp.Or(u.add(bytes.TrimSpace(line)), err)
 		}
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -168,6 +184,8 @@ func (u *upload) next(in *bufio.Reader) ([]byte, error) {
 	switch {
 	case len(line) > maxLine:
 		return nil, status.New(status.RecordTooLarge, "the record goes on for more than %d bytes", maxLine)
+	case errors.As(err, new(*jsonl.EncodingError)):
+		return nil, invalid("%w", err)
 	case err != nil && !errors.Is(err, io.EOF):
 		return nil, cutOff(err)
 	}
@@ -176,15 +194,26 @@ func (u *upload) next(in *bufio.Reader) ([]byte, error) {
 
 // Read reads the body for run.
 func (u *upload) Read(p []byte) (int, error) {
-	u.send()
-	u.mu.Lock()
-	failed := u.err
-	u.mu.Unlock()
-	if failed != nil {
-		return 0, failed
-	}
+	// The deadline is set first, so that it cannot undo an interruptRead that the checks below miss.
 	_ = u.q.w.control.SetReadDeadline(time.Now().Add(BodyTimeout))
-	return u.body.Read(p)
+	if err := cmp.Or(u.queue.flush(false), u.canceled()); err != nil {
+		return 0, err
+	}
+	return u.q.Body.Read(p)
+}
+
+// interruptRead makes a blocked Read return.
+func (u *upload) interruptRead() { _ = u.q.w.control.SetReadDeadline(time.Now()) }
+
+// canceled returns an error if the client has left or its identity was revoked.
+func (u *upload) canceled() error {
+	switch cause := context.Cause(u.q.Context()); {
+	case cause == nil:
+		return nil
+	case errors.Is(cause, errRights):
+		return cause
+	}
+	return u.q.left()
 }
 
 // add puts a line into the batch that is being made.
@@ -199,57 +228,61 @@ func (u *upload) add(line []byte) error {
 	case err != nil:
 		return invalid("%w", err)
 	}
-	if len(rec.Value) > u.most {
-		return status.New(status.RecordTooLarge, "the value has %d bytes, and the topic takes %d", len(rec.Value), u.most)
+	if len(rec.Value) > u.maxValue {
+		return status.New(status.RecordTooLarge, "the value has %d bytes, and the topic takes %d", len(rec.Value), u.maxValue)
 	}
 	if rec.Time.IsZero() {
 		rec.Time = time.Now()
 	}
-	if _, named := producers.MessageIn(rec.Headers); u.id != "" && !named {
-		rec.Headers = append(rec.Headers, record.MessageID(u.id+"/"+strconv.Itoa(u.line)))
+	if _, named := producers.MessageIn(rec.Headers); u.lineKey != "" && !named {
+		rec.Headers = append(rec.Headers, record.MessageID(producers.LineID(u.lineKey, uint64(u.line))))
 	}
-	err := u.builder.AddRecord(&rec)
-	if errors.Is(err, batch.ErrFull) {
-		u.send()
-		err = u.builder.AddRecord(&rec)
-	}
-	if err != nil {
-		return refusedRecord(err)
-	}
-	if u.builder.Count() == 1 {
-		u.begin = u.line
-	}
-	if u.builder.Size() >= uploadBatch {
-		u.send()
-	}
-	return nil
+	return u.queue.add(&rec, u.line, u.sequenceOf(u.line))
 }
 
-// send hands the batch to the broker. It waits while too many have no answer, unless one has failed.
-func (u *upload) send() {
-	n, begin := u.builder.Count(), u.begin
-	if n == 0 {
-		return
+// sequenceOf returns the producer sequence of a line, or 0 if lines have none.
+func (u *upload) sequenceOf(line int) uint64 {
+	if u.producer == nil {
+		return 0
 	}
-	u.slots <- struct{}{}
-	u.pending.Add(1)
-	req := topics.ProduceRequest{Topic: u.q.topic, Batch: u.builder.Finish()}
-	done := func(_ leader.Result, err error) {
-		u.mu.Lock()
-		switch {
-		case err == nil:
-			u.appended += n
-		case u.err == nil || begin < u.failed:
-			u.failed, u.err = begin, err
+	return u.firstSequence + uint64(line) - 1
+}
+
+// sendAll appends the queued batches one after the other, and stops at the first failure.
+func (u *upload) sendAll() error {
+	for {
+		b, lines := u.queue.take(u.finish)
+		if b == nil {
+			return nil
 		}
-		u.mu.Unlock()
-		<-u.slots
-		u.pending.Done()
+		if err := u.send(b); err != nil {
+			u.queue.fail(err)
+			u.interruptRead()
+			return &lineError{lines.first, err}
+		}
+		u.appended += lines.records
 	}
+}
+
+// finish encodes the next batch. All earlier lines of an upload are in the log by now. A named producer
+// may have other requests in flight, so its floor trails as it does for single requests.
+func (u *upload) finish(b *batch.Builder, lines lineSpan) []byte {
+	if p := u.producer; p != nil && lines.records > 0 {
+		first := u.sequenceOf(lines.first)
+		if *p = *numbered(p.ID, p.Session, first); p.Session == producers.UploadSession {
+			p.Floor, p.Prev = first-1, first-1
+		}
+	}
+	return b.Finish()
+}
+
+func (u *upload) send(b []byte) error {
 	u.q.slowDown(quota.Write)
-	if err := u.q.meter.CheckStorage(u.q.Context()); err != nil {
-		done(leader.Result{}, err)
-		return
+	if err := u.canceled(); errors.Is(err, errRights) {
+		return err
 	}
-	u.q.broker.Produce(req, done)
+	if err := u.q.meter.CheckStorage(u.q.Context()); err != nil {
+		return err
+	}
+	return u.sender.Append(b)
 }

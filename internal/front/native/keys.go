@@ -71,6 +71,7 @@ func (k *keyChange) answer(res keys.KeyResult, err error) {
 		c.fail(wire.TypeWriteKeyRequest, k.id, err)
 	} else {
 		k.response.Version, k.response.Sum = res.Version, res.Sum
+		k.response.Repeated, k.response.ShortWindowUs = res.Repeated, uint64(res.ShortWindow.Microseconds())
 		c.acknowledge(wire.TypeWriteKeyRequest, k.id, &k.response, alone)
 	}
 	k.c = nil
@@ -110,6 +111,13 @@ func keyWrite(m *quirev1.WriteKeyRequest, value []byte, number *batch.Producer) 
 		w.Change = leader.KeyTouch
 	default:
 		return w, status.New(status.NotSupported, "this broker does not know change %d of a key: upgrade it", m.Change)
+	}
+	if len(m.MessageId) > 0 {
+		if m.Number != nil {
+			return w, status.New(status.InvalidArgument, "a write may have a message ID or a producer sequence, not both")
+		}
+		err := w.Identify(m.MessageId)
+		return w, err
 	}
 	if n := m.Number; n != nil {
 		id, err := producerOf(n.Producer)

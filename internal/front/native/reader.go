@@ -247,7 +247,7 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 		}
 		m := &quirev1.ProduceResponse{
 			AppendTimeUs: int64(res.AppendTime), Cuts: positions(res.Cuts), Repeated: res.Repeated,
-			BatchBytes: uint32(res.BatchBytes),
+			BatchBytes: uint32(res.BatchBytes), ShortWindowUs: uint64(res.ShortWindow.Microseconds()),
 		}
 		if req.If != (leader.Condition{}) {
 			m.Version = res.Version.String()

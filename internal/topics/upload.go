@@ -1,0 +1,137 @@
+package topics
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/batch"
+	"github.com/quirelog/quire/internal/ident"
+	"github.com/quirelog/quire/internal/leader"
+	"github.com/quirelog/quire/internal/producers"
+	"github.com/quirelog/quire/status"
+)
+
+// Upload appends a stream of batches in order, for a client that has no producer of its own.
+//
+// Produce keeps the order of two batches only while the leader stays the same, so an Upload has one
+// batch in flight at a time. If the batches have producer sequences, the stream may be sent again from
+// its start and in different batches: each range then appends only the records that it does not have.
+type Upload struct {
+	// Request is the template for all requests. Its Batch is ignored.
+	Request ProduceRequest
+	// Produce is Base.Produce, behind the client's permissions and quotas.
+	Produce func(ProduceRequest, func(leader.Result, error))
+	// Cuts are the boundaries of the topic's ranges, as in leader.Result. Rejections correct them.
+	Cuts []ident.Position
+
+	// Appended is set once a batch was not entirely a duplicate.
+	Appended bool
+	// ShortWindow is the shortest leader.Result.ShortWindow so far.
+	ShortWindow time.Duration
+}
+
+// maxUploadRounds bounds how often one batch is divided again. Each round needs another split, or
+// progress by a concurrent attempt of the same upload.
+const maxUploadRounds = 1000
+
+// uploadPart is the share of one range in a batch, and its outcome.
+type uploadPart struct {
+	batch []byte
+	res   leader.Result
+	err   error
+}
+
+// Append returns once all records of a batch are in the log. After an error the upload must stop; the
+// error's code tells whether some of the records may have been appended.
+func (u *Upload) Append(b []byte) error {
+	parts, err := u.divide(b, nil)
+	stored := false
+	for round := 0; len(parts) > 0 && err == nil; round++ {
+		if round == maxUploadRounds {
+			err = status.New(status.Unavailable, "the ranges of the topic keep changing")
+			break
+		}
+		sent := u.send(parts)
+		parts = nil
+		for _, p := range sent {
+			retry, failed := u.settle(&p)
+			stored = stored || p.err == nil || status.Lookup(status.CodeOf(p.err)).Outcome != status.No
+			if parts = append(parts, retry...); err == nil {
+				err = failed
+			}
+		}
+	}
+	if err != nil && stored {
+		return leader.NotNone("some of the records may be in the log, and others were rejected", err)
+	}
+	return err
+}
+
+// send appends parts concurrently, since they have no key in common, and waits for all outcomes.
+func (u *Upload) send(parts [][]byte) []uploadPart {
+	done := make(chan uploadPart, len(parts))
+	for _, b := range parts {
+		req := u.Request
+		req.Batch = bytes.Clone(b) // the broker takes it over, and b may have to be divided again
+		u.Produce(req, func(res leader.Result, err error) { done <- uploadPart{b, res, err} })
+	}
+	sent := make([]uploadPart, len(parts))
+	for i := range sent {
+		sent[i] = <-done
+	}
+	return sent
+}
+
+// settle processes the outcome of a part, and returns the batches to send in its place.
+func (u *Upload) settle(p *uploadPart) (retry [][]byte, err error) {
+	refusal := leader.AsRefusal(p.err)
+	switch {
+	case p.err == nil:
+		u.Appended = u.Appended || !p.res.Repeated
+		u.ShortWindow = leader.Shorter(u.ShortWindow, p.res.ShortWindow)
+		return nil, nil
+	case refusal == nil:
+		return nil, p.err
+	case refusal.Cuts != nil:
+		u.Cuts = refusal.Cuts
+	}
+	return u.divide(p.batch, refusal.Appended)
+}
+
+// divide returns one batch per range, without the records whose sequences are in skip. The broker
+// divides batches without sequences itself.
+func (u *Upload) divide(b []byte, skip []uint64) ([][]byte, error) {
+	var in batch.Reader
+	if err := in.Reset(b); err != nil {
+		return nil, leader.InvalidBatch(err)
+	}
+	fields, numbered := in.Producer()
+	if !numbered || len(skip) == 0 && (len(u.Cuts) == 0 || u.Cuts[0] == 0) {
+		return [][]byte{b}, nil
+	}
+	builders := make([]*batch.Builder, len(u.Cuts)+1)
+	for in.Next() {
+		v := in.Record()
+		if _, known := slices.BinarySearch(skip, v.Sequence); known {
+			continue
+		}
+		i, atCut := slices.BinarySearch(u.Cuts, producers.RecordOf(&fields, v).Position)
+		if atCut {
+			i++
+		}
+		if builders[i] == nil {
+			builders[i] = batch.NewBuilder(batch.Options{Producer: &fields})
+		}
+		if err := builders[i].AddView(v); err != nil {
+			return nil, leader.InvalidBatch(err)
+		}
+	}
+	var parts [][]byte
+	for _, out := range builders {
+		if out != nil {
+			parts = append(parts, out.Finish())
+		}
+	}
+	return parts, in.Err()
+}
