@@ -24,6 +24,9 @@ type Config struct {
 	// yet. Without Voters nothing is: the store waits to be added to groups.
 	Groups []consensus.GroupID
 	Voters []ident.StoreID
+	// FoundLater ignores Voters if the store has no catalog at all. The caller decides later whether to call
+	// Control.Found.
+	FoundLater bool
 	// Alone has the store go on as the only member of its groups, whoever else was one.
 	Alone bool
 	// Admit says whether the store becomes the member of a group that another

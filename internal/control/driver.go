@@ -26,6 +26,8 @@ type Driver struct {
 	looks    uint64 // that have begun
 
 	log *segmentLog
+	// adopted is set if the catalog was loaded from a log that predates Raft.
+	adopted bool
 	// outstanding counts the records that are handed in and not answered.
 	outstanding int
 	// lazy are hard states that nothing waits for: they ride on the next record.

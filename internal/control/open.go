@@ -18,14 +18,22 @@ func (d *Driver) load() error {
 	if err != nil {
 		return fmt.Errorf("read the raft log: %w", err)
 	}
-	if h == nil {
-		err = d.found()
-	} else {
+	switch {
+	case h != nil:
 		err = d.resume(info, h)
+	case d.cfg.FoundLater && !d.adopted:
+		err = d.found(nil)
+	default:
+		err = d.found(d.cfg.Voters)
 	}
 	if err != nil {
 		return err
 	}
+	return d.start()
+}
+
+// start begins an election in each group that has no other member, and deletes the older logs.
+func (d *Driver) start() error {
 	for _, id := range d.order {
 		if p := d.replicas[id]; p.alone() {
 			p.campaigned = true
@@ -45,6 +53,7 @@ func (d *Driver) newest() (info segment.Info, h *history, err error) {
 		h, err = replay(d.store, logs[i])
 		if errors.Is(err, errBeforeRaft) && d.cfg.adopt != nil {
 			h, err = nil, d.cfg.adopt(d.store, logs[i])
+			d.adopted = true
 		}
 		switch {
 		case err == nil:
@@ -61,17 +70,17 @@ func (d *Driver) newest() (info segment.Info, h *history, err error) {
 }
 
 // found begins the groups of the configuration in the first log.
-func (d *Driver) found() error {
+func (d *Driver) found(voters []ident.StoreID) error {
 	head, err := newHead(d.store, d.cfg.Clock)
 	if err != nil {
 		return fmt.Errorf("begin the raft log: %w", err)
 	}
 	states := map[consensus.GroupID]consensus.State{}
 	for _, id := range d.cfg.Groups {
-		if len(d.cfg.Voters) == 0 {
+		if len(voters) == 0 {
 			break
 		}
-		s, err := consensus.Founded(d.store.Identity(), d.cfg.Voters)
+		s, err := consensus.Founded(d.store.Identity(), voters)
 		if err != nil {
 			return head.discard(err)
 		}

@@ -38,6 +38,12 @@ const (
 	TypeMissing // from level 2 on
 )
 
+// The types of requests to nodes that are in no cluster.
+const (
+	typeFounding peer.Type = 128 + iota
+	typeInvite
+)
+
 var errAlone = status.New(status.Unavailable, "this broker is alone")
 
 // Marshal encodes a message.

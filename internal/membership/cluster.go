@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -45,9 +46,14 @@ type Config struct {
 	Secret []byte
 	// Secure has the connections between brokers encrypted, and takes no others.
 	Secure bool
-	// Join are addresses of brokers of a cluster, one of which takes this one in, if it
-	// is in none yet. Without any it founds one.
+	// Join lists peer addresses by which a node with an empty store joins its cluster. The list may include the node
+	// itself. If there is no cluster, the first node of the list founds one, as does a node without a list.
 	Join []string
+	// FoundWith is how many nodes of Join must be empty before the first one founds a cluster. Default: all.
+	FoundWith int
+	// FoundAfter is how long an empty node waits for an existing cluster to dial it before it founds one. Servers use
+	// DefaultFoundAfter. Zero does not wait.
+	FoundAfter time.Duration
 	// Dial makes connections to other brokers. Default: TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
@@ -99,6 +105,10 @@ type Cluster struct {
 	refused   chan error
 	histories histories
 	leavers   leavers
+	sightings sightings
+	// inviting has the stores at whose addresses an invitation is in flight.
+	inviting   sync.Map
+	cofounders atomic.Pointer[[]string]
 	// began is when this node did; locked is how long after that it was first told that another one uses its
 	// data directory.
 	began  time.Time
@@ -126,6 +136,7 @@ func (c *Cluster) peerConfig() peer.Config {
 		Self:    peer.Remote{Store: c.Owner.Store, Process: c.Owner.Process, Name: c.cfg.Name},
 		Cluster: func() ident.Incarnation { return *c.id.Load() },
 		Written: c.Store.Written, Admit: c.histories.admit, Refused: c.refusedBy,
+		Vacant: c.empty, Sought: c.sightings.dialed, FoundVacant: c.invite,
 		Secret: c.cfg.Secret, Secure: c.cfg.Secure, Handler: handler{c}, Dial: c.cfg.Dial, Log: c.Log, Registerer: c.Registry,
 	}
 }
@@ -134,9 +145,7 @@ func (c *Cluster) peerConfig() peer.Config {
 func (c *Cluster) Connect(cfg *control.Config) {
 	cfg.Transport, cfg.Forward = raftTransport{c}, c.forward
 	cfg.Admit = func(consensus.Stranger) bool { return true } // it knows the secret
-	if len(c.cfg.Join) > 0 {
-		cfg.Voters = nil // the cluster is there; without it nothing is founded
-	}
+	cfg.FoundLater = true
 }
 
 // Close ends the connections. Without a cluster there is nothing to close.
@@ -168,12 +177,16 @@ func (c *Cluster) Attach(plane *control.Control, replicas *replica.Host) {
 		return
 	}
 	c.control, c.replicas = plane, replicas
-	plane.ViewRoot(func(s *catalog.State) { c.Members.level.Store(int32(s.Level())) })
+	plane.ViewRoot(func(s *catalog.State) {
+		c.Members.level.Store(int32(s.Level()))
+		c.id.Store(ptr(s.Cluster()))
+	})
 	c.histories.learn(plane.Nodes())
 }
 
 // Run begins the connections and looks after the members until the broker closes.
 func (c *Cluster) Run() {
+	c.sightings.last = time.Now()
 	c.serving.Go(func() {
 		if err := c.mesh.Serve(c.cfg.Listener); err != nil {
 			c.Log.Error("no connections of other brokers are taken any more", "err", err)
@@ -210,22 +223,29 @@ func (c *Cluster) Joined(ctx context.Context) error {
 // after the node that had it has died.
 const refusedFor = 6 * time.Second
 
+// notJoinedLogInterval is how often a node logs why it has not joined yet.
+const notJoinedLogInterval = 5 * time.Second
+
 // enter makes this node one of the cluster's: it asks to be taken in, or founds the
 // cluster, and says which process it is now.
 func (c *Cluster) enter() {
 	ctx := c.Context
 	var since time.Time // of the first refusal
+	var warned time.Time
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		err := c.tryEnter(ctx)
 		if err == nil {
 			close(c.joined)
 			return
 		}
-		if attempt%20 == 0 {
+		if watching := errors.Is(err, errWatching); watching && attempt == 0 {
+			c.Log.Info(err.Error(), "wait", c.cfg.FoundAfter)
+		} else if !watching && time.Since(warned) >= notJoinedLogInterval {
+			warned = time.Now()
 			c.Log.Warn("this node is not in its cluster yet", "err", err)
 		}
 		switch code := status.CodeOf(err); {
-		case code == status.NodeLost, errors.Is(err, errForeign):
+		case code == status.NodeLost, errors.Is(err, errForeign), errors.Is(err, errClusterExists):
 			c.refuse(err)
 			return
 		case code != status.Unauthorized && code != status.NodeExists:
@@ -241,8 +261,10 @@ func (c *Cluster) enter() {
 }
 
 func (c *Cluster) tryEnter(ctx context.Context) error {
-	if len(c.control.Root().Membership().Members) == 0 {
-		return c.join(ctx)
+	if !c.hasCatalog() {
+		if err := c.joinOrFound(ctx); err != nil {
+			return err
+		}
 	}
 	var known *catalog.Node
 	var id ident.Incarnation
@@ -254,7 +276,10 @@ func (c *Cluster) tryEnter(ctx context.Context) error {
 		return err
 	}
 	if id.IsZero() {
-		if _, err := c.Propose(ctx, catalog.FoundCluster{ID: ident.NewIncarnation()}); err != nil && !errors.Is(err, catalog.ErrConflict) {
+		id = ident.NewIncarnation()
+		if _, err := c.Propose(ctx, catalog.FoundCluster{ID: id}); err == nil {
+			c.Log.Info("founded a new cluster", "cluster", id.String(), "peer", c.cfg.Peer)
+		} else if !errors.Is(err, catalog.ErrConflict) {
 			return err
 		}
 		c.Follow()
@@ -274,13 +299,27 @@ func (c *Cluster) tryEnter(ctx context.Context) error {
 	return nil
 }
 
-// join asks the brokers that the configuration names to take this one in.
+// join asks the nodes of the join list and of the last invitation to add this one, and waits for the catalog. It returns
+// the most informative of their errors: one node with a wrong secret must not stop a node that the others accept.
 func (c *Cluster) join(ctx context.Context) error {
-	first := error(status.New(status.Unavailable, "this store is in no cluster, and no broker is named that would take it in"))
-	for _, addr := range c.cfg.Join {
+	last := error(status.New(status.Unavailable, "this store is in no cluster, and no broker is named that would take it in"))
+	var fromMember, fromEmpty, wrongSecret error
+	for _, addr := range slices.Concat(c.cfg.Join, c.sightings.invitations()) {
 		res, id, err := knock(ctx, c.peerConfig(), addr, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
+		if !id.IsZero() {
+			c.sightings.saw(addr)
+		}
 		if err != nil {
-			first = fmt.Errorf("join by %s: %w", addr, err)
+			switch err = fmt.Errorf("join by %s: %w", addr, err); {
+			case !id.IsZero():
+				fromMember = err
+			case status.CodeOf(err) == status.Unauthorized:
+				wrongSecret = err
+			case errors.Is(err, peer.ErrNoResponse):
+				last = err
+			case !errors.Is(err, peer.ErrSelf):
+				fromEmpty = err
+			}
 			continue
 		}
 		c.id.Store(&id)
@@ -291,7 +330,7 @@ func (c *Cluster) join(ctx context.Context) error {
 		c.mesh.SetPeers(peers)
 		return c.awaitCatalog(ctx)
 	}
-	return first
+	return cmp.Or(fromMember, fromEmpty, wrongSecret, last)
 }
 
 // awaitCatalog waits until the leader has sent the catalog, and this node stands in it.
@@ -299,8 +338,8 @@ func (c *Cluster) awaitCatalog(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	for ctx.Err() == nil {
-		if len(c.control.Root().Membership().Members) > 0 {
-			return c.tryEnter(ctx)
+		if c.hasCatalog() {
+			return nil
 		}
 		tasks.Pause(ctx, 20*time.Millisecond)
 	}

@@ -78,10 +78,11 @@ func (c handler) Down(s ident.StoreID) {
 
 // Request is of peer.Handler.
 func (c handler) Request(from peer.Remote, m peer.Message, answer func(peer.Message, error)) {
+	aboutJoining := m.Type == typeJoin || m.Type == typeFounding || m.Type == typeInvite
 	switch {
-	case from.Joining && m.Type != typeJoin:
+	case from.Joining && !aboutJoining:
 		answer(peer.Message{}, status.New(status.ProtocolViolation, "a node that is in no cluster asks for more than to join"))
-	case m.Type == typeJoin, m.Type == typePropose:
+	case aboutJoining, m.Type == typePropose:
 		c.Go(func() {
 			res, err := c.serve(from, &m)
 			if err != nil {
@@ -103,7 +104,12 @@ const serveLimit = 10 * time.Second
 func (c *Cluster) serve(from peer.Remote, m *peer.Message) (wire.Message, error) {
 	ctx, cancel := context.WithTimeout(c.Context, serveLimit)
 	defer cancel()
-	if m.Type == typeJoin {
+	switch m.Type {
+	case typeFounding:
+		return c.confirmEmpty()
+	case typeInvite:
+		return c.acceptInvitation(m.Body)
+	case typeJoin:
 		var q peerpb.JoinRequest
 		if err := q.UnmarshalVT(m.Body); err != nil {
 			return nil, err
@@ -119,6 +125,9 @@ func (c *Cluster) serve(from peer.Remote, m *peer.Message) (wire.Message, error)
 
 // admit takes a node into the cluster: the leader of the control plane does.
 func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinRequest) (wire.Message, error) {
+	if c.id.Load().IsZero() {
+		return nil, status.New(status.Unavailable, "node %s is in no cluster yet that could be joined", c.cfg.Name)
+	}
 	node := nodeFromPB(q.Node)
 	if node.Store != from.Store {
 		return nil, status.New(status.ProtocolViolation, "store %v wants to join as %v", from.Store, node.Store)
@@ -152,13 +161,7 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 			return nil, err
 		}
 	}
-	res := &peerpb.JoinResponse{}
-	for _, n := range c.Nodes() {
-		if !n.Lost {
-			res.Nodes = append(res.Nodes, nodeToPB(n))
-		}
-	}
-	return res, nil
+	return c.roster(), nil
 }
 
 // forward carries a command to the leader.

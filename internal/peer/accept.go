@@ -122,6 +122,9 @@ func (c *conn) endsWithin(d time.Duration) bool {
 // refused counts a stranger and tells of the first for each reason: who is set up
 // wrongly comes again and again.
 func (m *Mesh) refused(nc net.Conn, err error) {
+	if errors.Is(err, ErrSelf) {
+		return // a join list may include the node itself, and the dialing side reports any other case
+	}
 	m.metrics.refused.Inc()
 	code := string(status.CodeOf(err))
 	m.mu.Lock()

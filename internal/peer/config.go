@@ -59,6 +59,14 @@ type Config struct {
 	Admit func(Remote) error
 	// Refused hears why another node refuses this one, again and again. Default: nobody does.
 	Refused func(error)
+	// Vacant reports whether this node is in no cluster and may found one. Default: false.
+	Vacant func() bool
+	// Sought is called when a node of a cluster dials this one while it is vacant. The dialer is authenticated only if it
+	// has proven the secret; one that expected another store hangs up before that. Default: ignored.
+	Sought func(from net.Addr, authenticated bool)
+	// FoundVacant is called when a node without a cluster responds at the address of a peer. It must not block.
+	// Default: ignored.
+	FoundVacant func(peer ident.StoreID)
 	// Handler takes what arrives.
 	Handler Handler
 	// Dial makes the connections. Default: TCP.
@@ -98,6 +106,15 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Refused == nil {
 		c.Refused = func(error) {}
+	}
+	if c.Vacant == nil {
+		c.Vacant = func() bool { return false }
+	}
+	if c.Sought == nil {
+		c.Sought = func(net.Addr, bool) {}
+	}
+	if c.FoundVacant == nil {
+		c.FoundVacant = func(ident.StoreID) {}
 	}
 	if c.Dial == nil {
 		c.Dial = new(net.Dialer).DialContext

@@ -42,7 +42,12 @@ func (m *Mesh) greet(nc net.Conn, l Lane, expected ident.StoreID) (net.Conn, *he
 	if err != nil {
 		return nil, nil, err
 	}
-	if !expected.IsZero() && theirs.Store != expected {
+	if !expected.IsZero() && theirs.cluster.IsZero() && !m.cfg.Cluster().IsZero() {
+		m.cfg.FoundVacant(expected)
+	}
+	if m.isForeign(theirs) {
+		m.reportForeign(nc, theirs) // the handshake continues until it is rejected, so that both sides log it
+	} else if !expected.IsZero() && theirs.Store != expected {
 		return nil, nil, status.New(status.Unavailable, "node %s with store %v answers there, not store %v", theirs.Name, theirs.Store, expected)
 	}
 	second := m.hello(l).encode()
@@ -50,6 +55,9 @@ func (m *Mesh) greet(nc net.Conn, l Lane, expected ident.StoreID) (net.Conn, *he
 		return nil, nil, err
 	}
 	if err := readVerdict(nc, m.proof(byAcceptor, first, second, binding)); err != nil {
+		if theirs.Process == m.cfg.Self.Process {
+			err = m.selfError()
+		}
 		return nil, nil, err
 	}
 	if err := m.fits(theirs); err != nil {
@@ -88,6 +96,9 @@ func (m *Mesh) receive(nc net.Conn) (_ net.Conn, theirs *hello, accept func() er
 	}
 	theirs, second, err := readHello(in)
 	if err != nil {
+		if binding != nil && m.cfg.Vacant() {
+			m.cfg.Sought(nc.RemoteAddr(), false)
+		}
 		return nil, nil, nil, err
 	}
 	proof := make([]byte, proofSize)
@@ -97,9 +108,12 @@ func (m *Mesh) receive(nc net.Conn) (_ net.Conn, theirs *hello, accept func() er
 	switch {
 	case !hmac.Equal(proof, m.proof(byDialer, first, second, binding)):
 		err = errSecret
-	case theirs.Joining && m.cfg.Cluster().IsZero():
-		err = status.New(status.Unavailable, "node %s is in no cluster yet that could be joined", m.cfg.Self.Name)
 	default:
+		if m.isForeign(theirs) {
+			m.reportForeign(nc, theirs)
+		} else if !theirs.cluster.IsZero() && m.cfg.Vacant() {
+			m.cfg.Sought(nc.RemoteAddr(), true)
+		}
 		err = m.fits(theirs)
 	}
 	if err != nil {

@@ -151,7 +151,7 @@ func (m *Mesh) fits(theirs *hello) error {
 	ours, self := m.cfg.Cluster(), m.cfg.Self
 	switch {
 	case theirs.Process == self.Process:
-		return status.New(status.InvalidArgument, "node %s connected to itself: an address of another node is its own", self.Name)
+		return m.selfError()
 	case theirs.Store == self.Store:
 		return status.New(status.InvalidArgument, "nodes %s and %s both have the store %v: a data directory was copied, or serves two",
 			theirs.Name, self.Name, self.Store)

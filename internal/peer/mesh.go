@@ -23,6 +23,8 @@ type Mesh struct {
 	metrics *metrics
 	clock   clock
 	tls     *tls.Config
+
+	discovery discovery
 	// over ends, by end, when all connections are cut.
 	over  context.Context
 	end   context.CancelFunc

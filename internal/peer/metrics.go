@@ -6,6 +6,7 @@ import "github.com/prometheus/client_golang/prometheus"
 type metrics struct {
 	lanes   [lanes]laneMetrics
 	refused prometheus.Counter
+	foreign prometheus.Counter
 }
 
 // laneMetrics count what happens on the connections of a lane, in both directions.
@@ -34,7 +35,10 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 	m := &metrics{refused: prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "quire_peer_refused_total", Help: "Connections to the port for nodes that were refused.",
 	})}
-	all = append(all, m.refused)
+	m.foreign = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "quire_peer_foreign_cluster_total", Help: "Connections between this node and a node of another cluster.",
+	})
+	all = append(all, m.refused, m.foreign)
 	for l := range lanes {
 		lane := l.String()
 		m.lanes[l] = laneMetrics{

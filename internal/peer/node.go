@@ -148,7 +148,7 @@ func (n *node) connect(ctx context.Context, addr string, l Lane) (*conn, error) 
 		n.refused.Store(0)
 	}
 	if err != nil {
-		return nil, status.New(status.Unavailable, "dial %s: %w", addr, err)
+		return nil, status.New(status.Unavailable, "dial %s: %w", addr, noResponse{err})
 	}
 	// A connection knows no context: what ends a handshake early is to close it.
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
@@ -169,8 +169,16 @@ func broken(addr string, err error) error {
 	if errors.As(err, &e) {
 		return e
 	}
-	return status.New(status.Unavailable, "no node at %s: %w", addr, err)
+	return status.New(status.Unavailable, "no node at %s: %w", addr, noResponse{err})
 }
+
+// ErrNoResponse matches the errors of connections that ended before the other side accepted or rejected the handshake.
+var ErrNoResponse = errors.New("no response")
+
+// noResponse marks an error as ErrNoResponse without changing its text.
+type noResponse struct{ error }
+
+func (e noResponse) Unwrap() []error { return []error{e.error, ErrNoResponse} }
 
 var (
 	errClosed   = status.New(status.Unavailable, "this node let go of the connection")

@@ -89,7 +89,8 @@ func (m *Mesh) beginDialed(nc net.Conn) (_ net.Conn, binding []byte, theirs *hel
 // beginAccepted says who this node is, and gives where the dialer's part is to be read.
 func (m *Mesh) beginAccepted(nc net.Conn) (_ net.Conn, in io.Reader, binding, first []byte, err error) {
 	first = m.hello(takesTLS).encode()
-	if m.cfg.Secure {
+	onlyTLS := m.demandsTLS()
+	if onlyTLS {
 		first = introduction(secureVersion, nil)
 	}
 	if _, err := nc.Write(first); err != nil {
@@ -97,13 +98,24 @@ func (m *Mesh) beginAccepted(nc net.Conn) (_ net.Conn, in io.Reader, binding, fi
 	}
 	begun := make([]byte, 1)
 	if _, err := io.ReadFull(nc, begun); err != nil {
+		if !onlyTLS && m.discovery.plainDialers.Load() && m.cfg.Vacant() {
+			m.cfg.Sought(nc.RemoteAddr(), false)
+		}
 		return nil, nil, nil, nil, unexpected(err)
 	}
 	if begun[0] != transport.FirstByte {
 		if m.cfg.Secure {
 			return nil, nil, nil, nil, errPlain
 		}
-		return nc, io.MultiReader(bytes.NewReader(begun), nc), nil, first, nil
+		in = io.MultiReader(bytes.NewReader(begun), nc)
+		if onlyTLS {
+			if _, err := readIntroduction(in); err != nil {
+				return nil, nil, nil, nil, err
+			}
+			m.discovery.plainDialers.Store(true)
+			return nil, nil, nil, nil, errPlain
+		}
+		return nc, in, nil, first, nil
 	}
 	c := transport.Server(nc, begun, m.tls)
 	if binding, err = encrypted(c); err != nil {

@@ -1,0 +1,91 @@
+package membership
+
+import (
+	"net"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// convincingDials is how many unauthenticated dials for another store prove that a cluster exists. One can come
+	// from a joining node that was stopped in the middle of its handshake.
+	convincingDials = 3
+	// invitationTimeout is how long a node without join addresses waits for an invitation from the cluster that dials
+	// it. Nodes before feature level 4 send none.
+	invitationTimeout = 5 * time.Second
+)
+
+// sightings is the evidence that an empty node has of an existing cluster. Once there is enough, the process never
+// founds a cluster, even if the other nodes become unreachable.
+type sightings struct {
+	mu sync.Mutex
+	// last is when the node started or was last dialed for another store, and dials counts those dials.
+	last  time.Time
+	dials int
+	// since is when the cluster was first seen, zero if there is none, and by is the address of one of its nodes.
+	since time.Time
+	by    string
+	// invited has the peer addresses from the last invitation.
+	invited []string
+}
+
+// dialed records a connection by a node that is looking for a member of its cluster. It implements peer.Config.Sought.
+func (s *sightings) dialed(from net.Addr, authenticated bool) {
+	s.mu.Lock()
+	s.last = time.Now()
+	s.dials++
+	convinced := authenticated || s.dials >= convincingDials
+	s.mu.Unlock()
+	if convinced {
+		host, _, err := net.SplitHostPort(from.String()) // the port of a dialer means nothing
+		if err != nil {
+			host = from.String()
+		}
+		s.saw(host)
+	}
+}
+
+// saw records that the node at addr belongs to a cluster.
+func (s *sightings) saw(addr string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.since.IsZero() {
+		s.since, s.by = time.Now(), addr
+	}
+}
+
+// cluster reports whether a cluster exists, and where it was seen.
+func (s *sightings) cluster() (by string, exists bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.by, !s.since.IsZero()
+}
+
+// quietFor reports whether there has been no sign of a cluster for d.
+func (s *sightings) quietFor(d time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.since.IsZero() && time.Since(s.last) >= d
+}
+
+// invite stores the peer addresses by which this node can join.
+func (s *sightings) invite(addrs []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.invited = addrs
+}
+
+// invitations returns the addresses from the last invitation.
+func (s *sightings) invitations() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.invited)
+}
+
+// uninvited reports whether a cluster exists and has sent no invitation in time.
+func (s *sightings) uninvited() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.since.IsZero() && len(s.invited) == 0 && time.Since(s.since) >= invitationTimeout
+}
