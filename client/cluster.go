@@ -27,6 +27,8 @@ type ClusterStatus struct {
 	Exposed []string
 	// Vnodes are the shards of the catalog, by number.
 	Vnodes []Vnode
+	// Warnings describe conditions that need an operator before they cause a failure.
+	Warnings []string
 
 	// Deprecated: AilingTopics is UnhealthyTopics, and Ailing is Unhealthy.
 	AilingTopics int
@@ -143,7 +145,7 @@ func (c *Client) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	s := ClusterStatus{
 		Cluster: m.Cluster, Led: m.Led, VotersWanted: int(m.VotersWanted),
 		Topics: int(m.Topics), UnhealthyTopics: int(m.AilingTopics), AilingTopics: int(m.AilingTopics),
-		Rebalancing: m.Rebalancing, Exposed: m.Exposed,
+		Rebalancing: m.Rebalancing, Exposed: m.Exposed, Warnings: m.Warnings,
 	}
 	for _, n := range m.Nodes {
 		s.Nodes = append(s.Nodes, Node{

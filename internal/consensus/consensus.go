@@ -101,6 +101,9 @@ type Config struct {
 	MaxTransfers int
 }
 
+// DefaultMaxSnapshotBytes is the default of Config.MaxSnapshotBytes.
+const DefaultMaxSnapshotBytes = 256 << 20
+
 func (c *Config) fill() error {
 	for _, d := range []struct {
 		name  string
@@ -118,7 +121,7 @@ func (c *Config) fill() error {
 		{"log bytes", &c.MaxLogBytes, 64 << 20},
 		{"message bytes", &c.MaxMessageBytes, 4 << 20},
 		{"chunk bytes", &c.MaxChunkBytes, 256 << 10},
-		{"snapshot bytes", &c.MaxSnapshotBytes, 256 << 20},
+		{"snapshot bytes", &c.MaxSnapshotBytes, DefaultMaxSnapshotBytes},
 		{"transfers", &c.MaxTransfers, 8},
 	} {
 		if *d.value == 0 {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/quirelog/quire/internal/balance"
 	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/consensus"
 	"github.com/quirelog/quire/internal/control"
 	"github.com/quirelog/quire/internal/ident"
 	"github.com/quirelog/quire/internal/keys"
@@ -52,6 +53,9 @@ type Config struct {
 	MaxTopics int
 	// VnodeTopics is the number of topics at which a vnode is split. Default 25,000.
 	VnodeTopics int
+	// VnodeSnapshotBytes is the size that the snapshot of a vnode must stay below. The vnode is split at a quarter of it,
+	// and reported at half. Default 256 MiB, the largest snapshot that a node receives.
+	VnodeSnapshotBytes int64
 	// WaitingBytes bounds the batches that wait for a segment to be opened,
 	// over all topics. Default 64 MiB.
 	WaitingBytes int64
@@ -101,6 +105,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.VnodeTopics == 0 {
 		c.VnodeTopics = reconcile.VnodeTopics
+	}
+	if c.VnodeSnapshotBytes == 0 {
+		c.VnodeSnapshotBytes = consensus.DefaultMaxSnapshotBytes
 	}
 	if c.WaitingBytes == 0 {
 		c.WaitingBytes = 64 << 20
@@ -161,6 +168,7 @@ type Broker struct {
 	// coordinate answers for the groups and queues that this broker coordinates.
 	coordinate atomic.Pointer[Coordination]
 	asked      asked
+	sizes      vnodeSizes
 
 	closeOnce sync.Once
 	closeErr  error
@@ -216,6 +224,7 @@ func Open(cfg Config) (*Broker, error) {
 		b.Spawn(b.drain)
 	}
 	b.Spawn(b.endWithTheStore)
+	b.sizes.register(cfg.Registry, cfg.VnodeSnapshotBytes)
 	b.Spawn(b.maintainVnodes)
 	balancer := balance.New(balance.Config{
 		Topics: b.Base, Members: b.members, Self: b.owner.Store, Interval: cfg.BalanceInterval, Log: b.log, Registry: cfg.Registry,
@@ -292,7 +301,20 @@ func (b *Broker) Ready() error {
 	if err := b.store.Err(); err != nil {
 		return err
 	}
-	return b.control.Err()
+	if err := b.control.Err(); err != nil || b.cluster == nil {
+		return err
+	}
+	return b.cluster.Ready()
+}
+
+// ClientAddresses returns the client addresses of the other nodes, including those that founded the cluster with this
+// one and may not have joined yet. An address may appear twice.
+func (b *Broker) ClientAddresses() []string {
+	if b.cluster == nil {
+		return nil
+	}
+	brokers, _ := b.Brokers()
+	return append(brokers.Others, b.cluster.Cofounders()...)
 }
 
 // Close ends what waits, writes what was handed in, and releases the data

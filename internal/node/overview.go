@@ -33,6 +33,8 @@ type ClusterStatus struct {
 	Exposed []string
 	// Vnodes are the shards of the catalog, the root first.
 	Vnodes []VnodeStatus
+	// Warnings describe conditions that need an operator before they cause a failure.
+	Warnings []string
 }
 
 // Role is what a node is in the control plane.
@@ -91,7 +93,7 @@ const leaderLimit = time.Second
 func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	limited, cancel := context.WithTimeout(ctx, leaderLimit)
 	defer cancel()
-	s := ClusterStatus{Vnodes: b.vnodes(limited)}
+	s := ClusterStatus{Vnodes: b.vnodes(limited), Warnings: b.sizes.currentWarnings()}
 	s.Led = s.Vnodes[catalog.Root].Led
 	nodes := b.Nodes()
 	// Without a leader nobody says who is alive but the connections of this broker.

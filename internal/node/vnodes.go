@@ -134,7 +134,7 @@ func (b *Broker) maintainVnodes() {
 	ctx := b.Context()
 	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
 	defer ticker.Stop()
-	for {
+	for tick := 0; ; tick++ {
 		select {
 		case <-ctx.Done():
 			return
@@ -149,7 +149,12 @@ func (b *Broker) maintainVnodes() {
 			}
 		}
 		var add []catalog.Vnode
-		b.control.View(func(c *catalog.Catalog) { add = reconcile.Outgrown(c, b.cfg.VnodeTopics) })
+		if tick%measureEveryTicks == 0 {
+			add = b.measureVnodes()
+		}
+		b.control.View(func(c *catalog.Catalog) { add = append(add, reconcile.Outgrown(c, b.cfg.VnodeTopics)...) })
+		slices.Sort(add)
+		add = slices.Compact(add)
 		if len(add) == 0 || !b.control.Root().Leading() {
 			continue
 		}

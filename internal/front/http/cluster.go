@@ -20,6 +20,7 @@ type clusterInfo struct {
 	Unhealthy       []jsonl.TopicHealth `json:"unhealthy"`
 	Exposed         []string            `json:"exposed,omitempty"`
 	Vnodes          []jsonl.Vnode       `json:"vnodes"`
+	Warnings        []string            `json:"warnings,omitempty"`
 }
 
 func (q *request) describeCluster() error {
@@ -27,7 +28,7 @@ func (q *request) describeCluster() error {
 	if err != nil {
 		return err
 	}
-	out := clusterInfo{s.Cluster, s.Led, s.VotersWanted, s.Topics, s.UnhealthyTopics, []jsonl.Node{}, s.Rebalancing, []jsonl.TopicHealth{}, s.Exposed, nil}
+	out := clusterInfo{s.Cluster, s.Led, s.VotersWanted, s.Topics, s.UnhealthyTopics, []jsonl.Node{}, s.Rebalancing, []jsonl.TopicHealth{}, s.Exposed, nil, s.Warnings}
 	for _, v := range s.Vnodes {
 		out.Vnodes = append(out.Vnodes, jsonl.Vnode(v))
 	}

@@ -171,6 +171,7 @@ func clusterStatus(s *node.ClusterStatus) *quirev1.ClusterStatusResponse {
 	m := &quirev1.ClusterStatusResponse{
 		Cluster: s.Cluster, Led: s.Led, VotersWanted: uint32(s.VotersWanted),
 		Topics: uint32(s.Topics), AilingTopics: uint32(s.UnhealthyTopics), Rebalancing: s.Rebalancing, Exposed: s.Exposed,
+		Warnings: s.Warnings,
 	}
 	for _, n := range s.Nodes {
 		m.Nodes = append(m.Nodes, &quirev1.Node{
