@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"crypto/tls"
-	"strings"
 	"time"
 
 	"github.com/quirelog/quire/internal/transport"
@@ -46,6 +45,8 @@ type AccessToken struct {
 // client logs in by that. It is told only once. A Life of 0 is for ever. What is named of Allow and Roles takes the place
 // of what there is. A role has no URL, nor has somebody external. asked says whether the broker wants to know who its clients are: one that only
 // its own host reaches does not.
+//
+// The URL has the addresses that this client was given and those of other nodes, so it works while a node is down.
 func (c *Client) Grant(ctx context.Context, a Access, life time.Duration) (url string, asked bool, err error) {
 	m, err := c.access(ctx, &quirev1.AccessRequest{
 		Action: quirev1.AccessRequest_ACTION_CREATE, Name: a.Name, Role: a.Role, Allow: a.Allow, Roles: a.Roles, External: a.External,
@@ -54,7 +55,7 @@ func (c *Client) Grant(ctx context.Context, a Access, life time.Duration) (url s
 	if err != nil || a.Role || a.External {
 		return "", m.GetAsked(), err
 	}
-	return transport.URL(m.Login, strings.Join(c.cfg.addrs, ","), m.Pin), m.Asked, nil
+	return transport.URL(m.Login, transport.AddressList(c.cfg.addrs, c.link.known()), m.Pin), m.Asked, nil
 }
 
 // Revoke takes a token away by its id, or if that is empty the name with all that it may do. Clients that are logged

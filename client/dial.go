@@ -132,6 +132,13 @@ func (l *link) learn(m *quirev1.Brokers) {
 	l.addrs.learn(m)
 }
 
+// known returns the addresses that the client was given or has learned.
+func (l *link) known() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.addrs.order)
+}
+
 // list gives the addresses in the order in which they are to be tried. Those of a
 // broker that the client has left are the last.
 func (l *link) list() []string {

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"cmp"
+	"context"
 	"net"
 	"os"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/node"
+	"github.com/quirelog/quire/internal/transport"
 	"github.com/quirelog/quire/status"
 )
 
@@ -99,6 +101,24 @@ func (d *daemon) told(l net.Listener, addr string) string {
 		return net.JoinHostPort(name, port) // it may lead elsewhere tomorrow
 	}
 	return net.JoinHostPort(host, port)
+}
+
+// urlAddresses returns the addresses for a credential URL, this node's first.
+func (d *daemon) urlAddresses() string {
+	return transport.AddressList([]string{d.told(d.nativeListener, d.cfg.Listen)}, d.broker.ClientAddresses())
+}
+
+// followAddresses calls Config.AddressesChanged until ctx ends.
+func (d *daemon) followAddresses(ctx context.Context) {
+	for {
+		_, changed := d.broker.Brokers()
+		d.cfg.AddressesChanged(d.urlAddresses())
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
 }
 
 // advertised splits Advertise. What it does not say is empty.

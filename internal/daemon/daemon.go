@@ -20,6 +20,7 @@ import (
 	"github.com/quirelog/quire/internal/front/native"
 	"github.com/quirelog/quire/internal/front/redis"
 	"github.com/quirelog/quire/internal/guard"
+	"github.com/quirelog/quire/internal/membership"
 	"github.com/quirelog/quire/internal/node"
 	"github.com/quirelog/quire/internal/provider"
 	"github.com/quirelog/quire/internal/transport"
@@ -70,6 +71,9 @@ type Config struct {
 	// FirstAdmin keeps the URL of the first administrator, before anybody can know of him. The function that it
 	// gives is called when he can log in.
 	FirstAdmin func(url string) (made func(), err error)
+	// AddressesChanged, if not nil, receives the addresses for a credential URL when a node of a cluster starts, and
+	// again whenever the nodes change.
+	AddressesChanged func(addrs string)
 	// Ready, if not nil, is called once when the daemon serves. http and redis are
 	// nil where there is no such server.
 	Ready func(native, http, redis net.Addr)
@@ -80,6 +84,7 @@ type ClusterConfig struct {
 	Name       string
 	Peer       string // the address of its listener for other brokers
 	Join       []string
+	FoundWith  int
 	Secret     []byte
 	Attributes map[string]string
 	// Secure has connections between brokers encrypted on loopback as well; others always are.
@@ -133,6 +138,9 @@ func Run(ctx context.Context, cfg Config) error {
 	if err = broker.Joined(ctx); err == nil && d.asks {
 		err = d.found(ctx)
 		d.current.Store(err == nil)
+	}
+	if err == nil && cfg.Cluster != nil && cfg.AddressesChanged != nil {
+		d.fronts.Go(func() { d.followAddresses(running) })
 	}
 	if err == nil && cfg.Ready != nil {
 		cfg.Ready(addrOf(d.nativeListener), addrOf(d.httpListener), addrOf(d.redisListener))
@@ -203,6 +211,7 @@ func (d *daemon) listen() (err error) {
 		}
 		d.cfg.Node.Cluster = &node.ClusterConfig{
 			Name: c.Name, Listener: d.peerListener, Join: c.Join, Secret: c.Secret, Secure: secure || c.Secure, Attributes: c.Attributes, Dial: c.Dial,
+			FoundWith: c.FoundWith, FoundAfter: membership.DefaultFoundAfter,
 			Peer: d.told(d.peerListener, c.Peer), Client: d.told(d.nativeListener, d.cfg.Listen), HTTP: d.told(d.httpListener, d.cfg.HTTP),
 		}
 	}
