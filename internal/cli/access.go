@@ -44,7 +44,7 @@ func (a *app) accessCreateCommand() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringArrayVar(&who.Allow, "allow", nil, ruleHelp)
-	flags.StringSliceVar(&who.Roles, "role", nil, "admin, monitor (metrics and the state of the cluster), or one that `quire access role` has made")
+	flags.StringSliceVar(&who.Roles, "role", nil, "admin, monitor (metrics and the state of the cluster), backup (takes backups), or a role created with 'quire access role'")
 	flags.BoolVar(&who.External, "external", false, "no token: a client certificate (serve --tls-client-ca) or an identity provider (--oidc-issuer) says who it is")
 	flags.StringVar(&who.Tenant, "tenant", "", "the tenant that a new name belongs to; its short names of topics are those of that tenant")
 	spanVar(flags, &expires, "expires", 0, "after how long the token ends, such as 90d; 0 is never")

@@ -86,7 +86,7 @@ func until(ts *testscript.TestScript, _ bool, args []string) {
 	again := time.NewTicker(100 * time.Millisecond)
 	defer again.Stop()
 	for late := time.After(patience); ; {
-		ts.Check(ts.Exec(args[1], args[2:]...))
+		_ = ts.Exec(args[1], args[2:]...) // the output counts, whatever the exit status
 		out := ts.ReadFile("stdout")
 		if pattern.MatchString(out) {
 			return

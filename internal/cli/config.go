@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -26,6 +27,14 @@ import (
 // and, as QUIRE_NAME, the variable in the environment.
 type setting struct{ name, fallback, usage string }
 
+// takesList reports whether a setting has several values. They are separated by commas, or are a list in the file.
+func takesList(name string) bool {
+	return takesPairs(name) || name == "join" || name == "http-host" || name == "http-cors"
+}
+
+// takesPairs reports whether the values of a setting have the form NAME=VALUE, so that they may be a map in the file.
+func takesPairs(name string) bool { return name == "attr" || name == "redis-topics" }
+
 // serveSettings are all of them.
 func serveSettings() []setting {
 	host, _ := os.Hostname()
@@ -39,7 +48,8 @@ func serveSettings() []setting {
 		{"http-cors", "", "origins of the web pages that may use the HTTP port, separated by commas, such as https://console.example.com"},
 		{"node", cmp.Or(host, "quire"), "name of this node in logs and answers; in a cluster no other node has it"},
 		{"peer", "127.0.0.1:4601", "address at which the other brokers of a cluster reach this one; needs secret-file"},
-		{"join", "", "peer addresses of brokers of the cluster to join, separated by commas; without any this one founds a cluster"},
+		{"join", "", "peer addresses of the cluster's nodes, separated by commas, the same on every node; if they are all empty, the first one founds the cluster"},
+		{"found-with", "", "how many nodes of join must be up and empty to found a cluster, at least a majority; by default all"},
 		{"secret-file", "", "file with the secret that all brokers of a cluster know, by default the systemd credential secret; without one this broker is alone"},
 		{"attr", "", "attributes of this node, as name=value separated by commas; copies are spread over the values of zone, or of what a topic names"},
 		{"advertise", "", "where clients and other brokers reach this one, HOST or HOST:PORT, if that is not where it listens"},
@@ -49,6 +59,9 @@ func serveSettings() []setting {
 		{"oidc-issuer", "", "URL of the identity provider (OpenID Connect) whose tokens say who a client is"},
 		{"oidc-audience", "", "what its tokens have to be for"},
 		{"oidc-claim", "sub", "what its tokens call their holder: a claim, such as email"},
+		{"oidc-assume-email-verified", "false", "with oidc-claim email, accept tokens that have no email_verified claim, such as those of Microsoft Entra ID"},
+		{"oidc-token-file", "", "file with a bearer token for fetching the provider's discovery document and keys, such as a Kubernetes service account token"},
+		{"oidc-ca-file", "", "file with the certificate authorities of the provider; by default those of the system"},
 		{"audit", "", "file of who did what and was refused, by default audit.jsonl in the data directory; off for none"},
 		{"secure", "false", "TLS and logins on loopback as well; other addresses always have them"},
 		{"insecure", "false", "no TLS and no logins, whoever can reach the addresses"},
@@ -164,7 +177,13 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 		return cfg, usage("secure and insecure exclude each other")
 	}
 	cfg.advertise = text("advertise")
-	cfg.provider = provider.Config{Issuer: text("oidc-issuer"), Audience: text("oidc-audience"), Claim: text("oidc-claim")}
+	cfg.provider = provider.Config{
+		Issuer: text("oidc-issuer"), Audience: text("oidc-audience"), Claim: text("oidc-claim"),
+		TokenFile: text("oidc-token-file"), CAFile: text("oidc-ca-file"),
+	}
+	if cfg.provider.AssumeEmailVerified, err = strconv.ParseBool(text("oidc-assume-email-verified")); err != nil {
+		return cfg, usage("oidc-assume-email-verified must be true or false, got %q", text("oidc-assume-email-verified"))
+	}
 	switch cfg.audit = text("audit"); cfg.audit {
 	case "":
 		cfg.audit = filepath.Join(cfg.data, "audit.jsonl")
@@ -221,6 +240,9 @@ func parseCluster(text func(string) string) (*daemon.ClusterConfig, error) {
 		if text("join") != "" {
 			return nil, withHint(usage("join needs a secret-file"), "all brokers of a cluster have a file with the same secret")
 		}
+		if text("found-with") != "" {
+			return nil, withHint(usage("found-with needs a secret-file"), "all brokers of a cluster have a file with the same secret")
+		}
 		if text("attr") != "" {
 			return nil, withHint(usage("attr needs a secret-file"), "attributes tell the brokers of a cluster apart; leave them out for one that is alone")
 		}
@@ -241,7 +263,12 @@ func parseCluster(text func(string) string) (*daemon.ClusterConfig, error) {
 		if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
 			return nil, withHint(usage("join has %q; an address is HOST:PORT", addr), "name the --peer addresses of brokers that are there")
 		}
-		c.Join = append(c.Join, addr)
+		if !slices.Contains(c.Join, addr) {
+			c.Join = append(c.Join, addr)
+		}
+	}
+	if c.FoundWith, err = parseFoundWith(text("found-with"), len(c.Join)); err != nil {
+		return nil, err
 	}
 	for _, a := range commaList(text("attr")) {
 		name, value, ok := strings.Cut(a, "=")
@@ -251,6 +278,22 @@ func parseCluster(text func(string) string) (*daemon.ClusterConfig, error) {
 		c.Attributes[name] = value
 	}
 	return c, nil
+}
+
+// parseFoundWith reads how many of the listed nodes found a cluster. It returns 0 if the setting is absent.
+func parseFoundWith(text string, listed int) (int, error) {
+	if text == "" {
+		return 0, nil
+	}
+	if listed == 0 {
+		return 0, withHint(usage("found-with needs join"), "list the peer addresses of all nodes in join, the same on every node")
+	}
+	n, err := strconv.Atoi(text)
+	if majority := listed/2 + 1; err != nil || n < majority || n > listed {
+		return 0, withHint(usage("found-with must be between %d and %d, got %q", majority, listed, text),
+			"it counts addresses in join; with less than a majority of them, two clusters could be founded")
+	}
+	return n, nil
 }
 
 // commaList gives the parts of a list with commas.

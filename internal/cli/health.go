@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/jsonl"
+	"github.com/quirelog/quire/status"
 )
 
 // summaryOut is the first line of a cluster's status in JSON.
@@ -29,6 +31,7 @@ type summaryOut struct {
 	Rebalancing     bool     `json:"rebalancing"`
 	Exposed         []string `json:"exposed,omitempty"`
 	Leaderless      []int    `json:"leaderless_vnodes,omitempty"`
+	Warnings        []string `json:"warnings,omitempty"`
 }
 
 // unhealthyOut is a topic that lacks something, one a line.
@@ -54,11 +57,33 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 		Short: "Say what the cluster lacks: nodes, votes, copies",
 		Long: "Say what the cluster lacks: nodes that are not alive, a leader and votes, and the\n" +
 			"topics with ranges that cannot be written or have fewer copies than they are to\n" +
-			"have. Copies that are missing are made by themselves, where live nodes have the rest.",
+			"have. Copies that are missing are made by themselves, where live nodes have the rest.\n\n" +
+			"The exit status is 5 if a range is blocked or the control plane has lost its\n" +
+			"majority, and 0 if the cluster serves, even with fewer copies than it should have.",
 		Example: "  quire cluster status\n  quire cluster status --json",
 		Args:    cobra.NoArgs,
-		RunE:    a.run(func(ctx context.Context, _ []string) error { return a.health(ctx, a.printStatus) }),
+		RunE: a.run(func(ctx context.Context, _ []string) error {
+			var outage error
+			err := a.health(ctx, func(s *client.ClusterStatus) error {
+				outage = outageOf(s)
+				return a.printStatus(s)
+			})
+			return cmp.Or(err, outage)
+		}),
 	}
+}
+
+// outageOf returns an error if a part of the cluster accepts no writes. An election among enough voters is not an
+// outage.
+func outageOf(s *client.ClusterStatus) error {
+	const hint = "start the nodes that are missing, or free space on full disks"
+	if len(s.Unhealthy) > 0 && s.Unhealthy[0].Blocked > 0 { // the worst come first
+		return withHint(status.New(status.Unavailable, "topic %s has blocked ranges", s.Unhealthy[0].Topic), hint)
+	}
+	if out := summary(s); s.Cluster != "" && !s.Led && out.Voters <= out.VotersWanted/2 {
+		return withHint(status.New(status.Unavailable, "the control plane has no leader and no majority of live voters"), hint)
+	}
+	return nil
 }
 
 func (a *app) clusterRemoveCommand() *cobra.Command {
@@ -152,7 +177,7 @@ func summary(s *client.ClusterStatus) summaryOut {
 	out := summaryOut{
 		Type: "cluster", Cluster: s.Cluster, Nodes: len(s.Nodes), Dead: []string{},
 		VotersWanted: s.VotersWanted, Topics: s.Topics, AilingTopics: s.UnhealthyTopics, UnhealthyTopics: s.UnhealthyTopics, Rebalancing: s.Rebalancing, Exposed: s.Exposed,
-		Leaderless: leaderless(s),
+		Leaderless: leaderless(s), Warnings: s.Warnings,
 	}
 	for _, n := range s.Nodes {
 		if !n.Alive {
@@ -193,6 +218,9 @@ func (a *app) printStatus(s *client.ClusterStatus) error {
 func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	if len(s.Exposed) > 0 {
 		fmt.Fprintf(a.stdout, "INSECURE: whoever reaches %s over the network may do everything\n", strings.Join(s.Exposed, ", "))
+	}
+	for _, warning := range s.Warnings {
+		fmt.Fprintln(a.stdout, "WARNING: "+printable(warning))
 	}
 	if s.Cluster == "" {
 		_, err := fmt.Fprintf(a.stdout, "this broker is alone: %d topics, internal ones included, each with one copy\n", s.Topics)

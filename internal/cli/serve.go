@@ -71,7 +71,10 @@ func (a *app) serve(ctx context.Context, cfg serveConfig) error {
 	defer releasing.Wait()
 	defer served()
 	releasing.Go(func() { daemon.ReleaseMemory(serving) })
-	err := daemon.Run(ctx, daemon.Config{
+	hangups, stopHangups := notifyHangup()
+	defer stopHangups()
+	releasing.Go(func() { handleHangups(serving, hangups, log.log, isTerminal(a.stderr), served) })
+	err := daemon.Run(serving, daemon.Config{
 		Node:      node.Config{Dir: cfg.data, Log: log.log, Registry: registry},
 		Name:      "quire/" + buildVersion().Version,
 		Listen:    cfg.listen,
@@ -81,7 +84,12 @@ func (a *app) serve(ctx context.Context, cfg serveConfig) error {
 		Cluster:  cfg.cluster,
 		Insecure: cfg.insecure, Secure: cfg.secure, Advertise: cfg.advertise, Certificates: cfg.files, Provider: cfg.provider, Audit: cfg.audit,
 		FirstAdmin: func(url string) (func(), error) { return log.firstAdmin(cfg.data, url) },
-		Ready:      log.ready,
+		AddressesChanged: func(addrs string) {
+			if err := updateAdminURL(cfg.data, addrs); err != nil {
+				log.log.Warn("cannot update the addresses in the first administrator's URL", "err", err)
+			}
+		},
+		Ready: log.ready,
 	})
 	return log.failed(explainServe(err))
 }

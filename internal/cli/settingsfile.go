@@ -52,42 +52,48 @@ func settingsFile(path string, known map[string]any) (map[string]any, error) {
 		if _, twice := settings[name]; twice {
 			return nil, refuse("has %s a second time in line %d", name, key.Line)
 		}
-		text, ok := settingText(name, value)
-		if !ok {
-			return nil, refuse("gives %s no value that it can have, in line %d", name, value.Line)
+		text, problem := settingText(name, value)
+		if problem != "" {
+			return nil, refuse("has an invalid value for %s in line %d: %s", name, value.Line, problem)
 		}
 		settings[name] = text
 	}
 	return settings, nil
 }
 
-// settingText is the text of a value. A list stands for values that are separated by commas; names with
-// values, for attributes.
-func settingText(name string, value *yaml.Node) (text string, ok bool) {
-	if value.Kind == yaml.AliasNode {
-		value = value.Alias
-	}
-	list := name == "join" || name == "attr"
+// settingText converts a YAML value to the text of the flag: a list becomes values separated by commas, and a map
+// becomes NAME=VALUE pairs. If the setting cannot have the value, it returns the reason instead.
+func settingText(name string, value *yaml.Node) (text, problem string) {
+	value = resolveAlias(value)
 	switch {
+	case value.Kind == yaml.ScalarNode && value.Tag == "!!null":
+		return "", "the value is missing"
 	case value.Kind == yaml.ScalarNode:
-		return value.Value, value.Tag != "!!null"
-	case value.Kind == yaml.SequenceNode && list, value.Kind == yaml.MappingNode && name == "attr":
-	default:
-		return "", false
+		return value.Value, ""
+	case !takesList(name):
+		return "", "it takes a single value"
+	case value.Kind == yaml.MappingNode && !takesPairs(name):
+		return "", "it takes a list, or values separated by commas"
 	}
 	var parts []string
-	for _, node := range value.Content {
-		if node.Kind != yaml.ScalarNode || strings.Contains(node.Value, ",") {
-			return "", false
+	for i, item := range value.Content {
+		switch item = resolveAlias(item); {
+		case item.Kind != yaml.ScalarNode:
+			return "", "each item must be a single value; quote one that contains a colon"
+		case strings.Contains(item.Value, ","):
+			return "", fmt.Sprintf("the item %q contains a comma", item.Value)
+		case value.Kind == yaml.MappingNode && i%2 == 1:
+			parts[len(parts)-1] += "=" + item.Value
+		default:
+			parts = append(parts, item.Value)
 		}
-		parts = append(parts, node.Value)
 	}
-	if value.Kind == yaml.MappingNode {
-		pairs := parts
-		parts = nil
-		for i := 0; i < len(pairs); i += 2 {
-			parts = append(parts, pairs[i]+"="+pairs[i+1])
-		}
+	return strings.Join(parts, ","), ""
+}
+
+func resolveAlias(node *yaml.Node) *yaml.Node {
+	if node.Kind == yaml.AliasNode {
+		return node.Alias
 	}
-	return strings.Join(parts, ","), true
+	return node
 }

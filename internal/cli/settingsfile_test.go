@@ -51,11 +51,39 @@ func TestASettingIsTheTextThatStandsInItsFile(t *testing.T) {
 	}
 }
 
+func TestSettingsWithSeveralValuesAcceptLists(t *testing.T) {
+	for _, s := range serveSettings() {
+		got, err := settings(t, s.name+":\n  - &first a=1\n  - b=2\n  - *first\n")
+		if several := strings.Contains(s.usage, "commas"); several != (err == nil) || several && got[s.name] != "a=1,b=2,a=1" {
+			t.Errorf("%s: got %v, %v; its help is %q", s.name, got, err, s.usage)
+		}
+	}
+	got, err := settings(t, "redis-topics:\n  'session:': sessions\n  'order:': orders\n")
+	if err != nil || got["redis-topics"] != "session:=sessions,order:=orders" {
+		t.Errorf("a map of prefixes: got %v, %v", got, err)
+	}
+}
+
+func TestFoundWithMustBeMajorityOfJoin(t *testing.T) {
+	for text, want := range map[string]int{"": 0, "3": 3, "5": 5, "2": -1, "6": -1, "0": -1, "all": -1} {
+		got, err := parseFoundWith(text, 5)
+		if (err != nil) != (want < 0) || err == nil && got != want {
+			t.Errorf("found-with %q of 5: got %d, %v, want %d", text, got, err, want)
+		}
+	}
+	if _, err := parseFoundWith("1", 0); err == nil {
+		t.Error("found-with was accepted without join")
+	}
+}
+
 func TestAFileOfSettingsIsRefusedWithItsLine(t *testing.T) {
 	for content, want := range map[string]string{
 		"data: x\nlisen: y\n":     `has the unknown key "lisen" in line 2`,
-		"data: x\nnode:\n":        "gives node no value that it can have, in line 2",
-		"data: x\nnode: [a, b]\n": "gives node no value that it can have, in line 2",
+		"data: x\nnode:\n":        "invalid value for node in line 2: the value is missing",
+		"data: x\nnode: [a, b]\n": "invalid value for node in line 2: it takes a single value",
+		"join: {a: b}\n":          "it takes a list, or values separated by commas",
+		"http-host: ['a,b']\n":    `the item "a,b" contains a comma`,
+		"http-host: [[a]]\n":      "each item must be a single value",
 		"node: a\nnode: b\n":      "has node a second time in line 2",
 		"data: x\n\tnode: y\n":    "is no YAML: line 2",
 		"data: x\n---\nnode: y\n": "has more than one document",

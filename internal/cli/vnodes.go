@@ -19,7 +19,8 @@ func (a *app) clusterVnodesCommand() *cobra.Command {
 		Use:   "vnodes",
 		Short: "List and split the shards of the catalog",
 		Long: "The catalog is sharded by the names of topics. Each shard, a vnode, is a Raft group with a\n" +
-			"leader of its own. One with 25,000 topics is split without a command. Vnodes are never merged.",
+			"leader of its own. One with 25,000 topics or a snapshot of 64 MiB is split automatically.\n" +
+			"Vnodes are never merged.",
 		Example: "  quire cluster vnodes list",
 	}
 	cmd.AddCommand(&cobra.Command{
