@@ -2,8 +2,7 @@
 import { Broker } from '../scenarios/broker.js';
 
 export async function setup() {
-	let end;
-	const broker = await Broker.start({ after: (f) => (end = f) }, '--http-cors', 'https://example.com');
+	const broker = await Broker.create('--http-cors', 'https://example.com');
 	process.env.BROKER_URL = broker.address;
-	return end;
+	return () => broker.remove();
 }
