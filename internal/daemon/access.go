@@ -61,7 +61,7 @@ func (d *daemon) found(ctx context.Context) error {
 			if d.cfg.FirstAdmin == nil {
 				return nil
 			}
-			done, err = d.cfg.FirstAdmin(transport.URL(login, d.told(d.nativeListener, d.cfg.Listen), pin))
+			done, err = d.cfg.FirstAdmin(transport.URL(login, d.urlAddresses(), pin))
 			return err
 		})
 		switch {
