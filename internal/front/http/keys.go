@@ -197,7 +197,7 @@ func (q *request) write(w leader.KeyWrite) (res keys.KeyResult, err error) {
 	if w.Key, err = q.someKey(); err != nil {
 		return res, err
 	}
-	if w.Number, err = q.change(w.Key); err != nil {
+	if err = q.identify(&w); err != nil {
 		return res, err
 	}
 	err = q.writeIf(w.Key, func(c leader.Condition) (err error) {
@@ -208,6 +208,9 @@ func (q *request) write(w leader.KeyWrite) (res keys.KeyResult, err error) {
 		res, err = q.submitKeyWrite(w)
 		return err
 	})
+	if err == nil {
+		q.reportDeduplication(res.Repeated, res.ShortWindow)
+	}
 	return res, err
 }
 

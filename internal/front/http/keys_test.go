@@ -182,3 +182,13 @@ func TestAWatchTellsWhatIsThereAndThenWhatChanges(t *testing.T) {
 	expect(`{"key":"home","sum":5}`)
 	s.refused(400, "invalid_argument", "GET", "/v1/topics/log/keys", "", "Accept", "text/event-stream")
 }
+
+func TestRepeatedAddReturnsFirstSum(t *testing.T) {
+	s := open(t)
+	for i, path := range []string{"/k/add?delta=2", "/k/add?delta=2", "/add?key=k&delta=2"} {
+		r := s.must("POST", "/v1/topics/counter/keys"+path, "", "Idempotency-Key", "once")
+		if repeated := r.Header.Get("Quire-Repeated") == "true"; r.text != "2\n" || repeated != (i > 0) {
+			t.Errorf("request %d: sum %q, repeated %v", i, r.text, repeated)
+		}
+	}
+}

@@ -98,6 +98,12 @@ func (r *route) operation() object {
 	if len(r.gives) > 0 {
 		success["content"] = content(r.gives)
 	}
+	if r.deduplicates() {
+		success["headers"] = object{
+			"Quire-Repeated":         stringField("true if the request was a duplicate."),
+			"Quire-Duplicate-Window": stringField("The seconds for which IDs are still remembered, if a range had to drop some early."),
+		}
+	}
 	refused := object{"description": "Refused, with why and what to do.", "content": object{
 		"application/problem+json": object{"schema": object{"$ref": "#/components/schemas/Problem"}},
 	}}
@@ -137,7 +143,30 @@ func (r *route) parameters() []object {
 		}
 		list = append(list, object{"name": p.name, "in": "query", "description": p.what + ".", "schema": schema})
 	}
+	if r.deduplicates() {
+		for _, p := range []param{
+			{name: "Idempotency-Key", what: "the message ID of the write, or of the whole upload"},
+			{name: "Producer-Id", what: "the name of a producer that numbers its writes"},
+			{name: "Producer-Seq", what: "the sequence of the write, or of the first line of an upload"},
+			{name: "Producer-Epoch", what: "a higher epoch fences the earlier ones of this producer"},
+			{name: "If-Match", what: "write only if the key has one of these ETags, or any for *"},
+			{name: "If-None-Match", what: "write only if the key has none of these ETags, or does not exist for *"},
+		} {
+			header := stringField(p.what + ".")
+			header["name"], header["in"] = p.name, "header"
+			list = append(list, header)
+		}
+	}
 	return list
+}
+
+// deduplicates reports whether the route appends records or writes a key.
+func (r *route) deduplicates() bool {
+	return r.does == writes && (r.path == aTopic+"/records" || strings.HasPrefix(r.path, someKeys))
+}
+
+func stringField(description string) object {
+	return object{"description": description, "schema": object{"type": "string"}}
 }
 
 // content has the bodies by their types.
