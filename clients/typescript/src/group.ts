@@ -56,12 +56,11 @@ export class Group implements AsyncIterable<QuireRecord> {
 	}
 
 	async *[Symbol.asyncIterator](): AsyncGenerator<QuireRecord> {
-		const { member: name, from, max = 100, session = '30s', signal, onFenced } = this.#options;
+		const { member: name, from, max = 100, session = '30s', signal } = this.#options;
 		const start = from === undefined ? () => undefined : anchorStart(from);
 		const config = { name, start, max, session: milliseconds('session', session), signal };
 		for (;;) {
-			const uncommitted = yield* this.#consume(new Member(this.#connection, this.#path, config));
-			await (onFenced ?? warnFenced)(uncommitted);
+			yield* this.#consume(new Member(this.#connection, this.#path, config));
 		}
 	}
 
@@ -80,9 +79,9 @@ export class Group implements AsyncIterable<QuireRecord> {
 		await this.#connection.send({ method: 'DELETE', path: this.#path, write: 'once', signal });
 	}
 
-	/** Yields records until the member is fenced, and then returns the uncommitted ones. */
-	async *#consume(member: Member): AsyncGenerator<QuireRecord, QuireRecord[]> {
-		const { signal, onGap } = this.#options;
+	/** Yields records until the member is fenced or the loop ends, and then leaves the group. */
+	async *#consume(member: Member): AsyncGenerator<QuireRecord> {
+		const { signal, onGap, onFenced } = this.#options;
 		let uncommitted: QuireRecord[] = [];
 		let batchFinished = true;
 		let stopHeartbeats: (() => void) | undefined;
@@ -93,7 +92,7 @@ export class Group implements AsyncIterable<QuireRecord> {
 				for (const line of lines) {
 					signal?.throwIfAborted();
 					if (member.fenced) {
-						return uncommitted;
+						return;
 					} else if (line.type === 'gap') {
 						reportGap(line, onGap);
 					} else if (line.type === 'record') {
@@ -110,10 +109,12 @@ export class Group implements AsyncIterable<QuireRecord> {
 				throw error;
 			}
 			member.fenced = true;
-			return uncommitted;
 		} finally {
 			stopHeartbeats?.();
 			await member.leave(batchFinished && !member.fenced);
+			if (member.fenced) {
+				await (onFenced ?? warnFenced)(uncommitted);
+			}
 		}
 	}
 }

@@ -23,7 +23,7 @@ const heartbeatsPerSession = 3;
 
 /** Member is one membership in a group, from joining until it leaves or is fenced. */
 export class Member {
-	/** Whether a heartbeat found that the group has reassigned this member's keys. */
+	/** Whether the group has reassigned this member's keys. */
 	fenced = false;
 	readonly #connection: Connection;
 	readonly #path: string;
@@ -59,7 +59,7 @@ export class Member {
 		});
 	}
 
-	/** Leaves the group, and commits the current batch if asked to. It does not throw. */
+	/** Leaves the group, and commits the current batch if asked to. A fenced commit sets `fenced`. It does not throw. */
 	async leave(commit: boolean): Promise<void> {
 		if (this.#token === undefined) {
 			return;
@@ -67,6 +67,7 @@ export class Member {
 		const withoutCommit = { done: this.#token, commit: false };
 		const error = await this.#tryLeave(commit ? { done: this.#token } : withoutCommit);
 		if (commit && hasCode(error, 'member_fenced')) {
+			this.fenced = true;
 			await this.#tryLeave(withoutCommit);
 		} else if (hasCode(error, 'invalid_argument') && this.#committedToken !== undefined) {
 			// Older brokers do not know `commit`. Committing the previous batch again has the same effect.

@@ -112,15 +112,15 @@ test('a queue delivers a job until it is settled', async (t) => {
 	const quire = new Quire(broker.address);
 	await quire.create('t');
 	const topic = quire.topic('t');
-	for (const value of ['a', 'b', 'c']) await topic.append({ value });
+	for (const value of ['b', 'a']) await topic.append({ value });
 	const seen = [];
 	for await (const job of topic.queue('q')) {
 		seen.push(`${job.text}${job.attempt}`);
 		if (job.text === 'a' && job.attempt === 1) await job.nack({ reason: 'again' });
 		if (job.text === 'b') await job.reject('bad');
-		if (seen.length === 4) break; // The last job returns to the queue.
+		if (seen.length === 3) break; // The last job returns to the queue.
 	}
-	assert.deepEqual(seen.slice(0, 3), ['a1', 'b1', 'c1']);
+	assert.deepEqual(seen, ['b1', 'a1', 'a2']);
 	const [last] = await topic.queue('q').claim(1, 10);
 	assert.equal(last.text, 'a');
 	await last.ack();

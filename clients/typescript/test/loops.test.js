@@ -71,6 +71,19 @@ test('a member that is fenced during a batch skips the rest of it', async (t) =>
 	await assert.rejects(member.next(), /uncommitted: a$/);
 });
 
+test('a fenced final commit is reported when the loop is stopped', async () => {
+	const { quire } = mockClient(({ url }) =>
+		url.pathname.endsWith('/next') ? lines({ type: 'record', value: 'a' }, { type: 'cursor', cursor: 'm' }) : problem(409, { code: 'member_fenced', again: true }),
+	);
+	const stop = new AbortController();
+	const uncommitted = [];
+	const group = quire.topic('t').group('g', { signal: stop.signal, onFenced: (records) => uncommitted.push(...records) });
+	await assert.rejects(async () => {
+		for await (const record of group) stop.abort(new Error(`stopped after ${record.text}`));
+	}, /stopped after a/);
+	assert.deepEqual(uncommitted.map((record) => record.text), ['a']);
+});
+
 test('process fails when jobs cannot be claimed', async () => {
 	const queue = mockClient(() => problem(404, { code: 'topic_not_found' })).quire.topic('t').queue('q');
 	await assert.rejects(queue.process(assert.fail), { code: 'topic_not_found' });
