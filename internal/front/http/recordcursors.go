@@ -3,7 +3,6 @@ package httpfront
 import (
 	"github.com/quirelog/quire/internal/batch"
 	"github.com/quirelog/quire/internal/jsonl"
-	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/stream"
 )
 
@@ -20,11 +19,7 @@ func (l *lines) deliveryWithCursors(d *stream.Delivery) error {
 	position := events{lines: l}
 	position.begin(d)
 	return d.Each(&l.reader, func(v *batch.View, entry int) error {
-		rec, version := v.Shared(), ""
-		if l.versions {
-			version = keytable.VersionOf(l.reader.Header(), v).String()
-		}
-		l.buf = jsonl.AppendRecord(l.buf, &rec, version)
+		l.record(v)
 		if cursor := position.passed(v, entry); cursor != "" {
 			l.buf = append(l.buf[:len(l.buf)-1], `,"cursor":`...)
 			l.buf = append(jsonl.AppendString(l.buf, cursor), '}')
