@@ -97,6 +97,12 @@ func (k faultyKeys) Change(w leader.KeyWrite, done func(keys.KeyResult, error)) 
 	k.OwnKeys.Change(w, done)
 }
 
+func (k faultyKeys) ChangeEach(writes []leader.KeyWrite, done func(int, keys.KeyResult, error)) {
+	for i, w := range writes {
+		k.Change(w, func(res keys.KeyResult, err error) { done(i, res, err) })
+	}
+}
+
 func (k faultyKeys) ChangeAll(changes []keys.Change, done func(error)) {
 	if k.hold(changes, func(done func()) { k.OwnKeys.ChangeAll(changes, func(error) { done() }) }) {
 		done(errLost)

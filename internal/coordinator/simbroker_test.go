@@ -213,6 +213,12 @@ func (k simKeys) Change(w leader.KeyWrite, done func(keys.KeyResult, error)) {
 	}()
 }
 
+func (k simKeys) ChangeEach(writes []leader.KeyWrite, done func(int, keys.KeyResult, error)) {
+	for i, w := range writes {
+		k.Change(w, func(res keys.KeyResult, err error) { done(i, res, err) })
+	}
+}
+
 func (k simKeys) ChangeAll(changes []keys.Change, done func(error)) {
 	go func() {
 		var writing errgroup.Group

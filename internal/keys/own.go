@@ -58,6 +58,17 @@ func (o *OwnKeys) Change(w leader.KeyWrite, done func(KeyResult, error)) {
 	o.all.base.LeadAlone(func() { o.all.writeKey(o.t, w, false, done) })
 }
 
+// ChangeEach is Change for many keys, which share a commit round. done is called once for each write, with its
+// index, and may be called concurrently.
+func (o *OwnKeys) ChangeEach(writes []leader.KeyWrite, done func(int, KeyResult, error)) {
+	o.all.base.LeadAlone(func() {
+		for i, w := range writes {
+			w.Topic = o.t.Name()
+			o.all.writeKey(o.t, w, false, func(res KeyResult, err error) { done(i, res, err) })
+		}
+	})
+}
+
 // ChangeAll makes all changes in one batch for each range.
 func (o *OwnKeys) ChangeAll(changes []Change, done func(error)) {
 	b := batch.NewBuilder(batch.Options{})

@@ -2,10 +2,10 @@ package ledger
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/keys"
 	"github.com/quirelog/quire/internal/leader"
@@ -35,35 +35,29 @@ func IsReservation(value []byte) bool { return bytes.Equal(value, []byte(reserva
 // responsible for the keys, and writes each value on condition of its version. A late first step leaves only a
 // reservation, which expires. A late second step fails, because any successful retry has changed the version.
 func (l *Ledger) WriteFenced(ctx context.Context, confirm func(context.Context) error, changes ...keys.Change) error {
-	versions := make([]string, len(changes))
-	var reserving, writing errgroup.Group
-	for i := range changes {
-		reserving.Go(func() (err error) {
-			versions[i], err = l.reserve(ctx, changes[i].Key)
-			return err
-		})
+	writes := make([]leader.KeyWrite, len(changes))
+	for i, c := range changes {
+		writes[i] = leader.KeyWrite{Key: c.Key, Value: []byte(reservation), TTL: reservationTTL, IfAbsent: true}
 	}
-	if err := reserving.Wait(); err != nil {
-		return err
+	versions, errs := l.writeEach(writes)
+	for i, c := range changes {
+		if status.CodeOf(errs[i]) == status.ConditionFailed { // an earlier attempt has stored something
+			versions[i], errs[i] = l.currentVersion(ctx, c.Key)
+		}
+		if errs[i] != nil {
+			return errs[i]
+		}
+		writes[i] = leader.KeyWrite{Key: c.Key, Value: c.Value, IfVersion: versions[i]}
 	}
 	if err := confirm(ctx); err != nil {
 		return err
 	}
-	for i, c := range changes {
-		writing.Go(func() error {
-			_, err := l.writeKey(leader.KeyWrite{Key: c.Key, Value: c.Value, IfVersion: versions[i]})
-			return err
-		})
-	}
-	return writing.Wait()
+	_, errs = l.writeEach(writes)
+	return cmp.Or(errs...)
 }
 
-// reserve returns the current version of a key, and stores a reservation first if the key has no value.
-func (l *Ledger) reserve(ctx context.Context, key []byte) (version string, err error) {
-	version, err = l.writeKey(leader.KeyWrite{Key: key, Value: []byte(reservation), TTL: reservationTTL, IfAbsent: true})
-	if status.CodeOf(err) != status.ConditionFailed {
-		return version, err
-	}
+// currentVersion returns the version of a key that has a value or a reservation.
+func (l *Ledger) currentVersion(ctx context.Context, key []byte) (string, error) {
 	current, err := l.keys.Value(ctx, key)
 	if err == nil && !current.Found {
 		err = status.New(status.Unavailable, "the key was deleted while it was being reserved")
@@ -71,13 +65,15 @@ func (l *Ledger) reserve(ctx context.Context, key []byte) (version string, err e
 	return current.Version, err
 }
 
-// writeKey applies one write and returns the key's new version.
-func (l *Ledger) writeKey(w leader.KeyWrite) (version string, err error) {
-	done := make(chan struct{})
-	l.keys.Change(w, func(res keys.KeyResult, writeErr error) {
-		version, err = res.Version, writeErr
-		close(done)
+// writeEach applies writes together, and returns the new version or the error of each.
+func (l *Ledger) writeEach(writes []leader.KeyWrite) (versions []string, errs []error) {
+	versions, errs = make([]string, len(writes)), make([]error, len(writes))
+	var pending sync.WaitGroup
+	pending.Add(len(writes))
+	l.keys.ChangeEach(writes, func(i int, res keys.KeyResult, err error) {
+		versions[i], errs[i] = res.Version, err
+		pending.Done()
 	})
-	<-done
-	return version, err
+	pending.Wait()
+	return versions, errs
 }

@@ -28,6 +28,7 @@ func New(keys Keys) *Ledger { return &Ledger{keys} }
 // keys.Change and ChangeAll answer in bounded time, maybe without knowing whether anything is made.
 type Keys interface {
 	Change(w leader.KeyWrite, done func(keys.KeyResult, error))
+	ChangeEach(writes []leader.KeyWrite, done func(int, keys.KeyResult, error))
 	ChangeAll(changes []keys.Change, done func(error))
 	Value(ctx context.Context, key []byte) (keys.KeyValue, error)
 	Page(ctx context.Context, q keys.KeyScan) (keys.KeyPage, error)
