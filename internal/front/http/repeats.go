@@ -75,20 +75,6 @@ func numbered(id batch.ProducerID, session, sequence uint64) *batch.Producer {
 	return &batch.Producer{ID: id, Session: session, First: sequence, Floor: floor, Prev: floor, KeyRange: keyspace.Full()}
 }
 
-// change is the number of a request that changes a key, nil if the client has given it no identity. An
-// idempotency key counts for one kind of change of one key.
-func (q *request) change(key []byte) (*batch.Producer, error) {
-	id, err := q.idempotencyKey()
-	if err != nil || id == "" {
-		if err != nil {
-			return nil, err
-		}
-		return q.producer()
-	}
-	text := q.Method + "\x00" + q.route.path + "\x00" + id + "\x00" + string(key)
-	return numbered(producers.DrawnID(xxh3.HashString128(text).Bytes()), 1, 1), nil
-}
-
 // identify applies Idempotency-Key or the producer headers to a write whose key and kind of change are set.
 func (q *request) identify(w *leader.KeyWrite) error {
 	id, err := q.idempotencyKey()
