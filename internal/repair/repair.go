@@ -22,8 +22,6 @@ const (
 	// after is for how many Config.Interval the leader of a range may bring a segment to all of its replicas
 	// by itself.
 	after = 5
-	// again is when a copy is tried again that could not be made.
-	again = time.Minute
 	// atOnce is how many segments are copied at a time: one is read while another one is synced.
 	atOnce = 2
 )
@@ -58,8 +56,8 @@ type Repairer struct {
 	cfg Config
 
 	mu sync.Mutex
-	// missing has since when.
-	missing map[ident.SegmentID]time.Time
+	// missing has the segments that this store lacks.
+	missing map[ident.SegmentID]missingSegment
 	bytes   uint64 // of those
 	// whole are the ranges of which nothing was missing, as they were then, and damages how many segments
 	// were known to be damaged.
@@ -112,8 +110,9 @@ func (r *Repairer) repair(ctx context.Context, x *lacking) {
 	if ctx.Err() != nil {
 		return
 	}
+	members := r.cfg.Members.Turn()
 	if err := r.copySegment(ctx, x); err != nil {
-		r.later(x.seg.ID)
+		r.later(x.seg.ID, members)
 		r.cfg.Log.Warn("a segment that this node lacks is not copied yet", "topic", x.topic.Name.Short(), "segment", x.seg.ID, "err", err)
 		return
 	}
@@ -127,8 +126,8 @@ func (r *Repairer) compare() (due []lacking) {
 	if damages := r.cfg.Store.Damages(); damages != r.damages {
 		r.damages, r.whole = damages, nil
 	}
-	known, now := r.missing, time.Now()
-	missing, whole := map[ident.SegmentID]time.Time{}, map[*catalog.Range]bool{}
+	known, now, members := r.missing, time.Now(), r.cfg.Members.Turn()
+	missing, whole := map[ident.SegmentID]missingSegment{}, map[*catalog.Range]bool{}
 	r.bytes = 0
 	for _, t := range r.cfg.Control.Topics() {
 		for _, cr := range t.Ranges {
@@ -143,11 +142,11 @@ func (r *Repairer) compare() (due []lacking) {
 					continue
 				}
 				r.bytes += g.Bytes
-				since, ok := known[g.ID]
+				m, ok := known[g.ID]
 				if !ok {
-					since = now
+					m.due = now.Add(after * r.cfg.Interval)
 				}
-				if missing[g.ID] = since; now.Sub(since) >= after*r.cfg.Interval {
+				if missing[g.ID] = m; m.ready(now, members) {
 					due = append(due, lacking{topic: t, in: cr, seg: g})
 				}
 			}
@@ -178,10 +177,10 @@ func (r *Repairer) hasWhole(g *catalog.SealedSegment) bool {
 }
 
 // later has a segment wait that could not be copied.
-func (r *Repairer) later(id ident.SegmentID) {
+func (r *Repairer) later(id ident.SegmentID, members uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, missing := r.missing[id]; missing {
-		r.missing[id] = time.Now().Add(again)
+	if m, missing := r.missing[id]; missing {
+		r.missing[id] = m.failed(time.Now(), members)
 	}
 }

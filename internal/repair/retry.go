@@ -1,0 +1,34 @@
+package repair
+
+import "time"
+
+// The delay after a failed copy doubles from minRetryDelay to maxRetryDelay.
+const (
+	minRetryDelay = time.Second
+	maxRetryDelay = time.Minute
+)
+
+// missingSegment is the schedule for copying a segment that this store lacks.
+type missingSegment struct {
+	// due is the earliest time of the next attempt.
+	due time.Time
+	// delay is the delay after the last failed attempt, zero if none has failed.
+	delay time.Duration
+	// members is the value of Members.Turn when that attempt began.
+	members uint64
+}
+
+// ready reports whether to attempt the copy. A change of the live nodes ends the delay after a failure, because the
+// node that has the segment may be back.
+func (m missingSegment) ready(now time.Time, members uint64) bool {
+	return !now.Before(m.due) || m.delay > 0 && members != m.members
+}
+
+// failed returns the schedule after a failed attempt.
+func (m missingSegment) failed(now time.Time, members uint64) missingSegment {
+	delay := min(max(2*m.delay, minRetryDelay), maxRetryDelay)
+	if members != m.members {
+		delay = minRetryDelay
+	}
+	return missingSegment{due: now.Add(delay), delay: delay, members: members}
+}
