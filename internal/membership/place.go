@@ -25,6 +25,19 @@ func (m *Members) Place(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeI
 	return reconcile.Place(nodes, m.Alive, l, key, writer)
 }
 
+// FirstOwner returns the process that leads a topic created on this node: self, unless this node is being drained and
+// must not get anything new. key spreads such topics over the other nodes.
+func (m *Members) FirstOwner(nodes []*catalog.Node, self catalog.Owner, key uint64) catalog.Owner {
+	if !drained(nodes, []ident.StoreID{self.Store}) {
+		return self
+	}
+	usable := func(s ident.StoreID) bool { return m.Alive(s) && !m.Full(s) }
+	if heir, ok := reconcile.Heir(nodes, usable, &catalog.Range{ID: ident.RangeID(key), Owner: self}); ok {
+		return heir
+	}
+	return self
+}
+
 // Better says whether the next segment of a range would be on more stores that are alive
 // than the open one is, in more of the zones that its topic asks for, or not on a node any more that is drained.
 func (m *Members) Better(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeID, cr *catalog.Range) bool {
