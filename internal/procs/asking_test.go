@@ -24,7 +24,7 @@ const (
 // askers are clients that write and read a few keys of a cache and of a counter, and
 // remember what they heard.
 type askers struct {
-	t       *testing.T
+	t       testing.TB
 	began   time.Time
 	stopped context.CancelFunc
 	over    sync.WaitGroup

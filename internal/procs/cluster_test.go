@@ -33,14 +33,14 @@ func TestMain(m *testing.M) {
 
 // cluster is a cluster of processes.
 type cluster struct {
-	t     *testing.T
+	t     testing.TB
 	dir   string
 	nodes []*machine
 }
 
 // machine is a node, with what stays when its process ends.
 type machine struct {
-	t                           *testing.T
+	t                           testing.TB
 	name, data, log             string
 	listen, http, peer, control string
 	redis                       string // unused unless extra names it
@@ -69,7 +69,7 @@ func (c *cluster) restart(nodes ...*machine) {
 }
 
 // newCluster starts so many nodes.
-func newCluster(t *testing.T, n int) *cluster {
+func newCluster(t testing.TB, n int) *cluster {
 	t.Helper()
 	c := &cluster{t: t, dir: t.TempDir()}
 	c.add(n)
@@ -210,7 +210,7 @@ func (c *cluster) create(topic string, primary *machine) {
 }
 
 // eventually waits until something is true.
-func eventually(t *testing.T, what string, f func() bool) {
+func eventually(t testing.TB, what string, f func() bool) {
 	t.Helper()
 	deadline := time.After(patience)
 	tick := time.NewTicker(20 * time.Millisecond)

@@ -27,7 +27,7 @@ const (
 // load writes records of a few keys, numbered for each key, and remembers what became of
 // them.
 type load struct {
-	t        *testing.T
+	t        testing.TB
 	topic    string
 	name     string
 	producer *client.Producer
@@ -58,7 +58,7 @@ func write(t *testing.T, cl *client.Client, topic, name string) *load {
 }
 
 // trickle is write at a pace.
-func trickle(t *testing.T, cl *client.Client, topic, name string, pace <-chan time.Time) *load {
+func trickle(t testing.TB, cl *client.Client, topic, name string, pace <-chan time.Time) *load {
 	ctx, stop := context.WithCancel(t.Context())
 	l := &load{
 		t: t, topic: topic, name: name, producer: cl.NewProducer(topic), stopped: stop, over: make(chan struct{}),

@@ -12,7 +12,7 @@ import (
 
 // progress is how much those who share a topic are done with, and what has failed.
 type progress struct {
-	t     *testing.T
+	t     testing.TB
 	began time.Time
 	loads []*load
 
