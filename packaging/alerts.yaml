@@ -44,3 +44,13 @@ groups:
         expr: quire_insecure > 0
         for: 1d
         annotations: {summary: "Whoever reaches {{ $labels.instance }} may do everything: leave --insecure out"}
+      - alert: QuireHasTwoClusters
+        expr: increase(quire_peer_foreign_cluster_total[5m]) > 0
+        annotations: {summary: "{{ $labels.instance }} meets a node of another cluster at a peer address: see its log"}
+      - alert: QuireVnodeIsTooLarge
+        expr: quire_vnode_snapshot_bytes >= quire_vnode_snapshot_limit_bytes / 2
+        for: 15m
+        annotations: {summary: "A vnode is at half of the size above which no node can join: see `quire cluster status`"}
+      - alert: QuireDropsMessageIDs
+        expr: increase(quire_limit_hits_total{limit="message_ids"}[5m]) > 0
+        annotations: {summary: "A range gets more message IDs than it can keep for its duplicate window, so late retries are applied twice. Split the topic or shorten its duplicate-window."}

@@ -1,6 +1,7 @@
 # Configuration of `quire serve`, read with --config. Each line is also a flag
 # (--data) and a variable of the environment (QUIRE_DATA); flags win over
 # variables, variables over this file. A key that is not known is an error.
+# A setting with several values takes commas or a YAML list.
 
 # Directory of the data. One broker at a time uses it.
 data: /var/lib/quire
@@ -28,16 +29,31 @@ http: 127.0.0.1:4680
 # cluster no other node has it.
 # node: quire-1
 
-# To work with other brokers: a file with the secret that all of them have (`openssl
-# rand -hex 32` makes a good one), the address at which they reach this one, and the
-# peer addresses of some that are there already. The first broker has no `join`: it
-# founds the cluster. Copies are spread over the values of the attribute zone; a topic can
-# demand a least number of them (spread-min).
-# The unit quire.service finds the secret in /etc/quire/secret by itself.
+# To run a cluster, give all nodes the same secret (`openssl rand -hex 32` makes a good
+# one) and the same `join` list with the peer addresses of three or five of them. When all
+# listed nodes are up and empty, the first one founds the cluster. A node that has lost its
+# disk rejoins with the same settings. The unit quire.service finds the secret in
+# /etc/quire/secret by itself.
 # secret-file: /etc/quire/secret
-# peer: 10.0.0.1:4601
-# join: 10.0.0.2:4601,10.0.0.3:4601
+# peer: 0.0.0.0:4601
+# join: [quire-1:4601, quire-2:4601, quire-3:4601]
+
+# How many listed nodes are enough to found the cluster, at least a majority. The default,
+# all of them, is the safest: a node that does not respond may have the data.
+# found-with: 3
+
+# Copies are spread over the values of the attribute zone. A topic can demand a minimum
+# number of zones (spread-min).
 # attr: zone=a
+
+# Logins through an OpenID Connect provider. The token file and the CA file are for a provider
+# that rejects anonymous discovery or has a private CA, such as a Kubernetes API server.
+# oidc-issuer: https://login.example.com
+# oidc-audience: quire
+# oidc-claim: sub
+# oidc-assume-email-verified: false
+# oidc-token-file: /etc/quire/oidc-token
+# oidc-ca-file: /etc/quire/oidc-ca.pem
 
 # text or json; debug, info, warn or error.
 log-format: json
