@@ -88,7 +88,7 @@ func (r *Range) Upkeep(t *catalog.Topic) Upkeep {
 		return SweepKeys
 	}
 	now := r.keys.Usage()
-	least := worthCompacting(t)
+	least := worthCompacting(t) + r.snapshotAllowance()
 	switch dead := now.Dead() - min(now.Dead(), now.emptied); {
 	case dead >= least && dead > now.Live && now.OpenDead() >= least:
 		return CompactOpen
