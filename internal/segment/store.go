@@ -31,6 +31,7 @@ type Store struct {
 	recovery Recovery
 	written  atomic.Uint64 // see Written
 	awaited  atomic.Uint64
+	commits  savedCommits
 
 	queue       queue
 	handles     *handles

@@ -8,9 +8,7 @@ import (
 
 	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/keyspace"
 	"github.com/quirelog/quire/internal/lineage"
-	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/internal/segment"
 	"github.com/quirelog/quire/status"
 )
@@ -59,23 +57,6 @@ func (l *Log) resolveTime(ctx context.Context, at ident.Timestamp) (lineage.Curs
 func (l *Log) atOpenEnd(e lineage.Entry) bool {
 	cr, ok := l.info().Range(e.Place.Range)
 	return ok && cr.Open != nil && e.Place.Offset >= l.Committed(cr).Offset
-}
-
-// CursorAt is the cursor of who reads the records of one key, from the one with a version on.
-func (l *Log) CursorAt(key []byte, v keytable.Version) string {
-	l.topic.Refresh()
-	at, state := keyspace.PositionOf(key), l.topic.State()
-	p := lineage.Place{Epoch: v.Epoch, Offset: v.Offset}
-	for i := range state.Graph.Ranges {
-		if r := &state.Graph.Ranges[i]; r.KeyRange.Contains(at) && (p.Range == 0 || r.First <= v.Epoch) {
-			p.Range = r.ID
-		}
-	}
-	if cr, ok := state.Info.Range(p.Range); ok {
-		l.setOffset(cr, &p, v.Offset)
-	}
-	c := lineage.Cursor{Topic: l.id, Entries: []lineage.Entry{{KeyRange: keyspace.Full(), Place: p}}}
-	return c.Share([]keyspace.KeyRange{{First: at, Last: at}}).Encode()
 }
 
 // start is the cursor before the first records that are kept. What has gone before them is no gap
@@ -227,7 +208,8 @@ func (l *Log) resolveCursor(ctx context.Context, token string) (lineage.Cursor, 
 // first that of the local replicas, then that of the control plane and the leaders.
 func (l *Log) locate(ctx context.Context, find func() (lineage.Cursor, *Gap, error)) (lineage.Cursor, *Gap, error) {
 	c, gap, err := find()
-	if status.CodeOf(err) == status.CursorInvalid && l.topic.LearnFromReplicas() {
+	if status.CodeOf(err) == status.CursorInvalid {
+		l.topic.LearnFromReplicas()
 		c, gap, err = find()
 	}
 	if status.CodeOf(err) != status.CursorInvalid {

@@ -56,9 +56,8 @@ type Topic interface {
 	CurrentIn(context.Context, []keyspace.KeyRange) error
 	// LeasedIn reports, without blocking, whether the high watermarks of those ranges are current already.
 	LeasedIn([]keyspace.KeyRange) bool
-	// LearnFromReplicas raises the high watermarks to the commit offsets of the local replicas, and
-	// reports whether any moved.
-	LearnFromReplicas() bool
+	// LearnFromReplicas raises the high watermarks to the commit offsets of the local replicas.
+	LearnFromReplicas()
 	// Follow has the leaders of the topic's ranges, if they are elsewhere, tell what is new.
 	Follow()
 }

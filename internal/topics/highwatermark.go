@@ -197,10 +197,11 @@ func (r *Range) leased() bool {
 	return serving && seen != nil && seen.ID == open.ID && part.Leased()
 }
 
-// learnFromReplicas raises the high watermarks to the commit offsets of this store's replicas, and reports
-// whether any moved. It needs no other broker. A replica shows only records that a leader has declared
+// learnFromReplicas raises the high watermarks to the commit offsets of this store's replicas.
+// It needs no other broker. A replica shows only records that a leader has declared
 // committed (R8), so the result is safe to read but may be behind.
-func (t *Topic) learnFromReplicas() (moved bool) {
+func (t *Topic) learnFromReplicas() {
+	moved := false
 	for _, r := range t.state.Load().activeRanges {
 		if now, ok := r.replicaWatermark(); ok && r.highWatermark.learn(now) {
 			moved = true
@@ -209,7 +210,6 @@ func (t *Topic) learnFromReplicas() (moved bool) {
 	if moved {
 		t.log.News.Tell()
 	}
-	return moved
 }
 
 // replicaWatermark returns the committed end of this store's replica of the open segment, if that is

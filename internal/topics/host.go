@@ -46,7 +46,7 @@ func (s asStream) HighWatermark(cr *catalog.Range) stream.HighWatermark {
 }
 func (s asStream) Current(ctx context.Context) error   { return s.t.current(ctx) }
 func (s asStream) Follow()                             { s.t.follow() }
-func (s asStream) LearnFromReplicas() bool             { return s.t.learnFromReplicas() }
+func (s asStream) LearnFromReplicas()                  { s.t.learnFromReplicas() }
 func (s asStream) LeasedIn(k []keyspace.KeyRange) bool { return s.t.leasedIn(k) }
 func (s asStream) CurrentIn(ctx context.Context, k []keyspace.KeyRange) error {
 	return s.t.currentIn(ctx, k)

@@ -33,9 +33,8 @@ func (r *Range) FindStale(key []byte, version keytable.Version) (f leader.Found,
 	defer s.mu.Unlock()
 	x := r.recovery()
 	end, ok := r.readable(x.Range)
-	if open := x.Range.Open; !ok && open != nil && open.On(r.b.owner.Store) && r.b.members.CutOff() && !r.serving() {
-		// The open segment never reached this store and cannot reach it now. The sealed ones are still good.
-		end, ok = open.Base, true
+	if !ok && r.awaitsOpenSegment(x.Range) {
+		end, ok = x.Range.Open.Base, true
 	}
 	if !ok || s.Follow(&x, end, r.b.maps) != nil {
 		return f, false, false
@@ -99,20 +98,30 @@ func (r *Range) readable(cr *catalog.Range) (ident.Offset, bool) {
 	if cr.Open == nil {
 		return 0, false
 	}
+	saved := r.b.savedCommit(cr.Open.ID)
 	part := r.lock()
 	defer part.Unlock()
 	if _, _, serving := part.Committed(); serving {
 		return 0, false
 	}
-	return part.Readable(cr.Open.ID)
+	end, ok := part.Readable(cr.Open.ID)
+	return max(end, saved), ok
 }
 
-// serving reports whether this process considers itself the leader of the range.
-func (r *Range) serving() bool {
+// awaitsOpenSegment reports whether this store is a follower of the open segment but has received nothing of
+// it yet. Its view of the range then consists of the sealed segments.
+func (r *Range) awaitsOpenSegment(cr *catalog.Range) bool {
+	self := r.b.owner.Store
+	if cr.Open == nil || !cr.Open.On(self) || cr.Open.OnlyOn(self) {
+		return false
+	}
+	if _, here := r.b.store.Segment(cr.Open.ID); here {
+		return false
+	}
 	part := r.lock()
 	defer part.Unlock()
 	_, _, serving := part.Committed()
-	return serving
+	return !serving
 }
 
 // BatchAt reads the batch that has a record which FindStale has found.

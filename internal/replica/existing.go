@@ -1,0 +1,17 @@
+package replica
+
+import "github.com/quirelog/quire/internal/ident"
+
+// Readable returns how far this store's copy of an open segment is known to be committed. Unlike
+// Range.Readable it does not create the range, and returns false if this process has not used the range yet.
+func (h *Host) Readable(id ident.RangeID, segment ident.SegmentID) (ident.Offset, bool) {
+	h.mu.Lock()
+	r := h.ranges[id]
+	h.mu.Unlock()
+	if r == nil {
+		return 0, false
+	}
+	r.Lock()
+	defer r.Leave()
+	return r.Readable(segment)
+}
