@@ -11,7 +11,7 @@ export type { Verdicts } from './lease.js';
 export type { NewRecord } from './newrecord.js';
 export type { Options } from './options.js';
 export type { JobHandler, ProcessOptions } from './process.js';
-export { Producer } from './producer.js';
+export { Producer, type ProducerOptions } from './producer.js';
 export { Queue, type QueueInfo, type QueueOptions } from './queue.js';
 export { Quire, type TopicDescription, type TopicInfo } from './quire.js';
 export type { Reading, ReadOptions } from './reading.js';

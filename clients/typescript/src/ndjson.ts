@@ -15,6 +15,7 @@ export interface Line {
 	died?: string;
 	version?: string;
 	sum?: string;
+	delta?: string;
 	record_id?: string;
 	id?: string;
 	deleted?: boolean;
@@ -36,12 +37,15 @@ export interface Page {
 	atEnd: boolean;
 }
 
-/** Parses one JSON object. A sum is returned as a string, because a number loses precision above 2^53. */
+/** Parses one JSON object. Sums and deltas are returned as strings, because a number loses precision above 2^53. */
 export function parseLine(text: string): Line {
 	const line = JSON.parse(text) as Line;
+	// These patterns cannot match inside a string, where the quotes would be escaped.
 	if (line.sum !== undefined) {
-		// This cannot match inside a string, where the quotes would be escaped.
 		line.sum = required(/[{,]"sum":(-?\d+)/.exec(text)?.[1]);
+	}
+	if (line.delta !== undefined) {
+		line.delta = required(/[{,]"delta":(-?\d+)/.exec(text)?.[1]);
 	}
 	return line;
 }

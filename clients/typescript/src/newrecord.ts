@@ -2,7 +2,7 @@ import { type Bytes, encodeValue, requireBytes, toArray, toWire } from './bytes.
 import { invalidArgument } from './errors.js';
 import { keyQuery, type Query } from './paths.js';
 import { milliseconds } from './time.js';
-import { checkMessageId, messageIdHeader } from './write.js';
+import { checkId, messageIdHeader } from './write.js';
 
 /** A record to append. */
 export interface NewRecord {
@@ -23,7 +23,7 @@ export function encodeLine(record: NewRecord): string {
 	const { key = null, time, delay, messageId } = record;
 	const headers = headerEntries(record);
 	if (messageId !== undefined) {
-		checkMessageId(messageId);
+		checkId('messageId', messageId);
 		headers.push([messageIdHeader, messageId]); // Replaces an earlier entry with this name.
 	}
 	const notBefore = typeof delay === 'string' ? new Date(Date.now() + milliseconds('delay', delay)) : delay;
@@ -50,7 +50,7 @@ export function encodeSingle(record: NewRecord): { query: Query; body: Bytes; me
 	};
 	const messageId = record.messageId ?? idInHeaders;
 	if (messageId !== undefined) {
-		checkMessageId(messageId);
+		checkId('messageId', messageId);
 	}
 	return { query, body: encodeValue(record.value), messageId };
 }

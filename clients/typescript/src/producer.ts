@@ -1,5 +1,6 @@
 import type { Connection } from './connection.js';
 import { QuireError, withOutcome } from './errors.js';
+import { anonymousIdentity, namedIdentity, type UploadIdentity } from './identity.js';
 import { encodeLine, type NewRecord } from './newrecord.js';
 import { upload } from './upload.js';
 
@@ -10,6 +11,15 @@ const maxQueuedSize = 64 << 20;
 
 /** After a rejected record, uploads restart at one record and grow by this factor with each success. */
 const uploadGrowth = 8;
+
+/** The options of a producer. */
+export interface ProducerOptions {
+	/**
+	 * Of all producers of a topic with this name, only the newest can write. Once it has written, the older ones fail with
+	 * `producer_fenced`. The clocks of the clients decide which one is the newest.
+	 */
+	name?: string;
+}
 
 interface PendingRecord {
 	line: string;
@@ -26,6 +36,7 @@ interface PendingRecord {
 export class Producer {
 	readonly #connection: Connection;
 	readonly #topic: string;
+	readonly #identity: UploadIdentity;
 	#queue: PendingRecord[] = [];
 	#queuedSize = 0;
 	#uploadRecords = maxUploadRecords;
@@ -34,9 +45,10 @@ export class Producer {
 	#full = false;
 	#closed = false;
 
-	constructor(connection: Connection, topic: string) {
+	constructor(connection: Connection, topic: string, { name }: ProducerOptions) {
 		this.#connection = connection;
 		this.#topic = topic;
+		this.#identity = name === undefined ? anonymousIdentity : namedIdentity(name);
 	}
 
 	/** Queues a record. The promise resolves when a majority of replicas has it on disk. */
@@ -75,7 +87,7 @@ export class Producer {
 		while (this.#queue.length > 0) {
 			const lines = this.#nextLines();
 			try {
-				await upload(this.#connection, this.#topic, lines);
+				await upload(this.#connection, this.#topic, this.#identity, lines);
 				this.#resolve(lines.length);
 				this.#uploadRecords = Math.min(this.#uploadRecords * uploadGrowth, maxUploadRecords);
 			} catch (error) {

@@ -89,6 +89,16 @@ export class QuireRecord {
 		return this.#line.deleted ?? false;
 	}
 
+	/** In a counter topic: the number that this record added. */
+	get delta(): bigint | undefined {
+		return this.#line.delta === undefined ? undefined : BigInt(this.#line.delta);
+	}
+
+	/** In a counter topic: the key's sum after this record. */
+	get sum(): bigint | undefined {
+		return this.#line.sum === undefined ? undefined : BigInt(this.#line.sum);
+	}
+
 	/** The time at which the value expires from a cache. */
 	get expires(): Date | undefined {
 		return optionalDate(this.#line.expires);

@@ -2,10 +2,11 @@ import type { Connection } from './connection.js';
 import { invalidArgument } from './errors.js';
 import { type EventSourceOptions, eventSourceUrl } from './eventsource.js';
 import { Group, type GroupOptions } from './group.js';
+import { anonymousIdentity } from './identity.js';
 import { parseLine, parseRecordPage, required } from './ndjson.js';
 import { encodeLine, encodeSingle, type NewRecord } from './newrecord.js';
 import { pathSegment, topicPath, withQuery } from './paths.js';
-import { Producer } from './producer.js';
+import { Producer, type ProducerOptions } from './producer.js';
 import { Queue, type QueueOptions } from './queue.js';
 import { type Reading, type ReadOptions, TopicReading } from './reading.js';
 import type { CallOptions } from './request.js';
@@ -23,13 +24,13 @@ export class Topic {
 	}
 
 	/** Returns a producer, which appends many records in order and in batches. */
-	producer(): Producer {
-		return new Producer(this.#connection, this.name);
+	producer(options: ProducerOptions = {}): Producer {
+		return new Producer(this.#connection, this.name, options);
 	}
 
 	/** Appends one record. The promise resolves when a majority of replicas has it on disk. */
 	async append(record: NewRecord, options: CallOptions = {}): Promise<void> {
-		await upload(this.#connection, this.name, [encodeLine(record)], options.signal);
+		await upload(this.#connection, this.name, anonymousIdentity, [encodeLine(record)], options.signal);
 	}
 
 	/** Appends one record if its key meets a condition, and returns the key's new version. The topic needs `key_index`. */

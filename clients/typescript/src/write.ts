@@ -4,7 +4,7 @@ import { invalidArgument } from './errors.js';
 /** The record header that holds a message ID. */
 export const messageIdHeader = 'quire-message-id';
 
-const maxMessageIdBytes = 255;
+const maxIdBytes = 255;
 
 /** A condition on the key of a write. If it does not hold, the write fails with `condition_failed`. */
 export interface Condition {
@@ -19,19 +19,24 @@ export function randomId(): string {
 	return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, '0')).join('');
 }
 
-/** Throws if a message ID would not reach the broker unchanged, which could make two different IDs equal. */
-export function checkMessageId(id: unknown): asserts id is string {
-	if (typeof id !== 'string' || id === '' || toArray(id).length > maxMessageIdBytes || /^[ "]|[ "]$|\p{Cc}|\p{Cs}/u.test(id)) {
+/** Throws if an ID would not reach the broker unchanged, which could make two different IDs equal. */
+export function checkId(what: string, id: unknown): asserts id is string {
+	if (typeof id !== 'string' || id === '' || toArray(id).length > maxIdBytes || /^[ "]|[ "]$|\p{Cc}|\p{Cs}/u.test(id)) {
 		throw invalidArgument(
-			`messageId must be text of 1 to ${maxMessageIdBytes} bytes, without control characters and without a space or quote at either end, got ${JSON.stringify(id)}`,
+			`${what} must be text of 1 to ${maxIdBytes} bytes, without control characters and without a space or quote at either end, got ${JSON.stringify(id)}`,
 		);
 	}
 }
 
+/** Checks an ID and returns it as the value of an HTTP header, in UTF-8. */
+export function encodeHeaderId(what: string, id: string): string {
+	checkId(what, id);
+	return byteString(toArray(id));
+}
+
 /** Returns the HTTP headers of a single write. Without a message ID it generates one, so that retries are deduplicated. */
 export function writeHeaders({ ifVersion, ifAbsent }: Condition, messageId = randomId()): Record<string, string> {
-	checkMessageId(messageId);
-	const headers: Record<string, string> = { 'Idempotency-Key': byteString(toArray(messageId)) };
+	const headers: Record<string, string> = { 'Idempotency-Key': encodeHeaderId('messageId', messageId) };
 	if (ifVersion !== undefined) {
 		if (!/^[\x21\x23-\x7e]+$/.test(ifVersion)) {
 			throw invalidArgument(`ifVersion must be a version that the broker returned, got ${JSON.stringify(ifVersion)}`);

@@ -57,3 +57,13 @@ test('arguments that HTTP would alter are rejected before sending', async () => 
 	assert.throws(() => quire.topic('t').queue('..'), { code: 'invalid_name' });
 	assert.equal(requests.length, 0);
 });
+
+test('records of a counter have exact deltas and sums', async (t) => {
+	const quire = new Quire((await startBroker(t)).address);
+	await quire.create('t', 'counter');
+	const large = 2n ** 60n + 1n;
+	await quire.counter('t').add('k', large);
+	await quire.counter('t').add('k', -3);
+	const records = await collect(quire.topic('t').read({ untilEnd: true }));
+	assert.deepEqual(records.map(({ delta, sum }) => [delta, sum]), [[large, large], [-3n, large - 3n]]);
+});

@@ -17,11 +17,9 @@ const commands = {
 	},
 	append: ({ quire }, { topic, record }) => quire.topic(topic).append(toNewRecord(record)),
 	append_if: ({ quire }, args) => quire.topic(args.topic).appendIf(toNewRecord(args.record), toOptions(args)),
-	async produce({ quire }, { topic, records }) {
-		const producer = quire.topic(topic).producer();
-		const outcomes = Promise.all(records.map((record) => producer.append(toNewRecord(record)).then(() => 'ok', encodeError)));
-		await producer.close();
-		return outcomes;
+	produce({ quire, producers }, { topic, records, producer: handle = 'main', name }) {
+		if (!producers.has(handle)) producers.set(handle, quire.topic(topic).producer({ name }));
+		return Promise.all(records.map((record) => producers.get(handle).append(toNewRecord(record)).then(() => 'ok', encodeError)));
 	},
 	async fan_out({ quire }, { topic, to, values }) {
 		for await (const { key, headers } of quire.topic(topic).read({ untilEnd: true })) {
@@ -68,7 +66,7 @@ export async function execute({ id, op, client, ...args }) {
 	try {
 		if (op === 'connect') {
 			const options = { requestTimeout: args.request_timeout_ms, retryTimeout: args.retry_timeout_ms };
-			sessions.set(client, { quire: new Quire(args.addresses, options), loops: new Map() });
+			sessions.set(client, { quire: new Quire(args.addresses, options), loops: new Map(), producers: new Map() });
 			return { id, result: null };
 		}
 		return { id, result: (await commands[op](sessions.get(client), { loop: 'main', ...args })) ?? null };
