@@ -65,18 +65,29 @@ func TestDestructiveCommandsRejectUnknownArguments(t *testing.T) {
 func TestDistantExpiryKeepsKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServer(t, Config{Broker: openBroker(t)})
-		for _, command := range []string{
-			"set k v ex 9999999999", "set k v px 9999999999000", "set k v exat 253402300799", "set k v pxat 9223372036854775807",
-			"setex k 9999999999 v", "psetex k 9007199254740991 v", "getex k ex 9999999999", "getex k pxat 253402300799000",
-			"expire k 9999999999", "pexpire k 9007199254740991", "expireat k 253402300799", "pexpireat k 9223372036854775807",
+		const (
+			ahead = "9999999999"   // seconds, about 317 years
+			last  = "253402300799" // the last second of the year 9999
+		)
+		for _, tt := range []struct{ command, query, want string }{
+			{"set k v ex " + ahead, "ttl", ahead},
+			{"set k v px " + ahead + "000", "ttl", ahead},
+			{"setex k " + ahead + " v", "ttl", ahead},
+			{"getex k ex " + ahead, "ttl", ahead},
+			{"expire k " + ahead, "ttl", ahead},
+			{"set k v exat " + last, "expiretime", last},
+			{"expireat k " + last, "expiretime", last},
+			{"getex k pxat " + last + "000", "expiretime", last},
+			{"set k v pxat 9223372036854775807", "pexpiretime", last + "000"},
+			{"psetex k 9007199254740991 v", "pexpiretime", last + "000"},
+			{"pexpire k 9007199254740991", "pexpiretime", last + "000"},
+			{"pexpireat k 9223372036854775807", "pexpiretime", last + "000"},
 		} {
 			c.expect("set k v", "OK")
-			if got := c.do(command); got[0] == '-' {
-				t.Errorf("%s: %s", command, got)
-			}
+			c.do(tt.command)
 			c.expect("append k w", "2")
-			if ttl := c.do("ttl k"); len(ttl) < len("9000000000") {
-				t.Errorf("%s: the TTL is %s", command, ttl)
+			if got := c.do(tt.query + " k"); got != tt.want {
+				t.Errorf("%s: %s is %s, want %s", tt.command, tt.query, got, tt.want)
 			}
 		}
 	})

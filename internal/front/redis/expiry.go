@@ -23,8 +23,9 @@ var (
 	atMillis  = timeUnit{us: 1_000, absolute: true}
 )
 
-// lastExpiryMillis is the end of the year 9999, the latest time that a record can have in JSON.
-const lastExpiryMillis = 253_402_300_799_999
+// lastExpiryMillis is the last second of the year 9999. JSON cannot represent later years, and the leader
+// may round an expiry up by a fraction of a second.
+const lastExpiryMillis = 253_402_300_799_000
 
 // at returns the expiry that n units mean now. Times in the past become the earliest expiry, and times
 // after lastExpiryMillis become that. Like Redis, it reports false if the milliseconds overflow 64 bits.

@@ -237,7 +237,7 @@ func (at *lane) write() {
 		case at.change.If != keytable.Version{} && v.expiry == at.value.expiry:
 			w.KeepTTL = true
 		default:
-			w.TTL = ttlUntil(v.expiry, v.now())
+			w.TTL, w.TTLMicros = ttlUntil(v.expiry, v.now()), max(int64(v.expiry-v.now()), 1)
 		}
 	}
 	v.stream = false
