@@ -1,21 +1,30 @@
 // Clients of Redis as they come, each with its defaults, against one broker.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { createServer } from 'node:net';
 import { test, before, after } from 'node:test';
 import { promisify } from 'node:util';
 import { Redis } from 'ioredis';
 import { createClient } from 'redis';
-import { Broker, freePort } from '../../typescript/test/broker.js';
+import { Broker } from '../../scenarios/broker.js';
 
 const run = promisify(execFile);
-let port, end;
+let port, broker;
+
+async function freePort() {
+	const server = createServer();
+	await new Promise((resolve) => server.listen(0, '127.0.0.1', resolve));
+	const { port } = server.address();
+	await new Promise((resolve) => server.close(resolve));
+	return port;
+}
 
 before(async () => {
 	port = await freePort();
-	await Broker.start({ after: (f) => (end = f) }, '--redis', `127.0.0.1:${port}`);
+	broker = await Broker.create('--redis', `127.0.0.1:${port}`);
 	process.env.REDIS = `127.0.0.1:${port}`;
 });
-after(() => end());
+after(() => broker?.remove());
 
 test('ioredis', async () => {
 	const redis = new Redis(port, '127.0.0.1');
@@ -35,6 +44,8 @@ test('ioredis', async () => {
 		for await (const page of redis.scanStream({ match: 'io:*', count: 1 })) keys.push(...page);
 		assert.deepEqual([...new Set(keys)].sort(), ['io:a', 'io:b', 'io:s']);
 		await assert.rejects(redis.lpush('io:l', 'x'), /unknown command/);
+		await assert.rejects(redis.multi().incr('io:a').exec(), /EXECABORT/);
+		assert.equal(await redis.get('io:a'), '2');
 		const heard = new Promise((resolve) => reader.on('message', (channel, text) => resolve([channel, text])));
 		await reader.subscribe('io:news');
 		await redis.publish('io:news', 'hello');
