@@ -40,23 +40,27 @@ func (a *app) counterAddCommand() *cobra.Command {
 		Long: "Add to a counter and print the sum. With --ttl the counter expires so long after this\n" +
 			"add, and begins at 0 again; with --keep-ttl as well, so long after the first one. Without\n" +
 			"--ttl an add changes no expiry.\n\n" +
-			"With --producer and --sequence it is added once, however often the command runs: the\n" +
-			"sequences of a producer rise from 1, and each is used for one key. Repeated, it prints\n" +
-			"the sum that there was, or when a later one was used meanwhile, the one that there is.",
+			"To add exactly once, however often the command runs, give each add its own --message-id,\n" +
+			"such as an order number. A repeated add prints the sum that the first one printed.\n\n" +
+			"--producer and --sequence are for a single writer that adds in order: its sequences rise\n" +
+			"from 1, and each is used for one key. An add with a lower sequence than an earlier one is\n" +
+			"dropped as a duplicate, without an error, and prints the current sum.",
 		Example: "  quire counter add visits /home 1\n  quire counter add logins ada 1 --ttl 1m --keep-ttl\n" +
-			"  quire counter add stock bolts -5 --producer deliveries --sequence 17",
+			"  quire counter add stock bolts -5 --message-id delivery-17",
 		Args: cobra.ExactArgs(3),
 	}
 	time.flags(cmd, "how long the counter stays; 0 leaves its expiry as it is", "a counter that is there keeps its expiry")
 	cmd.Flags().StringVar(&producer, "producer", "", "whose add this is: any name")
 	cmd.Flags().Uint64Var(&sequence, "sequence", 0, "which of the producer's adds this is")
 	cmd.MarkFlagsRequiredTogether("producer", "sequence")
+	messageID := messageIDFlag(cmd)
+	cmd.MarkFlagsMutuallyExclusive("message-id", "producer")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		delta, err := strconv.ParseInt(args[2], 10, 64)
 		if err != nil {
 			return usage("%q is no whole number of 64 bits", args[2])
 		}
-		opts := time.options()
+		opts := append(time.options(), messageID()...)
 		if cmd.Flags().Changed("producer") {
 			opts = append(opts, client.Sequence(producer, sequence))
 		}
@@ -129,24 +133,26 @@ func (a *app) counterTouchCommand() *cobra.Command {
 }
 
 func (a *app) counterDeleteCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:     "delete TOPIC KEY",
 		Short:   "Take a counter away",
 		Long:    "Take a counter away. What is added to its key later begins at 0.",
 		Example: "  quire counter delete visits /home",
 		Args:    cobra.ExactArgs(2),
-		RunE: a.run(func(ctx context.Context, args []string) error {
-			return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
-				if err := c.Counter(args[0]).Delete(ctx, []byte(args[1])); err != nil {
-					return err
-				}
-				if a.json {
-					return a.printJSON(map[string]any{"deleted": args[1]})
-				}
-				return nil
-			})
-		}),
 	}
+	messageID := messageIDFlag(cmd)
+	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+			if err := c.Counter(args[0]).DeleteWith(ctx, []byte(args[1]), messageID()...); err != nil {
+				return err
+			}
+			if a.json {
+				return a.printJSON(map[string]any{"deleted": args[1]})
+			}
+			return nil
+		})
+	})
+	return cmd
 }
 
 func (a *app) counterScanCommand() *cobra.Command {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -44,12 +45,13 @@ func (a *app) cachePutCommand() *cobra.Command {
 	}
 	time.flags(cmd, "how long the value stays; 0 is for ever", "the value expires when the one before it would have")
 	cond.flags(cmd, true)
+	messageID := messageIDFlag(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		value, err := a.valueOf(args[2])
 		if err != nil {
 			return err
 		}
-		opts := append(cond.options(), time.options()...)
+		opts := slices.Concat(cond.options(), time.options(), messageID())
 		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
 			version, err := c.Cache(args[0]).Put(ctx, []byte(args[1]), value, opts...)
 			if err != nil {
@@ -96,9 +98,10 @@ func (a *app) cacheTouchCommand() *cobra.Command {
 	spanVar(cmd.Flags(), &ttl, "ttl", 0, "how long the value stays from now on; 0 is for ever")
 	_ = cmd.MarkFlagRequired("ttl")
 	cond.flags(cmd, false)
+	messageID := messageIDFlag(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
-			version, err := c.Cache(args[0]).Touch(ctx, []byte(args[1]), ttl, cond.options()...)
+			version, err := c.Cache(args[0]).Touch(ctx, []byte(args[1]), ttl, append(cond.options(), messageID()...)...)
 			if err != nil {
 				return err
 			}
@@ -211,9 +214,10 @@ func (a *app) cacheDeleteCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(2),
 	}
 	cond.flags(cmd, false)
+	messageID := messageIDFlag(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
-			if err := c.Cache(args[0]).Delete(ctx, []byte(args[1]), cond.options()...); err != nil {
+			if err := c.Cache(args[0]).Delete(ctx, []byte(args[1]), append(cond.options(), messageID()...)...); err != nil {
 				return err
 			}
 			if a.json {

@@ -1,0 +1,21 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/quirelog/quire/client"
+)
+
+// messageIDFlag adds --message-id to a command that writes a key. The function that it returns gives the
+// options for the write.
+func messageIDFlag(cmd *cobra.Command) func() []client.PutOption {
+	id := cmd.Flags().String("message-id", "",
+		"apply the write once, however often the command runs within two hours, or the topic's duplicate-window if that is longer")
+	return func() []client.PutOption {
+		// An empty ID usually comes from an unset shell variable. It is passed on, and the client rejects it.
+		if !cmd.Flags().Changed("message-id") {
+			return nil
+		}
+		return []client.PutOption{client.MessageID(*id)}
+	}
+}
