@@ -137,7 +137,7 @@ func (b *Base) Serve(replicas *replica.Host, cluster *membership.Cluster) int {
 		defer b.mu.RUnlock()
 		return len(b.topics)
 	})
-	for _, task := range []func(){b.maintain, b.calm, b.follow, b.deleteRetired} {
+	for _, task := range []func(){b.maintain, b.calm, b.follow, b.deleteRetired, b.saveCommits} {
 		b.tasks.Go(task)
 	}
 	return topics
@@ -248,10 +248,11 @@ func (b *Base) LookupName(n catalog.Name) (*Topic, error) {
 	look := func(s *catalog.Catalog) { found, _ = s.Lookup(n) }
 	if b.control.View(look); found == nil {
 		// Another broker may have created it a moment ago (S3).
-		if err := b.control.BarrierOf(b.ctx, n); err != nil {
+		// Look again even if the barrier fails: a restarted node replays its catalog in the background.
+		err := b.control.BarrierOf(b.ctx, n)
+		if b.control.View(look); found == nil && err != nil {
 			return nil, err
 		}
-		b.control.View(look)
 	}
 	if found == nil {
 		return nil, status.New(status.TopicNotFound, "there is no topic %q", n.Short())
