@@ -134,7 +134,9 @@ func (b *Base) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType
 		ID: ident.NewIncarnation(), Name: n, Type: typ, Settings: parsed, Created: b.clock.Timestamp(), Owner: b.owner,
 		OwnEpochs: b.Level() >= 2, AnyNamespace: !n.InDefault() && b.Level() >= 3,
 	}
-	cmd.Replicas = b.place(&catalog.Topic{ID: cmd.ID, Type: typ, Settings: parsed}, 0, binary.LittleEndian.Uint64(cmd.ID[:]), 0)
+	nodes, key := b.Nodes(), binary.LittleEndian.Uint64(cmd.ID[:])
+	cmd.Owner = b.members.FirstOwner(nodes, b.owner, key)
+	cmd.Replicas = b.members.Place(nodes, &catalog.Topic{ID: cmd.ID, Type: typ, Settings: parsed}, 0, key, 0, cmd.Owner.Store)
 	topics := 0
 	b.control.View(func(s *catalog.Catalog) { cmd.Deletions, topics = s.Of(n).Deletions(), s.Len() })
 	if topics >= b.cfg.MaxTopics {
