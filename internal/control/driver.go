@@ -32,6 +32,8 @@ type Driver struct {
 	outstanding int
 	// lazy are hard states that nothing waits for: they ride on the next record.
 	lazy map[consensus.GroupID]lazyHard
+	// lazyFor is how long there have been any.
+	lazyFor time.Duration
 	// waitingBatch is the last batch that has no record and waits for those before
 	// it.
 	waitingBatch uint64
@@ -142,6 +144,7 @@ func (d *Driver) tick() {
 		return
 	}
 	d.host.Tick()
+	d.flushLazy()
 	for _, id := range d.order {
 		d.ask(d.replicas[id])
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -78,6 +79,33 @@ func (d *Driver) persist(r *consensus.Ready) {
 	}
 }
 
+// maxLazyDelay is how long a commit index waits for another record before it is written by itself.
+const maxLazyDelay = time.Second
+
+// flushLazy is called at each tick, and writes the commit indexes that have waited too long. Otherwise a node
+// that restarts without a majority would not know that the last command, such as the creation of a topic,
+// is committed, however long ago that was.
+func (d *Driver) flushLazy() {
+	if len(d.lazy) == 0 {
+		d.lazyFor = 0
+		return
+	}
+	if d.lazyFor += d.cfg.Tick; d.lazyFor < maxLazyDelay || d.outstanding > 0 || d.refused != nil || d.rolling != nil || d.store.Full() {
+		return
+	}
+	w := recordWriter{emit: func(v []byte) error { return d.emit(v, nil) }}
+	for _, id := range d.order {
+		if h, ok := d.lazy[id]; ok {
+			w.hard(id, h)
+		}
+	}
+	clear(d.lazy)
+	d.lazyFor = 0
+	if err := w.finish(); err != nil {
+		d.fail(err)
+	}
+}
+
 // storedWithRest makes a batch known that has no record, once all before it are
 // answered.
 func (d *Driver) storedWithRest(batch uint64) {
@@ -140,6 +168,8 @@ func (d *Driver) answered(b *handed, err error) {
 	case err == nil:
 		if b != nil {
 			d.stored(b)
+		} else if d.outstanding == 0 && d.refused == nil {
+			d.must(d.host.Stored(d.waitingBatch)) // batches without a record may have waited for flushLazy's
 		}
 	case status.CodeOf(err) == status.DiskFull:
 		if d.refused == nil || errors.Is(d.refused, errDropped) {
