@@ -101,7 +101,8 @@ func replicaCommitted(t *testing.T, b *node.Broker, name string) ident.Offset {
 
 func TestSurvivorServesCommittedRecordsOnly(t *testing.T) {
 	t.Parallel()
-	for survivor, role := range []string{"leader", "follower"} {
+	for i, role := range []string{"leader", "follower", "restarted leader", "restarted follower"} {
+		survivor, restart := i%2, i >= 2
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
 			c := newTrio(t, 3)
@@ -138,6 +139,16 @@ func TestSurvivorServesCommittedRecordsOnly(t *testing.T) {
 				t.Error("a put was acknowledged without a majority")
 			}
 			writers.Wait()
+
+			if restart {
+				served := len(b.Served())
+				if err := b.Close(); err != nil {
+					t.Fatal(err)
+				}
+				c.begin(survivor)
+				b = c.nodes[survivor].Broker
+				eventually(t, "the replay of the catalog", func() bool { return len(b.Served()) >= served })
+			}
 
 			var end string
 			for _, read := range []struct {
