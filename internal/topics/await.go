@@ -27,12 +27,18 @@ func (r *Range) Await(ctx context.Context, moved <-chan struct{}) error {
 	case <-moved:
 	case <-timer.C:
 	case <-ctx.Done():
+		if r.b.cluster == nil && errors.Is(context.Cause(ctx), leader.ErrNoLeader) {
+			return errLoading
+		}
 		return gaveUp(ctx)
 	case <-r.b.ctx.Done():
 		return errClosed
 	}
 	return nil
 }
+
+// errLoading replaces leader.ErrNoLeader on a single broker, which has no replicas to wait for.
+var errLoading = status.New(status.Unavailable, "the range is not ready yet: the broker is still loading it, or its disk is slow")
 
 // gaveUp is why a wait for a range ended with its context.
 func gaveUp(ctx context.Context) error {
