@@ -67,3 +67,14 @@ func TestWriterIsToldOfEvictedIDs(t *testing.T) {
 		t.Errorf("the write that evicts an ID is told of a window of %v, want 30s", res.ShortWindow)
 	}
 }
+
+func TestIdleRangeReleasesExpiredIDs(t *testing.T) {
+	r, w := serve(t, catalog.Log)
+	appendIDs(t, r, w, 0, 100)
+	for again := r.Shrink(); again != 0; again = r.Shrink() {
+		w.day = again
+	}
+	if n := r.producers.Messages(); n != 0 || w.day < 120e6 {
+		t.Errorf("%d IDs remain at %d µs", n, w.day)
+	}
+}

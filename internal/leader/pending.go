@@ -2,6 +2,7 @@ package leader
 
 import (
 	"slices"
+	"time"
 
 	"github.com/quirelog/quire/internal/ident"
 )
@@ -52,15 +53,23 @@ func (r *Range) addPending(p *pending) {
 	}
 }
 
-// Shrink gives back memory that an idle range does not need.
-func (r *Range) Shrink() {
+// idleExpiryInterval is how often an idle range releases the message IDs that have expired.
+const idleExpiryInterval = time.Minute
+
+// Shrink releases memory that an idle range does not need. If the range still holds message IDs or uploads,
+// it returns the time at which to call it again, and otherwise zero.
+func (r *Range) Shrink() (again ident.Timestamp) {
 	if len(r.pending) == 0 {
 		r.pending, r.pendingRoom = nil, nil
 	}
-	if r.open {
-		r.updatePolicy()
-		r.producers.Expire(r.now())
+	if !r.open {
+		return 0
 	}
+	r.updatePolicy()
+	if !r.producers.Expire(r.now()) {
+		return 0
+	}
+	return r.now() + ident.Timestamp(idleExpiryInterval.Microseconds())
 }
 
 // rest answers an append that the log does not get, when what it rests on is committed. With a

@@ -119,13 +119,14 @@ func (s *State) ShortKeyWriteWindow(now ident.Timestamp) time.Duration {
 	return shortWindow(s.messages.keyWrites.droppedUntil, now, s.Policy.keyWriteWindow())
 }
 
-// Expire releases the message IDs and uploads that have left their windows.
-func (s *State) Expire(now ident.Timestamp) {
+// Expire releases the message IDs and uploads that have left their windows, and reports whether any remain.
+func (s *State) Expire(now ident.Timestamp) (remaining bool) {
 	since := windowStart(now, s.Policy.Window)
 	s.messages.appends.expire(since)
 	s.messages.unscoped.expire(since)
 	s.messages.keyWrites.expire(windowStart(now, s.Policy.keyWriteWindow()))
 	s.trimUploads(now)
+	return s.Messages()+s.uploads > 0
 }
 
 // Messages returns the number of message IDs in memory; some may have expired.

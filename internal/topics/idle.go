@@ -48,7 +48,9 @@ func (r *Range) settleDown(part *replica.Range, topic *catalog.Topic, nodes uint
 	if serving && s.RetentionAge > 0 && tail.Users > 0 {
 		l.until = min(l.until, tail.LastTime+ident.Timestamp(s.RetentionAge.Microseconds()))
 	}
+	if again := r.Shrink(); again != 0 {
+		l.until = min(l.until, again)
+	}
 	r.settled = l
 	part.Shrink()
-	r.Shrink()
 }
