@@ -77,6 +77,9 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 // outage.
 func outageOf(s *client.ClusterStatus) error {
 	const hint = "start the nodes that are missing, or free space on full disks"
+	if s.Cluster != "" && len(s.Nodes) == 0 {
+		return withHint(status.New(status.Unavailable, "this node has not joined a cluster yet"), "its log says what it is waiting for")
+	}
 	if len(s.Unhealthy) > 0 && s.Unhealthy[0].Blocked > 0 { // the worst come first
 		return withHint(status.New(status.Unavailable, "topic %s has blocked ranges", s.Unhealthy[0].Topic), hint)
 	}
