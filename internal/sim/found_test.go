@@ -18,6 +18,7 @@ func TestLongRunRegressions(t *testing.T) {
 		{9100045, catalog.Counter, "a leader with an old grant recovered an index from a newer catalog"},
 		{8601027, catalog.Cache, "only a removed voter knew that its removal was committed"},
 		{9200066, catalog.Cache, "a segment was opened on a lost disk and a vacant slot"},
+		{34000146, catalog.Cache, "the oracle did not count the zone of a store that was lost since the placement"},
 	} {
 		if _, err := Run(Config{Seed: c.seed, Type: c.topic}); err != nil {
 			t.Errorf("%s: %v", c.what, err)

@@ -35,13 +35,13 @@ func (o *oracle) spread(open *catalog.OpenSegment) {
 			filled++
 		}
 	}
-	nodes := o.truth.Root().Nodes()
+	nodes, lost := o.truth.Root().Nodes(), 0
 	for _, n := range nodes { // a copy on a store that was lost since is in its zone
 		if n.Lost && slices.Contains(open.Replicas, n.Store) {
-			filled--
+			lost++
 		}
 	}
-	if got := catalog.Zones(nodes, "zone", func(n *catalog.Node) bool { return open.On(n.Store) }); got != filled || filled < zones/2+1 {
+	if got := catalog.Zones(nodes, "zone", func(n *catalog.Node) bool { return open.On(n.Store) }); got+lost != filled || filled < zones/2+1 {
 		o.s.Fail("L23: %v is on %v, which are %d zones", open.ID, numbersOf(open.Replicas), got)
 	}
 }
