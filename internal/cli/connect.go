@@ -46,7 +46,10 @@ func fromFile(text string) (string, error) {
 	if err != nil {
 		return "", usage("cannot read what @FILE names: %w", err)
 	}
-	return strings.TrimSpace(string(content)), nil
+	if text = strings.TrimSpace(string(content)); text == "" {
+		return "", usage("the file %s is empty; it must contain an address, a URL or a token", path)
+	}
+	return text, nil
 }
 
 // dial connects to the broker, and later waits for it no longer than the time limit.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -75,20 +76,30 @@ func (a *app) counterAddCommand() *cobra.Command {
 	return cmd
 }
 
-// numbersLast has a negative number of `counter add` taken for a number, which is its last
-// argument, and not for a flag.
+// numbersLast moves the arguments of `counter add` after "--", in their order, so that a negative key or
+// delta is not parsed as a flag.
 func numbersLast(root *cobra.Command, args []string) []string {
-	if cmd, _, err := root.Find(args); err != nil || cmd.CommandPath() != "quire counter add" || slices.Contains(args, "--") {
+	cmd, _, err := root.Find(args)
+	if err != nil || cmd.CommandPath() != "quire counter add" || slices.Contains(args, "--") {
 		return args
 	}
-	i := slices.IndexFunc(args, func(a string) bool {
-		_, err := strconv.ParseInt(a, 10, 64)
-		return err == nil && a[0] == '-'
-	})
-	if i < 0 {
-		return args
+	var flags, words []string
+	for i := 0; i < len(args); i++ {
+		arg := args[i]
+		if len(arg) < 2 || arg[0] != '-' || '0' <= arg[1] && arg[1] <= '9' {
+			words = append(words, arg)
+			continue
+		}
+		flags = append(flags, arg)
+		if f := cmd.Flag(strings.TrimPrefix(arg, "--")); f != nil && f.NoOptDefVal == "" {
+			if i++; i == len(args) {
+				return args // the parser reports the missing value
+			}
+			flags = append(flags, args[i])
+		}
 	}
-	return append(slices.Delete(slices.Clone(args), i, i+1), "--", args[i])
+	const commandWords = 2
+	return slices.Concat(words[:commandWords], flags, []string{"--"}, words[commandWords:])
 }
 
 func (a *app) counterGetCommand() *cobra.Command {
