@@ -26,7 +26,18 @@ type clients struct {
 	current *atomic.Bool
 }
 
-var errStarting = status.New(status.Unavailable, "the broker is starting")
+// errStarting rejects logins after a restart until the catalog is current. The stored catalog may be
+// arbitrarily old, and would accept tokens that were revoked while the node was down.
+var errStarting = status.New(status.Unavailable,
+	"the broker is starting, and accepts logins once it has reached a majority of the cluster")
+
+// ready returns an error unless the broker serves and clients can log in.
+func (c clients) ready() error {
+	if !c.current.Load() {
+		return errStarting
+	}
+	return c.broker.Ready()
+}
 
 func (c clients) login(claim transport.Claim) (*guard.Session, error) {
 	if !c.current.Load() {

@@ -77,6 +77,7 @@ func (d *daemon) openHTTP(c clients) error {
 	}
 	if d.asks {
 		cfg.Local, cfg.TLS, cfg.Login, cfg.Throttle = false, d.certs.Config(), c.http, d.guard.Throttle()
+		cfg.Ready = c.ready
 	}
 	d.http, err = httpfront.New(cfg)
 	return err

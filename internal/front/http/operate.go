@@ -72,7 +72,11 @@ func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) {
 
 // readyz says whether to send work here.
 func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
-	err := s.broker.Ready()
+	ready := s.ready
+	if ready == nil {
+		ready = s.broker.Ready
+	}
+	err := ready()
 	if s.draining.Load() {
 		err = errDraining
 	}

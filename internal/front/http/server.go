@@ -50,6 +50,8 @@ const (
 type Config struct {
 	Broker      Broker
 	Coordinator Coordinator
+	// Ready is the check behind /readyz. Default: Broker.Ready.
+	Ready func() error
 	// Metrics are those that /metrics serves.
 	Metrics prometheus.Gatherer
 	// Log gets what an operator should know. Default: dropped.
@@ -77,6 +79,7 @@ type Config struct {
 // Server serves one listener.
 type Server struct {
 	broker      Broker
+	ready       func() error
 	coordinator Coordinator
 	log         *slog.Logger
 	browsers    *browsers
@@ -118,7 +121,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	b.strangers = cfg.Login != nil
 	s := &Server{
-		broker: cfg.Broker, coordinator: cfg.Coordinator, log: cfg.Log, browsers: b, routes: table(), connections: cfg.MaxConnections,
+		ready: cfg.Ready, broker: cfg.Broker, coordinator: cfg.Coordinator, log: cfg.Log, browsers: b, routes: table(), connections: cfg.MaxConnections,
 		memory: semaphore.NewWeighted(MemoryBytes), local: cfg.Local, stall: cfg.Stall, metrics: newMetrics(),
 		tls: cfg.TLS, throttle: cfg.Throttle, logins: cfg.Login,
 	}
