@@ -159,3 +159,24 @@ func TestRestoreIntoRunningBrokerKeepsRedisEntryIDs(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreFillsEmptyRedisTopics(t *testing.T) {
+	from := serve(t, newDisk(), false, 0)
+	from.redis("SET colour blue")
+	from.redis("XADD events 1-1 n first")
+	dir := backup.In(newDisk(), "/b")
+	_, err := dir.Create(t.Context(), dial(t, from.nativeAddr), backup.Config{})
+	must(t, err)
+
+	to := serve(t, newDisk(), false, 0)
+	to.redis("XLEN events") // the server has its topics, and has seen the stream missing
+	for range 2 {           // the second restore finds records, and leaves the topics alone
+		_, err = dir.RestoreTopics(t.Context(), backup.Into{Client: dial(t, to.nativeAddr)})
+		must(t, err)
+		for _, command := range []string{"GET colour", "XRANGE events - +"} {
+			if got, want := to.redis(command), from.redis(command); got != want {
+				t.Errorf("%s returns %q, want %q", command, got, want)
+			}
+		}
+	}
+}

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/front/redis"
 	"github.com/quirelog/quire/internal/reading/keytable"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -179,6 +181,9 @@ func (r *copying) create(ctx context.Context, t *catalog.Topic, c *Copy) (client
 	}
 	for {
 		made, err := r.to.Client.CreateTopic(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings})
+		if status.CodeOf(err) == status.TopicExists {
+			made, err = r.adoptEmpty(ctx, t, c.As, settings, err)
+		}
 		switch code := status.CodeOf(err); {
 		case code == status.NotSupported && settings["replicas"] != "":
 			c.Later = append(c.Later, Setting{c.As, "replicas", settings["replicas"]})
@@ -190,6 +195,35 @@ func (r *copying) create(ctx context.Context, t *catalog.Topic, c *Copy) (client
 			return made, err
 		}
 	}
+}
+
+// redisTopics are created by every broker that serves Redis, as soon as it starts.
+var redisTopics = []string{redis.StringTopic, redis.StreamTopic, redis.MessageTopic}
+
+// adoptEmpty gives the settings to an existing Redis topic that has no records, so that it can be filled.
+// For any other topic it returns exists.
+func (r *copying) adoptEmpty(ctx context.Context, t *catalog.Topic, name string, settings map[string]string, exists error) (client.Topic, error) {
+	if !slices.Contains(redisTopics, name) {
+		return client.Topic{}, exists
+	}
+	c := r.to.Client
+	there, err := c.DescribeTopic(ctx, name)
+	if err != nil {
+		return client.Topic{}, err
+	}
+	first, err := c.Fetch(ctx, name, client.Start(), client.MaxRecords(1))
+	if err != nil {
+		return client.Topic{}, err
+	}
+	if len(first.Records) > 0 || !first.AtEnd || there.Type != t.Type.String() {
+		return client.Topic{}, exists
+	}
+	changes := maps.Clone(settings)
+	maps.DeleteFunc(changes, func(name, value string) bool { return there.Settings[name] == value })
+	if len(changes) == 0 {
+		return there.Topic, nil
+	}
+	return c.AlterTopic(ctx, name, changes)
 }
 
 // changed are the settings that are not the default.
