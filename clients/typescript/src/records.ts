@@ -53,13 +53,15 @@ export class QuireRecord {
 	 * The headers. If a name repeats, the last value wins.
 	 *
 	 * `quire-message-id` can be read by name but is not enumerable. Copying these headers to new records therefore does
-	 * not copy the message ID, which would make the broker drop those records as duplicates.
+	 * not copy the message ID, which would make the broker drop those records as duplicates. The same holds for the
+	 * `quire-original-` headers of a redriven record.
 	 */
 	get headers(): Record<string, Bytes> {
 		const headers: Record<string, Bytes> = {};
 		for (const [name, values] of Object.entries(this.#line.headers ?? {})) {
 			const value = fromWire([values].flat().at(-1) ?? '');
-			Object.defineProperty(headers, name, { value, enumerable: name !== messageIdHeader, writable: true, configurable: true });
+			const enumerable = name !== messageIdHeader && !name.startsWith('quire-original-');
+			Object.defineProperty(headers, name, { value, enumerable, writable: true, configurable: true });
 		}
 		return headers;
 	}
@@ -77,6 +79,12 @@ export class QuireRecord {
 	/** An ID that stays the same when the record is delivered again. It is empty outside groups and queues. */
 	get id(): string {
 		return this.#line.record_id ?? this.#line.id ?? '';
+	}
+
+	/** For a redriven dead letter, the `id` of the record that it repeats. Prefer it to `id` for deduplication. */
+	get originalId(): string | undefined {
+		const id = this.headers['quire-original-id'];
+		return id === undefined ? undefined : toText(id);
 	}
 
 	/** The key's version after this record, for `ifVersion`. It is set only when reading a single key. */

@@ -121,7 +121,10 @@ test('dead letters can be listed, redriven and discarded', async (t) => {
 	assert.deepEqual(letters.map(({ record, reason }) => [record.text, reason]), [['a', 'bad a'], ['b', 'bad b']]);
 	await queue.discard([letters[0].id]);
 	await queue.redrive([letters[1].id]);
-	assert.equal((await queue.claim(1, 20))[0].text, 'b');
+	const [redriven] = await queue.claim(1, 20);
+	assert.equal(redriven.text, 'b');
+	assert.ok(redriven.originalId && redriven.originalId !== redriven.id);
+	assert.deepEqual({ ...redriven.headers }, {});
 	await assert.rejects(queue.discard([letters[0].id]), { code: 'dead_letter_not_found', refused: [letters[0].id] });
 	assert.equal((await queue.describe()).settings.max_attempts, '3');
 	await queue.delete();
