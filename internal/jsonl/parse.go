@@ -41,6 +41,7 @@ func Parse(line []byte, rec *record.Record, when func(string) (time.Time, error)
 	if !utf8.Valid(line) {
 		return ErrUTF8
 	}
+	line = bytes.TrimPrefix(line, []byte("\ufeff")) // concatenated files have a byte order mark in the middle
 	err := parse(line, rec, when)
 	if err != nil && isOther(line) {
 		return ErrOther

@@ -151,8 +151,8 @@ func TestUploadHasOneBatchInFlight(t *testing.T) {
 
 func TestUploadAcceptsByteOrderMark(t *testing.T) {
 	s := open(t)
-	s.must("POST", "/v1/topics/log/records", "\ufeff"+numberedLines(3), "Content-Type", linesType)
-	s.wantEachLineOnce("log", 3)
+	s.must("POST", "/v1/topics/log/records", "\ufeff"+numberedLines(3)+"\ufeff"+`{"value":"3"}`, "Content-Type", linesType)
+	s.wantEachLineOnce("log", 4)
 }
 
 func TestProducerEpochFencesWholeTopic(t *testing.T) {
