@@ -112,7 +112,6 @@ func (r *Range) judge(a *Append, at ident.Timestamp) (answered bool) {
 		return false
 	case v.Decision == producers.Duplicate:
 		p.res.Repeated, p.res.ShortWindow = true, r.shortWindow(a, at)
-		r.producers.RenewUpload(&a.numbered.fields, at)
 		for i := range v.Results {
 			place := &v.Results[i].Place
 			p.res.AppendTime = max(p.res.AppendTime, place.AppendTime)

@@ -3,6 +3,8 @@ package node_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -13,6 +15,8 @@ import (
 	"github.com/quirelog/quire/internal/leader"
 	"github.com/quirelog/quire/internal/node"
 	"github.com/quirelog/quire/internal/producers"
+	"github.com/quirelog/quire/internal/stream"
+	"github.com/quirelog/quire/internal/topics"
 	"github.com/quirelog/quire/status"
 )
 
@@ -154,4 +158,28 @@ func TestNewSessionFencesEveryRange(t *testing.T) {
 			t.Fatalf("key %d of the old session: %v", k, got)
 		}
 	}
+}
+
+func TestLongUploadIsRememberedByRangesThatItLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := open(t, vfs.NewMem(), func(c *node.Config) { c.MaintenanceInterval = time.Minute })
+		create(t, b, "t", nil)
+		if err := b.SplitTopic(t.Context(), "t", nil); err != nil {
+			t.Fatal(err)
+		}
+		const lines = 40
+		for range 2 {
+			u := topics.Upload{Request: topics.ProduceRequest{Topic: "t", UploadKey: "u"}, Produce: b.Produce, Window: 2 * time.Minute}
+			for line := uint64(1); line <= lines; line++ {
+				h := batch.Producer{ID: producers.UploadID("u"), Session: producers.UploadSession, Floor: line - 1, Prev: line - 1, KeyRange: keyspace.Full()}
+				if err := u.Append(sequences(h, line, line, fmt.Sprint("key", min(line, 10)))); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(10 * time.Second)
+			}
+		}
+		if got, _ := readAll(t, b, "t", stream.Start{}, 0); len(got) != lines {
+			t.Errorf("%d lines that were uploaded twice are %d records", lines, len(got))
+		}
+	})
 }

@@ -25,7 +25,7 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 	if p.continuedBy(h, records) {
 		p.entries[0].raise(h.Floor)
 		p.entries[0].take(records, place)
-		p.last, s.soonest = now, min(s.soonest, crowdedExpiry(h.ID, now))
+		p.last, s.soonest = p.usedAt(now), min(s.soonest, crowdedExpiry(h.ID, now))
 		return nil
 	}
 	j := judgement{entries: s.session(p, h.Session)}
@@ -43,7 +43,7 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 	if p == nil {
 		s.evict(now)
 	}
-	s.put(h.ID, &producer{h.Session, now, entries})
+	s.put(h.ID, &producer{h.Session, p.usedAt(now), entries})
 	if s.uploads > s.trimAt {
 		s.trimUploads(now)
 	}

@@ -28,7 +28,7 @@ func (s *State) checkSession(p *producer, session uint64, now ident.Timestamp) *
 	case session == keyWriteSession:
 		return status.New(status.InvalidArgument, "producer session %d is reserved", session)
 	case p != nil && session < p.session:
-		return status.New(status.ProducerFenced, "session %d of the producer was followed by session %d", session, p.session)
+		return status.New(status.ProducerFenced, "the producer was fenced by a later session or epoch of the same name")
 	case p == nil && session != UploadSession && !s.room(now):
 		return status.New(status.LimitReached,
 			"the range has %d producers, which is the maximum; give a single write a message ID instead of a producer of its own", MaxProducers)
@@ -36,10 +36,15 @@ func (s *State) checkSession(p *producer, session uint64, now ident.Timestamp) *
 	return nil
 }
 
-// Fence starts a session of a producer without a batch. The log must contain its FenceRecord.
+// Fence starts or renews a session of a producer without a batch. The log must contain its FenceRecord.
+// An upload counts as in use until its next renewal, because other ranges may get its lines until then.
 func (s *State) Fence(id batch.ProducerID, session uint64, now ident.Timestamp) {
-	if p := s.live(id, now); p == nil || p.session <= session {
-		s.put(id, &producer{session, now, s.session(p, session)})
+	p, last := s.live(id, now), now
+	if session == UploadSession {
+		last += ident.Timestamp(UploadRenewalInterval(s.Policy.Window).Microseconds())
+	}
+	if p == nil || p.session <= session {
+		s.put(id, &producer{session, last, s.session(p, session)})
 	}
 }
 

@@ -38,14 +38,18 @@ func LineMessage(key string, index int, v *batch.View) Message {
 
 func (p *producer) isUpload() bool { return p.session == UploadSession }
 
-// RenewUpload restarts the window of an upload whose retry is in progress. Otherwise a retry that takes
-// longer than the window would append its remaining lines again. The renewal is not logged, so it is
-// lost in a failover unless a snapshot was written since.
-func (s *State) RenewUpload(h *batch.Producer, now ident.Timestamp) {
-	if p := s.live(h.ID, now); p != nil && p.isUpload() && h.Floor > 0 {
-		p.last = now
+// usedAt returns the last use of a producer that appends now. A renewal may have put an upload's into the future.
+func (p *producer) usedAt(now ident.Timestamp) ident.Timestamp {
+	if p != nil && p.isUpload() {
+		return max(p.last, now)
 	}
+	return now
 }
+
+// UploadRenewalInterval returns how often a running upload sends a fence to all ranges. Without that, a range
+// that got only its early lines would forget it, and a retry that takes longer than the window would
+// append its remaining lines again.
+func UploadRenewalInterval(window time.Duration) time.Duration { return window / 4 }
 
 // ShortUploadWindow is ShortAppendWindow for uploads.
 func (s *State) ShortUploadWindow(now ident.Timestamp) time.Duration {

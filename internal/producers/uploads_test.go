@@ -15,13 +15,10 @@ func sendLine(t *testing.T, s *State, key string, line uint64, now ident.Timesta
 	h := &batch.Producer{ID: UploadID(key), Session: UploadSession, First: line, Floor: line - 1, Prev: line - 1, KeyRange: keyspace.Full()}
 	records := []Record{{Sequence: line}}
 	v := s.Judge(h, records, now)
-	switch v.Decision {
-	case Append:
+	if v.Decision == Append {
 		if err := s.Accept(h, records, 1, ident.Offset(line), now); err != nil {
 			t.Fatal(err)
 		}
-	case Duplicate:
-		s.RenewUpload(h, now)
 	}
 	return v.Decision
 }
@@ -36,18 +33,17 @@ func TestUploadStateIsConstant(t *testing.T) {
 	}
 }
 
-func TestUploadRetryMayOutlastWindow(t *testing.T) {
+func TestRenewalKeepsUploadUntilNextRenewal(t *testing.T) {
 	s := newWindowed()
-	for line := range uint64(10) {
-		sendLine(t, s, "u", line+1, t0)
+	sendLine(t, s, "u", 1, t0)
+	s.Fence(UploadID("u"), UploadSession, after(time.Minute))
+	sendLine(t, s, "u", 2, after(time.Minute))
+	end := after(time.Minute + UploadRenewalInterval(window) + window)
+	if sendLine(t, reload(t, s, end-1), "u", 1, end-1) != Duplicate {
+		t.Error("the upload expires less than one window after its next renewal was due")
 	}
-	for line := range uint64(10) {
-		if sendLine(t, s, "u", line+1, after(time.Duration(line)*time.Minute)) != Duplicate {
-			t.Fatalf("line %d of a slow retry is appended again", line+1)
-		}
-	}
-	if sendLine(t, s, "u", 1, after(9*time.Minute+window)) != Append {
-		t.Error("the key is still a duplicate one window after its last use")
+	if sendLine(t, s, "u", 1, end) != Append {
+		t.Error("the upload never expires")
 	}
 }
 

@@ -39,7 +39,11 @@ func (t *Topic) AppendFenced(a leader.Append) {
 }
 
 // needsFence reports whether a session may have predecessors that this node has not fenced lately.
+// The fence of an upload renews it, and the upload decides when that is due.
 func (t *Topic) needsFence(id batch.ProducerID, session uint64) bool {
+	if session == producers.UploadSession {
+		return t.b.Level() >= producers.Level
+	}
 	return session > 1 && !producers.Drawn(id) && t.b.Level() >= producers.Level &&
 		!t.b.fenced.has(fencedSession{t.id, id, session}, t.b.replicas.Now())
 }
@@ -65,7 +69,9 @@ func (t *Topic) fence(id batch.ProducerID, session uint64) error {
 		}
 		switch now := t.b.replicas.Now(); {
 		case failed == nil:
-			t.b.fenced.add(fencedSession{t.id, id, session}, now)
+			if session != producers.UploadSession {
+				t.b.fenced.add(fencedSession{t.id, id, session}, now)
+			}
 			return nil
 		case status.CodeOf(failed) != status.RangeMoved:
 			return failed

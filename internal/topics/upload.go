@@ -24,6 +24,9 @@ type Upload struct {
 	Produce func(ProduceRequest, func(leader.Result, error))
 	// Cuts are the boundaries of the topic's ranges, as in leader.Result. Rejections correct them.
 	Cuts []ident.Position
+	// Window is the topic's duplicate-window if the upload has an idempotency key, and otherwise zero.
+	Window  time.Duration
+	renewAt time.Time
 
 	// Appended is set once a batch was not entirely a duplicate.
 	Appended bool
@@ -73,6 +76,7 @@ func (u *Upload) send(parts [][]byte) []uploadPart {
 	done := make(chan uploadPart, len(parts))
 	for _, b := range parts {
 		req := u.Request
+		req.Fence = req.Fence || u.renewalDue()
 		req.Batch = bytes.Clone(b) // the broker takes it over, and b may have to be divided again
 		u.Produce(req, func(res leader.Result, err error) { done <- uploadPart{b, res, err} })
 	}
@@ -81,6 +85,22 @@ func (u *Upload) send(parts [][]byte) []uploadPart {
 		sent[i] = <-done
 	}
 	return sent
+}
+
+// firstRenewalDelay spares short uploads the renewal, which is a write to every range.
+const firstRenewalDelay = time.Second
+
+// renewalDue reports whether the next request must renew the upload in all ranges, and schedules the one after.
+func (u *Upload) renewalDue() bool {
+	now, interval := time.Now(), producers.UploadRenewalInterval(u.Window)
+	if u.renewAt.IsZero() {
+		u.renewAt = now.Add(min(firstRenewalDelay, interval))
+	}
+	if u.Window == 0 || now.Before(u.renewAt) {
+		return false
+	}
+	u.renewAt = now.Add(interval)
+	return true
 }
 
 // settle processes the outcome of a part, and returns the batches to send in its place.

@@ -115,6 +115,7 @@ func (q *request) newUpload(topic *catalog.Topic) (*upload, error) {
 		u.lineKey = key
 	default:
 		u.producer, u.sender.Request.UploadKey = numbered(producers.UploadID(key), producers.UploadSession, 1), key
+		u.sender.Window = topic.Settings.DuplicateWindow
 	}
 	return u, q.plain()
 }
@@ -138,7 +139,9 @@ func (u *upload) refused(err error) error {
 		coded = invalid("%w", err)
 	}
 	own := &refusal{}
-	_ = errors.As(err, &own)
+	if !errors.As(err, &own) && errors.Is(err, errRights) {
+		own.hint = "send the upload again; it gets 401 or 403 if the identity may no longer write"
+	}
 	return &refusal{
 		err: status.New(coded.Code, "line %d: %s", at.line, coded.Message), hint: own.hint, status: own.status,
 		more: map[string]any{"line": at.line, "records": u.appended},
