@@ -21,7 +21,7 @@ groups:
         annotations: {summary: "Writes at {{ $labels.instance }} wait for the disk"}
       - alert: QuireDataIsDamaged
         expr: increase(quire_scrub_damage_total[1d]) > 0
-        annotations: {summary: "{{ $labels.instance }} has found damaged data: stop it and run `quire doctor`"}
+        annotations: {summary: "{{ $labels.instance }} has found damaged data. A cluster repairs it from the other replicas; stop a single broker and run `quire doctor`"}
       - alert: QuireLacksCopies
         expr: quire_missing_copies > 0 and delta(quire_missing_copies_bytes[15m]) >= 0
         for: 15m
