@@ -4,7 +4,7 @@ package segment
 
 import "github.com/cockroachdb/pebble/v2/vfs"
 
-// Elsewhere files take over from their directory who may read them.
+// On non-Unix systems files inherit their permissions from the directory, so these methods do nothing.
 
 func (*system) admit(vfs.File, bool) {}
 

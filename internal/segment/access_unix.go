@@ -10,9 +10,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// admit finds out whose the files of the data directory are that d has open: they can be read
-// by those who may read it. Whoever has made an empty one for the store need not have thought
-// of that, so that it becomes the owner's alone, unless it is shared on purpose.
+// inheritPermissions records the mode and owner of the open data directory d, so that new files are accessible
+// to the same users as the directory. An empty directory was probably created without regard to its mode, so it
+// is first made private to its owner, unless the sticky or setgid bit shows that it is shared on purpose.
 func (s *system) admit(d vfs.File, empty bool) {
 	info, err := d.Stat()
 	if err != nil {
@@ -28,24 +28,25 @@ func (s *system) admit(d vfs.File, empty bool) {
 	}
 }
 
-// give gives a new file or directory that the superuser has made, as a doctor may be, to the owner of
-// the data directory, who runs the broker.
+// chownToOwner transfers a new file or directory to the owner of the data directory. It acts only when the
+// process runs as root, as the doctor may, so that the broker's user can still open the file.
 func (s *system) give(f vfs.File) {
 	if s.uid != 0 {
 		_ = syscall.Fchown(int(f.Fd()), s.uid, s.gid)
 	}
 }
 
-// restrict takes from a new file what others may not do with it.
+// restrict removes from a new, empty file the permission bits that the data directory does not grant, and sets
+// its owner.
 func (s *system) restrict(f vfs.File) {
 	if s.files == 0 {
-		return // in memory
+		return // in-memory file system
 	}
 	info, err := f.Stat()
 	if err != nil || info.Size() > 0 {
 		return
 	}
-	// Whoever may not do this can still keep others out by the directory's mode.
+	// A failed chmod is ignored: the directory's mode still keeps other users out.
 	if mode := info.Mode().Perm(); mode&^s.files != 0 {
 		_ = syscall.Fchmod(int(f.Fd()), uint32(mode&s.files))
 	}

@@ -9,8 +9,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// cutDamaged seals a segment where it is good. Until the manifest is written, a repair that
-// begins again finds the same damage: the file stays as long as it was.
+// truncateDamaged seals a damaged segment after its last valid batch and records the number of lost records.
+// The replacement file keeps the original length, so a repair that is interrupted before it writes the manifest
+// finds the same damage when it runs again.
 func (d *doctor) cutDamaged(g *recovering, good tip, lost uint64) error {
 	if err := d.renew(g, good.length, true); err != nil {
 		return err
@@ -22,8 +23,9 @@ func (d *doctor) cutDamaged(g *recovering, good tip, lost uint64) error {
 	return d.r.write(g, encodeHeader(d.s.id, g.instance, &g.meta), 0)
 }
 
-// renew sets the file of a segment aside as it is, and goes on with its first bytes in a new
-// one: a disk need not take a sector again that it cannot read.
+// replaceFile moves the segment's file to damagedDir and replaces it with a new file that holds its first keep
+// bytes. If keepSize is set, the new file is padded with zeros to the original size. A new file is needed
+// because a disk may also fail writes to a sector that it cannot read.
 func (d *doctor) renew(g *recovering, keep int64, asLong bool) error {
 	f, err := d.r.file(g)
 	if err != nil {
@@ -58,8 +60,8 @@ func (d *doctor) renew(g *recovering, keep int64, asLong bool) error {
 	return syncDir(d.s.fs, d.s.path(segmentDir))
 }
 
-// heal replaces the file of a segment by one that can be written, with zeros for what cannot be
-// read: the system cannot write a part of a block that it cannot read.
+// makeWritable replaces the segment's file with a copy in which unreadable blocks are zeroed. The kernel cannot
+// write part of a block that it cannot read.
 func (d *doctor) heal(g *recovering) error {
 	info, err := d.s.fs.Stat(d.s.path(g.path))
 	if err != nil {
@@ -68,9 +70,9 @@ func (d *doctor) heal(g *recovering) error {
 	return d.renew(g, info.Size(), true)
 }
 
-// setAside keeps the damaged file of a segment, durably, beside those of earlier repairs. It is the
-// file itself, so that others may get more out of it; where a file cannot have two names, it is
-// a copy of what can be read.
+// quarantine durably preserves a damaged segment file in damagedDir, without overwriting files from earlier
+// repairs. It hard-links the original so that recovery tools can extract more from it. If linking fails, it
+// copies the readable blocks instead.
 func (d *doctor) setAside(f vfs.File, path string, size int64) error {
 	if err := MakeDir(d.s.fs, d.s.path(damagedDir), 0o755); err != nil {
 		return err
@@ -99,8 +101,8 @@ func (d *doctor) setAside(f vfs.File, path string, size int64) error {
 	return syncDir(d.s.fs, d.s.path(damagedDir))
 }
 
-// copyReadable makes a file of the given size that has the first bytes of f, and zeros for those
-// that cannot be read and for the rest.
+// copyReadable creates and syncs a file of the given size that starts with the leading bytes of f. Unreadable
+// blocks, and everything from position first on, are zeros.
 func copyReadable(fs vfs.FS, f vfs.File, name string, first, size int64) error {
 	if err := fs.Remove(name); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err

@@ -7,25 +7,26 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// ballast is a file that holds space back for the day the disk is full (D6): as much as the
-// journal may have to write again, and a reserve. It is given up for replay, for the manifest
-// and for critical segments, and what these leave of it is taken back at once, before another
-// program has it: the next start needs some too.
+// ballast is a preallocated file that reserves disk space for use when the disk is full (D6). Its target size
+// is the journal's capacity, which replay may have to write to the segment files, plus a reserve.
+//
+// The file is deleted to make space for replay, for the manifest and for critical segments. The remaining space
+// is reserved again immediately, before another program can take it, because the next startup needs some too.
 type ballast struct {
 	fs   vfs.FS
 	path string
-	// min is what must stay free beside it, reserve what it holds beside the journal's
-	// capacity; a negative reserve is no ballast.
+	// min is the space that must stay free besides the ballast. reserve is the ballast's size in addition to
+	// the journal's capacity; a negative value disables the ballast.
 	min, reserve int64
 
-	turn turn // has the rest
-	// size is what it should hold, held what it is known to hold. The file may be there and
-	// hold nothing: a copy of it does.
+	turn turn // guards reserve and the fields below
+	// size is the target size and held is the space known to be allocated. The file can exist with no space
+	// allocated, for example in a copy of the data directory.
 	size, held int64
 	there      bool
-	// given: the space was given up and is to be taken back.
+	// released is set when the file has been deleted and its space has not been reserved again.
 	given bool
-	// lent: that waits for the end of a round.
+	// lent is set while a commit round uses the space. The file is not recreated until the round ends.
 	lent bool
 }
 
@@ -33,13 +34,14 @@ func newBallast(fs vfs.FS, path string, minFree, reserve int64) *ballast {
 	return &ballast{fs: fs, path: path, min: max(minFree, 0), reserve: reserve, turn: make(turn, 1)}
 }
 
-// find notes whether a ballast is there from before.
+// detect records whether a ballast file exists from an earlier run.
 func (b *ballast) find() {
 	_, err := b.fs.Stat(b.path)
 	b.there = err == nil
 }
 
-// cover has the ballast hold enough for a journal of so many bytes. It says whether it does.
+// resize sets the target size for a journal of the given capacity and tries to allocate it. It reports whether
+// the target is met, which is always the case for a disabled ballast.
 func (b *ballast) cover(journal int64) (bool, error) {
 	b.turn.take()
 	defer b.turn.give()
@@ -48,18 +50,19 @@ func (b *ballast) cover(journal int64) (bool, error) {
 	return b.reserve < 0 || b.held >= b.size, err
 }
 
-// restore has it hold again what it should, as far as there is room.
+// restore grows the ballast back to its target size, as far as free space allows.
 func (b *ballast) restore() error {
 	b.turn.take()
 	defer b.turn.give()
 	return b.fill()
 }
 
-// leastBallast is worth holding: the next manifest fits into it.
+// minBallastBytes is the smallest useful ballast: enough for the next manifest.
 const leastBallast = 64 << 10
 
-// fill allocates what is missing. What others may use it leaves to them, but for a small part
-// without which a full disk would keep the store from being opened.
+// fill grows the file toward its target size. It normally leaves twice the minimum free space for other writes,
+// but always tries to reserve a small amount, without which the store could not be opened on a full disk. The
+// caller must hold b.mu.
 func (b *ballast) fill() error {
 	if b.reserve < 0 || b.lent || b.held >= b.size {
 		return nil
@@ -71,7 +74,7 @@ func (b *ballast) fill() error {
 	free := int64(min(usage.AvailBytes, 1<<62))
 	size := b.held + free - 2*b.min
 	if b.given {
-		size = free // nobody else had it
+		size = free // this space belonged to the ballast
 	}
 	size = min(max(size, b.held, min(free/4, 16*leastBallast)), b.size)
 	for ; size >= leastBallast && size > b.held; size -= max(size/8, leastBallast) {
@@ -80,7 +83,7 @@ func (b *ballast) fill() error {
 			return nil
 		}
 		if errors.Is(err, errors.ErrUnsupported) {
-			b.reserve = -1 // this file system holds nothing back
+			b.reserve = -1 // the file system cannot preallocate
 		}
 		if !isNoSpace(err) {
 			return fmt.Errorf("make the ballast: %w", err)
@@ -89,7 +92,7 @@ func (b *ballast) fill() error {
 	return nil
 }
 
-// allocate has the file hold so many bytes. What it holds already stays.
+// allocate preallocates the file to size bytes. Space that is already allocated is kept if it fails.
 func (b *ballast) allocate(size int64) error {
 	f, err := b.fs.OpenReadWrite(b.path, vfs.WriteCategoryUnspecified)
 	if err != nil {
@@ -100,19 +103,19 @@ func (b *ballast) allocate(size int64) error {
 		err = cerr
 	}
 	if err != nil && b.held == 0 && !b.there {
-		_ = b.fs.Remove(b.path) // a part may be allocated
+		_ = b.fs.Remove(b.path) // it may be partly allocated
 	}
 	return err
 }
 
-// release gives the space up until restore. It says whether there was any to give.
+// release frees the reserved space until the next restore. It reports whether there was a file to delete.
 func (b *ballast) release() bool {
 	b.turn.take()
 	defer b.turn.give()
 	return b.remove()
 }
 
-// lend gives the space up until reclaim; restore does not take it back before.
+// lend is like release, but only reclaim reserves the space again; restore has no effect until then.
 func (b *ballast) lend() bool {
 	b.turn.take()
 	defer b.turn.give()
@@ -123,7 +126,7 @@ func (b *ballast) lend() bool {
 	return true
 }
 
-// reclaim ends lend.
+// reclaim reserves the space that lend freed, as far as it is still available.
 func (b *ballast) reclaim() error {
 	b.turn.take()
 	defer b.turn.give()
@@ -131,7 +134,7 @@ func (b *ballast) reclaim() error {
 	return b.fill()
 }
 
-// remove says whether there was a file to remove.
+// remove deletes the ballast file and reports whether it did. The caller must hold b.mu.
 func (b *ballast) remove() bool {
 	if !b.there || b.fs.Remove(b.path) != nil {
 		return false

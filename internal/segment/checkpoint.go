@@ -14,31 +14,40 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// checkpointRequest asks that the segment files hold what the journal
-// generations through the given one protect. seq is the number of the first
-// round behind them.
+// checkpointRequest asks for a checkpoint of all journal generations up to and including through. seq is the
+// sequence number of the first round after those generations.
 type checkpointRequest struct {
 	through uint64
 	seq     uint64
 }
 
-// checkpoints runs checkpoints in the background, paced so that their syncs
-// leave the disk to the rounds.
+// checkpointer runs checkpoints in the background so that journal files can be reused.
+//
+// The writer requests a checkpoint each time it moves to a new journal file. A checkpoint has three steps, and
+// their order matters:
+//
+//  1. Sync every segment file that has unsynced data from the requested generations.
+//  2. Write a manifest that records the synced length of each segment and the first round to replay.
+//  3. Return the journal files of those generations to the free list.
+//
+// A crash before step 2 completes leaves the old manifest and all the rounds that it needs. The syncs are paced
+// so that they leave disk time for commit rounds. A checkpoint that runs out of space, file descriptors or
+// memory is retried; any other error stops the store.
 type checkpoints struct {
 	s     *Store
 	files *journalFiles
 	mu    sync.Mutex
 	want  checkpointRequest
-	// running: a request is being carried out, and can't be withdrawn.
+	// running is set while a checkpoint is in progress. Its request can no longer be withdrawn.
 	running bool
-	// reached is the last generation that a checkpoint went through.
+	// reached is the last generation covered by a completed checkpoint.
 	reached uint64
 	wake    chan struct{}
 	stop    chan struct{}
 	ended   chan struct{}
 	failed  chan struct{}
 	err     error
-	// starved says each time that a checkpoint lacks something what that is.
+	// starved receives the cause each time a checkpoint fails for lack of a resource.
 	starved chan error
 }
 
@@ -79,7 +88,7 @@ func (c *checkpoints) run() {
 		}
 		c.mu.Unlock()
 		if passes(err) {
-			// The journal keeps all until there is space again, or a file, or memory.
+			// The journal keeps the data until space, file descriptors or memory are available again.
 			if isNoSpace(err) {
 				c.s.cfg.Observer.Limit("disk_full")
 			}
@@ -91,7 +100,7 @@ func (c *checkpoints) run() {
 			continue
 		}
 		select {
-		case <-c.starved: // no longer true
+		case <-c.starved: // discard a stale error
 		default:
 		}
 		if err != nil {
@@ -103,9 +112,8 @@ func (c *checkpoints) run() {
 	}
 }
 
-// withdraw replaces the request by one that leaves the journal file in use
-// alone, since rounds go on in it. It says false when the request is being
-// carried out, or was.
+// withdraw replaces the pending request with one that excludes the current journal file, because the writer
+// will keep appending to that file. It returns false if the checkpoint is running or has completed.
 func (c *checkpoints) withdraw(instead checkpointRequest) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -116,7 +124,7 @@ func (c *checkpoints) withdraw(instead checkpointRequest) bool {
 	return true
 }
 
-// retry asks for the last request again, in a while.
+// retry waits for spaceInterval and then schedules the last request again.
 func (c *checkpoints) retry() {
 	t := time.NewTimer(spaceInterval)
 	defer t.Stop()
@@ -146,7 +154,7 @@ func (c *checkpoints) checkpoint(r checkpointRequest) error {
 	return nil
 }
 
-// checkpointAll is the last checkpoint, when nothing is written any more.
+// checkpointAll runs the final checkpoint, without pacing. The writer must have stopped.
 func (c *checkpoints) checkpointAll(r checkpointRequest) error {
 	rest := func(time.Duration) bool { return true }
 	if err := c.s.checkpointSegments(r.through, rest); err != nil {
@@ -155,29 +163,29 @@ func (c *checkpoints) checkpointAll(r checkpointRequest) error {
 	return c.s.writeManifest(r)
 }
 
-// errStopped ends a checkpoint because the store closes.
+// errStopped aborts a checkpoint when the store is closing.
 var errStopped = errors.New("the store closes")
 
-// checkpointSegments syncs the files that lack data of the journal generations
-// up to through.
+// checkpointSegments syncs the segment files that have unsynced data from journal generations up to and
+// including through.
 func (s *Store) checkpointSegments(through uint64, rest func(took time.Duration) bool) error {
 	return s.syncSegments(s.dirtySegments(through), rest)
 }
 
-// syncIdle syncs some segment files that nobody uses, so that they can be closed.
+// syncIdle syncs some idle, dirty segment files so that they can be closed.
 func (s *Store) syncIdle() error {
 	return s.syncSegments(s.handles.dirtyIdle(), func(time.Duration) bool { return true })
 }
 
-// syncSegments syncs files, several at the same time. After each sync, rest may wait; it
-// says false to stop.
+// syncSegments syncs the files of the given segments concurrently. It calls rest after each sync; rest may
+// sleep, and returns false to abort with errStopped.
 func (s *Store) syncSegments(dirty []*Segment, rest func(took time.Duration) bool) error {
 	workers, ctx := errgroup.WithContext(context.Background())
 	workers.SetLimit(s.cfg.SyncWorkers)
 	for _, g := range dirty {
 		workers.Go(func() error {
 			if ctx.Err() != nil {
-				return nil // another one failed
+				return nil // another worker failed
 			}
 			began := time.Now()
 			if err := s.checkpointSegment(g, SyncCheckpoint); err != nil {
@@ -192,8 +200,8 @@ func (s *Store) syncSegments(dirty []*Segment, rest func(took time.Duration) boo
 	return workers.Wait()
 }
 
-// pace rests as long as the last sync took, unless the writer may soon wait for
-// a journal file. It says false when the store closes.
+// pace sleeps for as long as the last sync took, up to 20 ms. It does not sleep if the writer is about to run
+// out of journal files. It returns false if the store closes during the sleep.
 func (c *checkpoints) pace(took time.Duration) bool {
 	if c.files.scarce() {
 		return true
@@ -208,8 +216,8 @@ func (c *checkpoints) pace(took time.Duration) bool {
 	}
 }
 
-// dirtySegments lists the segments whose files lack data of the journal
-// generations through g, in a fixed order.
+// dirtySegments returns, in instance order, the segments with unsynced data from journal generations up to and
+// including through.
 func (s *Store) dirtySegments(through uint64) []*Segment {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -223,8 +231,8 @@ func (s *Store) dirtySegments(through uint64) []*Segment {
 	return dirty
 }
 
-// lacks says whether the file of g lacks data of the journal generations up to through. What a
-// sync is still writing, it lacks.
+// isDirtyThrough reports whether the segment's file has unsynced data from journal generations up to and
+// including through. Data counts as unsynced until the sync has finished.
 func (g *Segment) lacks(through uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -236,10 +244,10 @@ func (g *Segment) lacks(through uint64) bool {
 	return false
 }
 
-// checkpointSegment syncs the file of g and notes what it then holds. If that is being done, it
-// waits and does it again.
+// checkpointSegment syncs the file of g and advances its checkpointed tip. If a sync of the file is in
+// progress, it waits for that sync and then syncs again.
 func (s *Store) checkpointSegment(g *Segment, kind SyncKind) error {
-	f, err := s.handles.get(g) // first, since a file that is not dirty may be closed
+	f, err := s.handles.get(g) // pin it first: a clean file may be closed
 	if errors.Is(err, errForgotten) {
 		return nil
 	}
@@ -257,7 +265,7 @@ func (s *Store) checkpointSegment(g *Segment, kind SyncKind) error {
 	return nil
 }
 
-// checkpointFile is checkpointSegment for the open file of g. The caller has g.syncing.
+// checkpointFile implements checkpointSegment for the open file f. The caller must hold g.syncMu.
 func (s *Store) checkpointFile(g *Segment, f vfs.File, kind SyncKind) error {
 	g.mu.Lock()
 	snap, cuts := checkpointed{g.durable, g.sealed}, g.cuts
@@ -275,14 +283,14 @@ func (s *Store) checkpointFile(g *Segment, f vfs.File, kind SyncKind) error {
 	return nil
 }
 
-// turn is held by one goroutine at a time. Unlike a mutex it may be held through a sync that takes
-// its time on the clock of a test.
+// chanMutex is a mutex built on a channel of capacity one. Unlike sync.Mutex, it can be held across a sync that
+// sleeps on a test's fake clock.
 type turn chan struct{}
 
 func (t turn) take() { t <- struct{}{} }
 func (t turn) give() { <-t }
 
-// try takes the turn if nobody has it.
+// tryLock acquires the mutex if it is free and reports whether it did.
 func (t turn) try() bool {
 	select {
 	case t <- struct{}{}:
@@ -292,15 +300,16 @@ func (t turn) try() bool {
 	}
 }
 
-// syncSegment syncs the file of g.
+// syncSegment syncs f, the file of g, while holding g.syncMu.
 func (s *Store) syncSegment(g *Segment, f vfs.File, kind SyncKind) error {
 	g.syncing.take()
 	defer g.syncing.give()
 	return s.syncFile(f, kind)
 }
 
-// syncFile syncs the file of a segment, whose syncing the caller has. After any failed write or
-// sync of the store nothing is synced any more (D5).
+// syncFile syncs a segment file. The caller must hold the segment's syncMu. Once any write or sync of the store
+// has failed, it returns errBroken, because a later sync could succeed although the kernel has dropped the data
+// (D5).
 func (s *Store) syncFile(f vfs.File, kind SyncKind) error {
 	if s.broken.Load() {
 		return errBroken
@@ -314,7 +323,7 @@ func (s *Store) syncFile(f vfs.File, kind SyncKind) error {
 	return nil
 }
 
-// syncNames makes the names of all segment files durable.
+// syncSegmentDir syncs the segment directory, making the directory entries of all segment files durable.
 func (s *Store) syncNames() error {
 	if err := asSyncError(s.names.Sync()); err != nil {
 		return fmt.Errorf("%s: %w", segmentDir, err)
@@ -322,8 +331,7 @@ func (s *Store) syncNames() error {
 	return nil
 }
 
-// writeManifest completes a checkpoint: what the manifest says is no longer looked for in the
-// journal.
+// writeManifest completes checkpoint r. Recovery no longer replays the generations that r covers.
 func (s *Store) writeManifest(r checkpointRequest) error {
 	s.manifestMu.Lock()
 	defer s.manifestMu.Unlock()
@@ -334,15 +342,16 @@ func (s *Store) writeManifest(r checkpointRequest) error {
 	return err
 }
 
-// listJournal writes the manifest of the last checkpoint again, with the journal files that there
-// are now. A file is in it before it is used, so that its loss is noticed.
+// rewriteManifest rewrites the manifest of the last checkpoint with the current list of journal files. A
+// journal file is listed before its first use so that recovery can detect its loss.
 func (s *Store) listJournal() (last checkpointRequest, err error) {
 	s.manifestMu.Lock()
 	defer s.manifestMu.Unlock()
 	return s.lastCheckpoint, s.manifestOf(s.lastCheckpoint)
 }
 
-// manifestOf writes which segments there are, as of the checkpoint r. The caller has manifestMu.
+// writeManifestLocked writes a manifest of the current segments for checkpoint r. The caller must hold
+// manifestMu.
 func (s *Store) manifestOf(r checkpointRequest) error {
 	if s.broken.Load() {
 		return errBroken
@@ -358,7 +367,8 @@ func (s *Store) manifestOf(r checkpointRequest) error {
 		g.mu.Unlock()
 	}
 	s.mu.Unlock()
-	// After the look: the names of all files that the manifest counts on are durable.
+	// Sync the directory after listing the segments, so that every file the manifest relies on has a durable
+	// directory entry.
 	if err := s.syncNames(); err != nil {
 		return err
 	}
@@ -366,7 +376,7 @@ func (s *Store) manifestOf(r checkpointRequest) error {
 	return s.storeManifest(&m)
 }
 
-// storeManifest writes the manifest, with space of the ballast if need be.
+// storeManifest writes m to disk. If the disk is full, it releases the ballast and retries.
 func (s *Store) storeManifest(m *manifest) error {
 	b := m.encode(s.id)
 	err := writeFile(s.fs, s.dir, manifestFile, b)
@@ -377,14 +387,14 @@ func (s *Store) storeManifest(m *manifest) error {
 	return err
 }
 
-// restoreBallast has the ballast hold again what it should.
+// restoreBallast grows the ballast back to its target size and logs any failure.
 func (s *Store) restoreBallast() {
 	if err := s.ballast.restore(); err != nil {
 		s.cfg.Log.Warn("the disk has no ballast", "err", err)
 	}
 }
 
-// makeSpare makes the next journal file ahead of its use.
+// makeSpare creates the next journal file in the background, before the writer needs it.
 func (s *Store) makeSpare() {
 	if !s.files.wantsSpare() {
 		return
@@ -417,7 +427,7 @@ func (s *Store) makeSpare() {
 	})
 }
 
-// scarce says whether the writer may soon wait for a file.
+// scarce reports whether so few journal files are free that the writer may soon have to wait for one.
 func (j *journalFiles) scarce() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -6,28 +6,27 @@ import (
 	"sync/atomic"
 )
 
-// Batches is what a read gave.
+// Batches is the result of a read.
 type Batches struct {
-	// List has whole batches. The bytes are shared and must not be changed.
+	// List holds complete batches. The bytes are shared and must not be modified.
 	List [][]byte
 
 	chunks []*chunk
 }
 
-// Release gives back the memory of the batches, which must not be touched any
-// more. It may be called more than once, also of copies, and need not be
-// called at all: what is not released is left to the garbage collector.
+// Release returns the batches' memory to a pool; the caller must not use them afterwards. It is safe to call
+// more than once, including on copies of b. Calling it is optional: unreleased memory is garbage collected.
 func (b *Batches) Release() {
 	for _, c := range b.chunks {
 		c.release()
 	}
 }
 
-// chunk is memory into which a part of a file is read.
+// chunk is a pooled read buffer.
 type chunk struct{ bytes atomic.Pointer[[]byte] }
 
-// The memory of chunks is used again: making a fresh one costs as much as
-// reading it from the page cache. There is a pool for each power of two.
+// minChunkBits and maxChunkBits bound the sizes of pooled chunks, with one pool per power of two. Chunks are
+// pooled because allocating one costs as much as filling it from the page cache.
 const (
 	minChunkBits = 18
 	maxChunkBits = 24
@@ -35,7 +34,7 @@ const (
 
 var chunkPools [maxChunkBits + 1]sync.Pool
 
-// newChunk gives a chunk and n bytes of it, whose content is arbitrary.
+// newChunk returns a chunk and its first n bytes, which are not zeroed.
 func newChunk(n int) (*chunk, []byte) {
 	class := max(bits.Len(uint(n-1)), minChunkBits)
 	c := &chunk{}

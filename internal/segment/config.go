@@ -6,68 +6,64 @@ import (
 	"time"
 )
 
-// Config tunes a store. The zero value of a field is its default.
+// Config holds the settings of a store. A zero field selects the default.
 type Config struct {
-	// JournalFileBytes is the size of one journal file; a multiple of 4 KiB. The first one has
-	// half of it, and the others are made once that is in use.
-	// Default 32 MiB, at least 64 KiB, at most 1 GiB.
+	// JournalFileBytes is the size of a journal file. It must be a multiple of 4 KiB between 64 KiB and 1 GiB.
+	// The first file is half this size, and further files are created on demand. Default 32 MiB.
 	JournalFileBytes int64
-	// JournalFiles is how many there may be; appends wait for a checkpoint
-	// when all are full. Default 4, at least 1, at most 16.
+	// JournalFiles is the maximum number of journal files, from 1 to 16. When all are full, appends wait for a
+	// checkpoint. Default 4.
 	JournalFiles int
-	// RoundBytes bounds what one commit round takes, at least one batch. Default
-	// 8 MiB, at least 64 KiB.
+	// RoundBytes limits the batch bytes in one commit round, although a round always takes at least one batch.
+	// Default 8 MiB, minimum 64 KiB.
 	RoundBytes int
-	// DirectBytes is the size from which a segment's part of a round is made
-	// durable by a sync of its own file instead of the journal. Default
-	// 128 KiB; docs/decisions/006-commit-rounds-are-serial.md says why.
+	// DirectBytes is the threshold at which a segment's writes in one round bypass the journal and are made
+	// durable by syncing the segment file. Default 128 KiB; see docs/decisions/006-commit-rounds-are-serial.md.
 	DirectBytes int
-	// MarkInterval bounds how long a direct round stays without its mark in
-	// the journal, and the last journal round without one behind it. Default
-	// 100 ms.
+	// MarkInterval is the longest time before the journal records that earlier writes are durable: with a mark
+	// entry for a direct write, or with a following round for the last journal round. Default 100 ms.
 	MarkInterval time.Duration
-	// MarkBytes bounds how many bytes do. Default 64 MiB.
+	// MarkBytes limits the directly written bytes that have no mark in the journal yet. Default 64 MiB.
 	MarkBytes int64
-	// QueueBytes bounds what may wait to be written, as Room has it. Default
-	// 256 MiB.
+	// QueueBytes limits the bytes queued for writing. It is enforced by [Store.CheckQueueSpace]. Default 256
+	// MiB.
 	QueueBytes int64
-	// TailCacheBytes bounds the newest batches that are kept in memory for
-	// tail readers, over all segments. Default 64 MiB.
+	// TailCacheBytes is the size of the cache of recent batches that serves tailing readers. All segments share
+	// it. Default 64 MiB.
 	TailCacheBytes int64
-	// OpenFiles bounds the segment files that stay open when nobody uses them. Default
-	// 4,096, at least 16, and never more than FileLimit.
+	// OpenFiles limits how many segment files are kept open while idle. Default 4,096, minimum 16, capped at
+	// FileLimit.
 	OpenFiles int
-	// FileLimit bounds the segment files that are open at a time, those included whose
-	// bytes are only in the journal durably: beyond it such files are synced to be closed.
-	// Default half of what the process may have open, at least 16; connections need the rest.
+	// FileLimit limits the open segment files, including dirty files whose data is durable only in the journal.
+	// At the limit, dirty files are synced so that they can be closed. The default is half the process's
+	// descriptor limit, which leaves the rest for connections. Minimum 16.
 	FileLimit int
-	// SyncWorkers is how many segment files are synced at the same time by a
-	// checkpoint and by Open; the disk then flushes once for several. Default 8.
+	// SyncWorkers is the number of segment files that a checkpoint or Open syncs concurrently, which lets one
+	// disk flush cover several files. Default 8.
 	SyncWorkers int
-	// VerifyBytes bounds how much Open reads to verify segments, whole ones as
-	// long as they fit; scrubs and readers verify the rest. Default 128 MiB,
-	// negative is none.
+	// VerifyBytes limits how much data Open reads to verify segments. Open verifies whole segments as long as
+	// they fit, and leaves the rest to scrubs and reads. Default 128 MiB; a negative value disables
+	// verification.
 	VerifyBytes int64
-	// MinFreeBytes is the space on the disk below which appends are refused
-	// with disk_full. Default 64 MiB; negative is none.
+	// MinFreeBytes is the free disk space below which appends are rejected with disk_full. Default 64 MiB; a
+	// negative value disables the check.
 	MinFreeBytes int64
-	// BallastReserve is what the ballast holds beside the capacity that the journal has.
-	// Default 16 MiB; negative makes no ballast.
+	// BallastReserve is the disk space to reserve in addition to the journal's capacity. Default 16 MiB; a
+	// negative value disables the ballast file.
 	BallastReserve int64
-	// Observer is told what happens; nil tells nobody.
+	// Observer receives the store's metrics events. It may be nil.
 	Observer Observer
-	// Log gets the story; nil drops it.
+	// Log receives log messages. If nil, they are discarded.
 	Log *slog.Logger
 }
 
-// Observer is told what the store does. Its methods are called from the
-// store's goroutines and must be quick.
+// Observer receives metrics events from a store. Its methods are called from the store's goroutines and must
+// return quickly.
 type Observer interface {
-	// Round reports one commit round: how many appends and bytes it made
-	// durable, how long the oldest waited in the queue, and how long the sync
-	// took (0 if there was none).
+	// Round reports a completed commit round: its appends and bytes, how long the oldest append was queued, and
+	// how long the round took.
 	Round(RoundStats)
-	// Synced counts one fsync or fdatasync of a file.
+	// Synced reports one fsync or fdatasync of a file.
 	Synced(kind SyncKind, took time.Duration)
 	// Limit reports that a limit was hit: "queue_bytes", "journal_files",
 	// "disk_full", "open_files", "memory".
@@ -84,7 +80,7 @@ type RoundStats struct {
 	Took    time.Duration
 }
 
-// SyncKind says what was synced.
+// SyncKind identifies the purpose of a sync.
 type SyncKind uint8
 
 // The kinds of syncs.
@@ -101,7 +97,7 @@ func (k SyncKind) String() string {
 
 const (
 	blockSize = 4096
-	// leastJournalFile is the least size of a journal file.
+	// minJournalFileBytes is the minimum size of a journal file.
 	leastJournalFile = 64 << 10
 )
 

@@ -6,11 +6,11 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// CorruptError says which bytes are damaged. Every damage that is found below
-// the durable mark is reported as one, under the code data_corrupt.
+// CorruptError locates corrupt data on disk. All corruption of data that was known to be durable is reported as
+// a CorruptError, wrapped in the code data_corrupt.
 type CorruptError struct {
-	// File is the path within the data directory, and Offset the byte in it
-	// at which the damage was noticed: the beginning of the damaged piece.
+	// File is the path relative to the data directory. Offset is the byte position in that file at which the
+	// corrupt structure starts.
 	File   string
 	Offset int64
 	What   string
@@ -20,12 +20,13 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf("%s is damaged at byte %d: %s", e.File, e.Offset, e.What)
 }
 
-// corrupt makes the error that users see of a damage.
+// corrupt returns a data_corrupt error that wraps a CorruptError.
 func corrupt(file string, offset int64, format string, args ...any) error {
 	return status.New(status.DataCorrupt, "%w", &CorruptError{File: file, Offset: offset, What: fmt.Sprintf(format, args...)})
 }
 
-// unreadable is the error of a read that failed: damage, unless only memory was lacking.
+// unreadable converts a read error to data_corrupt, or to limit_reached if the read failed only for lack of
+// memory or file descriptors.
 func unreadable(file string, offset int64, err error) error {
 	if isLack(err) {
 		return status.New(status.LimitReached, "%s cannot be read now: %w", file, err)
@@ -33,7 +34,7 @@ func unreadable(file string, offset int64, err error) error {
 	return corrupt(file, offset, "it cannot be read: %v", err)
 }
 
-// foundDamage notes that bytes of the segment are damaged. It says whether that is news.
+// markDamaged flags the segment as corrupt and reports whether this is the first time.
 func (g *Segment) foundDamage() bool {
 	if g.damaged.Swap(true) {
 		return false
@@ -42,5 +43,5 @@ func (g *Segment) foundDamage() bool {
 	return true
 }
 
-// Damages counts the segments of which damaged bytes were found.
+// DamagedSegments returns the number of segments found to be corrupt since the store was opened.
 func (s *Store) Damages() uint64 { return s.damages.Load() }

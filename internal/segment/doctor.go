@@ -12,47 +12,51 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Report is what a doctor found in a data directory.
+// Report is the result of checking a data directory with [Doctor].
 type Report struct {
 	Store    string
 	Segments int
 	Records  uint64
 	Bytes    int64
-	// Rounds counts the journal rounds that the next start replays.
+	// Rounds is the number of journal rounds that the next startup will replay.
 	Rounds int
-	// Written is that of Store: of two copies of a directory the one with more is newer.
+	// Written is the value that [Store.Written] would return. Of two copies of a directory, the one with the
+	// higher value is newer.
 	Written  uint64
 	Findings []Finding
 }
 
-// Sound says that nothing is damaged; there may still be notes.
+// Sound reports whether the directory is free of damage. The report may still contain informational findings.
 func (r *Report) Sound() bool {
 	return !slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Damage })
 }
 
-// Finding is one thing that a doctor found.
+// Finding is one problem or note in a [Report].
 type Finding struct {
-	// File is the path within the data directory, Offset the byte in it.
+	// File is the path relative to the data directory, and Offset is the byte position in that file.
 	File   string
 	Offset int64
 	What   string
-	// Damage: bytes that were durable are not as they were. Without it the
-	// finding is a note, and nothing is lost.
+	// Damage is set if durable data has been corrupted. Otherwise the finding is informational and nothing is
+	// lost.
 	Damage bool
-	// Lost counts the records that cannot be had back, if Damage.
+	// Lost is the number of unrecoverable records, if Damage is set.
 	Lost uint64
-	// Repaired: the doctor has mended it. Otherwise Remedy says what to do.
+	// Repaired is set if the problem has been fixed. Otherwise Remedy tells the operator what to do.
 	Repaired bool
 	Remedy   string
 }
 
-// damagedDir is where a repair keeps the damaged files as they were.
+// damagedDir is the directory in which a repair preserves the original damaged files.
 const damagedDir = "damaged"
 
-// Doctor checks everything in a data directory that no broker has open, and
-// says what is wrong, where, and how bad. With repair it mends what can be
-// mended: a flipped bit is changed back, and where more is damaged the segment is kept up to
-// that, and the records behind it are told to readers as lost; the damaged file stays in damaged/.
+// Doctor checks a data directory that is not in use by a broker, and reports the location and severity of each
+// problem.
+//
+// If repair is set, it also fixes what it can. A single flipped bit is corrected. A segment with worse damage
+// is truncated at the damage, readers are told that the following records are lost, and the original file is
+// kept in damaged/.
+//
 // An error means that the directory could not be examined.
 func Doctor(under vfs.FS, dir string, repair bool) (Report, error) {
 	fsys := &system{FS: under}
@@ -104,7 +108,7 @@ type doctor struct {
 func (d *doctor) run() error {
 	for _, name := range []string{storeFile, manifestFile} {
 		if mended, err := d.mendFile(name); err != nil || mended && !d.repair {
-			return err // the rest cannot be read without it
+			return err // nothing else can be read without this file
 		}
 	}
 	id, err := readStoreID(d.s.fs, d.s.dir)
@@ -153,7 +157,7 @@ func (d *doctor) run() error {
 	}
 	d.doubt()
 	order := d.r.inOrder()
-	slices.SortStableFunc(order, func(a, b *recovering) int { // first what may be beyond repair
+	slices.SortStableFunc(order, func(a, b *recovering) int { // critical segments first: they may rule out a repair
 		switch {
 		case a.meta.Critical == b.meta.Critical:
 			return 0
@@ -174,8 +178,9 @@ func (d *doctor) run() error {
 	return nil
 }
 
-// doubt has the critical segments lack something if a part of the journal is lost that may have had
-// it: whoever made others a promise there does not come back as if it knew all of them.
+// markCriticalIncomplete marks every open critical segment as having lost records if the journal has a hole,
+// since the missing rounds may have written to it. The node then does not rejoin its cluster as if it still
+// remembered all of its votes and promises.
 func (d *doctor) doubt() {
 	for _, g := range d.r.segs {
 		if len(d.r.holes) > 0 && g.meta.Critical && !g.sealed {
@@ -184,7 +189,7 @@ func (d *doctor) doubt() {
 	}
 }
 
-// note adds a damage and passes on what is none.
+// noteCorruption adds a finding and returns nil if err is a CorruptError. It returns any other error unchanged.
 func (d *doctor) note(err error, remedy string) error {
 	var c *CorruptError
 	if !errors.As(err, &c) {
@@ -201,10 +206,10 @@ func (d *doctor) add(c *CorruptError, remedy string) *Finding {
 	return &d.report.Findings[len(d.report.Findings)-1]
 }
 
-// mostMended bounds the flipped bits that are changed back in one segment: each time it is read again.
+// maxBitRepairs limits the bit flips corrected in one segment, because each correction rereads the segment.
 const mostMended = 16
 
-// examine verifies one segment.
+// examine verifies one segment and, in repair mode, repairs it.
 func (d *doctor) examine(g *recovering) error {
 	d.report.Segments++
 	if err := errors.Join(d.mendHeader(g), d.mendFooter(g)); err != nil {
@@ -233,7 +238,7 @@ func (d *doctor) examine(g *recovering) error {
 	f := d.add(c, "run doctor with --repair: the segment is kept up to here, and readers are told what is lost")
 	f.Lost = uint64(g.tip.tail.Base-good.tail.Base) + g.lost
 	if otherwise := beyondRepair(g); otherwise != "" {
-		f.Remedy, d.repair = otherwise, false // the others are left as they are, too
+		f.Remedy, d.repair = otherwise, false // do not repair the remaining segments either
 	}
 	if !d.repair {
 		return nil
@@ -245,8 +250,8 @@ func (d *doctor) examine(g *recovering) error {
 	return nil
 }
 
-// verify checks a segment's header, batches and footer, with what the journal
-// would write laid over the file.
+// verify checks a segment's header, batches and footer as they would be after journal replay. It returns the
+// tip after the last valid batch.
 func (d *doctor) verify(g *recovering) (tip, error) {
 	start := g.meta.startTip()
 	if g.tip.length == headerSize && !g.sealed {
@@ -281,7 +286,7 @@ func (d *doctor) verify(g *recovering) (tip, error) {
 	return good, nil
 }
 
-// overlay reads with the journal's data laid over the file's.
+// overlay returns a reader that applies the patches of a dry run on top of the file's contents.
 func (g *recovering) overlay(read pieceReader) pieceReader {
 	return func(pos, n int64) ([]byte, error) {
 		b, err := read(pos, n)
@@ -300,8 +305,8 @@ func (g *recovering) overlay(read pieceReader) pieceReader {
 	}
 }
 
-// checkAbove looks for what cannot be read behind the durable end of an open segment: the newest
-// records may have stood there, if nothing has told the journal of them yet.
+// checkTail reports unreadable blocks after the durable end of an open segment. They may have held the newest
+// records, written directly and not yet marked in the journal.
 func (d *doctor) checkAbove(g *recovering) error {
 	if g.sealed {
 		return nil
@@ -312,7 +317,7 @@ func (d *doctor) checkAbove(g *recovering) error {
 	}
 	f := d.add(c, "run doctor with --repair: it is given up, and the newest records may be missing")
 	if g.meta.Critical {
-		g.lost = max(g.lost, 1) // as if the journal lacked something
+		g.lost = max(g.lost, 1) // treat it like a hole in the journal
 	}
 	if !d.repair {
 		return nil
@@ -321,7 +326,7 @@ func (d *doctor) checkAbove(g *recovering) error {
 	return d.renew(g, c.Offset, false)
 }
 
-// readAbove reads what stands behind the durable end of a segment.
+// readTail reads the segment's file from its durable end on, and returns an error if any of it is unreadable.
 func (d *doctor) readAbove(g *recovering) error {
 	f, err := d.s.fs.Open(d.s.path(g.path))
 	if err != nil {
@@ -342,7 +347,8 @@ func (d *doctor) readAbove(g *recovering) error {
 	return nil
 }
 
-// checkIndex notes a saved index that does not fit; it is only an aid.
+// checkIndex reports a stale or corrupt index file, and deletes it in repair mode. This is not damage, because
+// the index can be rebuilt.
 func (d *doctor) checkIndex(g *recovering) error {
 	path := g.path + ".idx"
 	info, err := d.s.fs.Stat(d.s.path(path))
@@ -371,8 +377,8 @@ func (d *doctor) checkIndex(g *recovering) error {
 	return nil
 }
 
-// strangers notes files in the directory of segments that nothing names. They
-// are left alone: nothing is deleted by absence.
+// reportOrphans reports files in the segment directory that belong to no known segment. It does not delete
+// them: only an explicit deletion removes a file (I17).
 func (d *doctor) strangers() {
 	names, _ := d.s.fs.List(d.s.path(segmentDir))
 	known := map[string]bool{}
@@ -389,12 +395,12 @@ func (d *doctor) strangers() {
 	}
 }
 
-// finish makes the repair durable: the journal is empty then.
+// finish makes the repair durable by writing a new manifest, which leaves the journal empty.
 func (d *doctor) finish(names []string) error {
 	if err := d.r.finish(); err != nil {
 		return err
 	}
-	for _, j := range d.r.manifest.journal { // the journal's files are used as they are
+	for _, j := range d.r.manifest.journal { // keep the sizes of the existing journal files
 		d.s.files.first, d.s.files.size = min(d.s.files.first, j.size), max(d.s.files.size, j.size)
 	}
 	whole := slices.DeleteFunc(slices.Clone(d.r.manifest.journal), func(j manifestJournal) bool { return d.r.spoiled[j.name] })

@@ -10,10 +10,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// makeDurable syncs what the round has written: the files of its direct parts, several
-// at the same time, and the journal beside them. What the journal states of a direct part
-// is true only when that part's file is synced: a mark waits for a later round, and a
-// seal has the journal wait for the files.
+// makeDurable syncs the round's writes. The files of direct parts are synced concurrently with each other and
+// with the journal.
+//
+// The journal must not describe a direct write as durable before its file is synced. Marks for direct parts are
+// therefore deferred to a later round, and if a direct part seals its segment, the journal write waits for the
+// file syncs.
 func (w *writer) makeDurable(now time.Time, stats *RoundStats) error {
 	files := &errgroup.Group{}
 	files.SetLimit(w.s.cfg.SyncWorkers)
@@ -55,7 +57,7 @@ func (w *writer) makeDurable(now time.Time, stats *RoundStats) error {
 	return nil
 }
 
-// syncOpen syncs the file of g.
+// openAndSync syncs the file of g, opening it if necessary.
 func (s *Store) syncOpen(g *Segment, kind SyncKind) error {
 	f, err := s.handles.get(g)
 	if err != nil {
@@ -68,7 +70,7 @@ func (s *Store) syncOpen(g *Segment, kind SyncKind) error {
 	return nil
 }
 
-// syncName makes the name of g's file durable, and the file if there is none.
+// syncDirEntry makes the directory entry of g's file durable, creating the file if it does not exist.
 func (w *writer) syncName(g *Segment) error {
 	if g.syncedDir {
 		return nil
@@ -84,7 +86,7 @@ func (w *writer) syncName(g *Segment) error {
 	return nil
 }
 
-// syncWeak syncs the weak segments whose interval is over.
+// syncWeak syncs the weak-durability segments whose sync interval has elapsed.
 func (w *writer) syncWeak(now time.Time) error {
 	for g := range w.weak {
 		if now.Sub(g.weakDirty) < g.meta.Durability.Interval {
@@ -94,7 +96,7 @@ func (w *writer) syncWeak(now time.Time) error {
 		if err == nil {
 			err = w.s.checkpointSegment(g, SyncDirect)
 		}
-		if passes(err) { // its file was closed meanwhile, and synced for that
+		if passes(err) { // reopening failed, so the file was synced and closed earlier
 			g.weakDirty = now
 			continue
 		}
@@ -111,7 +113,7 @@ func (w *writer) syncWeak(now time.Time) error {
 	return nil
 }
 
-// writeJournal writes and syncs the round.
+// writeJournal appends the current round to the journal and syncs it.
 func (w *writer) writeJournal() error {
 	if w.pos+w.round.size() > w.cur.size {
 		return fmt.Errorf("a round of %d bytes does not fit into %s, which was made sure of", w.round.size(), w.cur.name)
@@ -142,14 +144,12 @@ func (w *writer) writeJournal() error {
 	return nil
 }
 
-// closePatience is how long a closing store waits for a journal file.
+// closeTimeout is how long a closing store waits for a free journal file.
 const closePatience = 10 * time.Second
 
-// secureJournal sees to it, before anything of a round is written, that the
-// round will fit into the journal: it goes on in the next file if need be, and
-// waits for the checkpoint that frees one. It says why the journal is starved
-// when no checkpoint can do that; what is left of the file in use is
-// then kept for deletions.
+// reserveJournalSpace ensures that the round will fit in the journal before any of it is written. If necessary
+// it rotates to the next file, waiting for a checkpoint to free one. If no checkpoint can complete, it returns
+// the cause as starved, and the rest of the current file is kept for deletions and critical segments.
 func (w *writer) secureJournal() (starved, err error) {
 	if w.cur != nil && w.pos+w.roundNeed() <= w.cur.size {
 		return nil, nil
@@ -161,8 +161,8 @@ func (w *writer) secureJournal() (starved, err error) {
 	return nil, err
 }
 
-// roundNeed bounds what the round takes of the journal, its marks aside: batches at most half of
-// a file, since larger parts go the direct way, and of other entries queue.take gives only so many.
+// maxRoundSize returns an upper bound on the round's size in the journal, excluding marks. Batches take at most
+// half a file, because larger parts are written directly, and queue.dequeue limits the number of other entries.
 func (w *writer) roundNeed() int64 {
 	batches, others := int64(0), int64(0)
 	for i := range w.ops {
@@ -175,12 +175,12 @@ func (w *writer) roundNeed() int64 {
 	return min(batches, w.cur.size/2) + others + 2*blockSize
 }
 
-// entryRoom is more than an entry takes beside its batches.
+// maxEntryOverhead is an upper bound on the size of a journal entry, excluding its batches.
 const entryRoom = 128
 
-// rotate goes on in a free journal file and asks for the checkpoint that
-// frees the ones behind. When none is free it waits for that, or gives up with
-// errStarved when the checkpoint finds no space.
+// rotate switches to a free journal file and requests a checkpoint of the earlier ones. If no file is free, it
+// waits for the checkpoint. It returns errStarved if the checkpoint runs out of resources, or if the store is
+// closing and closeTimeout expires.
 func (w *writer) rotate() error {
 	if w.cur != nil {
 		w.s.checkpoints.request(checkpointRequest{through: w.generation, seq: w.seq})
@@ -208,14 +208,14 @@ func (w *writer) rotate() error {
 		case <-closing:
 			closing, giveUp = nil, time.After(closePatience)
 		case <-giveUp:
-			w.pos = w.cur.size // the checkpoint may end yet, and free what stands in the file in use
+			w.pos = w.cur.size // stop using this file: the checkpoint may still finish and free it
 			return status.New(status.DiskFull, "the store is closing: %w", errStarved)
 		}
 	}
 }
 
-// addMarks puts into the round what direct rounds before it made durable, if there is
-// a journal write anyway or the marks have waited long enough.
+// addMarks adds mark entries for segment data that earlier rounds synced directly. It does so only if the round
+// writes to the journal anyway, or if MarkInterval or MarkBytes has been reached.
 func (w *writer) addMarks(now time.Time) {
 	due := !w.unmarkedSince.IsZero() &&
 		(now.Sub(w.unmarkedSince) >= w.s.cfg.MarkInterval || w.unmarkedBytes >= w.s.cfg.MarkBytes)
@@ -223,7 +223,7 @@ func (w *writer) addMarks(now time.Time) {
 		return
 	}
 	if w.round.empty() && w.pos+2*blockSize > w.cur.size {
-		w.unmarkedSince = now // the journal is starved
+		w.unmarkedSince = now // the journal is full; retry later
 		return
 	}
 	w.round.proof = true
@@ -238,9 +238,8 @@ func (w *writer) addMarks(now time.Time) {
 	}
 }
 
-// noteUnproven remembers that something is durable without a proof in the
-// journal: a direct round without its mark, a journal round without one behind
-// it.
+// noteUnproven records that data is durable although the journal does not prove it yet: either a direct write
+// that has no mark, or a journal round that has no successor. It starts the MarkInterval timer.
 func (w *writer) noteUnproven(bytes int) {
 	w.unmarkedBytes += int64(bytes)
 	if w.unmarkedSince.IsZero() {

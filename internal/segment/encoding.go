@@ -16,7 +16,7 @@ var (
 
 var errShort = errors.New("the piece ends early")
 
-// encoder appends fixed-size numbers.
+// encoder appends fixed-size little-endian values to a buffer.
 type encoder struct{ b []byte }
 
 func (e *encoder) u8(v uint8)     { e.b = append(e.b, v) }
@@ -24,8 +24,8 @@ func (e *encoder) u32(v uint32)   { e.b = le.AppendUint32(e.b, v) }
 func (e *encoder) u64(v uint64)   { e.b = le.AppendUint64(e.b, v) }
 func (e *encoder) bytes(v []byte) { e.b = append(e.b, v...) }
 
-// decoder reads what encoder wrote; after a piece that ends early it gives
-// zeros and err is set.
+// decoder reads values written by encoder. If the input is too short, it sets err and returns zeros from then
+// on.
 type decoder struct {
 	b   []byte
 	err error
@@ -118,10 +118,10 @@ func (d *decoder) tip() tip {
 	}
 }
 
-// seal appends the checksum of what the encoder holds from at on.
+// appendChecksum appends the CRC-32C of the encoded bytes from position at on.
 func (e *encoder) seal(at int) { e.u32(crc32.Checksum(e.b[at:], castagnoli)) }
 
-// unseal checks and removes the checksum at the end of b.
+// stripChecksum returns b without its trailing checksum, and reports whether the checksum matches.
 func unseal(b []byte) ([]byte, bool) {
 	if len(b) < 4 {
 		return nil, false

@@ -6,8 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// A segment file is a header, the batches one behind the other, and once the
-// segment is sealed a footer.
+// A segment file consists of a header, consecutive batches and, once the segment is sealed, a footer.
 const (
 	headerMagic = 0x47455351 // "QSEG"
 	footerMagic = 0x444e4551 // "QEND"
@@ -18,7 +17,7 @@ const (
 	footerSize = 4 + 4 + 16 + 8 + 8 + tipSize + 8 + 4
 )
 
-// startTip is the tip of a segment without records.
+// startTip returns the tip of an empty segment.
 func (m *Meta) startTip() tip {
 	return tip{
 		length: headerSize,
@@ -26,8 +25,8 @@ func (m *Meta) startTip() tip {
 	}
 }
 
-// segmentPath is where a segment lives within the data directory. The local
-// instance tells two lives of one segment id apart.
+// segmentPath returns the path of a segment file relative to the data directory. The store-local instance
+// number distinguishes a deleted segment from a later one with the same ID.
 func segmentPath(id ident.SegmentID, instance uint64) string {
 	return fmt.Sprintf("%s/%016x-%x.seg", segmentDir, uint64(id), instance)
 }

@@ -2,5 +2,5 @@
 
 package segment
 
-// ProcessFiles is how many files the process may have open, connections among them.
+// ProcessFiles returns the number of file descriptors, including sockets, that the process may have open.
 func ProcessFiles() int { return 1 << 16 }

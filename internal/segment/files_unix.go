@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// ProcessFiles is how many files the process may have open, connections among them. The
-// Go runtime has raised that as far as the process may by itself.
+// ProcessFiles returns the number of file descriptors, including sockets, that the process may have open. The
+// Go runtime has already raised the soft limit as far as it can.
 func ProcessFiles() int {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
@@ -17,5 +17,5 @@ func ProcessFiles() int {
 	return int(min(uint64(l.Cur), math.MaxInt32))
 }
 
-// leastProcessFiles is what every system gives.
+// minProcessFiles is a descriptor limit that every system supports.
 const leastProcessFiles = 256

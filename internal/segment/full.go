@@ -1,4 +1,4 @@
 package segment
 
-// Full says whether appends are refused for lack of space on the disk.
+// Full reports whether appends are being rejected because disk space is low.
 func (s *Store) Full() bool { return s.space.low() }

@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// handles keeps the segment files open that are in use, and some more: idle ones up to
-// limit, and up to most if they have bytes that are not durable in them.
+// handleCache is an LRU cache of open segment files. Files in use are never closed. Idle files are closed once
+// limit files are open, except that dirty files stay open until hardLimit forces the writer to sync them.
 type handles struct {
 	s           *Store
 	limit, most int
@@ -27,26 +27,25 @@ type handle struct {
 	f    vfs.File
 	uses int
 	elem *list.Element
-	// gone: the segment was deleted while a reader used the file.
+	// gone is set if the segment was deleted while the file was in use.
 	gone bool
 }
 
-// errForgotten refuses to open the file of a segment that was deleted, which
-// would make it again.
+// errSegmentRemoved is returned instead of opening a deleted segment's file, which would recreate it.
 var errForgotten = fmt.Errorf("the segment was deleted: %w", ErrOutOfRange)
 
 func newHandles(s *Store, limit, most int) *handles {
 	return &handles{s: s, limit: limit, most: most, open: map[*Segment]*handle{}, idle: list.New()}
 }
 
-// get opens the file of g, making it if the segment has never been written,
-// and keeps it open until put.
+// get returns the file of g and keeps it open until put is called. It creates the file if the segment has never
+// been written.
 func (h *handles) get(g *Segment) (vfs.File, error) { return h.getWithin(g, math.MaxInt) }
 
-// errCrowded refuses to open one more file before others are synced, so that they can be closed.
+// errTooManyOpen means that dirty files must be synced and closed before another file is opened.
 var errCrowded = errors.New("too many segment files are open")
 
-// getWithin is get, but with errCrowded if more than most files would be open.
+// getWithin is like get, but returns errTooManyOpen if more than most files would be open.
 func (h *handles) getWithin(g *Segment, most int) (vfs.File, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -81,8 +80,8 @@ func (h *handles) getWithin(g *Segment, most int) (vfs.File, error) {
 	return f, nil
 }
 
-// spareFiles is how many idle files are closed when the process can open no more: one for
-// who has met that, and some for others, such as connections.
+// spareFiles is the number of idle files to close when the process runs out of descriptors: one for the caller,
+// and the rest for other uses such as connections.
 const spareFiles = 8
 
 func (h *handles) put(g *Segment) {
@@ -90,7 +89,7 @@ func (h *handles) put(g *Segment) {
 	defer h.mu.Unlock()
 	o := h.open[g]
 	if o == nil {
-		return // the store was closed meanwhile
+		return // the store has been closed
 	}
 	if o.uses--; o.uses > 0 {
 		return
@@ -103,12 +102,11 @@ func (h *handles) put(g *Segment) {
 	o.elem = h.idle.PushBack(g)
 }
 
-// idleLook bounds how many idle files are looked at to find some that can be closed.
+// maxIdleScan limits how many idle files one search of the LRU list examines.
 const idleLook = 64
 
-// closeIdle closes up to n idle files, and says how many. A file with bytes that it does
-// not hold durably stays open, since the error of its writeback would be lost
-// with the descriptor.
+// closeIdle closes up to n idle files and returns the number closed. Dirty files stay open, because closing the
+// descriptor could lose a writeback error. The caller must hold h.mu.
 func (h *handles) closeIdle(n int) (closed int) {
 	e := h.idle.Front()
 	for look := 0; e != nil && look < idleLook && closed < n; look++ {
@@ -125,7 +123,7 @@ func (h *handles) closeIdle(n int) (closed int) {
 	return closed
 }
 
-// dirtyIdle are segments that nobody uses, whose files could be closed if they were synced.
+// dirtyIdle returns the least recently used idle segments whose files must be synced before they can be closed.
 func (h *handles) dirtyIdle() (dirty []*Segment) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -139,8 +137,7 @@ func (h *handles) dirtyIdle() (dirty []*Segment) {
 	return dirty
 }
 
-// drop closes the file of g, which was deleted, now or when its last reader
-// puts it back.
+// drop closes the file of the deleted segment g, either now or when its last user calls put.
 func (h *handles) drop(g *Segment) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

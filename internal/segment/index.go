@@ -11,12 +11,12 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// indexSpacing is how many bytes of a segment lie between two entries of its
-// sparse index: 32 bytes of memory for each.
+// indexSpacing is the minimum distance in bytes between two entries of a segment's sparse index. Each entry
+// takes 32 bytes of memory.
 const indexSpacing = 128 << 10
 
-// indexEntry says where a batch begins, and how many user records of the range
-// come before it.
+// indexEntry maps a batch's first offset, append time and count of preceding user records to its position in
+// the segment file.
 type indexEntry struct {
 	offset ident.Offset
 	user   uint64
@@ -24,19 +24,18 @@ type indexEntry struct {
 	pos    int64
 }
 
-// index is the sparse index of a segment. It is derived: a file beside the
-// segment saves it, and what that file lacks or has wrong is found again by
-// walking the batch headers.
+// index is the sparse index of a segment. It is cached in an .idx file next to the segment; entries that are
+// missing or invalid there are rebuilt by scanning the batch headers.
 type index struct {
 	entries []indexEntry
-	// whole says that the entries begin at the segment's start; an index of a
-	// segment from before this process is not whole until it is loaded.
+	// whole is set if the entries start at the beginning of the segment. For a segment written by an earlier
+	// process, it is false until loadIndex runs.
 	whole bool
 	saved int
 }
 
-// note is told of each batch that becomes readable: where it begins, and when
-// it was appended.
+// add is called for each batch that becomes readable, with the batch's start and append time. It adds an entry
+// if the previous one is at least indexSpacing bytes back.
 func (x *index) note(at *tip, t ident.Timestamp) {
 	if n := len(x.entries); n > 0 && at.length-x.entries[n-1].pos < indexSpacing {
 		return
@@ -50,8 +49,7 @@ func (x *index) cut(to ident.Offset) {
 	x.saved = min(x.saved, n)
 }
 
-// find gives the last entry whose field by less-or-equal says true, or the
-// segment's start.
+// find returns the last entry for which before is true, or start if there is none.
 func find(entries []indexEntry, start indexEntry, before func(indexEntry) bool) indexEntry {
 	n := sort.Search(len(entries), func(i int) bool { return !before(entries[i]) })
 	if n == 0 {
@@ -64,8 +62,8 @@ func (m *Meta) startEntry() indexEntry {
 	return indexEntry{offset: m.Base, user: m.UserBefore, time: m.NotBefore, pos: headerSize}
 }
 
-// loadIndex gives the whole index, reading the saved one and walking what it
-// lacks if need be.
+// loadIndex returns the complete index. If it is not in memory, loadIndex reads the index file and scans the
+// batch headers that the file does not cover.
 func (g *Segment) loadIndex(f vfs.File) ([]indexEntry, error) {
 	g.mu.Lock()
 	entries, whole, end, cuts := g.index.entries, g.index.whole, g.durable.length, g.cuts
@@ -107,7 +105,7 @@ func (g *Segment) loadIndex(f vfs.File) ([]indexEntry, error) {
 	if g.index.whole || g.cuts != cuts {
 		return known, nil
 	}
-	// What became readable meanwhile was noted behind what was there.
+	// Keep the entries that were added in memory for newer batches.
 	g.index = index{entries: append(known, g.index.entries...), whole: true, saved: saved}
 	return g.index.entries, nil
 }
@@ -124,7 +122,7 @@ const indexEntrySize = 4*8 + 4
 
 func (g *Segment) indexPath() string { return g.store.path(g.path + ".idx") }
 
-// readIndex gives the leading entries of the saved index that are whole.
+// readIndex returns the valid prefix of the index file, up to segment position end.
 func (g *Segment) readIndex(end int64) []indexEntry {
 	f, err := g.store.fs.Open(g.indexPath())
 	if err != nil {
@@ -152,13 +150,12 @@ func (g *Segment) readIndex(end int64) []indexEntry {
 	return entries
 }
 
-// saveEvery is how many new entries are worth a write of the saved index: 1 MiB
-// of the segment. Its headers are walked as fast as a file is opened, so a
-// smaller segment has no index file.
+// saveEvery is the number of new entries, covering about 1 MiB of the segment, that justifies writing the index
+// file. A smaller segment has no index file, because scanning its headers is as fast as opening one.
 const saveEvery = 8
 
-// saveIndex writes the entries that are not saved yet, if there are enough. It
-// is an aid: an error leaves it for the next time.
+// saveIndex appends the unsaved entries to the index file if there are at least saveEvery. Errors are ignored:
+// the file is only a cache, and the next call retries.
 func (g *Segment) saveIndex() {
 	g.mu.Lock()
 	at := g.index.saved

@@ -9,18 +9,26 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// A journal file is a row of rounds, each padded to a block, each written and
-// synced before the next is begun. A round that is whole therefore proves that
-// all before it were durable: that is the durable mark.
+// The journal is a write-ahead log shared by all segments of a store. It lets a single sync make small appends
+// to many segments durable. It also records when segments are created, truncated, sealed and deleted.
+//
+// A journal file is a sequence of rounds, one for each group commit that needs the journal. A round is
+// checksummed and padded to a block boundary, so writing it never touches a block of an earlier round. Files
+// are zero-filled in advance and reused after a checkpoint. Each use of a file has a higher generation number,
+// which lets recovery ignore stale rounds, and sequence numbers run across all files.
+//
+// Rounds are strictly serial: each is synced before the next is written. An intact round therefore proves that
+// all earlier rounds were durable. This point is called the durable mark. Recovery treats an invalid round
+// below the mark as corruption, and one above it as a write torn by a crash. When the store goes idle, the
+// writer appends an empty round after MarkInterval to move the mark past the last real one.
 const (
 	roundMagic   = 0x4e524a51 // "QJRN"
 	roundVersion = 1
-	// roundHeader is the size of a round's header; its layout is in
-	// appendHeader.
+	// roundHeader is the size of a round's header. See roundBuilder.finish for the layout.
 	roundHeader = 4 + 4 + 4 + 4 + 16 + 8 + 8 + 8 + 4
 )
 
-// entryKind says what a journal entry does.
+// entryKind is the type of a journal entry.
 type entryKind uint8
 
 const (
@@ -39,10 +47,10 @@ type entry struct {
 	meta     Meta   // create
 	pos      int64  // data: position in the segment file
 	data     []byte // data: whole batches
-	tip      tip    // mark, cut, seal
+	tip      tip    // mark, truncate, seal
 }
 
-// round is one decoded round.
+// round is a decoded journal round: the entries of one group commit.
 type round struct {
 	size       int64
 	generation uint64
@@ -50,12 +58,12 @@ type round struct {
 	entries    []entry
 }
 
-// roundBuilder encodes a round into a buffer that is used again.
+// roundBuilder encodes a round into a reusable buffer.
 type roundBuilder struct {
 	e     encoder
 	count uint32
-	// proof asks for a round even without entries: it proves that the one
-	// before it was durable.
+	// proof forces the round to be written even if it has no entries, to prove that the previous round was
+	// durable.
 	proof bool
 }
 
@@ -69,12 +77,12 @@ func (r *roundBuilder) reset() {
 
 func (r *roundBuilder) empty() bool { return r.count == 0 && !r.proof }
 
-// size is how much of the file the round takes.
+// size returns the round's size on disk, including padding.
 func (r *roundBuilder) size() int64 { return padded(int64(len(r.e.b))) }
 
 func padded(n int64) int64 { return (n + blockSize - 1) / blockSize * blockSize }
 
-// entryHeader is the size of an entry without its body, as that of a deletion.
+// entryHeader is the size of an entry with no body, such as a deletion.
 const entryHeader = 1 + 8 + 4
 
 func (r *roundBuilder) begin(k entryKind, instance uint64, size int) {
@@ -89,8 +97,8 @@ func (r *roundBuilder) create(instance uint64, m *Meta) {
 	r.e.meta(m)
 }
 
-// data begins an entry of size bytes for the position pos of a segment file;
-// the bytes follow through more.
+// data starts an entry for size bytes at position pos of a segment file. The caller adds the bytes with
+// appendData.
 func (r *roundBuilder) data(instance uint64, pos int64, size int) {
 	r.begin(entryData, instance, 8+size)
 	r.e.u64(uint64(pos))
@@ -105,7 +113,7 @@ func (r *roundBuilder) tip(k entryKind, instance uint64, t *tip) {
 
 func (r *roundBuilder) delete(instance uint64) { r.begin(entryDelete, instance, 0) }
 
-// finish pads the round and writes its header.
+// finish pads the round, fills in its header and returns the encoded bytes.
 func (r *roundBuilder) finish(store ident.StoreID, generation, seq uint64) []byte {
 	length := len(r.e.b) - roundHeader
 	size := int(r.size())
@@ -121,7 +129,7 @@ func (r *roundBuilder) finish(store ident.StoreID, generation, seq uint64) []byt
 	h.bytes(store[:])
 	h.u64(generation)
 	h.u64(seq)
-	h.u64(seq) // D: every round below this number was durable when this one was written.
+	h.u64(seq) // durable mark: all lower-numbered rounds are durable
 	crc := crc32.Update(0, castagnoli, r.e.b[:roundHeader-4])
 	crc = crc32.Update(crc, castagnoli, r.e.b[roundHeader:])
 	h.u32(crc)
@@ -130,8 +138,8 @@ func (r *roundBuilder) finish(store ident.StoreID, generation, seq uint64) []byt
 
 var zeroBlock [blockSize]byte
 
-// parseRound reads the round at the beginning of b. It says false for
-// anything that is not a whole round of this store.
+// parseRound decodes the round at the start of b. It returns false unless that is an intact round written by
+// the given store.
 func parseRound(b []byte, store ident.StoreID) (round, bool) {
 	if len(b) < blockSize || le.Uint32(b) != roundMagic {
 		return round{}, false
@@ -184,7 +192,7 @@ func (d *decoder) entry() (entry, bool) {
 	return e, body.err == nil
 }
 
-// roundRef names a round that was found whole.
+// roundRef is the location of an intact round in the journal.
 type roundRef struct {
 	file       string
 	at         int64
@@ -193,7 +201,7 @@ type roundRef struct {
 	seq        uint64
 }
 
-// journalReader reads the rounds of one journal file through a window.
+// journalReader is a buffered reader for the rounds of one journal file.
 type journalReader struct {
 	f     vfs.File
 	name  string
@@ -220,7 +228,7 @@ func openJournal(fs vfs.FS, dir, name string, store ident.StoreID) (*journalRead
 
 func (j *journalReader) close() { _ = j.f.Close() }
 
-// window gives at least n bytes at position at, or what the file has.
+// window returns at least n bytes starting at position at, or fewer if the file ends first.
 func (j *journalReader) window(at, n int64) ([]byte, error) {
 	n = min(n, j.size-at)
 	if at >= j.at && at+n <= j.at+int64(len(j.buf)) {
@@ -238,8 +246,8 @@ func (j *journalReader) window(at, n int64) ([]byte, error) {
 	return j.buf, nil
 }
 
-// round reads the round at a position, whose bytes stay valid until the next
-// call. It says false when there is no whole round.
+// round reads the round at position at, and returns false if there is no intact round there. The round's data
+// is valid until the next call.
 func (j *journalReader) round(at int64) (round, bool, error) {
 	b, err := j.window(at, blockSize)
 	if err != nil || len(b) < blockSize || le.Uint32(b) != roundMagic {
@@ -256,9 +264,9 @@ func (j *journalReader) round(at int64) (round, bool, error) {
 	return r, ok, nil
 }
 
-// scan finds every whole round with a generation of at least from, wherever it
-// lies: a bad or empty block does not end the search, since only what comes
-// after it tells damage from a torn tail. Whether a block that cannot be read does, spoiled says.
+// scan returns every intact round in the file whose generation is at least from. It continues past invalid and
+// empty blocks, because only a later round can distinguish corruption from a torn tail. Read errors are passed
+// to onReadError, which returns nil to continue the scan.
 func (j *journalReader) scan(from uint64, spoiled func(error) error) ([]roundRef, error) {
 	var refs []roundRef
 	for at := int64(0); at+blockSize <= j.size; {

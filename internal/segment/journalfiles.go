@@ -7,22 +7,21 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// journalFile is one zero-written file of the journal.
+// journalFile is one journal file. It is zero-filled when created.
 type journalFile struct {
 	name string
 	size int64
 	f    vfs.File
-	// generation of the rounds in it; 0 when it is free.
+	// generation is the generation of the rounds in the file, or 0 if the file is free.
 	generation uint64
 }
 
-// journalFiles hands out the files that the journal's rounds go to, and takes
-// them back when a checkpoint has made them unnecessary. There is one at first, of half the
-// size, and others once that is in use.
+// journalFiles is the pool of journal files. The writer takes a free file when it rotates, and a checkpoint
+// returns the files that it has made unnecessary. The pool starts with one half-size file and grows on demand.
 type journalFiles struct {
 	fs  vfs.FS
 	dir string
-	// first is the size of the first file, size that of the others.
+	// first is the size of the first file, and size is the size of later files.
 	first, size int64
 	limit       int
 
@@ -32,13 +31,13 @@ type journalFiles struct {
 	made   int
 	freed  chan struct{}
 	making bool
-	// obsolete are files from before that are not used any more.
+	// obsolete lists files from an earlier run that will not be reused.
 	obsolete []*journalFile
 }
 
-// newJournalFiles has the first file half as large as the others, so that a store that is not
-// used takes little space. A round takes at most half of a file, and by default no more than half
-// of the first.
+// newJournalFiles returns an empty pool. The first file is half the configured size so that an unused store
+// takes little space. A round uses at most half of a file, and the default RoundBytes fits in half of the
+// first.
 func newJournalFiles(fs vfs.FS, dir string, cfg *Config) *journalFiles {
 	first := max(cfg.JournalFileBytes/2/blockSize*blockSize, leastJournalFile)
 	if cfg.JournalFiles == 1 {
@@ -47,10 +46,9 @@ func newJournalFiles(fs vfs.FS, dir string, cfg *Config) *journalFiles {
 	return &journalFiles{fs: fs, dir: dir, first: first, size: cfg.JournalFileBytes, limit: cfg.JournalFiles}
 }
 
-// open takes over the files that are there, whose content is no longer needed
-// once a new manifest is written, and makes the first if there is none.
-// Files that the manifest does not list were never used, and may be less than
-// they look: they are made anew.
+// open adds the existing journal files to the pool, and creates one if none is usable. The caller must write a
+// new manifest before the files are overwritten. Files that the manifest does not list were never used and may
+// be only partly allocated, so they are marked obsolete.
 func (j *journalFiles) open(names []string, listed []manifestJournal) error {
 	j.freed = make(chan struct{}, 1)
 	for _, name := range names {
@@ -73,7 +71,7 @@ func (j *journalFiles) open(names []string, listed []manifestJournal) error {
 				jf.size = min(m.size, j.size)
 			}
 		}
-		// A smaller file is from another configuration.
+		// The file is unlisted, or too small for the current configuration.
 		if jf.size < j.first {
 			j.obsolete = append(j.obsolete, jf)
 			continue
@@ -91,7 +89,7 @@ func (j *journalFiles) open(names []string, listed []manifestJournal) error {
 	return err
 }
 
-// capacity is how many bytes the files may hold.
+// capacity returns the total size of the files in the pool.
 func (j *journalFiles) capacity() (sum int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -101,7 +99,7 @@ func (j *journalFiles) capacity() (sum int64) {
 	return sum
 }
 
-// listed are the files that are in use, for the manifest.
+// listed returns the files in the pool as manifest entries.
 func (j *journalFiles) listed() []manifestJournal {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -112,7 +110,7 @@ func (j *journalFiles) listed() []manifestJournal {
 	return files
 }
 
-// removeObsolete removes the files that no manifest names any more.
+// removeObsolete deletes the obsolete files. The current manifest must no longer list them.
 func (j *journalFiles) removeObsolete() error {
 	for _, jf := range j.obsolete {
 		_ = jf.f.Close()
@@ -128,9 +126,9 @@ const journalName = journalDir + "/%06d.journal"
 
 const zeroStep = 1 << 20
 
-// zero writes the file full of zeros, so that a round that is written later
-// changes no metadata and its sync is as cheap as can be. It syncs as it goes: the rounds of
-// the file in use wait for all that the disk has been given.
+// zero fills the file with zeros, so that writing a round later changes no file metadata and its sync is as
+// cheap as possible. It syncs every zeroStep bytes, because concurrent commit rounds have to wait for all
+// writes already issued to the disk.
 func (j *journalFiles) zero(jf *journalFile) error {
 	zeros := make([]byte, min(jf.size, 64<<10))
 	for at := int64(0); at < jf.size; at += int64(len(zeros)) {
@@ -146,8 +144,8 @@ func (j *journalFiles) zero(jf *journalFile) error {
 	return asSyncError(jf.f.Sync())
 }
 
-// makeFile adds a file, which is free once the caller releases it. One call
-// runs at a time.
+// makeFile creates a journal file and adds it to the pool. The file becomes free when the caller releases it.
+// Calls must not overlap.
 func (j *journalFiles) makeFile(size int64) (*journalFile, error) {
 	j.mu.Lock()
 	j.made++
@@ -175,15 +173,15 @@ func (j *journalFiles) makeFile(size int64) (*journalFile, error) {
 	return jf, nil
 }
 
-// releaseLater frees a file that was made once the next manifest lists it. It cannot be
-// taken back: a manifest that was written meanwhile may list it already.
+// releaseLater arranges for a new file to be freed by the next checkpoint, whose manifest will list it. The
+// file cannot simply be deleted, because a concurrently written manifest may list it already.
 func (j *journalFiles) releaseLater(jf *journalFile, last checkpointRequest) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	jf.generation = max(last.through, 1)
 }
 
-// take gives a free file, if there is one.
+// acquire assigns a free file to the given generation and returns it, or returns nil if none is free.
 func (j *journalFiles) take(generation uint64) *journalFile {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -222,8 +220,8 @@ func (j *journalFiles) releaseThrough(g uint64) {
 	}
 }
 
-// wantsSpare says whether a file should be made ahead of its use, and if so
-// claims the making of it.
+// wantsSpare reports whether a spare file should be created. If it returns true, the caller must create the
+// file and then call spareMade.
 func (j *journalFiles) wantsSpare() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -1,7 +1,7 @@
 package segment
 
-// CreateLacking is Create for a copy of a segment whose last records nobody has any more: so many, which
-// count as lost when it is sealed. That is durable when the store is closed.
+// CreateWithLost is like Create, for restoring a segment whose last records are unrecoverable. Once the segment
+// is sealed, it reports that many records as lost. The count becomes durable when the store is closed.
 func (s *Store) CreateLacking(m Meta, lost uint64) (*Segment, error) {
 	s.mu.Lock()
 	instance := s.nextInstance

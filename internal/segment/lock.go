@@ -9,9 +9,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// lockDir keeps the data directory dir for one store, and makes it if it is not there.
-// Two things are locked: the directory itself, which is the same one under each of its
-// names, and the file LOCK, which is all that the first brokers knew of.
+// lockDir locks the data directory for exclusive use by one store, creating it if necessary. It locks both the
+// directory itself, which works under any path that leads to it, and the LOCK file, which is the only lock that
+// early versions check.
 func lockDir(fsys *system, dir string) (io.Closer, error) {
 	err := MakeDir(fsys, dir, privateDir)
 	var d vfs.File
@@ -32,11 +32,11 @@ func lockDir(fsys *system, dir string) (io.Closer, error) {
 	return lock, nil
 }
 
-// privateDir is the mode of a data directory: it has what others entrust to the broker.
+// privateDir is the mode of a new data directory. It is owner-only because it holds user data.
 const privateDir = 0o700
 
-// refused says why the directory dir cannot be had: with the code that users know of the
-// cause, or else with the given one.
+// lockError wraps a failure to open or lock dir. It uses the status code that openError derives from the cause,
+// and falls back to the given code.
 func refused(err error, code status.Code, format, dir string) error {
 	if known := openError(dir, err); status.CodeOf(known) != status.Internal {
 		return known
@@ -44,14 +44,15 @@ func refused(err error, code status.Code, format, dir string) error {
 	return status.New(code, format+": %w", dir, err)
 }
 
-// holdDir locks an open directory and the file at path, or closes the directory.
+// lockDirAndFile locks the open directory d and the file at path. It takes ownership of d and closes it on
+// failure.
 func holdDir(fsys vfs.FS, d vfs.File, path string) (io.Closer, error) {
-	if d.Fd() == vfs.InvalidFd { // in memory, where it has one name
+	if d.Fd() == vfs.InvalidFd { // in-memory file system: the file lock is enough
 		_ = d.Close()
 		return fsys.Lock(path)
 	}
-	// The directory comes first: a second store of this process must not get as far as
-	// to open the file, since to close that again may end the lock of the first.
+	// Lock the directory first. A second store in this process must fail before it opens the LOCK file, because
+	// closing that file could release the first store's lock.
 	if err := lockFd(d.Fd()); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
@@ -62,8 +63,8 @@ func holdDir(fsys vfs.FS, d vfs.File, path string) (io.Closer, error) {
 	return closers{file, &held{d}}, nil
 }
 
-// held is a locked directory. Its lock is taken back rather than left to the last
-// descriptor: a process that is being started has all of them for a moment.
+// lockedDir is a locked directory. Close unlocks it explicitly instead of relying on the last descriptor being
+// closed, because a forked child briefly holds copies of all descriptors.
 type held struct{ f vfs.File }
 
 func (h *held) Close() error {
@@ -71,7 +72,7 @@ func (h *held) Close() error {
 	return h.f.Close()
 }
 
-// closers are closed in their order.
+// closers is a list of io.Closers that are closed in order.
 type closers []io.Closer
 
 func (cs closers) Close() error {

@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Windows lets nobody else open the file LOCK while it is open, under whatever name.
+// lockFd does nothing here. Windows prevents any other open of the LOCK file, under any path, while it is open.
 
 func lockFd(uintptr) error { return nil }
 

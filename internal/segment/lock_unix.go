@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockFd locks what a descriptor has open, for that descriptor alone: whoever opens it
-// again is refused, in this process too. Where a file system knows no such locks of
-// directories, the file LOCK has to do.
+// lockFd takes an exclusive flock on fd. The lock belongs to the descriptor, so it also excludes other opens in
+// this process. If the file system cannot lock directories, lockFd returns nil and only the LOCK file protects
+// the store.
 func lockFd(fd uintptr) error {
 	for {
 		switch err := unix.Flock(int(fd), unix.LOCK_EX|unix.LOCK_NB); {
@@ -29,10 +29,9 @@ func lockFd(fd uintptr) error {
 
 func unlockFd(fd uintptr) { _ = unix.Flock(int(fd), unix.LOCK_UN) }
 
-// holdFile locks the file LOCK against brokers that know nothing but that. Their kind of
-// lock belongs to the process, which loses it with any descriptor of the file that it
-// closes. Linux has another kind, which keeps them out as well and belongs to the
-// descriptor.
+// acquireFileLock locks the LOCK file, to exclude older brokers that check nothing else. They use POSIX record
+// locks, which belong to the process and are lost when it closes any descriptor of the file. On Linux it uses
+// an open file description lock instead, which conflicts with POSIX locks but belongs to the descriptor.
 func holdFile(fsys vfs.FS, path string) (io.Closer, error) {
 	if runtime.GOOS != "linux" {
 		return fsys.Lock(path)
@@ -42,7 +41,7 @@ func holdFile(fsys vfs.FS, path string) (io.Closer, error) {
 		return nil, err
 	}
 	err = setLock(f.Fd(), ofdSetLock, unix.F_WRLCK)
-	if errors.Is(err, unix.EINVAL) { // an old kernel
+	if errors.Is(err, unix.EINVAL) { // the kernel has no OFD locks
 		err = setLock(f.Fd(), unix.F_SETLK, unix.F_WRLCK)
 	}
 	if err != nil {
@@ -51,7 +50,7 @@ func holdFile(fsys vfs.FS, path string) (io.Closer, error) {
 	return &heldFile{f}, nil
 }
 
-// ofdSetLock is F_OFD_SETLK of Linux.
+// ofdSetLock is Linux's F_OFD_SETLK.
 const ofdSetLock = 37
 
 func setLock(fd uintptr, command int, kind int16) error {

@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The names within a data directory.
+// File and directory names within a data directory.
 const (
 	lockFile     = "LOCK"
 	storeFile    = "STORE"
@@ -30,10 +30,9 @@ const (
 	manifestVersion = 1
 )
 
-// writeFile writes a small file so that after a crash either the old or the
-// new content is there.
+// writeFile atomically replaces a small file. After a crash the file has either its old or its new content.
 func writeFile(fs vfs.FS, dir, name string, b []byte) error {
-	d, err := fs.OpenDir(dir) // before anything has changed: later there may be no descriptor for it
+	d, err := fs.OpenDir(dir) // open it first: descriptors may run out after the rename
 	if err != nil {
 		return fmt.Errorf("create %s: %w", name, err)
 	}
@@ -54,8 +53,7 @@ func writeFile(fs vfs.FS, dir, name string, b []byte) error {
 		err = fs.Rename(tmp, fs.PathJoin(dir, name))
 	}
 	if err == nil {
-		// From here on either content may be the one that is found, whatever
-		// kept the directory from being synced.
+		// After the rename a crash may leave either version, so any failure here counts as a sync error.
 		err = asSyncError(d.Sync())
 	}
 	if err != nil {
@@ -76,7 +74,7 @@ func syncDir(fs vfs.FS, dir string) error {
 	return err
 }
 
-// syncError marks the failure of a sync, after which the store stops.
+// syncError wraps the error of a failed sync, which stops the store.
 type syncError struct{ err error }
 
 func (e *syncError) Error() string { return "sync: " + e.err.Error() }
@@ -133,8 +131,8 @@ func encodeStoreID(id ident.StoreID) []byte {
 	return e.b
 }
 
-// checkVersion refuses a file of another kind as damage, and one of a newer
-// version by name.
+// checkVersion validates a file's magic number and version. It returns data_newer for an intact file of a newer
+// version, and data_corrupt for any other mismatch.
 func checkVersion(name string, b []byte, magic, version uint32) error {
 	if len(b) < 8 || le.Uint32(b) != magic {
 		return corrupt(name, 0, "it does not begin as such a file does")
@@ -148,11 +146,11 @@ func checkVersion(name string, b []byte, magic, version uint32) error {
 	return nil
 }
 
-// manifest is a checkpoint of which segments there are. The journal's rounds
-// from its generation and sequence number on go on from it.
+// manifest lists the store's segments and journal files as of a checkpoint. Recovery replays the journal on top
+// of it.
 type manifest struct {
-	// generation is the lowest that replay accepts, seq the number of the
-	// first round that it needs.
+	// generation is the lowest journal generation to replay, and seq is the sequence number of the first round
+	// to replay.
 	generation   uint64
 	seq          uint64
 	nextInstance uint64
@@ -160,7 +158,7 @@ type manifest struct {
 	segments     []manifestSegment
 }
 
-// manifestJournal is a file of the journal. It may be larger.
+// manifestJournal is the name and minimum size of a journal file.
 type manifestJournal struct {
 	name string
 	size int64

@@ -15,10 +15,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// What a doctor can put right without losing a record. It writes through the recoverer, so that
-// without a repair it sees what one would come to, and changes nothing.
+// This file contains the repairs that lose no records. Segment files are written through the recoverer, so a
+// dry run sees the result of a repair without changing the disk.
 
-// mendFile changes a flipped bit of a small file back. It says whether there was one.
+// repairFile corrects a single flipped bit in a small checksummed file, and reports whether it found one.
 func (d *doctor) mendFile(name string) (bool, error) {
 	b, err := readFile(d.s.fs, d.s.dir, name)
 	if _, whole := unseal(b); err != nil || len(b) < 4 || whole {
@@ -26,7 +26,7 @@ func (d *doctor) mendFile(name string) (bool, error) {
 	}
 	body, sum := b[:len(b)-4], b[len(b)-4:]
 	differs := crc32.Checksum(body, castagnoli) ^ le.Uint32(sum)
-	at, ok := len(body), bits.OnesCount32(differs) == 1 // in the checksum itself
+	at, ok := len(body), bits.OnesCount32(differs) == 1 // the flipped bit is in the checksum
 	if ok {
 		le.PutUint32(sum, le.Uint32(sum)^differs)
 	} else if at, ok = batch.FlipBack(body, differs); !ok {
@@ -39,13 +39,13 @@ func (d *doctor) mendFile(name string) (bool, error) {
 	return true, writeFile(d.s.fs, d.s.dir, name, b)
 }
 
-// mendRounds changes flipped bits of the journal back, where rounds are missing. It says how many holes
-// that fills.
+// repairRounds corrects single flipped bits in the rounds at the journal's holes, and returns the number of
+// holes fixed.
 func (d *doctor) mendRounds() (filled int, err error) {
 	for _, hole := range d.r.holes {
 		f, err := d.s.fs.OpenReadWrite(d.s.path(hole.File), vfs.WriteCategoryUnspecified)
 		if err != nil {
-			continue // it is missing
+			continue // cannot be opened for writing; the hole stays
 		}
 		err = func() error {
 			defer f.Close()
@@ -75,14 +75,14 @@ func (d *doctor) mendRounds() (filled int, err error) {
 	return filled, nil
 }
 
-// mendRound changes the bit of a round back that was flipped, and gives its byte and the size of the
-// round, which is 0 if that is not what is wrong.
+// repairRound corrects a single flipped bit in the round at the start of b. It returns the position of the
+// corrected byte and the size of the round, or size 0 if one bit flip does not explain the corruption.
 func mendRound(b []byte, store ident.StoreID) (at int, size int64) {
 	whole := func() int64 {
 		r, _ := parseRound(b, store)
 		return r.size
 	}
-	for bit := range 8 * min(len(b), roundHeader) { // its length is there, without which there is no checksum
+	for bit := range 8 * min(len(b), roundHeader) { // try each header bit: the checksum depends on the length field
 		b[bit/8] ^= 1 << (bit % 8)
 		if int64(le.Uint32(b[8:])) < int64(len(b)) && whole() > 0 {
 			return bit / 8, whole()
@@ -101,15 +101,15 @@ func mendRound(b []byte, store ident.StoreID) (at int, size int64) {
 	return at + roundHeader, whole()
 }
 
-// mendHeader writes a segment's header again if it is not the one it was made with: the manifest and
-// the journal have all that stands in it.
+// repairHeader rewrites a segment's header if it is corrupt. The manifest and the journal contain all of its
+// fields.
 func (d *doctor) mendHeader(g *recovering) error {
 	if g.fresh || g.tip.length == headerSize && !g.sealed {
 		return nil
 	}
 	got, err := d.read(g, 0, headerSize)
 	want := encodeHeader(d.s.id, g.instance, &g.meta)
-	if string(got) == string(want) || err != nil { // it cannot be written either where it cannot be read
+	if string(got) == string(want) || err != nil { // an unreadable block cannot be rewritten either
 		return nil //nolint:nilerr // verify says so, and what is wrong with a file that is missing
 	}
 	if err := checkVersion(g.path, got, headerMagic, fileVersion); status.CodeOf(err) == status.DataNewer {
@@ -119,8 +119,8 @@ func (d *doctor) mendHeader(g *recovering) error {
 	return d.r.write(g, want, 0)
 }
 
-// read reads a piece of a segment, with the journal's data laid over the file's. The file is closed
-// then, since a write may have to replace it, and some systems replace none that is open.
+// read reads n bytes of a segment with the replayed journal data applied. It does not keep the file open,
+// because a later write may replace it and some systems cannot replace an open file.
 func (d *doctor) read(g *recovering, at, n int64) ([]byte, error) {
 	f, err := d.s.fs.Open(d.s.path(g.path))
 	if err != nil {
@@ -130,11 +130,11 @@ func (d *doctor) read(g *recovering, at, n int64) ([]byte, error) {
 	return g.overlay(pieces(f))(at, n)
 }
 
-// mendFooter reports that the footer of a segment cannot be written because the disk cannot read its
-// block. The journal has the seal, and a repair writes the footer into a new file.
+// repairFooter adds a finding if the footer of a segment sealed in the journal lies in an unreadable block and
+// so cannot be written. No data is lost: the repair writes the footer to a new file.
 func (d *doctor) mendFooter(g *recovering) error {
 	if !g.sealed || !g.touched {
-		return nil // verify compares it
+		return nil // verify checks this footer
 	}
 	f, err := d.s.fs.Open(d.s.path(g.path))
 	if err != nil {
@@ -154,8 +154,8 @@ func (d *doctor) mendFooter(g *recovering) error {
 	return nil
 }
 
-// mendBatch changes a flipped bit back, if that is what is wrong with the batch behind good. It says
-// false if it is not.
+// repairBatch corrects a single flipped bit in the batch that follows good. It returns false if one bit flip
+// does not explain the corruption.
 func (d *doctor) mendBatch(g *recovering, good tip, damage error) (bool, error) {
 	var c *CorruptError
 	if !errors.As(damage, &c) {
@@ -174,7 +174,7 @@ func (d *doctor) mendBatch(g *recovering, good tip, damage error) (bool, error) 
 	return true, d.r.write(g, b[:h.Size], good.length)
 }
 
-// mended reports a damage that costs nothing.
+// reportLossless adds a finding for damage that can be repaired without losing data.
 func (d *doctor) mended(file string, at int64, what, how string) {
 	f := Finding{File: file, Offset: at, What: what, Damage: true, Repaired: d.repair, Remedy: how + ", and nothing is lost"}
 	if !d.repair {
@@ -183,9 +183,9 @@ func (d *doctor) mended(file string, at int64, what, how string) {
 	d.report.Findings = append(d.report.Findings, f)
 }
 
-// adopt takes in the segments of which no entry is left, when a part of the journal is lost that may
-// have had it: the header of a file says what it is. One that was deleted is deleted again, by whoever
-// knows that it was.
+// adoptOrphans rebuilds unknown segments from their file headers if the journal has a hole, because their
+// create entries may have been in the missing rounds. This can resurrect a deleted segment, which the layer
+// that knows of the deletion deletes again.
 func (d *doctor) adopt() {
 	if len(d.r.holes) == 0 {
 		return
@@ -214,7 +214,8 @@ func (d *doctor) adopt() {
 	}
 }
 
-// headerOf reads what the header of a segment file says.
+// readHeader decodes the header of a segment file. It returns false unless the header is intact and belongs to
+// this store.
 func (d *doctor) headerOf(path string) (m manifestSegment, ok bool) {
 	f, err := d.s.fs.Open(d.s.path(path))
 	if err != nil {
@@ -236,8 +237,8 @@ func (d *doctor) headerOf(path string) (m manifestSegment, ok bool) {
 	return m, store == d.s.id && in.err == nil
 }
 
-// beyondRepair says of which segments a repair may not cut the end off: whoever reads the store would
-// take it for one that never had what is missing.
+// beyondRepair returns advice for the operator if g must not be truncated, and "" otherwise. Truncating a
+// critical segment would make the store look as if it had never held the missing catalog entries.
 func beyondRepair(g *recovering) string {
 	if !g.meta.Critical {
 		return ""

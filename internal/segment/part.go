@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// part is what a round does to one segment.
+// part is the work of one commit round on one segment.
 type part struct {
 	seg    *Segment
 	ops    []*op
@@ -18,13 +18,13 @@ type part struct {
 	seal   bool
 	direct bool
 	weak   bool
-	// held: the segment's file is kept open to be synced by the round.
+	// held is set if the segment's file is pinned open for the round to sync.
 	held bool
 	err  error
 }
 
-// refusal says why the writer must not do o any more: the segment was cut
-// under it by a full disk, or deleted.
+// checkOp returns an error if the queued op o can no longer run, because the segment has been deleted or
+// sealed, or because an earlier append was rejected.
 func (g *Segment) refusal(o *op) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -52,16 +52,16 @@ func (w *writer) newPart(g *Segment) *part {
 	return p
 }
 
-// writePart writes a segment's part of the round to its file through the page
-// cache, and its entries into the journal round unless the part goes the
-// direct way. ENOSPC refuses the part and cuts what was written of it.
+// writePart writes a part to its segment file without syncing it. Unless the part is direct or has weak
+// durability, it also copies the batches into the journal round. If space, descriptors or memory run out, it
+// rejects the part and erases any partial write. A returned error is fatal to the store.
 func (w *writer) writePart(p *part) error {
 	g := p.seg
 	if p.bytes > 0 && !g.meta.Critical && w.s.space.low() {
 		return w.refuse(p, errNoSpace, nil)
 	}
-	// A seal answers for all that was written, and of a weak segment the page cache
-	// alone may have that.
+	// A seal asserts that the whole segment is durable. A weak-durability segment may have data only in the
+	// page cache, so sealing it requires a direct sync.
 	p.direct = p.weak && p.seal || !p.weak && w.goesDirect(p)
 	f, err := w.file(g)
 	if isNoSpace(err) && g.meta.Critical && w.borrow() {
@@ -105,8 +105,8 @@ func (w *writer) writePart(p *part) error {
 	return nil
 }
 
-// file opens the file of g to be written; put gives it back. If no more may be open, some
-// that nobody uses are synced, so that they can be closed.
+// file opens the file of g for writing; the caller must release it with handleCache.put. If too many files are
+// open, it first syncs some idle ones so that they can be closed.
 func (w *writer) file(g *Segment) (vfs.File, error) {
 	h := w.s.handles
 	f, err := h.getWithin(g, h.most)
@@ -119,19 +119,19 @@ func (w *writer) file(g *Segment) (vfs.File, error) {
 	return f, err
 }
 
-// markDirty says that the segment file has bytes which it does not hold
-// durably since the given journal generation.
+// markDirty records that the segment file has unsynced data from the given journal generation. An earlier dirty
+// generation is kept.
 func (g *Segment) markDirty(generation uint64) { g.dirtyFrom.CompareAndSwap(0, generation) }
 
-// goesDirect chooses the cheaper of the two ways to make a part durable.
+// useDirectSync reports whether p should be made durable by syncing its segment file instead of through the
+// journal. That is cheaper for a large part, and it keeps the round within half a journal file.
 func (w *writer) goesDirect(p *part) bool {
 	return p.bytes >= w.s.cfg.DirectBytes || int64(p.bytes) > w.cur.size/4 ||
 		w.round.size()+int64(p.bytes)+2*blockSize > w.cur.size/2
 }
 
-// writeBatches writes the part's batches behind the segment's written tip, and
-// the footer of a seal behind them: what is small gathered into one write, large
-// batches as they are.
+// writeBatches appends the part's batches to the segment file, followed by the footer if the part seals the
+// segment. Small batches are coalesced into one write, and large ones are written without copying.
 func (w *writer) writeBatches(f writerAt, p *part) error {
 	const large = 128 << 10
 	w.scratch = w.scratch[:0]
@@ -181,7 +181,7 @@ type writerAt interface {
 
 func (w *writer) journalBatches(p *part) {
 	if p.bytes == 0 {
-		return // a seal alone
+		return // a seal without appends
 	}
 	w.round.data(p.seg.instance, p.start.length, p.bytes)
 	for _, o := range p.ops {
@@ -191,9 +191,8 @@ func (w *writer) journalBatches(p *part) {
 	}
 }
 
-// refuse answers a part for which there is no space, no file or no memory. What was written
-// of it, to the file wrote if that is not nil, is overwritten with zeros, durably, before the
-// answer: a refused batch must never appear.
+// rejectPart fails all ops of a part for lack of space, descriptors or memory. If wrote is not nil, the partial
+// write to that file is first zeroed and synced, because a rejected batch must never appear after a crash.
 func (w *writer) refuse(p *part, cause error, wrote vfs.File) error {
 	g := p.seg
 	if wrote != nil {
@@ -201,7 +200,7 @@ func (w *writer) refuse(p *part, cause error, wrote vfs.File) error {
 			return fmt.Errorf("cut segment %v after a write that was refused: %w", g.meta.ID, err)
 		}
 	}
-	if isNoSpace(cause) { // otherwise nobody would look again while appends are tried
+	if isNoSpace(cause) { // only for ENOSPC: otherwise repeated rejections would keep postponing the next space check
 		w.s.space.exhausted()
 	}
 	p.err = g.turnedAway("append to", cause)
@@ -222,9 +221,9 @@ func (w *writer) refuse(p *part, cause error, wrote vfs.File) error {
 	return nil
 }
 
-// refuseAll answers what a starved journal cannot take with disk_full:
-// everything but deletions and the log of the commands that ask for them, and
-// of those what does not fit into the rest of the file in use.
+// rejectForFullJournal fails the round's ops when the journal is full and no checkpoint can free it. Only
+// deletions and writes to critical segments, which log the commands that request deletions, still go ahead, and
+// only while they fit in the current journal file.
 func (w *writer) refuseAll(starved error) {
 	room := w.cur.size - w.pos - 2*blockSize
 	fits := func(bytes int) bool {
@@ -253,15 +252,15 @@ func (w *writer) refuseAll(starved error) {
 			need += p.bytes
 		}
 		if !p.seg.meta.Critical || !fits(need) {
-			_ = w.refuse(p, starved, nil) // nothing is written yet, so nothing fails
+			_ = w.refuse(p, starved, nil) // cannot fail: nothing has been written
 		}
 	}
 }
 
 var errStarved = errors.New("the journal is full, and no checkpoint can free it")
 
-// wipe overwrites the bytes of g's file f from at on with zeros, up to end or
-// the file's size, and syncs them.
+// wipe zeroes the bytes of g's file f from at to end, or to the end of the file if that comes first, and syncs
+// the file.
 func (w *writer) wipe(g *Segment, f vfs.File, at, end int64) error {
 	err := w.insist(func() error {
 		_, err := zeroFrom(f, g.path, at, end)

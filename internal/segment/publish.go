@@ -1,7 +1,7 @@
 package segment
 
-// publish makes the part's batches readable. A checkpoint that ran since they
-// were written did not know of them, so the mark is set again.
+// publish makes the part's batches visible to readers. Unless the part was synced directly, it marks the file
+// dirty again, because a checkpoint that ran since the write cleared the flag without covering these batches.
 func (g *Segment) publish(p *part, generation uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -25,7 +25,7 @@ func (g *Segment) publish(p *part, generation uint64) {
 	}
 }
 
-// applyCut sets the tips of a segment whose tail was cut.
+// applyTruncate resets the in-memory state of a segment that has been truncated to t.
 func (g *Segment) applyCut(t tip) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -41,14 +41,14 @@ func (g *Segment) applyCut(t tip) {
 	g.ends = nil
 }
 
-// uncut lets appends in again after a cut that was refused.
+// cancelTruncate allows appends again after a truncation was rejected.
 func (g *Segment) uncut() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.cutting = false
 }
 
-// undelete takes back a deletion that was refused.
+// cancelDelete restores the segment's state after a deletion was rejected.
 func (g *Segment) undelete() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -19,37 +19,40 @@ const (
 	opDelete
 )
 
-// structural says whether an op is an entry of its own in the journal, whatever it holds.
+// structural reports whether the op creates, seals, truncates or deletes a segment. Each such op needs its own
+// journal entry.
 func (k opKind) structural() bool { return k > opConfirm }
 
-// op is one piece of work for the writer.
+// op is an operation queued for the writer.
 type op struct {
 	kind  opKind
 	seg   *Segment
 	term  uint64
 	batch []byte
-	tip   tip // append: the segment's tip behind the batch
+	tip   tip // append: the segment's tip after the batch
 	cut   ident.Offset
 	done  func(error)
 	at    time.Time
 	err   error
 }
 
-// queue holds what waits for the next round.
+// queue holds the ops that are waiting for the next commit round.
 type queue struct {
 	mu     sync.Mutex
 	ops    []op
 	bytes  int64
 	limit  int64
 	closed error
-	// leaders are about to run a round, or to wake the writer.
+	// leaders is the number of Store.Lead calls that are submitting ops. Each will run a round or wake the
+	// writer, so submit does not need to.
 	leaders int
 	wake    chan struct{}
 }
 
-// Room says whether the queue has room for an append of so many bytes, or why not. The
-// queue itself takes what it is handed: an append may be on the disks of other stores
-// by then, and cannot be turned away.
+// CheckQueueSpace returns an overloaded error if appending the given number of bytes would exceed
+// Config.QueueBytes, or the store's error if it is closed or has failed. Callers must check before they
+// replicate a batch. Append itself does not enforce the limit, because by then other replicas may have the
+// batch and it can no longer be rejected.
 func (s *Store) Room(bytes int) error {
 	q := &s.queue
 	q.mu.Lock()
@@ -64,7 +67,7 @@ func (s *Store) Room(bytes int) error {
 	return nil
 }
 
-// submit hands an op to the writer. It never blocks.
+// submit queues an op for the writer. It never blocks.
 func (s *Store) submit(o op) error {
 	q := &s.queue
 	q.mu.Lock()
@@ -73,7 +76,7 @@ func (s *Store) submit(o op) error {
 		return q.closed
 	}
 	if n := len(q.ops); n > 0 && q.leaders > 0 {
-		o.at = q.ops[n-1].at // they are handed in together
+		o.at = q.ops[n-1].at // submitted together: save a clock read
 	} else {
 		o.at = time.Now()
 	}
@@ -93,18 +96,20 @@ func (q *queue) signal() {
 	}
 }
 
-// led says that somebody is handing in a round, and will run it or wake the writer.
+// hasLeader reports whether a Store.Lead call is submitting ops. That call will run the round or wake the
+// writer.
 func (q *queue) led() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.leaders > 0
 }
 
-// Lead calls f, which hands in what the caller will wait for anyway, and has the
-// caller run the commit round for it. That saves the way to the writer's goroutine and
-// back, which takes longer than many a disk. If a round is running, the next one is
-// for the writer, and Lead returns at once. Else it returns when the round is answered:
-// a disk that hangs holds the caller.
+// Lead calls f, which submits appends that the caller is going to wait for, and then commits them inline on the
+// calling goroutine. This avoids the handoff to the writer goroutine and back, which can take longer than a
+// sync on a fast disk.
+//
+// If another round is in progress, Lead leaves the appends to the writer goroutine and returns immediately.
+// Otherwise it returns after the round's callbacks have run, so a hung disk blocks the caller.
 func (s *Store) Lead(f func()) {
 	q, w := &s.queue, s.writer
 	q.mu.Lock()
@@ -127,7 +132,7 @@ func (s *Store) Lead(f func()) {
 	}
 }
 
-// do submits through f and waits for the outcome.
+// submitAndWait calls f, which submits an op with the given callback, and waits for the op's result.
 func (s *Store) do(f func(done func(error)) error) error {
 	ch := make(chan error, 1)
 	if err := f(func(err error) { ch <- err }); err != nil {
@@ -136,8 +141,8 @@ func (s *Store) do(f func(done func(error)) error) error {
 	return <-ch
 }
 
-// take moves up to limit bytes of waiting ops to into, and up to so many that are structural. At
-// least one op is taken if any waits.
+// dequeue appends queued ops to into, up to limit bytes of batches and the given number of structural ops. It
+// takes at least one op if the queue is not empty.
 func (q *queue) take(into []op, limit, structural int) []op {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -148,7 +153,7 @@ func (q *queue) take(into []op, limit, structural int) []op {
 			structural--
 		}
 		n++
-		// A cut has a round of its own: what is before it must be readable.
+		// A truncation runs in its own round, because it needs the earlier appends to be readable.
 		if q.ops[n-1].kind == opCut || n < len(q.ops) && q.ops[n].kind == opCut {
 			break
 		}
@@ -161,7 +166,7 @@ func (q *queue) take(into []op, limit, structural int) []op {
 	return into
 }
 
-// close refuses what comes later with err and gives what still waits.
+// close makes later submissions fail with err and returns the ops that are still queued.
 func (q *queue) close(err error) []op {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -13,22 +13,21 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// ErrOutOfRange refuses a read of an offset that the segment does not have.
+// ErrOutOfRange is returned for an offset that is not in the segment.
 var ErrOutOfRange = errors.New("offset outside the segment")
 
 // Limit bounds a read.
 type Limit struct {
-	// Bytes are those of the batches; Records are counted from the offset on
-	// that is asked for. The batch that reaches Records is the last one, and
-	// none but the first may go over Bytes.
+	// Bytes limits the total size of the batches; only the first batch may exceed it. Records limits the number
+	// of records, counted from the requested offset; the batch that reaches it is the last one returned.
 	Bytes, Records int
 }
 
-// Read gives whole durable batches, the first of which holds the offset from;
-// at least one, then as many as the limit admits. At the durable end it gives
-// none. Batches that are not in memory are read from the file and verified:
-// damage is an error that names file and byte, once what is good before it was
-// given.
+// Read returns complete durable batches, starting with the one that contains offset from. It returns at least
+// one batch and then as many as limit allows, or none if from is the durable end.
+//
+// Batches that are not in the tail cache are read from the file and verified. Read stops before a corrupt
+// batch. If that is the first batch, it returns a [CorruptError] with the file and position.
 func (g *Segment) Read(from ident.Offset, limit Limit) (Batches, error) {
 	g.mu.Lock()
 	durable, deleted := g.durable, g.deleted
@@ -62,11 +61,11 @@ func (g *Segment) Read(from ident.Offset, limit Limit) (Batches, error) {
 			return Batches{}, err
 		}
 	}
-	return c.out, nil // damage behind it is met by whoever reads on
+	return c.out, nil // the next read reports any corruption that follows
 }
 
-// Scan goes over the durable batches that hold the offsets from one up to another,
-// read as Read does. A batch is valid until the next one; an error ends the walk.
+// Scan iterates over the durable batches that contain the offsets [from, to), reading them as Read does. Each
+// batch is valid only until the next iteration. An error ends the iteration.
 func (g *Segment) Scan(from, to ident.Offset) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for from < to {
@@ -88,11 +87,10 @@ func (g *Segment) Scan(from, to ident.Offset) iter.Seq2[[]byte, error] {
 	}
 }
 
-// scanBytes is how much of a segment is in memory while it is scanned.
+// scanBytes is the amount of data that Scan reads at a time.
 const scanBytes = 4 << 20
 
-// positionBefore gives the position of a batch at or before the one that
-// holds the offset.
+// positionBefore returns the file position of a batch at or before the one that contains offset from.
 func (g *Segment) positionBefore(f vfs.File, from ident.Offset) (int64, error) {
 	g.mu.Lock()
 	pos, ok := g.ends.find(from)
@@ -110,7 +108,7 @@ func (g *Segment) positionBefore(f vfs.File, from ident.Offset) (int64, error) {
 	return find(entries, g.meta.startEntry(), func(e indexEntry) bool { return e.offset <= from }).pos, nil
 }
 
-// collector picks the batches of a read.
+// collector accumulates the batches for one read from a segment file.
 type collector struct {
 	g     *Segment
 	f     vfs.File
@@ -125,8 +123,8 @@ type collector struct {
 	header [batch.HeaderSize]byte
 }
 
-// collect reads from a batch at pos on, skips to the one that holds from, and
-// picks verified batches until the limit.
+// collect reads batches from file position pos, skips those before c.from, and verifies and collects the rest
+// until it reaches the limit or end.
 func (c *collector) collect(pos, end int64) error {
 	for pos < end && !c.full {
 		n, err := c.chunkSize(pos, end)
@@ -157,8 +155,8 @@ func (c *collector) collect(pos, end int64) error {
 	return nil
 }
 
-// chunkSize says how much is read at once at pos: a large batch alone, or as
-// many small ones as fit.
+// chunkSize returns the number of bytes to read at pos: enough for one large batch, or a minimum-size chunk of
+// small ones.
 func (c *collector) chunkSize(pos, end int64) (int, error) {
 	const least = 1 << minChunkBits
 	if err := readInto(c.header[:], c.f, c.g.path, pos); err != nil {
@@ -174,8 +172,8 @@ func (c *collector) chunkSize(pos, end int64) (int, error) {
 	return int(min(max(int64(h.Size), least), end-pos)), nil
 }
 
-// take goes over the whole batches in buf, which is at pos of the file,
-// verifies those that it picks, and says how much of buf it is done with.
+// consume processes the complete batches in buf, which was read at file position pos, and collects those that
+// the read needs. It returns the number of bytes consumed.
 func (c *collector) take(buf []byte, pos int64) (int, error) {
 	used := 0
 	for len(buf)-used >= batch.HeaderSize && !c.full {
@@ -244,8 +242,8 @@ func headerAt(f vfs.File, pos int64) (batch.Header, error) {
 	return batch.ParseHeader(b[:])
 }
 
-// walk calls fn for each batch header from pos to end until fn says false. It
-// reads no payload that is larger than its window.
+// walk calls fn for each batch header between file positions pos and end, until fn returns false. It reads in
+// fixed-size windows and skips over larger payloads.
 func (g *Segment) walk(f vfs.File, pos, end int64, fn func(h *batch.Header, pos int64) bool) error {
 	const window = 256 << 10
 	var buf []byte
@@ -274,8 +272,8 @@ func (g *Segment) walk(f vfs.File, pos, end int64, fn func(h *batch.Header, pos 
 	return nil
 }
 
-// recentEnds remembers where the last reads ended, so that a reader that goes
-// on needs no index.
+// recentEnds caches the file positions at which recent reads ended, so that sequential readers do not need the
+// index.
 type recentEnds struct {
 	at   [16]indexEntry
 	next int
@@ -306,8 +304,7 @@ func (g *Segment) noteEnd(next ident.Offset, pos int64) {
 	g.ends.next++
 }
 
-// SeekTime gives the offset of the first record that was appended at or after
-// t; the durable end if there is none.
+// SeekTime returns the offset of the first record appended at or after t, or the durable end if there is none.
 func (g *Segment) SeekTime(t ident.Timestamp) (ident.Offset, error) {
 	info := g.Info()
 	if info.Tail.Base == g.meta.Base || t > info.Tail.LastTime {
@@ -324,8 +321,7 @@ func (g *Segment) SeekTime(t ident.Timestamp) (ident.Offset, error) {
 	return found, err
 }
 
-// UserBefore counts the user records of the range before an offset of the
-// segment.
+// UserBefore returns the number of user records in the range before offset o of this segment.
 func (g *Segment) UserBefore(o ident.Offset) (uint64, error) {
 	info := g.Info()
 	if o >= info.Tail.Base {
@@ -345,8 +341,8 @@ func (g *Segment) UserBefore(o ident.Offset) (uint64, error) {
 	return users, err
 }
 
-// from walks the durable headers from the last index entry that before says
-// true of.
+// walkFromIndex calls fn for each durable batch header, starting at the last index entry for which before is
+// true, until fn returns false.
 func (g *Segment) from(before func(indexEntry) bool, fn func(h *batch.Header) bool) error {
 	f, err := g.store.handles.get(g)
 	if err != nil {
@@ -364,8 +360,8 @@ func (g *Segment) from(before func(indexEntry) bool, fn func(h *batch.Header) bo
 	return g.walk(f, e.pos, end, func(h *batch.Header, _ int64) bool { return fn(h) })
 }
 
-// tipAt gives the tip of the segment at the beginning of a batch, or at its
-// durable end.
+// tipAt returns the tip that the segment had when it ended at offset o. It returns ErrOutOfRange unless o is
+// the start of a batch or the durable end.
 func (g *Segment) tipAt(o ident.Offset) (tip, error) {
 	g.mu.Lock()
 	durable := g.durable

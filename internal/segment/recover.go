@@ -13,69 +13,83 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Recovery says what Open found and did.
+// Recovery summarizes the crash recovery that Open performed.
 type Recovery struct {
-	// Segments counts the segments, Rounds the journal rounds that were
-	// replayed.
+	// Segments is the number of segments, and Rounds is the number of journal rounds replayed.
 	Segments int
 	Rounds   int
-	// Replayed counts the bytes written again from the journal, Kept those
-	// that stood in segment files above their marks and were made durable.
+	// Replayed is the number of bytes rewritten from the journal. Kept is the number of bytes of valid batches
+	// that were found after the segments' known durable ends and made durable.
 	Replayed int64
 	Kept     int64
-	// Torn counts the bytes above the durable mark that were no whole batch
-	// and were dropped: what a crash tore. Damage to the last round before a
-	// crash looks the same, and is counted here too.
+	// Torn is the number of bytes after the segments' durable ends that were discarded because they did not
+	// form complete batches. These are normally writes torn by a crash, but corruption of the last round before
+	// a crash looks the same and is counted too.
 	Torn int64
 	Took time.Duration
 }
 
-// recoverer replays the journal onto the manifest's segments.
+// recoverer rebuilds the store's state from the manifest and the journal. Recovery runs on every Open, in four
+// steps:
+//
+//  1. load reads the manifest and collects the intact rounds written since its checkpoint. A gap in
+//     their sequence numbers is corruption, because a later round proves the missing one was durable.
+//  2. replay applies the rounds in order, rewriting journaled batches to the segment files.
+//  3. finish checks each file against its recovered tip and syncs it. Valid batches after the tip
+//     are kept, since they may be acknowledged direct writes with no mark yet. The rest is zeroed.
+//  4. checkpoint writes a new manifest with a higher generation, which empties the journal.
+//
+// Steps 1 to 3 are idempotent, so after a crash during recovery the next Open starts over. Being able to read
+// data does not show that it is durable: a killed process leaves unsynced writes in the page cache, and after a
+// failed sync the kernel may consider them clean. Recovery therefore rewrites and syncs such data before
+// relying on it.
+//
+// The doctor uses the same code, in dry and tolerant mode.
 type recoverer struct {
 	s        *Store
 	manifest manifest
 	rounds   []roundRef
 	segs     map[uint64]*recovering
 	dead     []*recovering
-	// named are the instances of which the journal has entries.
+	// named is the set of segment instances that the journal mentions.
 	named    map[uint64]struct{}
 	report   Recovery
 	verified atomic.Int64
-	// dry keeps what would be written as patches; tolerant goes on over holes
-	// of the journal and lists them. Both are for the doctor.
+	// dry and tolerant are used by the doctor. dry records writes as patches instead of changing files.
+	// tolerant collects journal corruption in holes instead of failing.
 	dry      bool
 	tolerant bool
 	holes    []*CorruptError
-	// heal makes the file of a segment writable again; nil for a start, which refuses it.
+	// makeWritable replaces a segment file after a write fails with EIO. It is nil during Open, which reports
+	// corruption instead.
 	heal func(*recovering) error
-	// spoiled are the files of the journal of which a part cannot be read.
+	// spoiled is the set of journal files that contain unreadable blocks.
 	spoiled map[string]bool
 }
 
-// recovering is a segment on its way.
+// recoveredSegment is the state of a segment during recovery.
 type recovering struct {
 	manifestSegment
 	path string
-	// cuts are the cuts that the journal holds, in order of its entries.
+	// truncations lists the segment's truncations in journal order.
 	cuts []cutAt
-	// fresh: nothing of it was checkpointed, so that its file may be missing
-	// or lack its header, and the journal vouches for it.
+	// fresh is set if none of the segment's data was checkpointed. Its file may be missing or have no header,
+	// and can be rebuilt from the journal.
 	fresh bool
-	// onDisk: it has a file, whose name is durable after recovery.
+	// onDisk is set if the segment has a file. Recovery makes its directory entry durable.
 	onDisk bool
-	// doomed: the journal deletes it further on.
+	// deletedLater is set if the journal contains a deletion of the segment.
 	doomed  bool
 	touched bool
-	// aside: this repair has set its damaged file aside.
+	// quarantined is set once this repair has preserved the damaged file in damagedDir.
 	aside bool
-	// wipe: the segment was cut, and nothing proves that what lay behind the
-	// cut was wiped.
+	// wipe is set if the segment was truncated and no later entry proves that the discarded bytes were zeroed.
 	wipe    bool
 	f       vfs.File
 	patches []patch
 }
 
-// patch is what a dry recovery would write to a segment's file.
+// patch is a write to a segment file that a dry run recorded instead of performing.
 type patch struct {
 	at int64
 	b  []byte
@@ -86,8 +100,7 @@ type cutAt struct {
 	length int64
 }
 
-// run recovers, registers the segments and gives the manifest that was
-// written in the end.
+// run performs recovery, registers the segments with the store and returns the new manifest.
 func (r *recoverer) run(names []string) (manifest, error) {
 	began := time.Now()
 	if err := r.load(names); err != nil {
@@ -141,10 +154,9 @@ func (r *recoverer) load(names []string) error {
 	return r.anchor(r.rounds[len(r.rounds)-1])
 }
 
-// anchor writes the last round again at its place and syncs it. All before it
-// were durable when it was written; it alone may be in the page cache only,
-// left by a process that was killed, and recovery removes and wipes on its
-// word (D4).
+// resyncRound rewrites the last round in place and syncs it. All earlier rounds are known to be durable, but a
+// killed process may have left this one only in the page cache. It must be durable before recovery deletes or
+// zeroes data because of its entries (D4).
 func (r *recoverer) anchor(ref roundRef) error {
 	f, err := r.s.fs.OpenReadWrite(r.s.path(ref.file), vfs.WriteCategoryUnspecified)
 	if err != nil {
@@ -161,7 +173,7 @@ func (r *recoverer) anchor(ref roundRef) error {
 	return asSyncError(f.SyncData())
 }
 
-// journalFile checks that a file of the journal is there whole.
+// checkJournalFile checks that a journal file listed in the manifest exists and has at least its recorded size.
 func (r *recoverer) journalFile(j manifestJournal) error {
 	info, err := r.s.fs.Stat(r.s.path(j.name))
 	switch {
@@ -175,7 +187,8 @@ func (r *recoverer) journalFile(j manifestJournal) error {
 	return nil
 }
 
-// hole is damage of the journal: an error, unless holes are tolerated.
+// noteHole handles journal corruption. In tolerant mode it records a CorruptError in r.holes and returns nil;
+// otherwise it returns err.
 func (r *recoverer) hole(err error) error {
 	var c *CorruptError
 	if !r.tolerant || !errors.As(err, &c) {
@@ -187,8 +200,8 @@ func (r *recoverer) hole(err error) error {
 	return nil
 }
 
-// findRounds reads the journal and checks that nothing is missing below the
-// durable mark: a whole round proves all before it.
+// findRounds collects the rounds to replay, sorted by sequence number. It reports a gap as corruption, because
+// an intact round proves that all earlier rounds were durable.
 func (r *recoverer) findRounds(names []string) error {
 	for _, name := range names {
 		j, err := openJournal(r.s.fs, r.s.dir, name, r.s.id)
@@ -236,11 +249,11 @@ func (r *recoverer) file(g *recovering) (vfs.File, error) {
 	return g.f, nil
 }
 
-// ReadAt reads from the file that the segment has now: a repair may replace it at any write.
+// ReadAt reads from the segment's current file, which a repair may replace during any write.
 func (g *recovering) ReadAt(b []byte, at int64) (int, error) { return g.f.ReadAt(b, at) }
 
-// write writes bytes that the page cache alone may hold, so that the sync at
-// the end makes them durable; a full disk gets the ballast first.
+// write writes b to the segment's file and marks the file for the final sync. If the disk is full, it releases
+// the ballast and retries. In a dry run it records a patch instead.
 func (r *recoverer) write(g *recovering, b []byte, at int64) error {
 	if r.dry {
 		g.patches = append(g.patches, patch{at, slices.Clone(b)})
@@ -272,7 +285,7 @@ func (r *recoverer) write(g *recovering, b []byte, at int64) error {
 	return nil
 }
 
-// inOrder lists the segments by their instances.
+// inOrder returns the segments sorted by instance number.
 func (r *recoverer) inOrder() []*recovering {
 	order := make([]*recovering, 0, len(r.segs))
 	for _, g := range r.segs {
@@ -282,8 +295,7 @@ func (r *recoverer) inOrder() []*recovering {
 	return order
 }
 
-// checkpoint makes what was recovered the new manifest, so that the journal
-// begins empty.
+// checkpoint writes the recovered state as a new manifest, so that the store starts with an empty journal.
 func (r *recoverer) checkpoint() (manifest, error) {
 	next := manifest{
 		generation: r.manifest.generation, seq: r.manifest.seq, nextInstance: r.manifest.nextInstance,

@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/batch"
 )
 
-// replay brings the segments to what the journal says. If it has more of them than may be
-// open at a time, it is gone through several times, for some of them each time.
+// replay applies the journal's entries to the segments. If the journal mentions more segments than FileLimit
+// allows to be open, replay makes several passes, each for a subset of the segments.
 func (r *recoverer) replay() error {
 	if err := r.entries(r.foresee); err != nil {
 		return err
@@ -36,7 +36,7 @@ func (r *recoverer) replay() error {
 	return nil
 }
 
-// setDown syncs and closes the files of segments, several at a time.
+// syncAndClose syncs and closes the files of the given segment instances concurrently.
 func (r *recoverer) setDown(instances []uint64) error {
 	workers := &errgroup.Group{}
 	workers.SetLimit(r.s.cfg.SyncWorkers)
@@ -57,7 +57,7 @@ func (r *recoverer) setDown(instances []uint64) error {
 	return workers.Wait()
 }
 
-// entries calls fn for each entry of the rounds, in order.
+// forEachEntry calls fn with each journal entry and its index, in order.
 func (r *recoverer) entries(fn func(*entry, int) error) error {
 	var j *journalReader
 	defer func() {
@@ -90,7 +90,8 @@ func (r *recoverer) entries(fn func(*entry, int) error) error {
 	return nil
 }
 
-// foresee learns of segments, and of the cuts and deletions that lie ahead.
+// prescan is the first pass of replay. It records new segments, truncations and deletions, so that the second
+// pass can skip data that a later entry discards.
 func (r *recoverer) foresee(e *entry, n int) error {
 	r.named[e.instance] = struct{}{}
 	if e.kind == entryCreate && r.segs[e.instance] == nil {
@@ -114,12 +115,12 @@ func (r *recoverer) foresee(e *entry, n int) error {
 func (r *recoverer) apply(e *entry, n int) error {
 	g := r.segs[e.instance]
 	if g == nil {
-		return nil // of a segment that is dead
+		return nil // the segment has been deleted
 	}
 	switch e.kind {
 	case entryData:
 		if g.doomed {
-			return nil // its file may be gone already
+			return nil // its file may already have been removed
 		}
 		return r.data(g, e, n)
 	case entryMark:
@@ -132,7 +133,7 @@ func (r *recoverer) apply(e *entry, n int) error {
 	case entrySeal:
 		g.tip, g.sealed, g.touched = e.tip, true, true
 		if g.fresh && !g.doomed && e.tip.length == headerSize {
-			// No batch in the journal brings the file of an empty segment back.
+			// An empty segment has no data entry that would recreate its file.
 			return r.write(g, encodeHeader(r.s.id, g.instance, &g.meta), 0)
 		}
 	case entryDelete:
@@ -142,8 +143,8 @@ func (r *recoverer) apply(e *entry, n int) error {
 	return nil
 }
 
-// data writes a data entry to its segment's file again, up to where a later
-// cut ends it, and moves the tip.
+// replayData rewrites a data entry to its segment file, except for bytes that a later truncation discards, and
+// advances the tip. n is the entry's index in the journal.
 func (r *recoverer) data(g *recovering, e *entry, n int) error {
 	b := e.data
 	for _, c := range g.cuts {
@@ -181,8 +182,8 @@ func (r *recoverer) data(g *recovering, e *entry, n int) error {
 	return nil
 }
 
-// reaches checks that a segment's file has all before pos: that was durable
-// when the journal's entry for pos was written.
+// checkFileReaches returns a corruption error if the segment's file is shorter than pos. Everything before pos
+// was durable when the journal entry for pos was written.
 func (r *recoverer) reaches(g *recovering, pos int64) error {
 	if pos == headerSize {
 		return nil

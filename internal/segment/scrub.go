@@ -12,11 +12,11 @@ import (
 	"github.com/quirelog/quire/internal/batch"
 )
 
-// pieceReader gives the bytes of a file at a position: n of them, or fewer
-// where the file ends or cannot be read.
+// pieceReader returns n bytes of a file starting at pos. It returns fewer at the end of the file, or together
+// with a read error.
 type pieceReader func(pos, n int64) ([]byte, error)
 
-// pieces reads from a file into a buffer that is used again.
+// newPieceReader returns a pieceReader for f. Each result is valid only until the next call.
 func pieces(f io.ReaderAt) pieceReader {
 	var buf []byte
 	return func(pos, n int64) ([]byte, error) {
@@ -31,16 +31,15 @@ func pieces(f io.ReaderAt) pieceReader {
 	}
 }
 
-// verify walks every batch of a segment up to want: its checksums, its place
-// and its chain. It gives how far all is good, and where that is short of want
-// the damage.
+// verify checks the checksums, offsets and chain digest of every batch in a segment up to want. It returns the
+// tip after the last valid batch, and a corruption error if that differs from want.
 func verify(name string, m *Meta, want tip, read pieceReader) (tip, error) {
 	const window = batch.MaxSize + 1<<20
 	good := m.startTip()
 	for good.length < want.length {
 		buf, rerr := read(good.length, min(window, want.length-good.length))
 		if rerr == nil {
-			rerr = io.ErrUnexpectedEOF // what it means if the bytes are too few
+			rerr = io.ErrUnexpectedEOF // the cause to report if buf is too short
 		}
 		used := 0
 		for used < len(buf) {
@@ -73,7 +72,7 @@ func verify(name string, m *Meta, want tip, read pieceReader) (tip, error) {
 		}
 	}
 	if want.first == 0 {
-		want.first = good.first // it was not known yet
+		want.first = good.first // replay did not determine it
 	}
 	if good != want {
 		return good, corrupt(name, good.length, "it ends at offset %d, and offset %d was durable", good.tail.Base, want.tail.Base)
@@ -81,9 +80,8 @@ func verify(name string, m *Meta, want tip, read pieceReader) (tip, error) {
 	return good, nil
 }
 
-// Scrub reads every segment from beginning to durable end, at most rate bytes
-// a second (0: as fast as it goes), and reports each damage. It returns early
-// when ctx ends or the store closes.
+// Scrub verifies every segment up to its durable end and calls report for each one that fails. It reads at most
+// rate bytes per second, or without limit if rate is 0. It returns early if ctx is done or the store closes.
 func (s *Store) Scrub(ctx context.Context, rate int64, report func(error)) error {
 	for _, info := range s.Segments() {
 		g, ok := s.Segment(info.ID)
@@ -105,7 +103,7 @@ func (s *Store) Scrub(ctx context.Context, rate int64, report func(error)) error
 	return nil
 }
 
-// scrub verifies one segment up to what is durable now.
+// scrub verifies one segment up to its current durable end.
 func (g *Segment) scrub(pace func(int64) error) error {
 	g.mu.Lock()
 	want, sealed, lost := g.durable, g.sealed, g.lost
@@ -136,7 +134,7 @@ func (g *Segment) scrub(pace func(int64) error) error {
 	return err
 }
 
-// expect checks that a file has the given bytes at a position.
+// expect returns a corruption error unless f contains want at position at.
 func expect(f vfs.File, name string, at int64, want []byte, what string) error {
 	got := make([]byte, len(want))
 	if n, err := f.ReadAt(got, at); n < len(got) || string(got) != string(want) {
@@ -145,8 +143,7 @@ func expect(f vfs.File, name string, at int64, want []byte, what string) error {
 	return nil
 }
 
-// paced gives a function that waits so that no more than rate bytes a second
-// pass it.
+// newPacer returns a function that sleeps for as long as n bytes take at rate bytes per second.
 func paced(ctx context.Context, closed <-chan struct{}, rate int64) func(int64) error {
 	return func(n int64) error {
 		if rate <= 0 {

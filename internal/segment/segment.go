@@ -1,16 +1,19 @@
-// Package segment is a node's disk: a store of segments, each a run of batches
-// with one writer. A store keeps one journal with group commit, the segment
-// files, a manifest that says which segments there are, and a ballast for the
-// day the disk is full. FORMAT.md draws the files; the rules D1–D7 of the
-// design are what its tests hold.
+// Package segment is the on-disk storage engine of a node. A [Store] holds segments, each an append-only
+// sequence of batches with a single writer.
 //
-// What always holds: a batch whose done callback was called without an error
-// is read back byte by byte after any crash (segments of weak durability
-// excepted); a batch that was refused never appears; after the first failed
-// sync the store does nothing more.
+// A data directory contains one file per segment, a journal (a write-ahead log shared by all segments), a
+// manifest that lists the segments as of the last checkpoint, and a ballast file that reserves space in case
+// the disk fills up. FORMAT.md describes the files. The comments on writer, checkpointer and recoverer explain
+// group commit, checkpoints and crash recovery.
 //
-// A Store and its Segments are safe for concurrent use. One goroutine at a time writes;
-// callers hand it work and are called back, or lead and do the work themselves.
+// The store guarantees the following (see D1 to D7 in docs/guarantees.md):
+//
+//   - An acknowledged batch is read back unchanged after any crash, unless its segment has weak durability.
+//   - A rejected batch never appears.
+//   - After the first failed sync, the store accepts no more writes.
+//
+// A Store and its Segments are safe for concurrent use. One goroutine writes at a time. Callers queue
+// operations and receive a callback, or commit them inline with [Store.Lead].
 package segment
 
 import (
@@ -23,36 +26,36 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Durability says when an append to a segment is answered.
+// Durability determines when appends to a segment are acknowledged. The zero value acknowledges them after they
+// are synced.
 type Durability struct {
-	// Weak segments answer when the page cache has the bytes.
+	// Weak acknowledges an append as soon as it is in the page cache, without a sync.
 	Weak bool
-	// Interval is how often a weak segment is synced; 0 leaves it to the
-	// operating system, to checkpoints and to the seal.
+	// Interval is how often a Weak segment is synced. If it is 0, flushing is left to the operating system,
+	// checkpoints and the seal.
 	Interval time.Duration
 }
 
-// Meta is what a segment is created with. It never changes.
+// Meta is the immutable metadata that a segment is created with.
 type Meta struct {
 	ID    ident.SegmentID
 	Range ident.RangeID
 	Epoch ident.Epoch
 	// Base is the offset of the first record.
 	Base ident.Offset
-	// UserBefore counts the user records of the range before this segment.
+	// UserBefore is the number of user records in the range before this segment.
 	UserBefore uint64
-	// Chain is the digest that the first batch continues.
+	// Chain is the running digest of the range's earlier batches. The first batch must carry it.
 	Chain uint64
 	// NotBefore is the log clock of the range when the segment was opened.
 	NotBefore  ident.Timestamp
 	Durability Durability
-	// Critical segments take appends also when the space is low, from the
-	// ballast if need be: without the log of the catalog nothing could be
-	// deleted.
+	// Critical segments accept appends even when disk space is low, using the ballast if necessary. The
+	// catalog's log is critical, because no data can be deleted without writing to it.
 	Critical bool
 }
 
-// Tail is where the next batch of a segment goes.
+// Tail describes the end of a segment: the values that the next batch must continue from.
 type Tail struct {
 	Base       ident.Offset
 	UserBefore uint64
@@ -62,44 +65,42 @@ type Tail struct {
 	LastTime ident.Timestamp
 }
 
-// Info is what is known of a segment.
+// Info is a snapshot of a segment's state.
 type Info struct {
 	Meta
-	// Tail is where the durable part ends; for a sealed segment that is its
-	// end.
+	// Tail is the end of the durable data. It is final once the segment is sealed.
 	Tail Tail
 	// FirstTime is the append time of the first batch; zero when empty.
 	FirstTime ident.Timestamp
-	// Bytes is the size of its durable part on disk.
+	// Bytes is the size of the durable data on disk, including the file header.
 	Bytes  int64
 	Sealed bool
-	// Lost counts the records at the end that a repair had to give up; they
-	// lie between Tail.Base and Tail.Base+Lost.
+	// Lost is the number of trailing records that a repair could not recover. Their offsets are [Tail.Base,
+	// Tail.Base+Lost).
 	Lost uint64
-	// Damaged: a read or a scrub has found damaged bytes.
+	// Damaged is set once a read or a scrub has found corrupt data.
 	Damaged bool
 }
 
-// End is the offset after the last record, lost ones included: where the next
-// segment of the range begins.
+// End returns the offset after the last record, including lost records. The range's next segment starts there.
 func (i *Info) End() ident.Offset { return i.Tail.Base + ident.Offset(i.Lost) }
 
-// Users counts the user records of the segment, lost ones included.
+// Users returns the number of user records in the segment, including lost records.
 func (i *Info) Users() uint64 { return i.Tail.UserBefore - i.UserBefore + i.Lost }
 
-// BatchBytes is the size of its batches.
+// BatchBytes returns the total size of the segment's batches.
 func (i *Info) BatchBytes() uint64 { return uint64(max(i.Bytes, headerSize) - headerSize) }
 
-// tip is how far a segment reaches in one of its stages: handed in, written,
-// durable, checkpointed.
+// tip is an end position of a segment. A segment tracks one for each stage of the write path: submitted,
+// written, durable and checkpointed.
 type tip struct {
-	// length of the file in bytes, its header included.
+	// length is the file length in bytes, including the header.
 	length int64
 	tail   Tail
 	first  ident.Timestamp
 }
 
-// advance moves the tip over the batch b with the header h.
+// advance moves the tip past batch b, whose header is h.
 func (t *tip) advance(h *batch.Header, b []byte) {
 	if t.length == headerSize {
 		t.first = h.AppendTime
@@ -111,13 +112,13 @@ func (t *tip) advance(h *batch.Header, b []byte) {
 	t.tail.LastTime = h.AppendTime
 }
 
-// continues says whether the batch with the header h may follow the tip.
+// continues reports whether the batch with header h is a valid next batch after the tip.
 func (t *tip) continues(m *Meta, h *batch.Header) bool {
 	return h.Epoch == m.Epoch && h.Base == t.tail.Base && h.Chain == t.tail.Chain &&
 		h.UserBefore == t.tail.UserBefore && h.AppendTime >= t.tail.LastTime
 }
 
-// Segment is one segment of a store.
+// Segment is an append-only sequence of batches, stored in one file.
 type Segment struct {
 	store    *Store
 	meta     Meta
@@ -125,61 +126,63 @@ type Segment struct {
 	path     string
 
 	mu sync.Mutex
-	// submitted is the tip of what was handed in, durable of what was
-	// answered.
+	// submitted is the tip after all queued appends. durable is the tip after all committed appends, which is
+	// as far as readers can see.
 	submitted tip
 	durable   tip
-	// term rises when appends that wait are refused because one before them
-	// was; those that were handed in under an older term go with it.
+	// term is incremented when an append is rejected or the segment is truncated. Queued appends from an older
+	// term no longer continue the tail and are rejected too.
 	term    uint64
 	cutting bool
 	sealing bool
 	sealed  bool
 	deleted bool
 	lost    uint64
-	// checkpointed is what the segment's own file holds durably.
+	// checkpointed is the state that is durable in the segment file itself.
 	checkpointed checkpointed
-	// cuts counts the cuts, so that a checkpoint that ran meanwhile is void.
+	// truncations counts truncations, so that a concurrent checkpoint or index load can detect that its result
+	// is stale.
 	cuts uint64
-	// syncingFrom is what dirtyFrom was when the checkpoint began that is syncing the file; 0 is none.
+	// syncingFrom is the value that dirtyFrom had when the running checkpoint sync started, or 0 if none is
+	// running.
 	syncingFrom uint64
 
 	index index
 	cache runs
-	ends  *recentEnds // nil until somebody has read it
+	ends  *recentEnds // nil until the first read from the file
 
-	// damaged: a read or a scrub has found damaged bytes.
+	// damaged is set once a read or a scrub has found corrupt data.
 	damaged atomic.Bool
 
-	// syncing makes the syncs of the segment's file follow each other: after one
-	// that failed, a later one may succeed without having written anything.
+	// syncMu serializes syncs of the segment's file. After one sync fails, another could succeed without having
+	// written anything, so each must see the outcome of the previous one.
 	syncing turn
-	// forgotten: the deletion is durable, and the file goes.
+	// removed is set once the deletion is durable. The file must not be reopened.
 	forgotten atomic.Bool
 
-	// dirtyFrom is the lowest journal generation with data that the segment
-	// file does not hold durably, but for what is being synced; 0 is none.
+	// dirtyFrom is the lowest journal generation with data that is not synced in the segment file, or 0 if the
+	// file is clean. It excludes data covered by syncingFrom.
 	dirtyFrom atomic.Uint64
 
-	// Owned by whoever has the writer's turn.
+	// written, syncedDir and weakDirty are guarded by writer.roundMu.
 	written   tip
 	syncedDir bool
 	weakDirty time.Time
 }
 
-// checkpointed is what a segment's file holds without the journal's help.
+// checkpointed is the state of a segment that survives a crash without journal replay.
 type checkpointed struct {
 	tip    tip
 	sealed bool
 }
 
-// ErrNotAtTail refuses an append that does not begin where the segment ends.
+// ErrNotAtTail is returned for an append that does not start at the end of the segment.
 var ErrNotAtTail = status.New(status.RangeMoved, "the batch does not continue the segment's tail")
 
-// ErrSealed refuses an append to a sealed or deleted segment.
+// ErrSealed is returned for an append to a sealed or deleted segment.
 var ErrSealed = status.New(status.RangeMoved, "the segment is sealed")
 
-// Info says how the segment stands.
+// Info returns a snapshot of the segment's state.
 func (g *Segment) Info() Info {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -189,36 +192,38 @@ func (g *Segment) Info() Info {
 	}
 }
 
-// ID names the segment.
+// ID returns the segment's ID.
 func (g *Segment) ID() ident.SegmentID { return g.meta.ID }
 
-// Epoch is that of the grant that writes the segment.
+// Epoch returns the epoch of the leader that writes the segment.
 func (g *Segment) Epoch() ident.Epoch { return g.meta.Epoch }
 
-// Lost is that of Info; it never changes.
+// Lost returns Info.Lost, which does not change while the store is open.
 func (g *Segment) Lost() uint64 { return g.lost }
 
-// Tail is where the next batch goes, what waits to be written included.
+// Tail returns the position of the next batch, taking queued appends into account.
 func (g *Segment) Tail() Tail {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.submitted.tail
 }
 
-// DurableEnd is the offset behind the last commit round. It moves before that is answered.
+// DurableEnd returns the offset after the last committed batch. It advances before the batch's callback runs.
 func (g *Segment) DurableEnd() ident.Offset {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.durable.tail.Base
 }
 
-// Append hands in one stamped batch, which must continue the tail; it is
-// refused with ErrNotAtTail or ErrSealed otherwise. When Append returns nil,
-// done is called once, from the store's writer: with nil when the batch is
-// durable (for a weak segment: written), with a disk_full error when it was
-// refused and will not appear, or with the store's error when the outcome is
-// unknown. The batch must not be changed any more. Appends are written in the
-// order of the calls.
+// Append queues one stamped batch for writing. It returns ErrNotAtTail if the batch does not continue the tail,
+// and ErrSealed if the segment is sealed or deleted. Batches are written in call order, and the caller must not
+// modify b afterwards.
+//
+// If Append returns nil, the store calls done exactly once, with:
+//
+//   - nil if the batch is durable (or written, for a Weak segment);
+//   - a disk_full or limit_reached error if it was rejected and will never appear;
+//   - the store's error if the outcome is unknown.
 func (g *Segment) Append(b []byte, done func(error)) error {
 	h, err := batch.ParseHeader(b)
 	if err != nil || int(h.Size) != len(b) {
@@ -244,10 +249,9 @@ func (g *Segment) Append(b []byte, done func(error)) error {
 	return nil
 }
 
-// Confirm calls done once when all that was handed in before has its outcome:
-// with nil when it is durable (in a weak segment: written), with a disk_full
-// error when some of it was refused, or with the store's error when that is
-// unknown. An error of Confirm itself means that done is not called.
+// Confirm calls done once all earlier appends have completed. done receives nil if they are durable (or
+// written, for a Weak segment), the rejection error if any was rejected, or the store's error if the outcome is
+// unknown. If Confirm returns an error, done is not called.
 func (g *Segment) Confirm(done func(error)) error {
 	g.mu.Lock()
 	deleted, settled := g.deleted, g.submitted.length == g.durable.length && !g.cutting
@@ -265,9 +269,8 @@ func (g *Segment) Confirm(done func(error)) error {
 	return err
 }
 
-// Seal ends the segment after what was handed in before: it is never written
-// again. It returns when the seal is durable. Sealing a sealed segment
-// changes nothing.
+// Seal makes the segment read-only after the appends already queued, and returns once the seal is durable.
+// Sealing a sealed segment has no effect.
 func (g *Segment) Seal() (Info, error) {
 	err := g.store.do(func(done func(error)) error {
 		g.mu.Lock()
@@ -285,9 +288,9 @@ func (g *Segment) Seal() (Info, error) {
 	return g.Info(), err
 }
 
-// Cut discards what lies at or past to, which must be the beginning of a
-// batch or the tail of an open segment, after what was handed in before. It
-// returns when the cut is durable.
+// Truncate discards the records from offset to onward, after the appends already queued have been written. The
+// segment must be open, and the offset must be the start of a batch or the tail. Truncate returns once the
+// truncation is durable.
 func (g *Segment) Cut(to ident.Offset) error {
 	return g.store.do(func(done func(error)) error {
 		g.mu.Lock()
@@ -295,7 +298,7 @@ func (g *Segment) Cut(to ident.Offset) error {
 		if g.sealing || g.deleted {
 			return ErrSealed
 		}
-		// Nothing may be handed in until the writer has set the tail.
+		// Reject appends until the writer has set the new tail.
 		g.cutting = true
 		return g.store.submit(op{kind: opCut, seg: g, term: g.term, done: done, cut: to})
 	})

@@ -14,8 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/batch"
 )
 
-// finish checks each segment's file against its tip, keeps what stands whole
-// above it, and makes everything durable, several files at a time.
+// finish removes the files of deleted segments, and then runs finishSegment on the others concurrently.
 func (r *recoverer) finish() error {
 	for _, g := range r.dead {
 		for _, path := range []string{r.s.path(g.path), r.s.path(g.path + ".idx")} {
@@ -43,8 +42,8 @@ func (r *recoverer) finish() error {
 	return workers.Wait()
 }
 
-// verifies says whether a segment of so many bytes is still verified at the
-// start, and takes it off what may be.
+// reserveVerifyBudget reports whether a segment of the given size fits in the remaining Config.VerifyBytes, and
+// deducts it if so.
 func (r *recoverer) verifies(bytes int64) bool {
 	if r.verified.Add(bytes) <= r.s.cfg.VerifyBytes {
 		return true
@@ -53,8 +52,8 @@ func (r *recoverer) verifies(bytes int64) bool {
 	return false
 }
 
-// finishSegment checks one segment and makes it durable. It says how many
-// bytes above the mark it kept and how many it dropped.
+// finishSegment checks a segment's file against its recovered tip and makes it durable. It returns the number
+// of bytes after the tip that it kept and that it discarded as torn.
 func (r *recoverer) finishSegment(g *recovering) (kept, torn int64, err error) {
 	info, err := r.s.fs.Stat(r.s.path(g.path))
 	size := int64(0)
@@ -67,7 +66,7 @@ func (r *recoverer) finishSegment(g *recovering) (kept, torn int64, err error) {
 		return 0, 0, corrupt(g.path, 0, "it is missing")
 	}
 	if size < headerSize && g.tip.length == headerSize && !g.sealed {
-		return 0, 0, nil // created, never written whole
+		return 0, 0, nil // created, but its header was never fully written
 	}
 	if size < g.tip.length {
 		return 0, 0, corrupt(g.path, size, "it ends before byte %d, through which it was durable", g.tip.length)
@@ -77,7 +76,7 @@ func (r *recoverer) finishSegment(g *recovering) (kept, torn int64, err error) {
 	}
 	defer func() {
 		if g.f == nil {
-			return // a repair could not replace it
+			return // a repair failed to replace the file
 		}
 		if cerr := g.f.Close(); err == nil {
 			err = cerr
@@ -112,8 +111,7 @@ func (r *recoverer) finishSegment(g *recovering) (kept, torn int64, err error) {
 	return kept, torn, err
 }
 
-// header checks the file's header, or writes it again where the journal
-// vouches for the segment.
+// recoverHeader checks the file's header, and rewrites it if the segment has never been checkpointed.
 func (r *recoverer) header(g *recovering) error {
 	want := encodeHeader(r.s.id, g.instance, &g.meta)
 	got := make([]byte, headerSize)
@@ -129,8 +127,7 @@ func (r *recoverer) header(g *recovering) error {
 	return corrupt(g.path, 0, "its header is not the one it was made with")
 }
 
-// footer checks a sealed segment's footer, or writes it again where the
-// journal holds the seal.
+// recoverFooter checks a sealed segment's footer, or rewrites it if recovery has modified the segment.
 func (r *recoverer) footer(g *recovering) error {
 	want := encodeFooter(r.s.id, g.instance, g.meta.ID, &g.tip, g.lost)
 	if g.touched {
@@ -143,9 +140,8 @@ func (r *recoverer) footer(g *recovering) error {
 	return nil
 }
 
-// keepAbove walks what stands above the tip: batches that continue it are
-// kept and written again, since the page cache alone may have them; the rest
-// is a torn tail and is wiped.
+// recoverTail scans the file after the recovered tip. Valid batches that continue the segment are kept, and are
+// rewritten because they may exist only in the page cache. The remainder is a torn write and is zeroed.
 func (r *recoverer) keepAbove(g *recovering, size int64) (kept, torn int64, err error) {
 	const window = batch.MaxSize + 1<<20
 	read := pieces(g)
@@ -188,8 +184,8 @@ func (r *recoverer) keepAbove(g *recovering, size int64) (kept, torn int64, err 
 	return kept, torn, nil
 }
 
-// zeroFrom overwrites the bytes [at, end) of a file with zeros, no further
-// than it reaches, and counts those that were not zero before.
+// zeroFrom overwrites the bytes [at, end) of f with zeros, without extending the file. It returns the number of
+// bytes erased, not counting trailing zeros in each chunk that it reads.
 func zeroFrom(f vfs.File, name string, at, end int64) (int64, error) {
 	info, err := f.Stat()
 	if err != nil {

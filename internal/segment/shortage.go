@@ -8,26 +8,25 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// isNoSpace says that the disk has no space left for an operation.
+// isNoSpace reports whether err means that the disk is full or the disk quota is exceeded.
 func isNoSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// isLack says that the process or the system had no descriptor or no memory left for an
-// operation, which has done nothing then, or a part.
+// isResourceExhausted reports whether err means that the process or system ran out of file descriptors or
+// memory. The failed operation may have been partly performed.
 func isLack(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
 }
 
-// passes says that an operation failed for what others may give back at any time: it is
-// refused or tried again, and the store goes on. That is never so of a failed sync (D5).
+// isTransient reports whether err is a shortage of space, descriptors or memory, which can end at any time. The
+// operation is rejected or retried and the store keeps running. A failed sync is never transient (D5).
 func passes(err error) bool { return (isNoSpace(err) || isLack(err)) && !isSyncError(err) }
 
 var errNoSpace = errors.New("too little space is left on the disk")
 
-// turnedAway is the error of an operation on g that had no effect, for lack of what cause
-// says. Of a critical segment it is always disk_full: that is what the control plane
-// knows as a refusal.
+// rejectionError returns the error for an operation on g that had no effect because a resource ran out. For a
+// critical segment the code is always disk_full, which the control plane recognizes as a definite rejection.
 func (g *Segment) turnedAway(what string, cause error) error {
 	if isLack(cause) && !g.meta.Critical {
 		return status.New(status.LimitReached, "%s segment %v: the process may have no more files open, or no more memory: %w", what, g.meta.ID, cause)
@@ -35,8 +34,8 @@ func (g *Segment) turnedAway(what string, cause error) error {
 	return status.New(status.DiskFull, "%s segment %v: %w", what, g.meta.ID, cause)
 }
 
-// insist is that of the store, for what a round overwrites. A file system that copies on write needs
-// space for that, too, and on a full disk gets it from the ballast.
+// retryOverwrite is like Store.retryOnExhaustion, for writes that overwrite existing blocks. A copy-on-write
+// file system needs free space even for those, so on a full disk it borrows the ballast and retries.
 func (w *writer) insist(f func() error) error {
 	err := w.s.insist(f)
 	if isNoSpace(err) && !isSyncError(err) && w.borrow() {
@@ -45,7 +44,8 @@ func (w *writer) insist(f func() error) error {
 	return err
 }
 
-// borrow gives the space of the ballast to the round, until repay. It says whether there was any.
+// borrowBallast frees the ballast's space for this round, until returnBallast. It reports whether there was a
+// ballast to free.
 func (w *writer) borrow() bool {
 	if !w.s.ballast.lend() {
 		return false
@@ -54,7 +54,7 @@ func (w *writer) borrow() bool {
 	return true
 }
 
-// repay has the ballast take back what the round has left of its space.
+// returnBallast reserves again whatever the round has left of the borrowed space.
 func (w *writer) repay() {
 	if !w.borrowed {
 		return
@@ -65,7 +65,8 @@ func (w *writer) repay() {
 	}
 }
 
-// insist repeats what has to be done, and what may be done again, while memory is lacking.
+// retryOnExhaustion calls f, retrying with backoff while it fails for lack of memory or descriptors, until the
+// store closes. It is for idempotent operations that cannot be rejected.
 func (s *Store) insist(f func() error) error {
 	for pause := time.Millisecond; ; pause = min(2*pause, spaceInterval) {
 		err := f()

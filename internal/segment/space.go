@@ -7,8 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// space watches how much the disk has left, so that appends are refused while
-// there is still room for what may not fail.
+// spaceMonitor tracks free disk space, so that appends are rejected while there is still space for writes that
+// must not fail.
 type space struct {
 	fs  vfs.FS
 	dir string
@@ -19,11 +19,11 @@ type space struct {
 	scarce  bool
 }
 
-// spaceInterval is how long an answer of the file system is believed.
+// spaceInterval is how long a free-space measurement is cached.
 const spaceInterval = 250 * time.Millisecond
 
-// low says whether appends are refused for lack of space. It recovers by
-// itself when a quarter more than the minimum is free.
+// low reports whether appends should be rejected for lack of space. Once low, it stays low until 25% more than
+// the minimum is free.
 func (s *space) low() bool {
 	if s.min < 0 {
 		return false
@@ -43,13 +43,13 @@ func (s *space) low() bool {
 	return s.scarce
 }
 
-// Free is how much space the disk has left.
+// Free returns the available disk space.
 func (s *Store) Free() (bytes uint64, err error) {
 	usage, err := s.fs.GetDiskUsage(s.dir)
 	return usage.AvailBytes, err
 }
 
-// exhausted notes that the disk refused a write.
+// markFull records that a write failed for lack of space.
 func (s *space) exhausted() {
 	if s.min < 0 {
 		return

@@ -18,15 +18,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Store is one data directory, open. Open makes it, Close ends it.
+// Store is an open data directory. Create one with [Open] and release it with [Store.Close].
 type Store struct {
 	fs   vfs.FS
 	dir  string
 	cfg  Config
 	id   ident.StoreID
 	lock io.Closer
-	// names is the directory of the segment files. It stays open, so that the name of a
-	// new one can be made durable whatever else the process has open.
+	// segDir is the segment directory. It stays open so that it can be synced even when the process has run out
+	// of file descriptors.
 	names    vfs.File
 	recovery Recovery
 	written  atomic.Uint64 // see Written
@@ -44,10 +44,10 @@ type Store struct {
 	background  sync.WaitGroup
 
 	manifestMu sync.Mutex
-	// lastCheckpoint is the one whose manifest is written.
+	// lastCheckpoint is the checkpoint recorded in the current manifest. It is guarded by manifestMu.
 	lastCheckpoint checkpointRequest
 
-	// damages counts the segments of which damaged bytes were found.
+	// damages counts the segments found to be corrupt.
 	damages atomic.Uint64
 
 	mu           sync.Mutex
@@ -58,18 +58,18 @@ type Store struct {
 	closeRequested chan struct{}
 	writerEnded    chan struct{}
 
-	// broken: something failed after which nothing may be synced any more.
+	// broken is set after a fatal write or sync error. No further syncs are attempted.
 	broken   atomic.Bool
 	failOnce sync.Once
 	failed   chan struct{}
 	err      error
 }
 
-// Open opens the data directory dir, which it makes if it is not there, and
-// recovers what a crash left: it replays the journal, keeps every batch that
-// was answered, and drops a torn tail. Damage below the durable mark is a
-// data_corrupt error that names file and byte, and nothing is changed. One
-// process may have a directory open (data_locked).
+// Open opens the data directory dir, creating it if necessary, and recovers from any crash: it replays the
+// journal, keeps every acknowledged batch and discards torn writes.
+//
+// If data that was known to be durable is corrupt, Open returns a data_corrupt error with the file and
+// position, and leaves the damage for [Doctor]. If the directory is already open, it returns data_locked.
 func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -112,7 +112,7 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// MakeDir makes a directory and what is missing above it, durably.
+// MakeDir durably creates a directory and any missing parents.
 func MakeDir(fsys vfs.FS, dir string, mode fs.FileMode) error {
 	switch info, err := fsys.Stat(dir); {
 	case err == nil && !info.IsDir():
@@ -133,7 +133,7 @@ func MakeDir(fsys vfs.FS, dir string, mode fs.FileMode) error {
 	return err
 }
 
-// syncAbove syncs the directories above dir that an earlier attempt may have made.
+// syncAncestors syncs the parent directories of dir, which an interrupted earlier attempt may have created.
 func syncAbove(fsys vfs.FS, dir string) error {
 	parent := fsys.PathDir(dir)
 	if parent == dir {
@@ -145,9 +145,9 @@ func syncAbove(fsys vfs.FS, dir string) error {
 	return syncAbove(fsys, parent)
 }
 
-// syncParent syncs a directory above the data, unless the broker may not read it: then it has
-// made neither that one nor any above it. What it has made in there is as durable as the file
-// system makes the name of a new directory that is synced itself.
+// syncParent syncs an ancestor of the data directory. It returns false and no error if the broker may not read
+// that directory, in which case the broker created neither it nor its ancestors. An entry created in it is then
+// only as durable as the file system makes it when the new directory itself is synced.
 func syncParent(fsys vfs.FS, dir string) (synced bool, err error) {
 	err = syncDir(fsys, dir)
 	if errors.Is(err, fs.ErrPermission) {
@@ -156,7 +156,7 @@ func syncParent(fsys vfs.FS, dir string) (synced bool, err error) {
 	return err == nil, err
 }
 
-// openError gives the errors of the operating system the code that users know.
+// openError maps an operating system error to a user-facing status code.
 func openError(dir string, err error) error {
 	switch {
 	case status.CodeOf(err) != status.Internal:
@@ -171,14 +171,14 @@ func openError(dir string, err error) error {
 	return fmt.Errorf("open %s: %w", dir, err)
 }
 
-// open reads or makes the store's files and recovers.
+// open reads or creates the store's files and runs recovery.
 func (s *Store) open() error {
 	s.ballast.find()
 	if err := s.identify(); err != nil {
 		return err
 	}
-	// What is found may be in the page cache only, left by a process that was
-	// killed; nothing is built on it before it is durable.
+	// A killed process may have left directory entries only in the page cache. Make them durable before relying
+	// on them.
 	if err := syncDir(s.fs, s.dir); err != nil {
 		return err
 	}
@@ -204,7 +204,7 @@ func (s *Store) open() error {
 	return nil
 }
 
-// remains says whether the directory has files of a store beside its identity, and names one.
+// findStoreData returns the name of a store file or directory other than STORE, and reports whether any exists.
 func (s *Store) remains() (name string, is bool) {
 	for _, name := range []string{manifestFile, journalDir, segmentDir} {
 		if _, err := s.fs.Stat(s.path(name)); err == nil {
@@ -214,15 +214,15 @@ func (s *Store) remains() (name string, is bool) {
 	return "", false
 }
 
-// identify reads the store's identity. A directory without any of a store's
-// files gets one.
+// loadIdentity reads the store's ID. In a directory that has no store files, it creates a new ID and an empty
+// manifest.
 func (s *Store) identify() error {
 	id, err := readStoreID(s.fs, s.dir)
 	if errors.Is(err, os.ErrNotExist) {
 		if name, is := s.remains(); is {
 			return corrupt(storeFile, 0, "it is missing, and %s is there", name)
 		}
-		// The directory itself may be from an attempt that was killed.
+		// An earlier attempt may have created the directory and been killed before syncing it.
 		if err := syncAbove(s.fs, s.dir); err != nil {
 			return err
 		}
@@ -236,8 +236,7 @@ func (s *Store) identify() error {
 	if _, err := s.fs.Stat(s.path(manifestFile)); !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	// The first start may have ended between the two files, before anything
-	// else was written.
+	// A missing manifest is acceptable only if the first startup stopped right after writing STORE.
 	for _, name := range []string{journalDir, segmentDir} {
 		if names, _ := s.fs.List(s.path(name)); len(names) > 0 {
 			return corrupt(manifestFile, 0, "it is missing, and %s is not empty", name)
@@ -250,7 +249,7 @@ func (s *Store) identify() error {
 	return writeFile(s.fs, s.dir, manifestFile, m.encode(id))
 }
 
-// makeDirs makes the directories of the store that are not there.
+// makeDirs creates the journal and segment directories if they are missing.
 func (s *Store) makeDirs() error {
 	for _, name := range []string{journalDir, segmentDir} {
 		if err := MakeDir(s.fs, s.path(name), 0o755); err != nil {
@@ -260,7 +259,7 @@ func (s *Store) makeDirs() error {
 	return nil
 }
 
-// journalNames lists the journal's files, by their paths in the directory.
+// journalNames returns the sorted paths of the journal files, relative to the data directory.
 func (s *Store) journalNames() ([]string, error) {
 	names, err := s.fs.List(s.path(journalDir))
 	if errors.Is(err, os.ErrNotExist) {
@@ -278,21 +277,21 @@ func (s *Store) journalNames() ([]string, error) {
 
 func (s *Store) path(name string) string { return s.fs.PathJoin(s.dir, name) }
 
-// Written is how many rounds the journal has had, over all lives of the store: what is there again after a crash
-// has as many at least.
+// Written returns the sequence number of the next journal round. It counts over the lifetime of the data
+// directory and does not decrease after a crash.
 func (s *Store) Written() uint64 { return s.written.Load() }
 
-// Awaited counts the rounds with appends that are answered when they are synced: those of producers.
+// SyncedAppendRounds returns the number of commit rounds so far with appends that had to wait for a sync. It
+// measures producer activity.
 func (s *Store) Awaited() uint64 { return s.awaited.Load() }
 
-// Identity is the store's random identity.
+// Identity returns the store's random ID.
 func (s *Store) Identity() ident.StoreID { return s.id }
 
-// Recovery says what Open found and did.
+// Recovery returns a summary of the recovery that Open performed.
 func (s *Store) Recovery() Recovery { return s.recovery }
 
-// Create makes a segment. It returns when that is durable. An id that is in
-// use is refused.
+// Create creates a segment and returns once the creation is durable. It fails if the ID is in use.
 func (s *Store) Create(m Meta) (*Segment, error) {
 	s.mu.Lock()
 	if _, ok := s.segments[m.ID]; ok {
@@ -321,14 +320,14 @@ func (s *Store) newSegment(instance uint64, m Meta, t tip, sealed bool, lost uin
 	}
 }
 
-// register makes a created segment known. The writer calls it.
+// register adds a new segment to the store. The writer calls it once the creation is durable.
 func (s *Store) register(g *Segment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.segments[g.meta.ID] = g
 }
 
-// Segment gives the segment of an id, if the store has it.
+// Segment returns the segment with the given ID and reports whether it exists.
 func (s *Store) Segment(id ident.SegmentID) (*Segment, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -336,10 +335,10 @@ func (s *Store) Segment(id ident.SegmentID) (*Segment, bool) {
 	return g, ok
 }
 
-// Segments lists all segments by their ids.
+// Segments returns the state of all segments, sorted by ID.
 func (s *Store) Segments() []Info { return s.SegmentsFrom(0) }
 
-// SegmentsFrom lists those from an id on.
+// SegmentsFrom is like Segments, but omits segments with an ID below first.
 func (s *Store) SegmentsFrom(first ident.SegmentID) []Info {
 	type entry struct {
 		id ident.SegmentID
@@ -361,15 +360,15 @@ func (s *Store) SegmentsFrom(first ident.SegmentID) []Info {
 	return infos
 }
 
-// Len counts the segments.
+// Len returns the number of segments.
 func (s *Store) Len() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.segments)
 }
 
-// Delete removes segments for ever, on the word of a committed command. It
-// returns when that is durable. A segment that is not there is done already.
+// Delete permanently removes segments and returns once the deletion is durable. Unknown IDs are ignored. The
+// caller must delete only segments that a committed catalog command has retired.
 func (s *Store) Delete(ids ...ident.SegmentID) error {
 	var wait []chan error
 	for _, id := range ids {
@@ -397,8 +396,8 @@ func (s *Store) Delete(ids ...ident.SegmentID) error {
 	return first
 }
 
-// forget removes the files of a segment whose deletion is durable in the
-// journal. The directory is synced before the journal lets go of that.
+// removeSegment unregisters a segment and removes its files, once its deletion is durable in the journal. The
+// next checkpoint syncs the directory before that journal entry is discarded.
 func (s *Store) forget(g *Segment) error {
 	s.mu.Lock()
 	delete(s.segments, g.meta.ID)
@@ -416,12 +415,12 @@ func (s *Store) forget(g *Segment) error {
 	return nil
 }
 
-// Done is closed when the store has failed; Err then says why. After that it
-// does nothing more: what waits is answered store_failed, reads go on as long
-// as the disk gives them.
+// Done returns a channel that is closed when the store fails; Err then returns the cause. A failed store
+// completes queued operations with store_failed and accepts no more. Reads continue as long as the disk serves
+// them.
 func (s *Store) Done() <-chan struct{} { return s.failed }
 
-// Err is why the store failed; nil while it has not.
+// Err returns the error that stopped the store, or nil if it has not failed.
 func (s *Store) Err() error {
 	select {
 	case <-s.failed:
@@ -431,7 +430,7 @@ func (s *Store) Err() error {
 	}
 }
 
-// fail stops the store for ever.
+// fail stops the store permanently and fails all queued ops.
 func (s *Store) fail(err error) {
 	s.broken.Store(true)
 	s.failOnce.Do(func() {
@@ -454,7 +453,7 @@ var errBroken = errors.New("an earlier write or sync failed")
 
 var errClosed = status.New(status.Unavailable, "the store is closed")
 
-// closing says that Close was called and nothing waits.
+// closing reports whether Close has been called.
 func (s *Store) closing() bool {
 	select {
 	case <-s.closeRequested:
@@ -464,8 +463,8 @@ func (s *Store) closing() bool {
 	}
 }
 
-// Close writes what waits, checkpoints, and releases the directory. It is
-// idempotent and returns the store's failure if it has failed, however often it is called.
+// Close commits the queued operations, writes a checkpoint and unlocks the directory. If the store has failed,
+// it returns that error. Repeated calls return the same result.
 func (s *Store) Close() error { return s.closeOnce() }
 
 func (s *Store) close() error {

@@ -8,22 +8,22 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// system is the file system as a data directory uses it.
+// dataFS wraps the file system of a data directory.
 //
-// It repeats what a signal has interrupted. An operation that ends so has done nothing, a
-// sync included: what was dirty is dirty still. The standard library repeats its calls by
-// itself; these are the ones that vfs makes without it.
+// It retries system calls that fail with EINTR. An interrupted call has had no effect; in particular, an
+// interrupted sync leaves dirty pages dirty. The standard library retries its own calls, so only those that vfs
+// makes directly are wrapped.
 //
-// The files that it makes can be read by those who may read the directory.
+// It also gives new files no wider permissions than the data directory has.
 type system struct {
 	vfs.FS
-	// files is what those may do with them; 0 leaves that to the process. uid and gid are who
-	// gets them, 0 who makes them.
+	// files is the permission mask for new files; 0 leaves their mode to the umask. uid and gid are the owner
+	// for new files; a uid of 0 leaves the owner unchanged.
 	files    fs.FileMode
 	uid, gid int
 }
 
-// repeated calls f until no signal comes between.
+// ignoringEINTR calls f until it returns something other than EINTR.
 func repeated(f func() error) error {
 	for {
 		if err := f(); err == nil || !errors.Is(err, syscall.EINTR) {
@@ -36,7 +36,8 @@ func (s *system) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) 
 	return s.opened(s.FS.Create(name, c))
 }
 
-// MkdirAll makes one directory, and nothing above it that is missing: makeDir does that.
+// MkdirAll creates a directory and sets its owner. It does not set the owner of missing parents, so callers
+// should use MakeDir, which creates them one at a time.
 func (s *system) MkdirAll(dir string, perm fs.FileMode) error {
 	_, missing := s.Stat(dir)
 	err := s.FS.MkdirAll(dir, perm)
@@ -63,7 +64,7 @@ func (s *system) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs
 	return s.opened(s.FS.OpenReadWrite(name, c, opts...))
 }
 
-// opened is a file that may have been made just now.
+// wrapWritable wraps a file opened for writing, and restricts its permissions if it is new.
 func (s *system) opened(f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
@@ -80,7 +81,7 @@ func (s *system) GetDiskUsage(path string) (usage vfs.DiskUsage, err error) {
 	return usage, err
 }
 
-// repeatingFile is a file of such a file system.
+// retryingFile is a vfs.File that retries calls interrupted by a signal.
 type repeatingFile struct{ vfs.File }
 
 func (r repeatingFile) SyncData() error { return repeated(r.File.SyncData) }

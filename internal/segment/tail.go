@@ -7,24 +7,24 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// cached is a batch in memory.
+// cachedBatch is a batch in the tail cache, with its offset range.
 type cached struct {
 	base, end ident.Offset
 	batch     []byte
 }
 
-// run is batches of one segment that were cached one after the other, and leave together. One list of all small batches
-// would take milliseconds to copy whenever it grows.
+// run is a group of consecutively cached batches of one segment, and the unit of eviction. A single list of all
+// small batches would take milliseconds to copy each time it grew.
 type run struct {
 	seg     *Segment
-	batches []cached // nil once it is dropped
+	batches []cached // nil once the run is dropped
 	bytes   int64
 }
 
-// runBytes bounds a run of several batches.
+// runBytes is the maximum size of a run with more than one batch.
 const runBytes = 32 << 10
 
-// runs are in the order of their age.
+// runs is a FIFO queue of runs, oldest first.
 type runs []*run
 
 func (l *runs) shift() *run {
@@ -33,8 +33,8 @@ func (l *runs) shift() *run {
 	return oldest
 }
 
-// tails bounds the newest batches of all segments together; the oldest run
-// goes first, whichever segment it is of.
+// tailCache caches the newest batches of all segments within one size limit. It evicts the oldest run first,
+// regardless of segment.
 type tails struct {
 	limit int64
 
@@ -57,7 +57,7 @@ func (t *tails) add(g *Segment, c cached) {
 	}
 }
 
-// runFor gives the run for the next batch of g.
+// runFor returns the run for g's next batch of the given size, starting a new run if necessary.
 func (t *tails) runFor(g *Segment, size int64) *run {
 	var room int
 	if n := len(g.cache); n > 0 && g.cache[n-1] == t.all[len(t.all)-1] {
@@ -65,14 +65,14 @@ func (t *tails) runFor(g *Segment, size int64) *run {
 		if last.bytes+size <= min(runBytes, t.limit/8) {
 			return last
 		}
-		room = min(len(last.batches), runBytes/int(size)) // it will be about as long
+		room = min(len(last.batches), runBytes/int(size)) // expect a similar number of batches
 	}
 	r := &run{seg: g, batches: make([]cached, 0, room)}
 	g.cache, t.all = append(g.cache, r), append(t.all, r)
 	return r
 }
 
-// drop forgets what is cached of g.
+// drop removes the batches of g from the cache.
 func (t *tails) drop(g *Segment) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -82,8 +82,8 @@ func (t *tails) drop(g *Segment) {
 	g.cache = nil
 }
 
-// get gives the batches from the one that holds the offset on, at least one
-// and then as many as the limit admits; none if it is not cached.
+// get returns cached batches starting with the one that contains offset from: at least one, and then as many as
+// limit allows, up to offset end. It returns nil on a cache miss.
 func (t *tails) get(g *Segment, from, end ident.Offset, limit Limit) (out [][]byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

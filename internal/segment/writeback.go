@@ -1,10 +1,11 @@
 package segment
 
-// beyond is further than a file reaches.
+// maxFileOffset is larger than any segment file.
 const beyond = 1 << 40
 
-// Writeback has the system begin to write what was appended, and waits for what it has begun before. That promises
-// nothing, but the next sync has less to do. Others who sync meanwhile wait for the disk.
+// Writeback asks the kernel to start writing the segment's dirty pages, after waiting for any writeback started
+// earlier. It gives no durability guarantee, but shortens the next sync. Concurrent syncs of other files may be
+// delayed while the disk is busy.
 func (g *Segment) Writeback() error {
 	f, err := g.store.handles.get(g)
 	if err != nil {

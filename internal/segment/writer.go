@@ -9,13 +9,32 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// writer runs the commit rounds of a store. There is no timer before a round:
-// while one is being synced, the next one gathers in the queue. Whoever has the
-// turn runs a round: the writer's own goroutine, or one that leads, see Lead.
+// writer implements group commit for all segments of a store.
+//
+// Callers add ops to the queue, and the writer commits them in rounds, one round at a time. There is no
+// batching timer: the ops that arrive during one round's sync form the next round. A single append therefore
+// waits for one sync only, and rounds grow with the load. A round has these steps:
+//
+//  1. Group the ops by segment into parts, and ensure that the journal has space for them.
+//  2. Write each part to its segment file, through the page cache.
+//  3. Make the parts durable, either through the journal or directly.
+//  4. Make the batches visible to readers and run the callbacks in submission order.
+//
+// Step 3 trades syncs against bandwidth. Small parts are copied into the journal, where one sync covers any
+// number of segments, and a later checkpoint syncs their segment files. Large parts are "direct": the writer
+// syncs the segment file itself, so the data is written only once. A later round adds a mark entry with the
+// synced length, which lets recovery distinguish corruption of that data from a torn write. Parts of
+// weak-durability segments skip step 3 and are synced on a timer, by a checkpoint or when sealed.
+//
+// If space, descriptors or memory run out, the affected part is erased and rejected and the round continues.
+// Any other write error, and every sync error, stops the store, and the outcome of the round's ops is unknown.
+//
+// A round runs with roundMu held, either on the writer goroutine or inline in [Store.Lead]. roundMu guards all
+// of the writer's mutable fields.
 type writer struct {
 	s    *Store
 	turn turn
-	// alarm is when the writer's own goroutine looks again without being woken.
+	// wakeAt is when the sleeping writer goroutine's timer fires.
 	alarm time.Time
 	ops   []op
 	parts []*part
@@ -25,23 +44,24 @@ type writer struct {
 	files *journalFiles
 	cur   *journalFile
 	pos   int64
-	// spared: the file in use is used so much that another one was asked for.
+	// spareRequested is set once the current journal file is full enough that a spare has been requested.
 	spared bool
 
 	generation uint64
 	seq        uint64
-	// firstSeq is the number of the first round of the file in use.
+	// firstSeq is the sequence number of the first round in the current journal file.
 	firstSeq uint64
 
-	// What is durable and has no proof of it in the journal yet.
+	// unmarked holds the synced tips that have no mark in the journal yet. unmarkedBytes and unmarkedSince
+	// determine when the marks are due.
 	unmarked      map[*Segment]tip
 	unmarkedBytes int64
 	unmarkedSince time.Time
 	weak          map[*Segment]struct{}
 	scratch       []byte
-	// borrowed: the round has the space of the ballast.
+	// borrowed is set while the round is using the ballast's space.
 	borrowed bool
-	// toldLack is when the log said last that files or memory are lacking.
+	// lastExhaustionLog is when a shortage of descriptors or memory was last logged.
 	toldLack time.Time
 }
 
@@ -52,8 +72,8 @@ func newWriter(s *Store, files *journalFiles, generation, seq uint64) *writer {
 	}
 }
 
-// run does the rounds that nobody leads, until the store is closed and the
-// queue empty, or the store has failed.
+// run is the writer goroutine. It commits the rounds that are not committed inline, until the store fails, or
+// is closed and its queue is empty.
 func (w *writer) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -75,8 +95,8 @@ func (w *writer) run() {
 	}
 }
 
-// next does a round. If there is nothing to do it says for how long, or that
-// there never will be.
+// step runs a round if there is work. Otherwise it returns how long to sleep, or ended if the writer should
+// exit.
 func (w *writer) next() (rest time.Duration, ended bool) {
 	w.turn.take()
 	defer w.turn.give()
@@ -94,8 +114,8 @@ func (w *writer) next() (rest time.Duration, ended bool) {
 	return 0, false
 }
 
-// serve does a round for what waits in the queue, if anything does. The caller
-// has the turn.
+// commitQueued runs a round for the queued ops and reports whether there were any. The caller must hold
+// roundMu.
 func (w *writer) serve() bool {
 	w.ops = w.s.queue.take(w.ops[:0], w.s.cfg.RoundBytes, int(w.files.first/8/entryRoom))
 	if len(w.ops) == 0 {
@@ -105,7 +125,7 @@ func (w *writer) serve() bool {
 	return true
 }
 
-// do commits a round. If that fails the store has.
+// runRound commits w.ops and stops the store if that fails.
 func (w *writer) do() {
 	err := w.commit()
 	clear(w.ops)
@@ -115,7 +135,7 @@ func (w *writer) do() {
 	}
 }
 
-// untilNextTimer is how long the writer may sleep without work.
+// untilNextTimer returns the time until a mark or the sync of a weak-durability segment is due.
 func (w *writer) untilNextTimer() time.Duration {
 	next := time.Hour
 	if !w.unmarkedSince.IsZero() {
@@ -127,9 +147,8 @@ func (w *writer) untilNextTimer() time.Duration {
 	return max(next, 0)
 }
 
-// commit runs one round: write what was taken to the segment files, make it
-// durable by the journal or by the segment's own sync, answer. An error is one
-// after which nothing may be believed any more.
+// commit runs one round: it writes w.ops to the segment files, makes them durable and runs their callbacks. A
+// returned error is fatal, because the state of the disk is then unknown.
 func (w *writer) commit() error {
 	began := time.Now()
 	w.gather()
@@ -171,7 +190,7 @@ func (w *writer) commit() error {
 	if err := w.syncWeak(began); err != nil {
 		return w.abandon(err)
 	}
-	w.repay() // before the answers, on which another program may fill the disk
+	w.repay() // before the callbacks, after which another program may fill the disk
 	if err := w.publish(); err != nil {
 		return err
 	}
@@ -180,8 +199,8 @@ func (w *writer) commit() error {
 	return nil
 }
 
-// abandon answers everything in the round with the store's failure: the
-// outcome is unknown.
+// failRound completes every op in the round with store_failed, which means that its outcome is unknown. It
+// returns err.
 func (w *writer) abandon(err error) error {
 	w.repay()
 	failed := stoppedError(err)
@@ -193,8 +212,7 @@ func (w *writer) abandon(err error) error {
 	return err
 }
 
-// gather sorts the appends, their confirmations and the seals of the round by
-// segment.
+// groupBySegment groups the round's appends, confirmations and seals into one part per segment.
 func (w *writer) gather() {
 	for i := range w.ops {
 		o := &w.ops[i]
@@ -206,7 +224,7 @@ func (w *writer) gather() {
 		}
 		p := w.bySeg[o.seg]
 		if p == nil && o.kind == opConfirm {
-			continue // the rounds before have answered all that was before it
+			continue // all earlier appends completed in previous rounds
 		}
 		if p == nil {
 			p = w.newPart(o.seg)
@@ -239,9 +257,9 @@ func (w *writer) release() {
 	w.parts = w.parts[:0]
 }
 
-// cut discards what lies at and behind the beginning of a batch: first the
-// entry that says so, durably, then the bytes, and then a mark that they are
-// gone. A cut has a round of its own.
+// truncate discards a segment's data from a batch boundary on. To be crash-safe it first syncs a truncate entry
+// to the journal, then zeroes the data, and finally adds a mark that shows recovery that the zeroing finished.
+// A truncation is the only op in its round.
 func (w *writer) cut(o *op) error {
 	g := o.seg
 	f, err := w.file(g)
@@ -266,8 +284,8 @@ func (w *writer) cut(o *op) error {
 	if err != nil {
 		return fmt.Errorf("cut segment %v: %w", g.meta.ID, err)
 	}
-	// The entry vouches for what stays, which of a weak segment may be in the
-	// page cache only.
+	// The entry asserts that the remaining data is durable. A weak-durability segment may have it only in the
+	// page cache, so sync first.
 	if g.meta.Durability.Weak {
 		if err := w.syncName(g); err != nil {
 			return err
@@ -291,8 +309,8 @@ func (w *writer) cut(o *op) error {
 	return nil
 }
 
-// structural does the round's creations, cuts and deletions: each is an entry
-// of the journal.
+// applyStructural adds the round's creations and deletions to the journal round, and performs its truncation if
+// it has one.
 func (w *writer) structural() error {
 	for i := range w.ops {
 		o := &w.ops[i]
@@ -313,8 +331,7 @@ func (w *writer) structural() error {
 	return nil
 }
 
-// publish makes the round readable and answers it. An error is one after which
-// the store stops.
+// publish makes the round's changes visible and runs its callbacks. A returned error is fatal to the store.
 func (w *writer) publish() (failed error) {
 	for _, p := range w.parts {
 		if p.err == nil {
