@@ -1,6 +1,5 @@
-// Package ident holds the identifiers and small numbers that every other
-// package speaks in. Each is a type of its own, so that swapping two of them
-// does not compile. It imports nothing of this module, and everything may
+// Package ident defines the identifiers and scalar types that all other packages share. They are distinct types
+// so that mixing them up is a compile error. The package imports nothing from this module, so any package may
 // import it.
 package ident
 
@@ -14,30 +13,27 @@ import (
 // Position is a point in the keyspace [0, 2^64): xxh3_64 of a key.
 type Position uint64
 
-// RangeID names a range for ever; ids are never reused within a store's
-// catalog. Zero is no range.
+// RangeID identifies a range. IDs are never reused within a catalog. Zero means no range.
 type RangeID uint64
 
 func (r RangeID) String() string { return "r" + strconv.FormatUint(uint64(r), 10) }
 
-// SegmentID names a segment for ever; ids are never reused. Zero is no
-// segment.
+// SegmentID identifies a segment. IDs are never reused. Zero means no segment.
 type SegmentID uint64
 
 func (s SegmentID) String() string { return "s" + strconv.FormatUint(uint64(s), 10) }
 
-// Epoch is the number that fences: the epoch of a range rises with each grant
-// of its leader. Zero is before the first grant.
+// Epoch is a range's fencing token. It increases each time leadership of the range is granted, and is zero
+// before the first grant.
 type Epoch uint64
 
-// Offset numbers the records of a range 0, 1, 2, … without holes.
+// Offset is the index of a record in its range. Offsets start at 0 and have no gaps.
 type Offset uint64
 
-// Incarnation is a random 128-bit identity: of a store, or of one life of a
-// topic name.
+// Incarnation is a random 128-bit ID that identifies a store, or a topic from its creation to its deletion.
 type Incarnation [16]byte
 
-// NewIncarnation draws a random identity.
+// NewIncarnation returns a new random ID.
 func NewIncarnation() Incarnation {
 	var i Incarnation
 	// crypto/rand.Read never fails: it crashes the program instead.
@@ -45,24 +41,24 @@ func NewIncarnation() Incarnation {
 	return i
 }
 
-// IsZero says whether i names nothing.
+// IsZero reports whether i is unset.
 func (i Incarnation) IsZero() bool { return i == Incarnation{} }
 
 func (i Incarnation) String() string { return hex.EncodeToString(i[:]) }
 
-// StoreID is the identity of one store (one disk of one node), made with it
-// and never reused.
+// StoreID identifies a store, which is one node's data directory. It is generated when the store is created and
+// never reused.
 type StoreID = Incarnation
 
-// TopicID is the identity of one incarnation of a topic: a topic that is
-// deleted and made again under the same name has another.
+// TopicID identifies one incarnation of a topic. A topic that is deleted and recreated under the same name gets
+// a new ID.
 type TopicID = Incarnation
 
-// Timestamp is a time in microseconds since the Unix epoch, as batches and
-// catalog commands carry it. Zero is no time.
+// Timestamp is a time in microseconds since the Unix epoch, as stored in batches and catalog commands. Zero
+// means unset.
 type Timestamp int64
 
-// TimestampOf converts t, truncating to microseconds. The zero time is zero.
+// TimestampOf converts t, truncating to microseconds. The zero time.Time converts to 0.
 func TimestampOf(t time.Time) Timestamp {
 	if t.IsZero() {
 		return 0
@@ -70,10 +66,10 @@ func TimestampOf(t time.Time) Timestamp {
 	return Timestamp(t.UnixMicro())
 }
 
-// Sub is how much later t is than another time.
+// Sub returns the duration t-u.
 func (t Timestamp) Sub(u Timestamp) time.Duration { return time.Duration(t-u) * time.Microsecond }
 
-// Time converts to a time.Time in UTC. Zero is the zero time.
+// Time converts t to a time.Time in UTC. A zero Timestamp converts to the zero time.Time.
 func (t Timestamp) Time() time.Time {
 	if t == 0 {
 		return time.Time{}

@@ -1,6 +1,6 @@
-// Package keyspace says where keys live: the position of a key, and key ranges of
-// positions. It is pure. The key ranges of a topic's active
-// ranges tile the keyspace [0, 2^64) exactly.
+// Package keyspace hashes keys to positions in the keyspace [0, 2^64) and provides intervals of those
+// positions. The key ranges of a topic's active ranges cover the keyspace exactly, without overlap. The package
+// does no I/O.
 package keyspace
 
 import (
@@ -12,35 +12,34 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// PositionOf is the position of a key: its xxh3_64. It is part of the storage
-// format and never changes.
+// PositionOf returns the position of a key, which is its xxh3_64 hash. The hash is part of the storage format
+// and must never change.
 func PositionOf(key []byte) ident.Position {
 	return ident.Position(xxh3.Hash(key))
 }
 
-// KeyRange is a set of neighbouring positions, first and last included, so that
-// the whole keyspace has a value. First is never above Last.
+// KeyRange is the closed interval of positions [First, Last]. Both ends are inclusive so that the whole
+// keyspace can be represented. In a valid range, First <= Last.
 type KeyRange struct {
 	First, Last ident.Position
 }
 
-// Full is the key range of all positions.
+// Full returns the key range that covers the whole keyspace.
 func Full() KeyRange { return KeyRange{0, ^ident.Position(0)} }
 
-// Contains says whether p lies in the key range.
+// Contains reports whether p is in the key range.
 func (b KeyRange) Contains(p ident.Position) bool { return b.First <= p && p <= b.Last }
 
-// Valid says whether the key range has at least one position.
+// Valid reports whether the key range contains at least one position.
 func (b KeyRange) Valid() bool { return b.First <= b.Last }
 
-// Intersect gives the positions that both key ranges have, if there are any.
+// Intersect returns the intersection of b and c, and reports whether it is non-empty.
 func (b KeyRange) Intersect(c KeyRange) (KeyRange, bool) {
 	both := KeyRange{max(b.First, c.First), min(b.Last, c.Last)}
 	return both, both.Valid()
 }
 
-// With is the smallest key range that has b and p. A key range that is not valid has
-// nothing.
+// With returns the smallest key range that contains both b and p. An invalid b is treated as empty.
 func (b KeyRange) With(p ident.Position) KeyRange {
 	if !b.Valid() {
 		return KeyRange{p, p}
@@ -48,7 +47,7 @@ func (b KeyRange) With(p ident.Position) KeyRange {
 	return KeyRange{min(b.First, p), max(b.Last, p)}
 }
 
-// Without gives what is left of b on both sides of part, which lies in it.
+// Without returns the pieces of b on either side of part, which must lie within b.
 func (b KeyRange) Without(part KeyRange) []KeyRange {
 	var rest []KeyRange
 	if b.First < part.First {
@@ -60,7 +59,7 @@ func (b KeyRange) Without(part KeyRange) []KeyRange {
 	return rest
 }
 
-// Within gives the parts of b that lie in some key ranges. Those are in order, and no two overlap.
+// Within returns the parts of b that keyRanges cover. keyRanges must be sorted and must not overlap.
 func (b KeyRange) Within(keyRanges []KeyRange) (parts []KeyRange) {
 	first := sort.Search(len(keyRanges), func(i int) bool { return keyRanges[i].Last >= b.First })
 	for _, x := range keyRanges[first:] {
@@ -73,7 +72,7 @@ func (b KeyRange) Within(keyRanges []KeyRange) (parts []KeyRange) {
 	return parts
 }
 
-// Outside gives the parts of b that lie in none of some key ranges. Those are in order, and no two overlap.
+// Outside returns the parts of b that keyRanges do not cover. keyRanges must be sorted and must not overlap.
 func (b KeyRange) Outside(keyRanges []KeyRange) (parts []KeyRange) {
 	for _, x := range b.Within(keyRanges) {
 		if b.First < x.First {
@@ -87,8 +86,8 @@ func (b KeyRange) Outside(keyRanges []KeyRange) (parts []KeyRange) {
 	return append(parts, b)
 }
 
-// Middle is the first position of the upper half of the key range, and false for a
-// key range of one position, which has no halves.
+// Middle returns the first position of the upper half of the key range. It returns false for a single position,
+// which cannot be split.
 func (b KeyRange) Middle() (p ident.Position, ok bool) {
 	return b.First + (b.Last-b.First)/2 + 1, b.First < b.Last
 }

@@ -2,7 +2,7 @@ package tasks
 
 import "sync/atomic"
 
-// Countdown gives a function that calls done when it is called for the nth time.
+// Countdown returns a function that calls done on its nth call. The function is safe for concurrent use.
 func Countdown(n int, done func()) func() {
 	var left atomic.Int64
 	left.Store(int64(n))

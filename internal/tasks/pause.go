@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Pause waits for so long, or until ctx ends.
+// Pause sleeps for d or until ctx is done.
 func Pause(ctx context.Context, d time.Duration) {
 	if d <= 0 {
 		return

@@ -1,16 +1,16 @@
-// Package tasks runs the goroutines of something that ends.
+// Package tasks provides helpers for running background goroutines and waiting for them at shutdown.
 package tasks
 
 import "sync"
 
-// Group is a group of goroutines. None starts after Stop. The zero value is ready.
+// Group tracks a set of goroutines, and starts no new ones after Stop. The zero value is ready to use.
 type Group struct {
 	mu      sync.RWMutex
 	stopped bool
 	running sync.WaitGroup
 }
 
-// Go starts f, and says whether it did.
+// Go runs f in a new goroutine and returns true, or returns false if the group has been stopped.
 func (g *Group) Go(f func()) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -21,7 +21,7 @@ func (g *Group) Go(f func()) bool {
 	return true
 }
 
-// Stop lets nothing more start, and waits for what runs.
+// Stop prevents new goroutines from starting and waits for the running ones to return.
 func (g *Group) Stop() {
 	g.mu.Lock()
 	g.stopped = true

@@ -10,10 +10,11 @@ import (
 	"github.com/quirelog/quire/internal/tasks"
 )
 
-// acceptPause is the longest pause after a failed accept.
+// maxAcceptBackoff is the longest delay after a failed accept.
 const acceptPause = time.Second
 
-// Accept hands the connections of ln to admit until serving ends, and then returns nil, or until ln fails for good.
+// Accept passes each connection accepted from ln to admit, and retries with backoff after temporary errors.
+// When an accept fails, it returns nil if serving is done, or the error if ln is closed.
 func Accept(serving context.Context, ln net.Listener, log *slog.Logger, admit func(net.Conn)) error {
 	var pause time.Duration
 	for {
@@ -27,8 +28,8 @@ func Accept(serving context.Context, ln net.Listener, log *slog.Logger, admit fu
 		case errors.Is(err, net.ErrClosed):
 			return err
 		default:
-			// The process has no file descriptors left, most likely. Connections that stand go on, and some of them
-			// will end.
+			// The process has most likely run out of file descriptors. Existing connections keep working, and
+			// some will eventually close.
 			pause = min(max(2*pause, 5*time.Millisecond), acceptPause)
 			log.Error("accept failed", "listener", ln.Addr().String(), "error", err, "retry_in", pause)
 			tasks.Pause(serving, pause)

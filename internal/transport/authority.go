@@ -1,8 +1,11 @@
-// Package transport has the TLS of a broker: the authority that a cluster makes for itself, the certificates that
-// its nodes issue to themselves, listeners that tell TLS by its first byte, and what a client needs to trust a
-// cluster: the pin of its authority. Below that, and without it, connections are Sockets.
+// Package transport provides TLS and low-overhead socket I/O for brokers and clients.
 //
-// All cryptography is that of the standard library.
+// Each cluster generates its own certificate authority ([Authority]), with which nodes issue their own
+// certificates ([Certificates]). Clients trust a cluster by pinning the CA's public key ([Trust]). [Listen]
+// detects TLS from a connection's first byte. All cryptography comes from the standard library.
+//
+// With or without TLS, TCP connections are wrapped in a [Socket], and busy ones can be served by an event loop
+// ([Loops]).
 package transport
 
 import (
@@ -21,14 +24,14 @@ import (
 	"time"
 )
 
-// Authority issues certificates to the nodes of a cluster. It is made once, and does not expire: whoever has its
-// pin has it for as long as the cluster lives.
+// Authority is a cluster's certificate authority. It is created once and never expires, so a client's pin stays
+// valid for the life of the cluster.
 type Authority struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// NewAuthority makes an authority. Its key is of P-256, which browsers take as well.
+// NewAuthority generates a CA. It uses a P-256 key, which browsers also accept.
 func NewAuthority() (*Authority, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -37,7 +40,8 @@ func NewAuthority() (*Authority, error) {
 	template := &x509.Certificate{
 		SerialNumber: serial(),
 		Subject:      pkix.Name{CommonName: "Quire cluster", Organization: []string{"Quire"}},
-		// Clocks may be wrong, and what never ends is written like this (RFC 5280, 4.1.2.5).
+		// NotBefore is far in the past to tolerate wrong clocks. This NotAfter means "no expiry" (RFC 5280,
+		// 4.1.2.5).
 		NotBefore:             time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC),
 		NotAfter:              time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
@@ -55,7 +59,7 @@ func NewAuthority() (*Authority, error) {
 
 func serial() *big.Int {
 	var b [16]byte
-	_, _ = rand.Read(b[:]) // it never fails: it crashes the program instead
+	_, _ = rand.Read(b[:]) // never returns an error; it crashes the program instead
 	b[0] &= 0x7f
 	return new(big.Int).SetBytes(b[:])
 }
@@ -65,24 +69,25 @@ const (
 	blockKey         = "PRIVATE KEY"
 )
 
-// Certificate is that of the authority in PEM, for programs that want it as a file.
+// Certificate returns the CA certificate in PEM format.
 func (a *Authority) Certificate() []byte { return PEM(a.cert) }
 
-// PEM is a certificate as other programs read it from a file.
+// PEM encodes a certificate in PEM format.
 func PEM(cert *x509.Certificate) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: blockCertificate, Bytes: cert.Raw})
 }
 
-// Pin is what clients know the authority by.
+// Pin returns the fingerprint by which clients identify the CA.
 func (a *Authority) Pin() string { return Pin(a.cert) }
 
-// Encode gives the authority with its key in PEM. Whoever has that can pass for a node of the cluster.
+// Encode returns the CA's certificate and private key in PEM format. The result is secret: it allows
+// impersonating any node of the cluster.
 func (a *Authority) Encode() ([]byte, error) {
 	key, err := x509.MarshalPKCS8PrivateKey(a.key)
 	return append(a.Certificate(), pem.EncodeToMemory(&pem.Block{Type: blockKey, Bytes: key})...), err
 }
 
-// DecodeAuthority reads what Encode has written.
+// DecodeAuthority parses the output of [Authority.Encode].
 func DecodeAuthority(b []byte) (*Authority, error) {
 	first, rest := pem.Decode(b)
 	second, _ := pem.Decode(rest)
@@ -104,22 +109,22 @@ func DecodeAuthority(b []byte) (*Authority, error) {
 	return &Authority{cert, own}, nil
 }
 
-// Pin names the public key of a certificate: its SHA-256 in the letters of a URL.
+// Pin returns the SHA-256 fingerprint of a certificate's public key, in URL-safe base64.
 func Pin(cert *x509.Certificate) string {
 	sum := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
 	return base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
-// Times of a node's certificate.
+// Validity periods of a node certificate.
 const (
-	// Lifetime is how long it is valid, and RenewAfter how long it is used.
+	// Lifetime is how long a certificate is valid, and RenewAfter is the age at which it is replaced.
 	Lifetime   = 30 * 24 * time.Hour
 	RenewAfter = 10 * 24 * time.Hour
-	// skew is how far the clock of a client may be behind.
+	// skew is how far certificates are backdated, to tolerate clients whose clocks are behind.
 	skew = 24 * time.Hour
 )
 
-// issue makes a certificate of a new key for hosts, which are names and addresses.
+// issue generates a key and a certificate for hosts, which may be DNS names or IP addresses.
 func (a *Authority) issue(hosts []string, now time.Time) (*x509.Certificate, *ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -11,21 +11,21 @@ import (
 	"time"
 )
 
-// Certificates are those that a node shows. It issues them to itself when a client comes, for the name and the
-// address by which the client has found it, so that no name of a balancer is forgotten, and a new one before
-// the old one is anywhere near its end. Nothing has to run for that.
+// Certificates provides a node's server certificates. It issues them on demand during the handshake, for the
+// name and address that the client connected to, so load balancer names need no configuration. Renewal also
+// happens on demand, long before expiry, and needs no background goroutine.
 type Certificates struct {
 	clock func() time.Time
 	hosts []string
 
-	// own are those of the configuration, nil for none.
+	// external is the certificate loaded from Files, or nil if none is configured.
 	own atomic.Pointer[ownCertificate]
-	// clients is for servers whose clients may log in by a certificate, nil if they may not.
+	// clients is the TLS configuration that verifies client certificates, or nil if they are not enabled.
 	clients atomic.Pointer[tls.Config]
 
 	mu        sync.Mutex
 	authority *Authority
-	// issued are those in use, by their hosts.
+	// issued caches the current certificates by host list.
 	issued map[string]*issued
 }
 
@@ -34,16 +34,17 @@ type issued struct {
 	renew time.Time
 }
 
-// maxIssued bounds the certificates that are kept. Who asks for more names gets one for each.
+// maxIssued limits the certificate cache, which is cleared when it is full.
 const maxIssued = 100
 
-// NewCertificates has none before Use. clock tells the time. Each also names the hosts: a client does not
-// say which address it has dialed, and behind NAT that is none of the node.
+// NewCertificates returns a Certificates that can issue certificates once SetAuthority has been called. Every
+// certificate also covers hosts, because a client does not send the IP address that it dialed, and behind NAT
+// that is not one of the node's addresses.
 func NewCertificates(clock func() time.Time, hosts ...string) *Certificates {
 	return &Certificates{clock: clock, hosts: hosts, issued: map[string]*issued{}}
 }
 
-// Use has the certificates issued by an authority from now on.
+// SetAuthority sets the CA that signs certificates from now on, and discards the cached ones.
 func (c *Certificates) Use(a *Authority) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -51,12 +52,12 @@ func (c *Certificates) Use(a *Authority) {
 	clear(c.issued)
 }
 
-// Config is the configuration of a server that shows them.
+// Config returns a TLS server configuration that presents these certificates.
 func (c *Certificates) Config() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, GetCertificate: c.get,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.clients.Load(), nil },
-		// Batches are large, and nobody draws a page of their first bytes.
+		// Small initial TLS records help browsers render early, but only slow down large batches.
 		DynamicRecordSizingDisabled: true,
 	}
 }
@@ -95,7 +96,7 @@ func (c *Certificates) certificate(hosts []string) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The authority comes along: a client that has only its pin finds it there.
+	// Include the CA certificate in the chain, because a client may have only its pin.
 	one := &issued{tls.Certificate{Certificate: [][]byte{leaf.Raw, c.authority.cert.Raw}, PrivateKey: key, Leaf: leaf}, now.Add(RenewAfter)}
 	if len(c.issued) >= maxIssued {
 		clear(c.issued)

@@ -6,10 +6,11 @@ import (
 	"syscall"
 )
 
-// A socket in a loop is detached from Go's poller, which would wake a thread for each packet. The only way out of that is to
-// close the connection and go on with a second descriptor.
+// A socket in an event loop is detached from Go's network poller, which would otherwise wake a thread for every
+// packet. The only way to deregister it is to close the net.Conn and continue with a duplicate descriptor.
 
-// detach hands the socket to a loop by join, unless somebody waits in a write or has set a deadline for reads.
+// detach moves the socket into an event loop by calling join, and reports whether it succeeded. It fails if a
+// write is in progress or a read deadline is set.
 func (s *Socket) detach(m *Member, join func(*Member, uintptr) bool) (joined bool) {
 	if !s.out.mu.TryLock() {
 		return false
@@ -23,11 +24,11 @@ func (s *Socket) detach(m *Member, join func(*Member, uintptr) bool) (joined boo
 		return false
 	}
 	s.member = m
-	_ = s.conn.Close() // the socket stays open
+	_ = s.conn.Close() // the duplicate descriptor keeps the socket open
 	return true
 }
 
-// attach takes the socket out of its loop, if it is in one.
+// attach returns the socket to Go's poller if it is in an event loop, and returns the current connection.
 func (s *Socket) attach() (stream, syscall.RawConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -41,16 +42,17 @@ func (s *Socket) attachLocked() {
 	}
 	s.member.remove()
 	file := os.NewFile(s.member.fd, "tcp")
-	s.member, s.conn = nil, file // it does if there is no descriptor left for a connection
+	s.member, s.conn = nil, file // fallback in case FileConn cannot get a descriptor
 	if nc, err := net.FileConn(file); err == nil {
 		s.conn = nc.(*net.TCPConn)
 		_ = file.Close()
 	}
-	s.raw, _ = s.conn.SyscallConn()        // it is open,
-	_ = s.conn.SetWriteDeadline(s.writeBy) // and does not block
+	s.raw, _ = s.conn.SyscallConn()        // cannot fail: the descriptor is open
+	_ = s.conn.SetWriteDeadline(s.writeBy) // cannot fail: the descriptor is non-blocking
 }
 
-// readDetached reads nothing of a socket that is attached again.
+// readDetached does a non-blocking read on the event loop's descriptor. It returns 0, nil if the socket has
+// left the loop.
 func (s *Socket) readDetached(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,7 +62,7 @@ func (s *Socket) readDetached(b []byte) (int, error) {
 	return sysRead(s.member.fd, b)
 }
 
-// socketBelow is that of a connection with or without TLS, nil if it has none.
+// underlyingSocket returns the Socket beneath a plain or TLS connection, or nil if there is none.
 func socketBelow(nc net.Conn) *Socket {
 	if p := PatientOf(nc); p != nil {
 		nc = p.Conn

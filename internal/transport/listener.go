@@ -12,19 +12,21 @@ import (
 
 // Limits of a listener.
 const (
-	// HandshakeTimeout is how long a connection may take until TLS stands.
+	// HandshakeTimeout is the time limit for a TLS handshake.
 	HandshakeTimeout = 10 * time.Second
-	// MaxHandshakes is how many connections there may be without a login. One more costs the oldest its place.
+	// MaxHandshakes is the maximum number of unauthenticated connections. At the limit, a new connection evicts
+	// the oldest.
 	MaxHandshakes = 1024
 )
 
-// FirstByte is the first one that a client of TLS sends.
+// FirstByte is the first byte that a TLS client sends: the record type of a handshake.
 const FirstByte = 0x16
 
-// Listen has clients of ln speak TLS. Accept gives a *tls.Conn whose handshake is done. A client that speaks
-// something else is given as a *Plain, to be told so. slow may be nil.
+// Listen wraps ln in a TLS listener. Its Accept returns a *tls.Conn that has completed the handshake, or a
+// *Plain if the client does not use TLS, so that the server can send it an error. slow may be nil.
 //
-// The server takes so many connections, and calls Welcome for each that logs in. The others get at most half of them.
+// connections is the server's connection limit, and unauthenticated connections may use at most half of it. The
+// server must call MarkAuthenticated for each connection that logs in.
 func Listen(ln net.Listener, cfg *tls.Config, slow *Throttle, connections int) net.Listener {
 	l := &listener{Listener: ln, cfg: cfg, slow: slow, most: min(MaxHandshakes, max(connections/2, 1)), ready: make(chan accepted)}
 	l.open, l.shut = context.WithCancel(context.Background())
@@ -32,7 +34,7 @@ func Listen(ln net.Listener, cfg *tls.Config, slow *Throttle, connections int) n
 	return l
 }
 
-// Plain is a connection on which the client does not speak TLS.
+// Plain is an accepted connection whose client does not use TLS.
 type Plain struct{ peeked }
 
 type listener struct {
@@ -45,7 +47,8 @@ type listener struct {
 	tasks sync.WaitGroup
 
 	mu sync.Mutex
-	// begun are the connections that have not logged in yet, the oldest first, up to most.
+	// unauthenticated lists the connections that have not logged in, oldest first. It holds at most
+	// maxUnauthenticated entries.
 	begun []net.Conn
 	most  int
 }
@@ -55,7 +58,7 @@ type accepted struct {
 	err error
 }
 
-// Accept gives the next connection that is ready, or an error of the listener below.
+// Accept returns the next connection that has finished its handshake, or an error from the underlying listener.
 func (l *listener) Accept() (net.Conn, error) {
 	select {
 	case a := <-l.ready:
@@ -65,7 +68,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close ends the handshakes as well. It waits for them.
+// Close closes the listener, aborts the handshakes in progress and waits for their goroutines.
 func (l *listener) Close() error {
 	l.shut()
 	err := l.Listener.Close()
@@ -95,7 +98,7 @@ func (l *listener) accept() {
 	}
 }
 
-// give hands a connection to whoever accepts.
+// deliver passes a result to Accept. If the listener is closed first, it closes the connection.
 func (l *listener) give(a accepted) {
 	select {
 	case l.ready <- a:
@@ -118,7 +121,8 @@ func (l *listener) begin(nc net.Conn) {
 	}
 }
 
-// Welcome says that the client of an accepted connection has logged in: it no longer loses its place to others.
+// MarkAuthenticated records that the client of an accepted connection has logged in, so that new connections no
+// longer evict it.
 func Welcome(nc net.Conn) {
 	if p := PatientOf(nc); p != nil {
 		if below, ok := p.Conn.(*peeked); ok {
@@ -162,19 +166,19 @@ func (l *listener) handshake(nc net.Conn) (net.Conn, error) {
 	return c, nc.SetDeadline(time.Time{})
 }
 
-// Server has a connection speak TLS of which the first bytes were read already.
+// Server returns the server side of a TLS connection over nc. first holds the bytes already read from nc.
 func Server(nc net.Conn, first []byte, cfg *tls.Config) *tls.Conn {
 	return tls.Server(&Patient{Conn: &peeked{nc, first, func() {}}}, cfg)
 }
 
-// Client has a connection speak TLS.
+// Client returns the client side of a TLS connection over nc.
 func Client(nc net.Conn, cfg *tls.Config) *tls.Conn { return tls.Client(&Patient{Conn: nc}, cfg) }
 
-// peeked is a connection whose first bytes were read already.
+// peekedConn is a connection that replays bytes already read from it.
 type peeked struct {
 	net.Conn
 	first []byte
-	// forget takes it off the listener's list of those without a login.
+	// forget removes the connection from the listener's unauthenticated list.
 	forget func()
 }
 
@@ -192,5 +196,5 @@ func (p *peeked) Read(b []byte) (int, error) {
 	return p.Conn.Read(b)
 }
 
-// CloseWrite ends one direction, if the connection can.
+// CloseWrite shuts down the write side, if the connection supports it.
 func (p *peeked) CloseWrite() error { return closeWrite(p.Conn) }

@@ -12,37 +12,57 @@ import (
 )
 
 const (
-	// loopSize is how many connections a loop serves.
+	// loopSize is the maximum number of connections in one loop.
 	loopSize = 128
-	// hurriedCommits is for how many commits a loop does not linger after that was in vain.
+	// lingerBackoff is the number of commits until a loop lingers again after a linger that gained nothing.
 	hurriedCommits = 4
-	// idleStalls is for how many times Stall a connection stays that sends nothing.
+	// idleStalls is the interval, in multiples of Loops.Stall, at which idle connections are removed from a
+	// loop.
 	idleStalls = 5
-	// yieldEvery is less than the time after which Go preempts.
+	// yieldInterval is how often a loop yields to the Go scheduler. It is below the runtime's 10 ms preemption
+	// threshold.
 	yieldEvery = 5 * time.Millisecond
 )
 
-// Loops are event loops for busy connections. In each turn a loop reads all its sockets that have something, commits
-// once and answers all, without waking another thread.
+// Loops is a pool of epoll event loops for busy connections. With one goroutine per connection, a small request
+// spends much of its time on thread wakeups. A loop instead serves many connections on one goroutine. Each
+// iteration has these steps:
 //
-// A connection runs the same code in a loop as outside, as a coroutine. So it can leave at any point, and its own goroutine
-// goes on from there. It does whenever anything is unusual: a deadline, a full or closed socket, a turn that takes long.
+//  1. Poll the sockets, and resume each connection that has input. A connection parses its
+//     requests and registers its writes with Member.Commit.
+//  2. Optionally linger, so that more connections can join the commit.
+//  3. Call Commit once for all registered writes, so that they share one disk sync.
+//  4. Resume the committed connections, which write their responses.
+//
+// A connection runs the same blocking-style code inside and outside a loop. Run wraps that code in a coroutine
+// (iter.Pull), and a read that would block yields to the loop. The connection can therefore leave the loop at
+// any point, and its own goroutine resumes the coroutine where it stopped. The loop handles only the fast path:
+// a connection leaves when a read deadline is set, when its socket is full or closed, or when it goes idle.
+//
+// The cost is that one slow iteration delays every member. A watchdog timer bounds that delay by returning all
+// members to their goroutines when an iteration exceeds Stall.
+//
+// Loops exist only on Linux. At most GOMAXPROCS/2 run at a time, and each exits when its last member leaves.
 type Loops struct {
-	// Commit calls work, which is what the connections of a turn gave to Member.Commit, and may then wait for the disk.
-	// If it has more to do it is called again soon, maybe without work. Loops without one are for reads: their connections
-	// share nothing, and are spread over as many loops as there may be.
+	// Commit must call work, which runs the functions that members passed to Member.Commit in this iteration,
+	// and may then wait for the disk. If it returns true, it is called again soon, possibly with no new work.
+	//
+	// If Commit is nil, the loops are for reads. Their connections share no work, so they are spread over as
+	// many loops as allowed.
 	Commit func(work func()) (more bool)
-	// Linger is how long a commit may wait for the connections that have nothing for it yet.
+	// Linger is how long a commit may wait for members that have not submitted work yet.
 	Linger time.Duration
-	// Stall is how long a turn may take, at least; at most it is twice that. Default 20 ms.
+	// Stall is the watchdog interval. An iteration is treated as stalled after between one and two intervals.
+	// Default 20 ms.
 	Stall time.Duration
 
 	mu    sync.Mutex
 	loops []*loop
 }
 
-// Run calls serve in a loop and returns when that has. serve reads and writes nc, waits for nothing else but by its Member,
-// and returns soon after that has left. Without room in a loop, or for a connection that is not TCP, it is not called.
+// Run runs serve in an event loop and returns when serve returns. serve may read and write nc, but must
+// otherwise block only through its Member, and should return soon after the Member has left the loop. If nc
+// cannot join a loop, for example because all are full or it is not TCP, Run returns without calling serve.
 func (ls *Loops) Run(nc net.Conn, serve func(*Member)) {
 	s := socketBelow(nc)
 	if s == nil {
@@ -66,7 +86,9 @@ func (ls *Loops) Run(nc net.Conn, serve func(*Member)) {
 	s.reader = nil
 }
 
-// join gives the socket of m to the first loop with room, or a reader's to the emptiest. Half the processors are left to all else.
+// join adds m to a loop, starting one if necessary, and reports whether it succeeded. Writers fill the first
+// loop with space, so that they share commits. Readers get a new loop if allowed, and otherwise the least
+// loaded one.
 func (ls *Loops) join(m *Member, socket uintptr) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -76,7 +98,7 @@ func (ls *Loops) join(m *Member, socket uintptr) bool {
 	if (!ls.reads() || ls.full()) && slices.ContainsFunc(ls.loops, func(l *loop) bool { return l.add(m, socket) }) {
 		return true
 	}
-	if ls.full() { // a loop may have ended meanwhile
+	if ls.full() { // check again: a loop may have exited
 		return false
 	}
 	p, err := newPoller()
@@ -92,31 +114,33 @@ func (ls *Loops) join(m *Member, socket uintptr) bool {
 
 func (ls *Loops) reads() bool { return ls.Commit == nil }
 
-// full forgets the loops that have ended, and says whether there may be no more. The caller has the lock.
+// full drops the loops that have exited, and reports whether the pool is at its limit, which leaves half the
+// processors for other work. The caller must hold ls.mu.
 func (ls *Loops) full() bool {
 	ls.loops = slices.DeleteFunc(ls.loops, func(l *loop) bool { return l.count() == 0 })
 	return len(ls.loops) >= runtime.GOMAXPROCS(0)/2
 }
 
-// loop ends with its last member.
+// loop is a single event loop. It exits when its last member leaves.
 type loop struct {
 	poller           *poller
 	stall, lingerFor time.Duration
 	commit           func(work func()) bool
-	// done: run has returned.
+	// done is set when run has returned.
 	done atomic.Bool
-	// committing have work for this turn. Only the loop and the member that it runs touch that.
+	// committing lists the members with work for the next commit. Only the loop goroutine and the member that
+	// it is running access it.
 	committing []*Member
-	// hurried is how many more commits do not linger.
+	// lingerSkips counts down the commits until the loop lingers again.
 	hurried int
 	spin    spin
-	// yielded is when the loop has passed through Go's scheduler last.
+	// lastYield is when the loop last yielded to the Go scheduler.
 	yielded time.Time
 
 	mu      sync.Mutex
 	members [loopSize]*Member
 	size    int
-	// due are to be resumed; spare is memory for the next ones.
+	// due lists the members to resume. spare is a second buffer that is swapped with due.
 	due, spare []*Member
 	turns      int
 	sleeping   bool
@@ -125,7 +149,7 @@ type loop struct {
 
 func (l *loop) reads() bool { return l.commit == nil }
 
-// count is that of its members.
+// count returns the number of members.
 func (l *loop) count() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -151,7 +175,8 @@ func (l *loop) add(m *Member, socket uintptr) bool {
 	return true
 }
 
-// remove gives a member back to its goroutine, as soon as the loop does not run it. The caller has the lock.
+// remove takes m out of the loop. Its goroutine is released immediately if m is parked, and otherwise when m
+// next yields. The caller must hold l.mu.
 func (l *loop) remove(m *Member) {
 	if m.removed {
 		return
@@ -167,7 +192,7 @@ func (l *loop) remove(m *Member) {
 	}
 }
 
-// schedule has a member resumed. The caller has the lock.
+// schedule queues m to be resumed, and wakes the loop. The caller must hold l.mu.
 func (l *loop) schedule(m *Member) {
 	if !m.due && !m.removed {
 		m.due, m.active = true, true
@@ -200,8 +225,9 @@ func (l *loop) run() {
 	}
 }
 
-// yieldSometimes passes through Go's scheduler. The runtime preempts a goroutine that has not for 10 ms, and its monitor thread
-// then wakes every 20 µs for a while, which costs more than this.
+// yieldSometimes yields to the Go scheduler once per yieldInterval. Otherwise the runtime would preempt the
+// loop after 10 ms, and its sysmon thread would then wake every 20 µs for a while, which costs more than
+// yielding.
 func (l *loop) yieldSometimes() {
 	if time.Since(l.yielded) > yieldEvery {
 		runtime.Gosched()
@@ -209,7 +235,8 @@ func (l *loop) yieldSometimes() {
 	}
 }
 
-// work does that of the members, and of those whose requests come meanwhile: they share the commit, and nobody has waited for them.
+// work runs the work functions of the committing members. It also picks up requests that arrive in the
+// meantime, which join the commit without any waiting.
 func (l *loop) work() {
 	for done := 0; done < len(l.committing); {
 		for ; done < len(l.committing); done++ {
@@ -222,7 +249,7 @@ func (l *loop) work() {
 	}
 }
 
-// release lets the members of a commit go on.
+// release schedules the members of a finished commit to be resumed.
 func (l *loop) release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -234,8 +261,8 @@ func (l *loop) release() {
 	l.committing = l.committing[:0]
 }
 
-// linger serves the members until all have work and expect no more. It polls: no sleep is that short. If nobody comes, the
-// next commits do not wait.
+// linger keeps serving members until all have submitted work and expect no more, or until lingerFor elapses. It
+// busy-polls because the wait is too short to sleep. If no member joins, the next few commits skip lingering.
 func (l *loop) linger() {
 	if l.hurried = max(l.hurried-1, 0); l.hurried > 0 || l.lingerFor == 0 || l.allCommit() {
 		return
@@ -256,12 +283,14 @@ func (l *loop) allCommit() bool {
 	return len(l.committing) >= l.size && !slices.ContainsFunc(l.committing, func(m *Member) bool { return m.expects })
 }
 
-// poll begins a turn: it waits until there is something to do. It is false when the loop has ended.
+// poll starts an iteration by scheduling the members whose sockets are readable, and removing those whose
+// sockets are closed. It blocks only if busy is false and there is no pending work. It returns false once the
+// loop has ended.
 func (l *loop) poll(busy bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	wait := !busy && !l.ended && len(l.due)+len(l.committing) == 0
-	spins := wait && (l.reads() && l.size == 1 || l.lingerFor > 0) // for a lone reader, and for workers
+	spins := wait && (l.reads() && l.size == 1 || l.lingerFor > 0) // spin only for a single reader or a loop that lingers
 	l.sleeping = wait
 	l.mu.Unlock()
 	n := 0
@@ -298,7 +327,8 @@ func (l *loop) resumeDue() {
 	clear(due)
 }
 
-// with calls f unless the member was removed. Its goroutine does not get it back meanwhile.
+// runMember calls f(m) unless m has been removed. If m is removed during the call, its goroutine is released
+// only after f returns.
 func (l *loop) with(m *Member, f func(*Member)) {
 	l.mu.Lock()
 	if m.removed {
@@ -315,7 +345,9 @@ func (l *loop) with(m *Member, f func(*Member)) {
 	l.mu.Unlock()
 }
 
-// watch ends a loop that is still in the turn that was seen, and now and then removes idle members.
+// watchdog schedules the next stall check. If the loop is awake and still in iteration seen at that time, all
+// members are removed, which ends the loop. Every idleStalls ticks, it also removes the members that have been
+// idle since the previous sweep.
 func (l *loop) watch(seen, tick int) {
 	time.AfterFunc(l.stall, func() {
 		if l.done.Load() {
@@ -334,7 +366,7 @@ func (l *loop) watch(seen, tick int) {
 		}
 		l.mu.Unlock()
 		for more := stalled && !l.reads(); more; {
-			more = l.commit(func() {}) // what others have handed in must not wait for this loop
+			more = l.commit(func() {}) // do not let submitted work wait for the stalled loop
 		}
 		l.watch(turns, tick+1)
 	})

@@ -9,8 +9,9 @@ import (
 	"syscall"
 )
 
-// Member is a connection in a loop. Only the function that serves it calls its methods, but for Wake. They also work when
-// it has left, or is nil.
+// Member is a connection's handle on its event loop. Except for Wake, its methods may be called only by the
+// function that serves the connection. They keep working after the connection has left the loop, and all but
+// Drain accept a nil Member.
 type Member struct {
 	socket *Socket
 	loop   *loop
@@ -18,25 +19,29 @@ type Member struct {
 	fd     uintptr
 	resume func() (struct{}, bool)
 	yield  func(struct{}) bool
-	// released is closed when the loop has done with it; left says that its own goroutine runs it.
+	// released is closed when the loop will no longer run the member. left is set once the connection's own
+	// goroutine has taken over.
 	released chan struct{}
 	left     bool
-	// readable: the socket may have something.
+	// readable is set if the socket may have unread data.
 	readable bool
-	// commits: it waits for the commit. work is what has yet to be done for that, and expects that there will be more.
+	// commits is set while the member waits for a commit. work is its function for that commit, until it has
+	// run. expects is set if the member expects more requests soon.
 	commits, expects bool
 	work             func()
-	// draining: a read does not wait.
+	// draining makes reads return instead of waiting for data.
 	draining bool
 
-	// The loop's lock guards these. parked: the loop does not run it just now. active: it did so lately.
+	// parked, due, active and removed are guarded by loop.mu. parked is set while the loop is not running the
+	// member, due while it is in loop.due, and active if it was scheduled since the last idle sweep.
 	parked, due, active, removed bool
 }
 
-// InLoop says whether a loop runs the caller.
+// InLoop reports whether the caller is running in an event loop.
 func (m *Member) InLoop() bool { return m != nil && !m.left }
 
-// Leave has the caller go on in the connection's own goroutine, where it may wait.
+// Leave moves the connection out of the loop. It returns on the connection's own goroutine, where blocking is
+// allowed.
 func (m *Member) Leave() {
 	if m.InLoop() {
 		m.remove()
@@ -44,11 +49,13 @@ func (m *Member) Leave() {
 	}
 }
 
-// Commit has work called together with that of the other members, and returns after their commit. work waits for nothing.
+// Commit runs work as part of the loop's next commit and returns after that commit. work must not block.
+// Outside a committing loop, it just calls work.
 func (m *Member) Commit(work func()) { m.commit(work, false, false) }
 
-// Offer is Commit for a member that reads on while the loop lingers. If its socket has more before the commit it says false, and
-// work is not called. The loop lingers also for a member that expects more.
+// Offer is like Commit, but lets the member keep reading while the loop lingers: if more data arrives before
+// work has run, Offer returns false without calling it. If expects is set, the loop lingers for more requests
+// from this member.
 func (m *Member) Offer(work func(), expects bool) bool { return m.commit(work, true, expects) }
 
 func (m *Member) commit(work func(), readsOn, expects bool) bool {
@@ -70,7 +77,8 @@ func (m *Member) commit(work func(), readsOn, expects bool) bool {
 	return true
 }
 
-// Drain calls read, which gets what has come and does not wait for more.
+// Drain calls read with socket reads made non-blocking, so that it sees only data that has already arrived.
+// Running out of data is not an error.
 func (m *Member) Drain(read func() error) error {
 	m.draining = true
 	defer func() { m.draining = false }()
@@ -85,7 +93,8 @@ func (m *Member) doWork() {
 	m.work = nil
 }
 
-// Await takes a token from a buffered channel. Whoever puts one in calls Wake afterwards.
+// Await receives from the buffered channel tokens without blocking the loop. The sender must call Wake after
+// each send.
 func (m *Member) Await(tokens <-chan struct{}) {
 	for len(tokens) == 0 && m.InLoop() {
 		m.park()
@@ -93,7 +102,7 @@ func (m *Member) Await(tokens <-chan struct{}) {
 	<-tokens
 }
 
-// Wake has Await look again.
+// Wake schedules the member so that Await checks its channel again. Any goroutine may call it.
 func (m *Member) Wake() {
 	if m == nil {
 		return
@@ -103,7 +112,7 @@ func (m *Member) Wake() {
 	m.loop.schedule(m)
 }
 
-// park lets the loop go on. It may return without a reason.
+// park yields to the loop. It may return spuriously, so callers must recheck their condition.
 func (m *Member) park() { m.yield(struct{}{}) }
 
 func (m *Member) remove() {
@@ -112,7 +121,8 @@ func (m *Member) remove() {
 	m.loop.remove(m)
 }
 
-// read waits for some bytes. With none the member has left; without an error an ordinary read goes on.
+// read reads from the socket, yielding to the loop until data is available. It returns 0, nil if the member has
+// left the loop, and the caller then falls back to an ordinary read.
 func (m *Member) read(b []byte) (int, error) {
 	for m.InLoop() {
 		if !m.readable {
@@ -123,7 +133,7 @@ func (m *Member) read(b []byte) (int, error) {
 			continue
 		}
 		n, err := m.socket.readDetached(b)
-		if m.readable = n == len(b); m.readable { // others first
+		if m.readable = n == len(b); m.readable { // more may be waiting, but let other members run first
 			m.Wake()
 			m.park()
 		}
@@ -139,13 +149,14 @@ func (m *Member) read(b []byte) (int, error) {
 		}
 	}
 	if m.draining {
-		return 0, os.ErrDeadlineExceeded // after which TLS can go on
+		return 0, os.ErrDeadlineExceeded // a timeout, because TLS can resume after one
 	}
 	return 0, nil
 }
 
-// ReaderOf is how a server reads a connection that may join a loop. TLS gives one record at a time, and there each would have a
-// commit of its own: this gives all that have come.
+// ReaderOf returns the reader that a server should use for a connection that may join a loop. A TLS Read
+// returns one record at a time, which would cost one commit per record. In a loop, this reader returns all
+// records that have arrived.
 func ReaderOf(nc net.Conn) io.Reader {
 	if s := socketBelow(nc); s != nil && PatientOf(nc) != nil {
 		return drainer{nc, s}
@@ -170,5 +181,5 @@ func (d drainer) Read(b []byte) (int, error) {
 		n += more
 	}
 	m.draining = false
-	return n, nil // TLS gives a real error again
+	return n, nil // TLS returns any permanent error again on the next read
 }

@@ -12,28 +12,29 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Files are certificates of somebody else's authority, such as a company's, for clients that trust that.
+// Files holds the paths of PEM files for using an external CA, such as a company's, with clients that trust it.
 type Files struct {
-	// Cert and Key are a certificate, with those between it and its authority, and its key.
+	// Cert is the server certificate followed by any intermediates, and Key is its private key.
 	Cert, Key string
-	// ClientCA are the authorities of clients that log in by a certificate.
+	// ClientCA holds the CA certificates used to verify client certificates.
 	ClientCA string
 }
 
-// ownCertificate is what the files had when they were read last.
+// externalCert is a certificate loaded from Files, with the file contents for detecting changes.
 type ownCertificate struct {
 	tls.Certificate
 	read []byte
 }
 
 const (
-	// lookAgain is how often the files are read: Kubernetes changes links, which nobody is told of.
+	// reloadInterval is how often the files are reread. They are polled because Kubernetes updates them by
+	// swapping symlinks, which file notifications miss.
 	lookAgain = 10 * time.Second
-	// warnBefore is how long before its end a certificate is warned of, once a day.
+	// expiryWarningPeriod is how long before a certificate's expiry the daily warnings start.
 	warnBefore = 14 * 24 * time.Hour
 )
 
-// Load reads the files. What it has shown before stays when they cannot be read.
+// Load reads the certificate files. If the server certificate cannot be loaded, the previous one stays in use.
 func (c *Certificates) Load(f Files) error {
 	if f.ClientCA != "" {
 		text, err := os.ReadFile(f.ClientCA)
@@ -71,7 +72,7 @@ func (c *Certificates) Load(f Files) error {
 	return nil
 }
 
-// Expires is when the certificate of the files ends, zero if there is none.
+// Expires returns the expiry time of the external certificate, or the zero time if there is none.
 func (c *Certificates) Expires() time.Time {
 	if own := c.own.Load(); own != nil {
 		return own.Leaf.NotAfter
@@ -79,7 +80,8 @@ func (c *Certificates) Expires() time.Time {
 	return time.Time{}
 }
 
-// fault says what is wrong with the dates of the certificate of the files, if anything is.
+// validityWarning returns a warning if the external certificate is not yet valid, has expired or expires soon,
+// and "" otherwise.
 func (c *Certificates) fault() string {
 	switch own, now := c.own.Load(), c.clock(); {
 	case own == nil:
@@ -93,7 +95,7 @@ func (c *Certificates) fault() string {
 	return ""
 }
 
-// Follow reads the files again and again, and warns of what is wrong with them, until ctx ends.
+// Watch reloads the files periodically until ctx is done, and logs load errors and expiry warnings.
 func (c *Certificates) Follow(ctx context.Context, f Files, log *slog.Logger) {
 	ticker := time.NewTicker(lookAgain)
 	defer ticker.Stop()
@@ -122,20 +124,20 @@ func (c *Certificates) Follow(ctx context.Context, f Files, log *slog.Logger) {
 	}
 }
 
-// Claim is what a client says of itself, or somebody else of it.
+// Credentials holds the information used to authenticate a client.
 type Claim struct {
 	// Login is NAME.TOKEN, or empty.
 	Login string
 	// ReadToken replaces Login and Names if it is set. Only the HTTP server accepts one.
 	ReadToken string
-	// Names are those of its certificate.
+	// Names lists the identities in the client's verified certificate.
 	Names []string
-	// From is its address.
+	// From is the client's network address.
 	From string
 }
 
-// Names are those under which a client may log in by its certificate, the most telling first; none without one of an
-// authority that counts.
+// Names returns the identities in a client's certificate, in order of preference: URIs, DNS names, email
+// addresses and the common name. It returns nil if the client has no verified certificate.
 func Names(s *tls.ConnectionState) (names []string) {
 	if s == nil || len(s.VerifiedChains) == 0 {
 		return nil

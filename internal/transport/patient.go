@@ -10,34 +10,39 @@ import (
 	"time"
 )
 
-// Patient is the connection below TLS. A write that has met its deadline breaks a TLS connection for good: nobody
-// knows how much of a record is on its way. So nobody sets short ones to see whether the other side takes
-// something; Patient does that below, where a write can go on.
+// StallConn is the connection beneath TLS. It detects stalled writes and coalesces TLS records into fewer
+// system calls.
+//
+// A write timeout breaks a TLS connection permanently, because a record may have been partly sent. Callers
+// therefore cannot use short deadlines to check whether the peer is still reading. StallConn applies those
+// deadlines below TLS, where a timed-out write can be resumed.
 type Patient struct {
 	net.Conn
-	// Tick is how often a write is looked at that takes long. Waited is told then for how long the other side has
-	// taken nothing, 0 if it just did, and an error of it ends the write. Without Waited a write takes as long as it
-	// takes. Both are set before anybody else has the connection.
+	// OnStall is called every Tick while a write is blocked, with the time for which the peer has accepted no
+	// data, or 0 if it just did. If it returns an error, the write fails. If OnStall is nil, stalls are not
+	// detected. Tick and OnStall must be set before the connection is shared.
 	Tick   time.Duration
 	Waited func(stalled time.Duration) error
 
 	mu sync.Mutex
-	// until is the deadline that somebody above has set.
+	// deadline is the write deadline set by the caller.
 	until time.Time
 
-	// writing is held by whoever writes; TLS itself also does.
+	// writing serializes writes, including those that TLS makes on its own.
 	writing sync.Mutex
-	// held gathers what is written while holding.
+	// pending collects written bytes while buffering is set.
 	held    []byte
 	holding bool
 
-	// unread is what was read ahead, in a borrowed buffer. flowing: the last read got all that it had room for.
+	// ahead is a pooled read-ahead buffer, and unread is its unconsumed part. flowing is set if the last read
+	// filled its buffer.
 	ahead   *[heldSize]byte
 	unread  []byte
 	flowing bool
 }
 
-// PatientOf is what lies below a connection that Listen has accepted or a client has made, nil if it is not TLS.
+// StallConnOf returns the StallConn beneath a TLS connection created by this package, or nil for any other
+// connection.
 func PatientOf(nc net.Conn) *Patient {
 	c, ok := nc.(*tls.Conn)
 	if !ok {
@@ -47,7 +52,8 @@ func PatientOf(nc net.Conn) *Patient {
 	return p
 }
 
-// Read reads ahead while much comes: TLS asks for one record at a time, and a call for each costs more than a copy.
+// Read implements io.Reader. It reads ahead while data is arriving in bulk, because TLS asks for one record at
+// a time and a system call per record costs more than a copy.
 func (p *Patient) Read(b []byte) (n int, err error) {
 	if p.ahead == nil && !p.flowing {
 		n, err = p.Conn.Read(b)
@@ -67,7 +73,7 @@ func (p *Patient) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-// SetWriteDeadline sets one that ends a write for good.
+// SetWriteDeadline sets the deadline after which a write fails, regardless of OnStall.
 func (p *Patient) SetWriteDeadline(t time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,12 +81,12 @@ func (p *Patient) SetWriteDeadline(t time.Time) error {
 	return p.Conn.SetWriteDeadline(t)
 }
 
-// SetDeadline is SetReadDeadline and SetWriteDeadline.
+// SetDeadline sets both the read and the write deadline.
 func (p *Patient) SetDeadline(t time.Time) error {
 	return errors.Join(p.Conn.SetReadDeadline(t), p.SetWriteDeadline(t))
 }
 
-// Write returns when all is written, or never will be.
+// Write implements io.Writer. It blocks until b is written or buffered, or the write has failed permanently.
 func (p *Patient) Write(b []byte) (int, error) {
 	p.writing.Lock()
 	defer p.writing.Unlock()
@@ -121,7 +127,8 @@ func (p *Patient) write(b []byte) (sent int, err error) {
 	}
 }
 
-// extend gives the next part of a write its time, and says whether it is the last one.
+// extendDeadline sets the deadline for the next write attempt to one Tick from now, or to the caller's deadline
+// if that is earlier. last reports whether a timeout of that attempt is final.
 func (p *Patient) extend() (last bool, err error) {
 	if p.Waited == nil {
 		return true, nil
@@ -135,7 +142,8 @@ func (p *Patient) extend() (last bool, err error) {
 	return false, p.Conn.SetWriteDeadline(next)
 }
 
-// WriteBuffers writes all of bufs to c, which is on p and has shaken hands, in one go.
+// WriteBuffers writes bufs to c, coalescing the TLS records into as few system calls as possible. c must be the
+// TLS connection on top of p, with its handshake complete.
 func (p *Patient) WriteBuffers(c net.Conn, bufs *net.Buffers) (n int64, err error) {
 	p.hold()
 	n, err = bufs.WriteTo(c)
@@ -147,7 +155,7 @@ func (p *Patient) WriteBuffers(c net.Conn, bufs *net.Buffers) (n int64, err erro
 	return n, err
 }
 
-// endHold drops what is held, and gives the lock back.
+// endBuffering discards the pending bytes, stops buffering and unlocks p.writing.
 func (p *Patient) endHold() {
 	if p.held != nil {
 		heldBuffers.Put((*[heldSize]byte)(p.held[:heldSize]))
@@ -156,14 +164,15 @@ func (p *Patient) endHold() {
 	p.writing.Unlock()
 }
 
-// release writes what is held.
+// flush writes the pending bytes. The caller must hold p.writing.
 func (p *Patient) release() error {
 	_, err := p.write(p.held)
 	p.held = p.held[:0]
 	return err
 }
 
-// heldSize is how much is written at once: records of TLS have 16 KiB, and a call for each costs more than a copy.
+// ioBufferSize is the size of the write and read-ahead buffers. It spans several 16 KiB TLS records, because a
+// system call per record costs more than a copy.
 const heldSize = 128 << 10
 
 var heldBuffers = sync.Pool{New: func() any { return new([heldSize]byte) }}
@@ -174,7 +183,7 @@ func (p *Patient) hold() {
 	p.holding = true
 }
 
-// Write writes all of bufs to a connection, in one go also with TLS.
+// Write writes bufs to nc in as few system calls as possible, with or without TLS.
 func Write(nc net.Conn, bufs *net.Buffers) (int64, error) {
 	if p := PatientOf(nc); p != nil {
 		return p.WriteBuffers(nc, bufs)
@@ -185,7 +194,7 @@ func Write(nc net.Conn, bufs *net.Buffers) (int64, error) {
 	return bufs.WriteTo(nc)
 }
 
-// Cut closes a connection at once. To close TLS takes a last word, for which nobody waits here.
+// Abort closes a connection immediately, without sending the TLS close_notify alert, which could block.
 func Cut(nc net.Conn) error {
 	if p := PatientOf(nc); p != nil {
 		return p.Close()
@@ -193,7 +202,7 @@ func Cut(nc net.Conn) error {
 	return nc.Close()
 }
 
-// CloseWrite ends one direction, if the connection can.
+// CloseWrite shuts down the write side, if the connection supports it.
 func (p *Patient) CloseWrite() error { return closeWrite(p.Conn) }
 
 func closeWrite(c io.Closer) error {

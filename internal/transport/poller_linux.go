@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// poller tells a loop which of its sockets have something new.
+// poller is an edge-triggered epoll instance for a loop's sockets, with an eventfd for wakeups.
 type poller struct {
 	epoll, wakeup int
 	events        [loopSize + 1]unix.EpollEvent
@@ -32,7 +32,8 @@ func (p *poller) watch(fd, slot int) error {
 	return unix.EpollCtl(p.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET, Fd: int32(slot)})
 }
 
-// add watches a socket by a second descriptor, which is the caller's.
+// add duplicates the socket's descriptor and registers the duplicate under slot. The caller owns the returned
+// descriptor.
 func (p *poller) add(socket uintptr, slot int) (uintptr, error) {
 	fd, err := unix.FcntlInt(socket, unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
@@ -45,28 +46,30 @@ func (p *poller) add(socket uintptr, slot int) (uintptr, error) {
 }
 
 func (p *poller) remove(fd uintptr) {
-	_ = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_DEL, int(fd), nil) // it fails only for what was not added
+	_ = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_DEL, int(fd), nil) // fails only if fd was not registered
 }
 
-// poll says how many events there are. A wait may end with none.
+// poll returns the number of ready events, blocking if wait is set. It may return 0 even then.
 func (p *poller) poll(wait bool) int {
 	limit := 0
 	if wait {
 		limit = -1
 	}
-	n, _ := unix.EpollWait(p.epoll, p.events[:], limit) // a signal is the only error
+	n, _ := unix.EpollWait(p.epoll, p.events[:], limit) // EINTR is the only possible error
 	return max(n, 0)
 }
 
-// yieldProcessor lets another thread run that has use for it.
+// yieldProcessor yields the CPU to another runnable OS thread.
 func yieldProcessor() { _, _, _ = unix.Syscall(unix.SYS_SCHED_YIELD, 0, 0, 0) }
 
-// event is one of the last poll. The slot of a wake is negative.
+// event returns the slot of event i from the last poll, and whether that socket was closed or failed. The slot
+// of a wakeup is negative.
 func (p *poller) event(i int) (slot int, ended bool) {
 	return int(p.events[i].Fd), p.events[i].Events&^unix.EPOLLIN != 0
 }
 
-// wake ends a wait. Each write is an edge, so the counter is never read.
+// wake interrupts a blocking poll. Every write to the eventfd triggers an edge, so its counter never needs to
+// be read.
 func (p *poller) wake() {
 	one := uint64(1)
 	_, _, _ = unix.RawSyscall(unix.SYS_WRITE, uintptr(p.wakeup), uintptr(unsafe.Pointer(&one)), unsafe.Sizeof(one))

@@ -6,7 +6,7 @@ import (
 	"errors"
 )
 
-// poller is for Linux. Elsewhere no connection joins a loop.
+// poller is implemented only on Linux. On other systems connections never join an event loop.
 type poller struct{}
 
 func newPoller() (*poller, error)                 { return nil, errors.ErrUnsupported }

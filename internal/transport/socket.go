@@ -11,23 +11,24 @@ import (
 	"time"
 )
 
-// Socket is a TCP connection whose small reads and writes bypass the Go scheduler. They never block, and to tell the
-// scheduler of a system call wakes its monitor thread, which costs more than the call.
+// Socket is a TCP connection whose small reads and writes use raw system calls that bypass the Go scheduler.
+// These calls never block, and notifying the scheduler would wake its sysmon thread, which costs more than the
+// call itself.
 type Socket struct {
 	local, remote net.Addr
 	in, out       attempt
-	// reader is the member of a loop that reads. Only who reads touches it.
+	// reader is the event loop member that reads the socket, if any. Only the reading goroutine accesses it.
 	reader *Member
 
 	mu sync.Mutex
-	// conn and raw are closed while member has the socket, see detach.
+	// conn and raw are closed while member is set, that is, while the socket is in an event loop. See detach.
 	conn            stream
 	raw             syscall.RawConn
 	member          *Member
 	readBy, writeBy time.Time
 }
 
-// stream is a descriptor that Go's poller watches.
+// stream is a descriptor registered with Go's network poller.
 type stream interface {
 	io.ReadWriteCloser
 	syscall.Conn
@@ -35,7 +36,7 @@ type stream interface {
 	SetWriteDeadline(time.Time) error
 }
 
-// attempt is a system call, kept so that none allocates.
+// ioCall holds the arguments and results of a read or write system call. It is reused to avoid allocations.
 type attempt struct {
 	mu   sync.Mutex
 	call func(fd uintptr) (done bool)
@@ -44,10 +45,12 @@ type attempt struct {
 	err  error
 }
 
-// smallIO is the most that is read or written that way: the garbage collector has to wait for such a call.
+// maxRawIOBytes is the largest read or write that uses a raw system call, because the garbage collector has to
+// wait for such a call to return.
 const smallIO = 64 << 10
 
-// Fast gives a TCP connection as a *Socket, and any other as it is.
+// WrapTCP wraps a TCP connection in a *Socket, on systems that support it. It returns any other connection
+// unchanged.
 func Fast(nc net.Conn) net.Conn {
 	tcp, ok := nc.(*net.TCPConn)
 	if !ok || !hasSockets {
@@ -69,7 +72,7 @@ func Fast(nc net.Conn) net.Conn {
 	return s
 }
 
-// Read is that of the connection, with the same errors.
+// Read implements net.Conn and returns the same errors as net.TCPConn.
 func (s *Socket) Read(b []byte) (int, error) {
 	if s.reader != nil && len(b) > 0 {
 		if n, err := s.reader.read(b[:min(len(b), smallIO)]); n > 0 || err != nil {
@@ -103,7 +106,7 @@ func (s *Socket) readError(err error) error {
 	return &net.OpError{Op: "read", Net: "tcp", Source: s.LocalAddr(), Addr: s.RemoteAddr(), Err: err}
 }
 
-// Write is that of the connection.
+// Write implements net.Conn. A write that cannot complete immediately takes the socket out of its event loop.
 func (s *Socket) Write(b []byte) (int, error) {
 	s.out.mu.Lock()
 	defer s.out.mu.Unlock()
@@ -116,7 +119,7 @@ func (s *Socket) Write(b []byte) (int, error) {
 	return n + rest, err
 }
 
-// writeBuffers is bufs.WriteTo with as few calls as a TCP connection needs.
+// writeBuffers writes bufs, using a vectored write if there are several.
 func (s *Socket) writeBuffers(bufs *net.Buffers) (int64, error) {
 	if len(*bufs) == 1 {
 		return bufs.WriteTo(s)
@@ -127,7 +130,7 @@ func (s *Socket) writeBuffers(bufs *net.Buffers) (int64, error) {
 	return bufs.WriteTo(conn)
 }
 
-// TryWrite is that of TryWriter. A nil Socket takes nothing.
+// TryWrite implements TryWriter. On a nil Socket it returns 0.
 func (s *Socket) TryWrite(b []byte) int {
 	if s == nil {
 		return 0
@@ -157,7 +160,7 @@ func (s *Socket) try(b []byte) int {
 	return out.n
 }
 
-// Close is that of the connection.
+// Close takes the socket out of its event loop, if any, and closes it.
 func (s *Socket) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -165,7 +168,7 @@ func (s *Socket) Close() error {
 	return s.conn.Close()
 }
 
-// CloseWrite ends one direction.
+// CloseWrite shuts down the write side of the connection.
 func (s *Socket) CloseWrite() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -173,18 +176,19 @@ func (s *Socket) CloseWrite() error {
 	return closeWrite(s.conn)
 }
 
-// LocalAddr is that of the connection.
+// LocalAddr implements net.Conn.
 func (s *Socket) LocalAddr() net.Addr { return s.local }
 
-// RemoteAddr is that of the connection.
+// RemoteAddr implements net.Conn.
 func (s *Socket) RemoteAddr() net.Addr { return s.remote }
 
-// SetDeadline is SetReadDeadline and SetWriteDeadline.
+// SetDeadline sets both the read and the write deadline.
 func (s *Socket) SetDeadline(t time.Time) error {
 	return cmp.Or(s.SetReadDeadline(t), s.SetWriteDeadline(t))
 }
 
-// SetReadDeadline takes the socket out of a loop, which keeps no time.
+// SetReadDeadline implements net.Conn. It takes the socket out of its event loop, because loops do not track
+// deadlines.
 func (s *Socket) SetReadDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -193,7 +197,8 @@ func (s *Socket) SetReadDeadline(t time.Time) error {
 	return s.conn.SetReadDeadline(t)
 }
 
-// SetWriteDeadline is that of the connection. In a loop it counts only for a write that has to wait.
+// SetWriteDeadline implements net.Conn. In an event loop, the deadline applies only to a write that has to
+// block.
 func (s *Socket) SetWriteDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -203,7 +208,7 @@ func (s *Socket) SetWriteDeadline(t time.Time) error {
 	return s.conn.SetWriteDeadline(t)
 }
 
-// SocketOf is nil for a connection that is no plain TCP.
+// SocketOf returns nc as a *Socket, or nil if it is not a plain TCP connection.
 func SocketOf(nc net.Conn) *Socket {
 	s, _ := Fast(nc).(*Socket)
 	return s

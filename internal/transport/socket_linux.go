@@ -10,7 +10,7 @@ import (
 
 const hasSockets = true
 
-// The calls of sockets skip the checks that read and write make of any file.
+// sysRead and sysWrite use recvfrom and sendto, which skip the generic file checks of read and write.
 
 func sysRead(fd uintptr, b []byte) (int, error) { return rawIO(unix.SYS_RECVFROM, fd, b, 0) }
 

@@ -4,8 +4,8 @@ package transport
 
 import "syscall"
 
-// Only Linux has system calls that may be made directly, and the race detector learns from these which read follows which
-// write.
+// This variant uses syscall.Read and syscall.Write. Only Linux supports raw system calls, and the race detector
+// needs these wrappers to see that a read happens after a write.
 
 const hasSockets = true
 

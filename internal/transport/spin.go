@@ -2,23 +2,25 @@ package transport
 
 import "time"
 
-// A client that asks one thing after the other is back within some 50 µs. To fall asleep and be woken in that time takes longer, and
-// no less processor time, than to poll.
+// A client that sends requests one at a time sends the next within about 50 µs. Sleeping and being woken for
+// such a short time has higher latency than busy-polling, and uses no less CPU.
 
 const (
-	// spinFor is how long a loop polls before it sleeps.
+	// spinDuration is how long a loop busy-polls before it sleeps.
 	spinFor = 100 * time.Microsecond
-	// maxSkipped is how often it sleeps at once after that was in vain again and again.
+	// maxSkipped is the maximum number of waits that skip spinning after repeated unsuccessful spins.
 	maxSkipped = 4096
 )
 
-// spin decides when to poll before a wait.
+// spin is an adaptive busy-wait that backs off exponentially when spinning does not pay off.
 type spin struct {
-	// backoff is how many waits go without after the next failure, skip how many still do.
+	// backoff is the number of waits to skip after the next unsuccessful spin. skip is the number still to be
+	// skipped.
 	backoff, skip int
 }
 
-// until calls ready until that says true, for a short time and if that has been of use lately.
+// until polls ready for up to spinDuration and reports whether it returned true. While backing off, it returns
+// false immediately.
 func (s *spin) until(ready func() bool) bool {
 	if s.skip > 0 {
 		s.skip--

@@ -8,22 +8,24 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// A handshake costs a broker a hundred times what it costs to refuse a login. Whoever is refused again and again gets
-// few of them, so that the others do not notice.
+// A TLS handshake costs the broker about a hundred times as much as rejecting a login. Hosts with repeated
+// login failures have their handshakes rate-limited, so that other clients are not affected.
 const (
-	// refusalsForgiven are the refusals of a host that have no consequence, at once and in each second.
+	// allowedLoginFailures is the burst and the rate per second of failed logins allowed before a host is
+	// throttled.
 	refusalsForgiven = 20
-	// slowHandshakes is how many handshakes a second a host gets after more.
+	// slowHandshakes is the number of handshakes per second allowed for a throttled host.
 	slowHandshakes = 20
-	// SlowRefusal is how long each refusal too many takes.
+	// RejectionDelay is how long the response to each excess failed login is delayed.
 	SlowRefusal = time.Second
-	// slowFor is how long that lasts after the last refusal too many.
+	// throttleDuration is how long a host stays throttled after its last excess failure.
 	slowFor = 10 * time.Second
-	// maxThrottled bounds the hosts that are remembered.
+	// maxThrottled limits the number of tracked hosts.
 	maxThrottled = 10_000
 )
 
-// Throttle remembers the hosts from which logins were refused. The zero value remembers none.
+// Throttle tracks failed logins by host and slows down hosts that have too many. The zero value is ready to
+// use.
 type Throttle struct {
 	mu    sync.Mutex
 	hosts map[string]*throttled
@@ -34,8 +36,8 @@ type throttled struct {
 	until                time.Time
 }
 
-// Refused notes that a login from an address was refused, and says how long to hold the answer back: a client that
-// keeps its connection needs no handshake to try again.
+// RecordFailure records a failed login from addr and returns how long to delay the response. The delay is
+// needed because a client that keeps its connection can retry without a new handshake.
 func (t *Throttle) Refused(addr string, now time.Time) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -55,7 +57,7 @@ func (t *Throttle) Refused(addr string, now time.Time) time.Duration {
 	return 0
 }
 
-// Slowed says whether the host of an address was refused too often lately.
+// IsThrottled reports whether the host of addr has had too many failed logins recently.
 func (t *Throttle) Slowed(addr string, now time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -63,7 +65,8 @@ func (t *Throttle) Slowed(addr string, now time.Time) bool {
 	return h != nil && !now.After(h.until)
 }
 
-// Delay is how long a connection from an address has to wait for its handshake.
+// Delay reserves a handshake for a connection from addr and returns how long the connection must wait for it. A
+// nil Throttle returns 0.
 func (t *Throttle) Delay(addr string, now time.Time) time.Duration {
 	if t == nil {
 		return 0
@@ -77,7 +80,7 @@ func (t *Throttle) Delay(addr string, now time.Time) time.Duration {
 	r := h.handshakes.ReserveN(now, 1)
 	delay := r.DelayFrom(now)
 	if delay > HandshakeTimeout {
-		r.CancelAt(now) // it will not be waited for
+		r.CancelAt(now) // the caller will drop the connection
 	}
 	return delay
 }

@@ -12,15 +12,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Scheme begins a URL with which a client reaches a cluster.
+// Scheme is the prefix of a cluster's connection URL.
 const Scheme = "quire://"
 
-// URL is all that a client needs: who it is, where brokers are, and the pin of the cluster's authority.
+// URL returns a connection URL with everything a client needs: its login, the broker addresses and the pin of
+// the cluster's CA.
 func URL(login, addrs, pin string) string {
 	return Scheme + url.PathEscape(login) + "@" + addrs + "?pin=" + pin
 }
 
-// CheckPin refuses what is no pin.
+// CheckPin returns an error if pin is not a well-formed CA fingerprint.
 func CheckPin(pin string) error {
 	if b, err := base64.RawURLEncoding.DecodeString(pin); err != nil || len(b) != 32 {
 		return status.New(status.InvalidArgument, "the pin of a URL is damaged or was cut short: it has %d characters, and should have 43", len(pin))
@@ -28,18 +29,18 @@ func CheckPin(pin string) error {
 	return nil
 }
 
-// protocol is what a client asks for that knows the cluster by the pin of its authority. Others may be shown another
-// certificate.
+// protocol is the ALPN protocol offered by clients that pin the cluster's CA. Other clients get the external
+// certificate, if one is configured.
 const protocol = "quire"
 
-// Trust is the configuration of a client that trusts the cluster whose authority has a pin, under whatever name or
-// address it is reached: nobody else has certificates of that authority.
+// Trust returns a TLS client configuration that trusts only the CA with the given pin. Host names are not
+// checked, because only the cluster's nodes have certificates from that CA.
 func Trust(pin string, clock func() time.Time) *tls.Config {
 	return &tls.Config{
 		MinVersion:                  tls.VersionTLS13,
 		NextProtos:                  []string{protocol},
 		DynamicRecordSizingDisabled: true,
-		// VerifyConnection looks at the certificates instead, against the pin and not the system's authorities.
+		// VerifyConnection verifies the chain against the pin instead of the system roots.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			return verify(s.PeerCertificates, pin, clock())
@@ -61,7 +62,8 @@ func verify(chain []*x509.Certificate, pin string, now time.Time) error {
 	return Explain(err)
 }
 
-// Explain says in words why a certificate is not taken. Other errors stay as they are.
+// Explain converts a certificate verification error to a readable status.Untrusted error. It returns other
+// errors unchanged.
 func Explain(err error) error {
 	var (
 		invalid   x509.CertificateInvalidError

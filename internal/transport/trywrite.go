@@ -2,11 +2,13 @@ package transport
 
 import "net"
 
-// TryWriter writes what needs no waiting, so that a lone frame need not be handed to the goroutine that writes. Why it takes no
-// more is for a Write of the rest to find out. Nobody else writes meanwhile.
+// TryWriter is a non-blocking writer. It lets a caller send a single frame without handing it to the writer
+// goroutine. TryWrite returns the number of bytes written and reports no errors; a Write of the remainder will
+// return any error. It must not run concurrently with other writes.
 type TryWriter interface{ TryWrite(b []byte) int }
 
-// TryWriterOf is that of a connection with or without TLS. One that is not TCP takes nothing.
+// TryWriterOf returns a TryWriter for a plain or TLS connection. If nc is not TCP, the TryWriter always returns
+// 0.
 func TryWriterOf(nc net.Conn) TryWriter {
 	if p, s := PatientOf(nc), socketBelow(nc); p != nil && s != nil {
 		return &tlsTryWriter{nc, p, s}
@@ -20,8 +22,8 @@ type tlsTryWriter struct {
 	socket  *Socket
 }
 
-// TryWrite takes all or nothing. What is encrypted has to be sent, so a goroutine sends what the kernel does not take, before any
-// other write.
+// TryWrite accepts either all of b or none of it. Encrypted records must be sent in full, so if the kernel
+// takes only part, a goroutine sends the rest before any later write.
 func (t *tlsTryWriter) TryWrite(b []byte) int {
 	p := t.patient
 	if len(b) > smallIO/2 || !p.writing.TryLock() {
@@ -29,7 +31,7 @@ func (t *tlsTryWriter) TryWrite(b []byte) int {
 	}
 	p.holding = true
 	p.writing.Unlock()
-	n, _ := t.conn.Write(b) // TLS gives the next write the same error
+	n, _ := t.conn.Write(b) // TLS returns the same error from the next write
 	p.writing.Lock()
 	sent := t.socket.TryWrite(p.held)
 	if sent == len(p.held) {

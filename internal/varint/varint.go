@@ -1,24 +1,24 @@
-// Package varint has the integers of the compact formats: varints in their
-// shortest form, and differences with their sign in the lowest bit, so that a
-// value has one code. It is pure.
+// Package varint encodes and decodes the integers of Quire's compact formats: unsigned varints and
+// zigzag-encoded deltas. Only the shortest form is accepted, so each value has exactly one encoding. The
+// package does no I/O.
 package varint
 
 import "encoding/binary"
 
-// AppendDifference writes x relative to base, modulo 2^64.
+// AppendDifference appends x-base, modulo 2^64, as a zigzag varint.
 func AppendDifference(b []byte, x, base uint64) []byte {
 	d := int64(x - base)
 	return binary.AppendUvarint(b, uint64(d)<<1^uint64(d>>63))
 }
 
-// Scanner takes values off the front of Rest. After the first that is not there,
-// or not in its shortest form, it gives zeros, nothing is left, and it stays Bad.
+// Scanner decodes values from the front of Rest. After a truncated or overlong value, it sets Bad, empties Rest
+// and returns zeros from then on.
 type Scanner struct {
 	Rest []byte
 	Bad  bool
 }
 
-// Uvarint takes what binary.AppendUvarint wrote.
+// Uvarint decodes a value written by binary.AppendUvarint.
 func (s *Scanner) Uvarint() uint64 {
 	x, n := binary.Uvarint(s.Rest)
 	if n <= 0 || n > 1 && s.Rest[n-1] == 0 {
@@ -29,13 +29,13 @@ func (s *Scanner) Uvarint() uint64 {
 	return x
 }
 
-// Difference takes what AppendDifference wrote.
+// Difference decodes a value written by AppendDifference with the same base.
 func (s *Scanner) Difference(base uint64) uint64 {
 	z := s.Uvarint()
 	return base + (z>>1 ^ -(z & 1))
 }
 
-// Take takes n bytes; nil if there are fewer. The bytes are those of Rest.
+// Take consumes and returns the next n bytes, which alias Rest. If fewer remain, it sets Bad and returns nil.
 func (s *Scanner) Take(n uint64) []byte {
 	if n > uint64(len(s.Rest)) {
 		s.fail()
