@@ -1,8 +1,8 @@
-// Package batch has the bytes of a batch, the unit of append, replication,
-// storage and delivery. A producer encodes a batch once with a Builder; the
-// broker validates it, stamps its own part of the header and from then on only
-// copies it; a reader walks it with a Reader without allocating. FORMAT.md
-// draws the layout. The package is pure.
+// Package batch encodes and decodes record batches, the unit of append, replication, storage and delivery.
+//
+// A producer encodes a batch once with a [Builder]. The broker validates it, fills in its own header fields
+// with a [Stamp], and from then on only copies the bytes. Consumers iterate over the records with a [Reader],
+// without allocating. FORMAT.md describes the layout. The package does no I/O.
 package batch
 
 import (
@@ -10,77 +10,73 @@ import (
 	"fmt"
 )
 
-// The errors of this package, wrapped with what was wrong.
+// The package returns these errors wrapped with details. Match them with errors.Is.
 var (
-	// ErrCorrupt: the bytes are not a batch, or a damaged one.
+	// ErrCorrupt means that the bytes are not a valid batch.
 	ErrCorrupt = errors.New("corrupt batch")
-	// ErrVersion: the batch has a version that this program does not know.
+	// ErrVersion means that the batch has an unsupported format version.
 	ErrVersion = errors.New("unknown batch version")
-	// ErrTooLarge: the batch, one of its records or a part of one is over
-	// its limit.
+	// ErrTooLarge means that a batch, a record or a field of a record exceeds its limit.
 	ErrTooLarge = errors.New("over the limit")
-	// ErrRecordTooLarge is the ErrTooLarge of one record: no other way to
-	// batch it helps.
+	// ErrRecordTooLarge is an ErrTooLarge for a record that cannot fit in any batch.
 	ErrRecordTooLarge = fmt.Errorf("record %w", ErrTooLarge)
-	// ErrFull is the ErrTooLarge of a Builder that has no room for a record
-	// which fits into an empty batch: Finish, then Add it again.
+	// ErrFull is an ErrTooLarge for a record that would fit in an empty batch. Call Finish and add the record
+	// again.
 	ErrFull = fmt.Errorf("batch %w", ErrTooLarge)
-	// ErrMalformed: a Builder was given a record that has no encoding.
+	// ErrMalformed means that a record passed to a Builder cannot be encoded.
 	ErrMalformed = errors.New("malformed record")
-	// ErrKind: a producer may not write this kind of batch or record.
+	// ErrKind means that producers may not write this kind of batch or record.
 	ErrKind = errors.New("kind not allowed")
-	// ErrNoKey: a record has no key, and has to have one.
+	// ErrNoKey means that a record lacks a required key.
 	ErrNoKey = errors.New("the record has no key")
-	// ErrHeaderName: the name of a header is no text, which many programs cannot read.
+	// ErrHeaderName means that a header name is not valid UTF-8, which many clients could not read.
 	ErrHeaderName = errors.New("the name of a header is not UTF-8")
 )
 
 const (
-	// MaxSize bounds a batch, as stored and with its payload uncompressed.
+	// MaxSize is the maximum size of a batch, both as stored and uncompressed.
 	MaxSize = 8 << 20
-	// MaxRecords bounds the records of one batch.
+	// MaxRecords is the maximum number of records in a batch.
 	MaxRecords = 16384
-	// sparseSlack is what a Sparse batch may be larger than MaxSize. Selecting
-	// from a batch adds at most two bytes of offset to each record, and one to
-	// the length before it.
+	// sparseSlack is the number of bytes by which a sparse batch may exceed MaxSize. Filtering a batch adds at
+	// most two bytes of offset to each record, and one byte to its length prefix.
 	sparseSlack = 4 * MaxRecords
 )
 
-// Compression says how a payload is compressed.
+// Compression is the compression codec of a batch's payload.
 type Compression uint8
 
-// The compressions.
+// The supported codecs.
 const (
 	None Compression = iota
 	S2
 	Zstd
 )
 
-// Kind says what a batch's records are.
+// Kind distinguishes user batches from those that the broker writes.
 type Kind uint8
 
 // The kinds of batches.
 const (
-	// Data are records that a producer wrote.
+	// Data batches hold records written by a producer.
 	Data Kind = iota
-	// Control are records of the broker's own, which no reader is shown.
+	// Control batches hold the broker's internal records, which readers never see.
 	Control
-	// Restated are copies that compaction appended.
+	// Restated batches hold copies of older records, rewritten by compaction.
 	Restated
 )
 
-// RecordKind says what a record means to the projections.
+// RecordKind determines how a record affects the state of its key in a cache or counter topic.
 type RecordKind uint8
 
 // The kinds of records.
 const (
-	// Value is a record as such, and to a cache the value of its key.
+	// Value is an ordinary record. In a cache topic it sets the value of its key.
 	Value RecordKind = iota
 	// Tombstone deletes its key. It has a key and no value.
 	Tombstone
 	// Delta is added to the counter of its key.
 	Delta
-	// Checkpoint stands for everything of its key that was appended before it.
-	// Only the broker writes it.
+	// Checkpoint supersedes all earlier records of its key. Only the broker writes it.
 	Checkpoint
 )

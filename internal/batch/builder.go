@@ -9,61 +9,58 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Options say what a Builder builds. The zero value is a plain, uncompressed
-// batch of a producer's records.
+// Options configures a Builder. The zero value builds uncompressed Data batches without producer fields.
 type Options struct {
 	Kind        Kind
 	Compression Compression
-	// MaxValue bounds a value; 0 is record.MaxValueBound, which is also the
-	// most.
+	// MaxValue is the maximum size of a value. It defaults to, and is capped at, record.MaxValueBound.
 	MaxValue int
-	// Producer, if not nil, are the producer fields as they are when Finish is
-	// called. First is taken from the first record and must exceed Prev.
+	// Producer, if not nil, supplies the producer fields, which are read when Finish is called. First is set
+	// from the first record's sequence number and must exceed Prev.
 	Producer *Producer
 }
 
-// Builder encodes records into batches. It keeps its working memory from batch
-// to batch, at most about twice MaxSize. It is not safe for concurrent use.
+// Builder encodes records into batches. It reuses its buffers, which take up to about twice MaxSize, from one
+// batch to the next. It is not safe for concurrent use.
 type Builder struct {
 	opts  Options
 	enc   encoder
 	first uint64 // sequence of the first record
 	last  uint64 // sequence of the last record
 	count int
-	raw   []byte // room for what stands before the payload, and the payload so far
-	stage []byte // the end of raw, and all of a small batch, see stageBytes
-	comp  []byte // the payload compressed
-	rec   Record // what AddRecord converts into
+	raw   []byte // headroom, followed by the payload flushed so far
+	stage []byte // bytes not yet flushed to raw; see stageBytes
+	comp  []byte // compressed payload
+	rec   Record // scratch space for converting records
 }
 
-// NewBuilder makes a Builder.
+// NewBuilder returns a Builder with the given options.
 func NewBuilder(o Options) *Builder {
 	b := &Builder{}
 	b.Reset(o)
 	return b
 }
 
-// keptBytes is the most working memory with which a Builder is used again.
+// maxPooledBytes is the largest buffer that a pooled Builder may retain.
 const keptBytes = 256 << 10
 
 var builders = sync.Pool{New: func() any { return new(Builder) }}
 
-// Borrow is NewBuilder with the working memory of one that was released.
+// Acquire is like NewBuilder, but reuses a pooled Builder. Call Release when done.
 func Borrow(o Options) *Builder {
 	b := builders.Get().(*Builder)
 	b.Reset(o)
 	return b
 }
 
-// Release ends the use of a Builder.
+// Release returns the Builder to the pool. It must not be used afterwards.
 func (b *Builder) Release() {
 	if cap(b.raw) <= keptBytes {
 		builders.Put(b)
 	}
 }
 
-// Reset forgets the records that were added since the last Finish, and sets
-// the options for the batches to come.
+// Reset discards the records added since the last Finish and sets the options for later batches.
 func (b *Builder) Reset(o Options) {
 	if o.MaxValue <= 0 || o.MaxValue > record.MaxValueBound {
 		o.MaxValue = record.MaxValueBound
@@ -73,7 +70,8 @@ func (b *Builder) Reset(o Options) {
 	b.clear()
 }
 
-// headroom is how much may stand before a payload. It is always zero in Builder.
+// headroom is the space reserved before the payload for the header and producer fields. A Builder keeps these
+// bytes zero.
 const headroom = HeaderSize + ProducerSize
 
 func (b *Builder) clear() {
@@ -81,17 +79,16 @@ func (b *Builder) clear() {
 	b.count, b.raw, b.stage = 0, b.raw[:0], append(b.stage[:0], zeros[:]...)
 }
 
-// stageBytes is how much of a payload gathers at most in memory that stays in the processor's cache
-// before it moves on. A producer that fills many batches in turn would otherwise wait for memory with
-// each record.
+// stageBytes is the size of the staging buffer, which is small enough to stay in the CPU cache. Without it, a
+// producer that fills many batches in turn would incur a cache miss for each record.
 const stageBytes = 4 << 10
 
 func (b *Builder) moveOn() { b.raw, b.stage = append(b.raw, b.stage...), b.stage[:0] }
 
-// Count is how many records were added since the last Finish.
+// Count returns the number of records added since the last Finish.
 func (b *Builder) Count() int { return b.count }
 
-// Size is how large the batch is without compression.
+// Size returns the uncompressed size of the current batch.
 func (b *Builder) Size() int { return b.payloadAt() + len(b.raw) + len(b.stage) - headroom }
 
 func (b *Builder) payloadAt() int {
@@ -101,7 +98,7 @@ func (b *Builder) payloadAt() int {
 	return HeaderSize
 }
 
-// AddView adds a record of another batch, see Add.
+// AddView is like Add, for a record read from another batch.
 func (b *Builder) AddView(v *View) error {
 	b.rec = Record{
 		Kind: v.Kind, Key: v.Key, Value: v.Value, Time: v.Time, Expiry: v.Expiry, NotBefore: v.NotBefore,
@@ -115,9 +112,8 @@ func (b *Builder) AddView(v *View) error {
 	return err
 }
 
-// Add adds a record, whose bytes it copies. A record that is refused leaves the
-// batch as it was: with ErrFull it fits after a Finish, with ErrRecordTooLarge
-// or ErrMalformed never.
+// Add copies a record into the batch. On error the batch is unchanged. After ErrFull the record can be added
+// following a Finish; ErrRecordTooLarge and ErrMalformed are permanent.
 func (b *Builder) Add(r *Record) error {
 	if err := r.form(b.opts.Kind); err != nil {
 		return err
@@ -146,7 +142,8 @@ func (b *Builder) Add(r *Record) error {
 	return nil
 }
 
-// follow relates r to the record before it, or makes it the first.
+// prepareDeltas sets the bases against which r's time and sequence number are encoded, and checks that sequence
+// numbers increase.
 func (b *Builder) follow(r *Record) error {
 	switch {
 	case b.count == 0:
@@ -167,9 +164,8 @@ func (b *Builder) noRoom(whole int) error {
 	return fmt.Errorf("%w: no room for %d bytes behind %d records in %d", ErrFull, whole, b.count, b.Size())
 }
 
-// Finish encodes the records that were added since the last Finish as one
-// batch, in memory of its own, and begins the next. Without records it gives
-// nil. What the broker stamps is zero.
+// Finish returns the records added since the last Finish as a newly allocated batch, and starts the next batch.
+// It returns nil if there are no records. The broker's header fields are left zero.
 func (b *Builder) Finish() []byte {
 	if b.count == 0 {
 		return nil
@@ -192,7 +188,7 @@ func (b *Builder) Finish() []byte {
 		h.Compression = b.opts.Compression
 		whole = slices.Concat(whole[:b.payloadAt()], b.comp)
 	} else {
-		whole = bytes.Clone(whole) // of memory that need not be zeroed first
+		whole = bytes.Clone(whole) // unlike make, Clone skips zeroing the memory
 	}
 	if h.HasProducer {
 		p := *b.opts.Producer

@@ -8,24 +8,23 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// The zstd coders are made on first use and shared: both are safe for
-// concurrent use of the calls made here and keep one state per processor.
+// The zstd encoder and decoder are created on first use and shared. EncodeAll and DecodeAll are safe for
+// concurrent use, and keep one state per processor.
 var (
 	zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
-		// The batch has a checksum of its own, and is known to be small.
+		// Batches have their own checksum and a bounded size.
 		return zstd.NewWriter(nil, zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true),
 			zstd.WithWindowSize(1<<20))
 	})
 	zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
-		// The limit to the capacity of the output is what bounds a payload
-		// that expands beyond its declared size.
+		// Limiting the output to the buffer's capacity stops a payload from expanding beyond its declared size.
 		return zstd.NewReader(nil, zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderConcurrency(0),
 			zstd.WithDecoderMaxWindow(MaxSize), zstd.WithDecoderMaxMemory(MaxSize+sparseSlack))
 	})
 )
 
-// compress writes raw compressed into scratch, which it may replace by a larger
-// one. It is false where compression does not shrink.
+// compress compresses raw into scratch, growing it if necessary, and returns the buffer. It returns false if
+// compression does not reduce the size.
 func compress(c Compression, scratch, raw []byte) ([]byte, bool) {
 	switch c {
 	case S2:
@@ -42,9 +41,8 @@ func compress(c Compression, scratch, raw []byte) ([]byte, bool) {
 	return scratch, len(scratch) < len(raw)
 }
 
-// decompress decodes b into scratch, whose length is the size that the batch
-// declares. Anything but exactly that many bytes is an error, and nothing is
-// allocated for them.
+// decompress decodes b into scratch, whose length must be the declared uncompressed size. Any other output size
+// is an error, and no memory is allocated for excess output.
 func decompress(c Compression, scratch, b []byte) error {
 	var out []byte
 	var err error

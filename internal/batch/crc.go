@@ -2,11 +2,12 @@ package batch
 
 import "hash/crc32"
 
-// A CRC is the rest of a division of polynomials over single bits, in which the bit for x^0 is the highest.
-// What n bytes behind some others do to their part of the sum is a multiplication by x^(8n), for which a
-// few products are enough, as in crc32_combine of zlib.
+// A CRC is the remainder of a polynomial division over GF(2); here the highest bit is the coefficient of x^0.
+// Appending n bytes multiplies the contribution of the earlier bytes by x^(8n), which takes O(log n)
+// multiplications, as in zlib's crc32_combine.
 
-// followed is what a difference of checksums becomes when n more bytes follow, which are the same.
+// crcShift takes the XOR of the CRCs of two equally long messages, and returns the XOR of their CRCs after the
+// same n bytes are appended to both.
 func followed(differs uint32, n int) uint32 {
 	for power := x8; n > 0; n >>= 1 {
 		if n&1 != 0 {
@@ -20,7 +21,7 @@ func followed(differs uint32, n int) uint32 {
 // x8 is x^8.
 const x8 uint32 = 1 << 23
 
-// product multiplies modulo the polynomial of CRC32C.
+// crcMultiply multiplies two polynomials modulo the CRC-32C polynomial.
 func product(a, b uint32) (p uint32) {
 	for ; a != 0; a <<= 1 {
 		if a&(1<<31) != 0 {

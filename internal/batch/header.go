@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// The layout of version 1 is drawn in FORMAT.md. Numbers are little-endian.
+// FORMAT.md describes the layout of version 1. Integers are little-endian.
 const (
 	// Version is the batch version that this code writes.
 	Version = 1
@@ -18,7 +18,7 @@ const (
 
 const magic = 0x54414251 // "QBAT" in little-endian order
 
-// Positions of the header's fields.
+// Byte offsets of the header fields.
 const (
 	atMagic      = 0
 	atVersion    = 4
@@ -36,7 +36,7 @@ const (
 	atBaseTime   = 72
 )
 
-// The bits of the attributes. Bits that are not named must be zero.
+// Bits of the attributes field. All other bits must be zero.
 const (
 	attrCompression = 0x0003
 	attrKind        = 0x000c
@@ -50,43 +50,43 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Header is the decoded header of a batch.
 type Header struct {
-	// The broker's part, written by Stamp.
+	// Epoch is the leader's epoch. The fields from Epoch to AppendTime are set by the broker with a Stamp.
 
 	Epoch ident.Epoch
-	// Base is the offset of the first record, of a Sparse batch too.
+	// Base is the offset of the first record, even in a sparse batch.
 	Base ident.Offset
-	// UserBefore counts the user records of the range before this batch.
+	// UserBefore is the number of user records in the range before this batch.
 	UserBefore uint64
-	// Chain is the digest of the chain of batches before this one.
+	// Chain is the running digest of the batches before this one. See NextChain.
 	Chain uint64
-	// AppendTime is the broker's time; within a range it never runs backwards.
+	// AppendTime is the broker's timestamp. It never decreases within a range.
 	AppendTime ident.Timestamp
 
-	// The producer's part, covered by PayloadCRC together with the payload.
+	// PayloadCRC covers the payload and the fields from Compression to HasProducer, which the producer sets.
 
 	PayloadCRC  uint32
 	Compression Compression
 	Kind        Kind
-	// Sparse batches name each record's offset; they are made for readers by
-	// a filter and never stored.
+	// Sparse is set if each record encodes its own offset. Sparse batches result from filtering for a reader
+	// and are never stored.
 	Sparse bool
 	// Count is the number of records, at least 1.
 	Count uint32
-	// RawSize is the size of the payload uncompressed.
+	// RawSize is the uncompressed size of the payload.
 	RawSize uint32
-	// BaseTime is what the records' times are relative to.
+	// BaseTime is the time that the records' timestamps are relative to.
 	BaseTime ident.Timestamp
-	// HasProducer says that producer fields follow the fixed header.
+	// HasProducer is set if producer fields follow the fixed header.
 	HasProducer bool
 
 	// Size is the size of the whole batch in bytes.
 	Size uint32
 }
 
-// End is the offset after the last record. It means nothing of a Sparse batch.
+// End returns the offset after the last record. It is meaningless for a sparse batch.
 func (h *Header) End() ident.Offset { return h.Base + ident.Offset(h.Count) }
 
-// Hidden counts the broker's own records of the range before an offset in the batch.
+// Hidden returns the number of internal records in the range before offset at, which must be in this batch.
 func (h *Header) Hidden(at ident.Offset) uint64 {
 	if h.Kind == Data {
 		return uint64(h.Base) - h.UserBefore
@@ -94,7 +94,7 @@ func (h *Header) Hidden(at ident.Offset) uint64 {
 	return uint64(at) - h.UserBefore
 }
 
-// UserRecords is the number of records that readers count.
+// UserRecords returns the number of user records: Count for a Data batch, and 0 otherwise.
 func (h *Header) UserRecords() uint64 {
 	if h.Kind != Data {
 		return 0
@@ -102,7 +102,7 @@ func (h *Header) UserRecords() uint64 {
 	return uint64(h.Count)
 }
 
-// maxSize bounds the batch as stored and uncompressed.
+// maxSize returns the size limit of the batch, both as stored and uncompressed.
 func (h *Header) maxSize() uint32 {
 	if h.Sparse {
 		return MaxSize + sparseSlack
@@ -110,7 +110,7 @@ func (h *Header) maxSize() uint32 {
 	return MaxSize
 }
 
-// PayloadAt is where the payload begins.
+// PayloadAt returns the byte offset of the payload within the batch.
 func (h *Header) PayloadAt() int {
 	if h.HasProducer {
 		return HeaderSize + ProducerSize
@@ -118,9 +118,8 @@ func (h *Header) PayloadAt() int {
 	return HeaderSize
 }
 
-// ParseHeader decodes and checks the header at the start of b, of which only
-// HeaderSize bytes need to be there. It checks magic, version, checksum and
-// bounds; the payload is Check's.
+// ParseHeader decodes the header at the start of b and checks its magic number, version, checksum and limits.
+// It needs only the first HeaderSize bytes; use Check to verify the payload too.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
 		return Header{}, fmt.Errorf("%w: %d bytes are no header", ErrCorrupt, len(b))
@@ -155,9 +154,8 @@ func ParseHeader(b []byte) (Header, error) {
 	return h, h.check(attr, b)
 }
 
-// encode writes h over the first HeaderSize bytes of b, which must be the whole
-// batch with its producer fields and its payload in place, and computes its
-// size and both checksums.
+// encode writes h into the first HeaderSize bytes of b, and computes the size and both checksums. b must be the
+// entire batch, with the producer fields and payload in place.
 func (h *Header) encode(b []byte) {
 	h.Size = uint32(len(b))
 	attr := uint16(h.Compression) | uint16(h.Kind)<<attrKindShift
@@ -229,6 +227,6 @@ func headerCRC(b []byte) uint32 {
 	return crc32.Update(crc, castagnoli, b[atHeaderCRC+4:HeaderSize])
 }
 
-// payloadCRC covers all from the attributes on: the producer's part of the
-// header, its fields and the payload.
+// payloadCRC returns the checksum of everything from the attributes field on: the producer's part of the
+// header, the producer fields and the payload.
 func payloadCRC(b []byte) uint32 { return crc32.Checksum(b[atAttributes:], castagnoli) }

@@ -1,9 +1,11 @@
 package batch
 
-// Mend looks for the one bit whose change made the batch at the beginning of b corrupt, and changes
-// it back. It gives the byte that has it, and false, with b as it was, if no single bit does it. With
-// 32 bits of checksum another damage may look the same, once in hundreds of large batches: whether
-// the chain of batches goes on has to be looked at as well.
+// RepairBitFlip corrects a single flipped bit in the corrupt batch at the start of b and returns the position
+// of the corrected byte. If one bit flip does not explain the corruption, it returns false and leaves b
+// unchanged.
+//
+// With a 32-bit checksum, other corruption is mistaken for a bit flip about once in several hundred large
+// batches, so the caller should also check that the batch chain continues.
 func Mend(b []byte) (at int, ok bool) {
 	if len(b) < HeaderSize {
 		return 0, false
@@ -27,11 +29,11 @@ func Mend(b []byte) (at int, ok bool) {
 	return 0, false
 }
 
-// FlipBack changes the bit of b back whose change is what makes its CRC32C differ by so much from the one
-// that it had. It gives the byte, and false if no single bit does that.
+// FlipBack finds and corrects a single flipped bit in b, given the XOR of its actual and expected CRC-32C. It
+// returns the position of the corrected byte, or false if no single bit produces that difference.
 //
-// What a bit does to the checksum depends on its place alone: on the last byte it is an entry of the
-// table, and each byte behind it is one more step.
+// A bit's effect on the CRC depends only on its distance from the end. For the last byte it is a CRC table
+// entry, and each earlier byte takes one more table step.
 func FlipBack(b []byte, differs uint32) (at int, ok bool) {
 	var effect [8]uint32
 	for bit := range effect {

@@ -7,25 +7,23 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Picked are some records of a batch: a Sparse, uncompressed batch that is made for
-// one reader and never stored. They keep their offsets, times and originals and lose
-// their sequences; the batch keeps kind, epoch and append time, and has no place in a
-// chain. Without any record it is nil.
+// Picked is a subset of a batch's records, encoded as a sparse, uncompressed batch for one reader and never
+// stored. The records keep their offsets, times and Original fields, but not their sequence numbers. The batch
+// keeps its kind, epoch and append time, but has no chain digest. Batch is nil if no record was picked.
 type Picked struct {
 	Batch []byte
 	Count int
 
 	header Header
-	next   ident.Offset // the offset that a record without a gap before it has
+	next   ident.Offset // the offset after the last record added
 }
 
-// Room is how much may be picked.
+// Budget limits the records and bytes that Pick may copy.
 type Room struct{ Records, Bytes int }
 
-// Pick goes over the records [skip, skip+take) of b and copies some of them into
-// batches: to gives the number of the batch that a record goes to, or -1. It ends behind
-// the record that takes the last of room.Records, and before one for which room.Bytes
-// are too few. passed is how many records it went over.
+// Pick distributes records [skip, skip+take) of b among the batches in into. For each record, to returns an
+// index in into, or -1 to omit the record. Pick stops after budget.Records records have been copied, or before
+// a record that would exceed budget.Bytes. It returns the number of records consumed, including omitted ones.
 func Pick(b []byte, skip, take int, room Room, into []Picked, to func(*View) int) (passed int, err error) {
 	r := readers.Get().(*Reader)
 	defer func() {
@@ -59,7 +57,7 @@ func Pick(b []byte, skip, take int, room Room, into []Picked, to func(*View) int
 	return passed, nil
 }
 
-// sizeWith is at most what the batch grows by with a record that has so many bytes behind its head.
+// sizeWith returns an upper bound on the bytes added by a record that has rest bytes after its prefix.
 func (p *Picked) sizeWith(rest int) int {
 	size := 1 + 2*binary.MaxVarintLen32 + rest
 	if p.Count == 0 {
@@ -68,8 +66,8 @@ func (p *Picked) sizeWith(rest int) int {
 	return size
 }
 
-// add copies a record of a batch, of which rest is what follows its head. Behind its length and its
-// flags stands the gap between its offset and the one after the record before it.
+// add appends the record at offset at. rest is the record's encoding after its flags, sequence number and
+// offset. The offset is encoded after the length and flags, as the gap since the previous record.
 func (p *Picked) add(from *Header, at ident.Offset, flags byte, rest []byte) {
 	if p.Count == 0 {
 		p.header = *from

@@ -9,11 +9,10 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// ProducerSize is the size of the producer fields that follow the fixed header
-// when the attribute for them is set.
+// ProducerSize is the size of the producer fields, which follow the fixed header if Header.HasProducer is set.
 const ProducerSize = 64
 
-// Positions of the producer fields, counted from the end of the fixed header.
+// Byte offsets of the producer fields, relative to the end of the fixed header.
 const (
 	atProducerID    = 0
 	atSession       = 16
@@ -24,26 +23,27 @@ const (
 	atKeyRangeLast  = 56
 )
 
-// ProducerID is the identity of a producer, which outlives its sessions.
+// ProducerID identifies a producer across its sessions.
 type ProducerID [16]byte
 
-// Producer is the part of a batch by which a range recognizes a retry. The
-// rules for it are P in the protocol's description.
+// Producer holds the fields that a range's leader uses to deduplicate retries from an idempotent producer. See
+// "Producers" in docs/rules.md.
 type Producer struct {
 	ID      ProducerID
 	Session uint64
-	// First is the sequence of the first record. The sequences of a batch rise.
+	// First is the sequence number of the first record. Sequence numbers increase within a batch.
 	First uint64
-	// Floor: every sequence of KeyRange at or below it is settled at the client.
+	// Floor is the producer's low watermark: it will send no more records in KeyRange with a sequence number at
+	// or below it.
 	Floor uint64
-	// Prev is the highest unsettled sequence before First whose position lies
-	// in the range's key range, else Floor.
+	// Prev is the highest unacknowledged sequence number below First whose key falls in the target range, or
+	// Floor if there is none.
 	Prev uint64
-	// KeyRange is what Floor speaks for.
+	// KeyRange is the part of the keyspace that Floor applies to.
 	KeyRange keyspace.KeyRange
 }
 
-// ProducerOf gives the producer fields of a batch that has a header with them.
+// ProducerOf decodes the producer fields of b, whose header must have HasProducer set.
 func ProducerOf(b []byte) (Producer, error) {
 	if len(b) < HeaderSize {
 		return Producer{}, fmt.Errorf("%w: %d bytes are no header", ErrCorrupt, len(b))
@@ -51,9 +51,9 @@ func ProducerOf(b []byte) (Producer, error) {
 	return parseProducer(b[HeaderSize:])
 }
 
-// Renew writes p over the producer fields of an encoded batch that has them. The
-// records stay as they are, so First has to. The checksum changes by what the fields do to it: it goes on
-// to vouch for the records as they were when they were encoded, and their bytes are not read.
+// Rewrite replaces the producer fields of an encoded batch with p. The records are unchanged, so p.First must
+// match. The payload checksum is updated incrementally without reading the records, so it still detects any
+// corruption since they were encoded.
 func (p *Producer) Renew(b []byte) error {
 	h, err := ParseHeader(b)
 	if err != nil {
@@ -87,8 +87,7 @@ func (p *Producer) put(b []byte) {
 	le.PutUint64(b[atKeyRangeLast:], uint64(p.KeyRange.Last))
 }
 
-// parseProducer decodes what put wrote. Floor ≤ Prev < First holds of every
-// batch that a client can have a reason to send.
+// parseProducer decodes and validates the producer fields. Every valid batch has Floor ≤ Prev < First.
 func parseProducer(b []byte) (Producer, error) {
 	if len(b) < ProducerSize {
 		return Producer{}, fmt.Errorf("%w: %d bytes of producer fields", ErrCorrupt, len(b))

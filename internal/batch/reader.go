@@ -6,7 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Reader walks the records of a batch:
+// Reader iterates over the records of a batch:
 //
 //	if err := r.Reset(b); err != nil { … }
 //	for r.Next() {
@@ -15,8 +15,8 @@ import (
 //	}
 //	if err := r.Err(); err != nil { … }
 //
-// It allocates only to decompress, into memory that it keeps for the next
-// batch, at most MaxSize. It is not safe for concurrent use.
+// It allocates only a decompression buffer of at most MaxSize, which it reuses for later batches. It is not
+// safe for concurrent use.
 type Reader struct {
 	header   Header
 	producer Producer
@@ -24,19 +24,19 @@ type Reader struct {
 	err      error
 
 	data []byte       // the records not yet read
-	left int          // their number
-	next ident.Offset // the least offset that the next of them can have
-	seq  uint64       // the least sequence that it can have
-	raw  []byte       // memory for decompressed payloads
+	left int          // number of records not yet read
+	next ident.Offset // lowest possible offset of the next record
+	seq  uint64       // lowest possible sequence number of the next record
+	raw  []byte       // decompression buffer
 
-	// The record read last: its flags, and what follows flags, sequence and
-	// offset. Pick copies them.
+	// flags and rest hold the current record for Pick to copy. rest is the encoding after the flags, sequence
+	// number and offset.
 	flags byte
 	rest  []byte
 }
 
-// Reset begins the batch b, after checking its checksums. The Reader keeps b
-// until the next Reset and does not change it.
+// Reset verifies the checksums of batch b and positions the Reader before its first record. The Reader retains
+// b until the next Reset and does not modify it.
 func (r *Reader) Reset(b []byte) error {
 	h, err := Check(b)
 	if err != nil {
@@ -47,7 +47,7 @@ func (r *Reader) Reset(b []byte) error {
 	return r.open(h, b)
 }
 
-// open begins the batch b with the header h that Check gave.
+// open starts reading batch b, whose header h was returned by Check.
 func (r *Reader) open(h Header, b []byte) error {
 	r.clear()
 	r.header = h
@@ -73,22 +73,22 @@ func (r *Reader) open(h Header, b []byte) error {
 	return nil
 }
 
-// clear drops the batch and keeps the memory.
+// clear drops the reference to the batch but keeps the decompression buffer.
 func (r *Reader) clear() { *r = Reader{raw: r.raw} }
 
-// Header is the header of the batch.
+// Header returns the header of the current batch.
 func (r *Reader) Header() *Header { return &r.header }
 
-// Producer gives the producer fields, if the batch has them.
+// Producer returns the producer fields and reports whether the batch has them.
 func (r *Reader) Producer() (Producer, bool) { return r.producer, r.header.HasProducer }
 
-// Record is the record that Next read. It is overwritten by the next Next.
+// Record returns the current record. The next call to Next overwrites it.
 func (r *Reader) Record() *View { return &r.view }
 
-// Err is what ended the walk early, or nil.
+// Err returns the error that stopped the iteration, if any.
 func (r *Reader) Err() error { return r.err }
 
-// Next reads a record. It is false at the end and after an error.
+// Next advances to the next record. It returns false at the end of the batch or on error.
 func (r *Reader) Next() bool {
 	if r.left == 0 {
 		return false
@@ -103,8 +103,7 @@ func (r *Reader) Next() bool {
 	return true
 }
 
-// Skip passes n records, or all that are left, and looks only at their lengths
-// where it can.
+// Skip skips up to n records. Where possible it decodes only their lengths.
 func (r *Reader) Skip(n int) {
 	for ; n > 0 && r.left > 0; n-- {
 		body, ok := r.body()
@@ -120,7 +119,7 @@ func (r *Reader) Skip(n int) {
 	}
 }
 
-// body takes a record with its length off the data.
+// body consumes the next length-prefixed record.
 func (r *Reader) body() ([]byte, bool) {
 	s := scanner{b: r.data}
 	body := s.field()
@@ -128,7 +127,7 @@ func (r *Reader) body() ([]byte, bool) {
 	return body, !s.bad
 }
 
-// place decodes the head of a record: its flags, its sequence and its offset.
+// parsePrefix decodes a record's flags, sequence number and offset, and reports whether they are valid.
 func (r *Reader) place(body []byte) bool {
 	if len(body) == 0 {
 		return false
@@ -140,7 +139,7 @@ func (r *Reader) place(body []byte) bool {
 		skipped := s.uvarint()
 		r.view.Sequence = r.seq + skipped
 		r.seq = r.view.Sequence + 1
-		// The first record has the sequence of the header, and none wraps.
+		// The first record's sequence number must equal Producer.First, and none may overflow.
 		if r.view.Sequence < skipped || r.seq == 0 || first && skipped != 0 {
 			return false
 		}

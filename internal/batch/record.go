@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// The bits of a record's flags. The one that is not named must be zero.
+// Bits of a record's flags byte. The remaining bit must be zero.
 const (
 	flagKind      = 0x03
 	flagKey       = 0x04
@@ -22,42 +22,41 @@ const (
 // minRecord is the size of the smallest record: length, flags and time.
 const minRecord = 3
 
-// Record is a record on its way into a Builder.
+// Record is the input to [Builder.Add].
 type Record struct {
 	Kind RecordKind
-	// Key is nil for no key; an empty key is a key.
+	// Key is nil if the record has no key. An empty key is distinct from no key.
 	Key     []byte
 	Value   []byte
 	Headers []record.Header
 	// Time is the producer's timestamp.
 	Time ident.Timestamp
-	// Expiry and NotBefore are zero for none.
+	// Expiry and NotBefore are zero if unset.
 	Expiry    ident.Timestamp
 	NotBefore ident.Timestamp
-	// Sequence is the producer's number of the record, written only in batches
-	// with producer fields.
+	// Sequence is the producer's sequence number. It is encoded only in batches with producer fields.
 	Sequence uint64
-	// Original is where a restated record stood first.
+	// Original identifies the source record, if this is a copy made by compaction.
 	Original Original
 }
 
-// Original is the place and the append time of the record that a restated
-// record copies. The zero value is none: no record has epoch 0.
+// Original holds the location and append time that a record had before compaction copied it. The zero value
+// means that the record is not a copy, since no record has epoch 0.
 type Original struct {
 	Epoch      ident.Epoch
 	Offset     ident.Offset
 	AppendTime ident.Timestamp
 }
 
-// encoder has what the encoding of a record needs besides the record.
+// encoder holds the batch state needed to encode a record.
 type encoder struct {
 	producer bool
 	baseTime ident.Timestamp
-	// skipped counts the sequences between the record before and this one.
+	// skipped is the number of sequence numbers between the previous record and this one.
 	skipped uint64
 }
 
-// form says whether r has an encoding in a batch of kind k.
+// checkEncodable returns ErrMalformed if r cannot be encoded in a batch of kind k.
 func (r *Record) form(k Kind) error {
 	switch {
 	case r.Kind > Checkpoint:
@@ -70,7 +69,7 @@ func (r *Record) form(k Kind) error {
 	return nil
 }
 
-// limits checks the sizes that do not depend on the batch.
+// checkLimits checks the sizes of the record's key, value and headers.
 func (r *Record) limits(maxValue int) error {
 	switch {
 	case len(r.Key) > record.MaxKey:
@@ -110,11 +109,11 @@ func (r *Record) flags() byte {
 	return f
 }
 
-// since is the zigzag number for t relative to base. The subtraction may wrap;
-// so does the addition that undoes it.
+// timeDelta returns t-base, zigzag-encoded. Overflow is harmless, because the addition in the decoder wraps
+// back.
 func since(t, base ident.Timestamp) uint64 { return zigzag(int64(t) - int64(base)) }
 
-// size is how many bytes append will write after the length.
+// size returns the encoded size of r, excluding its length prefix.
 func (e *encoder) size(r *Record) int {
 	n := 1 + uvarintLen(since(r.Time, e.baseTime)) + len(r.Value)
 	if e.producer {
@@ -142,7 +141,7 @@ func (e *encoder) size(r *Record) int {
 	return n
 }
 
-// append writes r, whose size is known, behind b.
+// append appends the encoding of r to b. size must be e.size(r).
 func (e *encoder) append(b []byte, r *Record, size int) []byte {
 	b = binary.AppendUvarint(b, uint64(size))
 	b = append(b, r.flags())

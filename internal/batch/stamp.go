@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Stamp is the broker's part of a header.
+// Stamp holds the header fields that the broker assigns when it appends a batch.
 type Stamp struct {
 	Epoch      ident.Epoch
 	Base       ident.Offset
@@ -17,8 +17,8 @@ type Stamp struct {
 	AppendTime ident.Timestamp
 }
 
-// Apply writes s into the header of the batch b and renews the header's
-// checksum. The payload and its checksum stay as the producer made them.
+// Apply writes s into the header of batch b and recomputes the header checksum. The payload and its checksum
+// are unchanged.
 func (s Stamp) Apply(b []byte) {
 	le := binary.LittleEndian
 	le.PutUint64(b[atEpoch:], uint64(s.Epoch))
@@ -29,7 +29,7 @@ func (s Stamp) Apply(b []byte) {
 	le.PutUint32(b[atHeaderCRC:], headerCRC(b))
 }
 
-// NextChain is the digest of the chain through the batch b: the chain before
-// it, its place, and by the payload's checksum its content. The first batch
-// of a segment has the digest that its segment was opened with.
+// NextChain returns the chain digest that the batch after b must carry. It hashes b's header, which contains
+// the previous digest, b's position and its payload checksum. The first batch of a segment carries the digest
+// that the segment was created with.
 func NextChain(b []byte) uint64 { return xxh3.Hash(b[:HeaderSize]) }

@@ -6,25 +6,24 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Unpacked is a batch that was gone through once, so that records may be picked from it many times
-// without reading, unpacking or parsing it again. It has memory of its own, is not changed, and may be
-// used by several at once.
+// Unpacked is a decompressed and indexed copy of a batch, from which records can be picked repeatedly without
+// parsing it again. It is immutable and safe for concurrent use.
 type Unpacked struct {
 	Header  Header
 	payload []byte
 	records []unpacked
 }
 
-// unpacked is a record of an Unpacked.
+// unpackedRecord is the index entry for one record of an Unpacked.
 type unpacked struct {
-	// at is the position that Unpack was told.
+	// at is the keyspace position returned by Unpack's callback.
 	at ident.Position
-	// payload[from:to] is what follows the flags, the sequence and the offset.
+	// payload[from:to] is the record's encoding after its flags, sequence number and offset.
 	from, to uint32
 	flags    byte
 }
 
-// Unpack goes through a batch and notes a position for each record.
+// Unpack decodes batch b, calling position to get the keyspace position of each record.
 func Unpack(b []byte, position func(*View) ident.Position) (*Unpacked, error) {
 	var r Reader
 	if err := r.Reset(b); err != nil {
@@ -42,10 +41,10 @@ func Unpack(b []byte, position func(*View) ident.Position) (*Unpacked, error) {
 	return u, r.err
 }
 
-// Size is about how much memory it takes.
+// Size returns the approximate memory usage of u.
 func (u *Unpacked) Size() int { return len(u.payload) + 24*len(u.records) + HeaderSize }
 
-// Pick is [Pick] for records that are chosen by their positions.
+// Pick is like the function [Pick], but selects records by their keyspace positions.
 func (u *Unpacked) Pick(skip, take int, room Room, into []Picked, to func(ident.Position) int) (passed int) {
 	clear(into)
 	for _, rec := range u.records[min(skip, len(u.records)):] {

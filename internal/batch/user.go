@@ -9,16 +9,15 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// A record as users have it, package record, and as a batch has it. What is read is what was
-// written: a program that reads records and writes them elsewhere makes a copy.
+// This file converts between the public record.Record and its form in a batch. The conversion round-trips, so a
+// program that reads records and writes them elsewhere produces a faithful copy.
 
-// AddRecord adds a record as users make them, see Add. Its AppendTime is
-// ignored.
+// AddRecord is like Add, for a record.Record. Its AppendTime is ignored.
 func (b *Builder) AddRecord(r *record.Record) error {
 	return b.AddNumbered(r, 0)
 }
 
-// AddNumbered adds a record as AddRecord does, with a producer's sequence.
+// AddSequenced is like AddRecord, but also sets the producer's sequence number.
 func (b *Builder) AddNumbered(r *record.Record, sequence uint64) error {
 	err := b.rec.take(r)
 	if err == nil {
@@ -29,8 +28,8 @@ func (b *Builder) AddNumbered(r *record.Record, sequence uint64) error {
 	return err
 }
 
-// take makes r of a user's record. It refuses what could be stored, but not read by everybody
-// as it was meant.
+// fromUser sets r from a user's record. It rejects times and header names that could be stored but that some
+// clients could not read correctly.
 func (r *Record) take(u *record.Record) error {
 	if err := checkTime("time", u.Time); err != nil {
 		return err
@@ -49,8 +48,8 @@ func (r *Record) take(u *record.Record) error {
 			r.NotBefore = at
 		}
 	}
-	// A record that was read may be given another value and written, also by a program that does not know
-	// of deletions.
+	// Deleted is ignored if there is a value, because a program that is unaware of deletions may read a
+	// tombstone, set its value and write it back.
 	if u.Deleted && len(u.Value) == 0 {
 		return r.takeDeletion(u)
 	}
@@ -59,7 +58,7 @@ func (r *Record) take(u *record.Record) error {
 			return err
 		}
 		if r.Expiry = ident.TimestampOf(u.Expires); r.Expiry == 0 {
-			r.Expiry = 1 // 0 would be never
+			r.Expiry = 1 // 0 would mean no expiry
 		}
 	}
 	return nil
@@ -73,15 +72,15 @@ func (r *Record) takeDeletion(u *record.Record) error {
 	return nil
 }
 
-// The seconds of the years that four digits can write, 0 to 9999: RFC 3339, and with it JSON,
-// has no others.
+// firstSecond and lastSecond are the Unix times that bound the years 0 to 9999, the only years that RFC 3339,
+// and therefore JSON, can represent.
 const (
 	firstSecond = -62_167_219_200
 	lastSecond  = 253_402_300_799
 )
 
-// checkTime refuses a time that most programs could not read. Hardly anybody means the year
-// 57974: it is what becomes of milliseconds that are taken for seconds.
+// checkTime rejects a time outside the years 0 to 9999, which most programs cannot parse. Such a time usually
+// comes from treating milliseconds as seconds.
 func checkTime(what string, t time.Time) error {
 	if s := t.Unix(); s < firstSecond || s > lastSecond {
 		return fmt.Errorf("%w: its %s is in the year %d, and has to be in 0 to 9999: are milliseconds taken for seconds?",
@@ -94,7 +93,7 @@ func badName(name string) error {
 	return fmt.Errorf("%w: %q: write it in UTF-8, and other bytes into the header's value", ErrHeaderName, name)
 }
 
-// Bare is the record without its headers, with the bytes of the View.
+// Bare returns the record without its headers. Its key and value alias the View's bytes.
 func (v *View) Bare() record.Record {
 	return record.Record{
 		Key: v.Key, Value: v.Value, Time: time.UnixMicro(int64(v.Time)).UTC(), AppendTime: v.AppendTime.Time(),
@@ -102,9 +101,8 @@ func (v *View) Bare() record.Record {
 	}
 }
 
-// Shared is the record with the bytes of the View. A caller that lets the batch
-// (and a Reader of a compressed batch) live as long as the record saves the
-// copies.
+// Shared returns the record without copying its key and values. It is valid only as long as the batch is, and
+// for a compressed batch only until the Reader is reset.
 func (v *View) Shared() record.Record {
 	r := v.Bare()
 	if v.numHeaders > 0 {
@@ -116,7 +114,7 @@ func (v *View) Shared() record.Record {
 	return r
 }
 
-// ToRecord is the record with bytes of its own.
+// ToRecord returns a deep copy of the record.
 func (v *View) ToRecord() record.Record {
 	r := v.Shared()
 	own := make([]byte, 0, len(v.Key)+len(v.Value)+v.headerBytes)

@@ -11,28 +11,26 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Limits are what a producer's batch is checked against.
+// Limits holds the options for [Validate].
 type Limits struct {
-	// MaxValue bounds a value; 0 is record.MaxValue.
+	// MaxValue is the maximum size of a value. Zero means record.MaxValue.
 	MaxValue int
-	// Keyed asks for a key in each record.
+	// Keyed requires every record to have a key.
 	Keyed bool
-	// Span, if not nil, becomes the smallest key range that has the positions of all
-	// keys; it stays not valid, as it has to be, when no record has one.
+	// Span, if not nil, is extended to cover the positions of all keys. It should start as an invalid (empty)
+	// range, and stays so if no record has a key.
 	Span *keyspace.KeyRange
-	// Each, if not nil, is called for every record in turn. The view is
-	// overwritten by the next one.
+	// Each, if not nil, is called for every record in order. The View is valid only during the call.
 	Each func(*View)
 }
 
-// readers keeps the memory for decompressing from check to check.
+// readers pools Readers to reuse their decompression buffers.
 var readers = sync.Pool{New: func() any { return new(Reader) }}
 
-// Validate is the broker's whole check of a producer's batch, before anything
-// is appended: checksums, both sizes of a compressed payload, exact count, the
-// bounds of every record, no bytes besides. Whether the keys are where they
-// belong is for the caller to judge by their span. A batch that passes can be
-// read to its end with a Reader for ever.
+// Validate fully checks a producer's batch before the broker appends it: the checksums, the compressed and
+// uncompressed sizes, the record count, each record's limits, and the absence of trailing bytes. A Reader can
+// always read a batch that passes to its end. The caller must use lim.Span to check that the keys belong to the
+// target range.
 func Validate(b []byte, lim Limits) (Header, error) {
 	h, err := Check(b)
 	if err != nil {
@@ -70,8 +68,7 @@ func Validate(b []byte, lim Limits) (Header, error) {
 	return h, nil
 }
 
-// refused says which record has a fault. What its writer can correct in the record has a code
-// that says so.
+// recordError wraps err with the record's number, and adds a status code if the producer can fix the record.
 func refused(i, n int, err error) error {
 	switch {
 	case errors.Is(err, ErrRecordTooLarge):
@@ -82,7 +79,7 @@ func refused(i, n int, err error) error {
 	return fmt.Errorf("record %d of %d: %w", i, n, err)
 }
 
-// limits checks the limits of one record.
+// checkLimits validates one record against lim and the fixed limits.
 func (v *View) limits(lim *Limits) error {
 	switch {
 	case v.Kind == Checkpoint:
@@ -105,7 +102,7 @@ func (v *View) limits(lim *Limits) error {
 	return nil
 }
 
-// checkNames refuses headers whose names are no text. Of records that are stored already, nobody asks.
+// checkNames rejects header names that are not valid UTF-8. Records that are already stored are not checked.
 func (v *View) checkNames() error {
 	for name := range v.Headers() {
 		if !utf8.Valid(name) {

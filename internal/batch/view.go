@@ -6,24 +6,24 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// View is a record as a Reader shows it. Its bytes belong to the batch, or to
-// the Reader if the batch was compressed, and are valid until the Reader's next
-// Reset; the View itself is overwritten by the next record.
+// View is a zero-copy view of a Reader's current record. Its slices point into the batch, or into the Reader's
+// buffer if the batch is compressed, and are valid until the next Reset. The View itself is overwritten by each
+// call to Next.
 type View struct {
 	Kind   RecordKind
 	Offset ident.Offset
 	// Sequence is zero in batches without producer fields.
 	Sequence uint64
-	// Key is nil for no key; an empty key is not nil.
+	// Key is nil if the record has no key. An empty key is non-nil.
 	Key   []byte
 	Value []byte
 	Time  ident.Timestamp
-	// AppendTime is the batch's, or the original's of a restated record.
+	// AppendTime is the batch's append time or, for a copy made by compaction, that of the original record.
 	AppendTime ident.Timestamp
-	// Expiry and NotBefore are zero for none.
+	// Expiry and NotBefore are zero if unset.
 	Expiry    ident.Timestamp
 	NotBefore ident.Timestamp
-	// Original is where a restated record stood first; zero if it is none.
+	// Original identifies the source record of a copy made by compaction, and is zero otherwise.
 	Original Original
 
 	headers     []byte
@@ -31,7 +31,8 @@ type View struct {
 	headerBytes int
 }
 
-// parse decodes what follows the flags, the sequence and the offset of a record.
+// parse decodes the part of a record after its flags, sequence number and offset, and reports whether it is
+// valid.
 func (v *View) parse(flags byte, rest []byte, h *Header) bool {
 	s := scanner{b: rest}
 	v.Kind = RecordKind(flags & flagKind)
@@ -53,7 +54,7 @@ func (v *View) parse(flags byte, rest []byte, h *Header) bool {
 	return !s.bad && (v.Kind != Tombstone || v.Key != nil && len(v.Value) == 0)
 }
 
-// parseTimes decodes the fields that most records do without.
+// parseTimes decodes the rarely used fields Expiry, NotBefore and Original.
 func (v *View) parseTimes(flags byte, s *scanner, k Kind) {
 	if flags&^flagKnown != 0 {
 		s.fail()
@@ -77,7 +78,7 @@ func (v *View) parseTimes(flags byte, s *scanner, k Kind) {
 	}
 }
 
-// parseHeaders walks the headers once, so that Headers need not look for errors.
+// parseHeaders validates the headers, so that Headers does not need to handle errors.
 func (v *View) parseHeaders(s *scanner) {
 	n := s.uvarint()
 	start := s.b
@@ -95,10 +96,10 @@ func (v *View) parseHeaders(s *scanner) {
 	v.headers = start[:len(start)-len(s.b)]
 }
 
-// NumHeaders is how many headers the record has.
+// NumHeaders returns the number of headers.
 func (v *View) NumHeaders() int { return v.numHeaders }
 
-// Headers goes over the headers in the producer's order.
+// Headers iterates over the headers in the order the producer wrote them.
 func (v *View) Headers() iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		s := scanner{b: v.headers}

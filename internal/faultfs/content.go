@@ -7,43 +7,41 @@ import (
 )
 
 const (
-	// SectorSize is what the disk writes all or nothing of, unless sectors
-	// tear.
+	// SectorSize is the unit that the disk writes atomically, unless CrashOptions.Torn is set.
 	SectorSize = 512
-	// BlockSize is what space is allocated in.
+	// BlockSize is the unit of space allocation.
 	BlockSize      = 4096
 	sectorsPerPage = BlockSize / SectorSize
 )
 
 type block = [BlockSize]byte
 
-// page is one block of a file, in the cache and on the disk. Blocks are
-// shared between the two, and between file systems that were cloned from one
-// another; nil stands for zeros. A block is written in place only while owned.
+// page is one block of a file, with its cached version (now) and its durable version (disk). A nil block is all
+// zeros. Blocks are shared copy-on-write between the two versions and between cloned file systems.
 type page struct {
 	now, disk *block
-	// dirty sectors are newer in the cache and go with the next sync. Lost
-	// ones differ as well, but the cache calls them clean: a sync failed.
+	// dirty is the mask of sectors that the next sync will write. lost is the mask of sectors that differ from
+	// the disk but were marked clean by a failed sync.
 	dirty, lost uint8
-	// bad sectors cannot be read until their block is written whole.
+	// bad is the mask of sectors that are unreadable until the whole block is overwritten.
 	bad uint8
-	// owned: nothing else refers to now.
+	// owned is set if now is not shared and may be modified in place.
 	owned bool
-	// held: space is allocated; stable: it still is after a crash.
+	// held is set if the page has space allocated, and stable if that allocation survives a crash.
 	held, stable bool
 }
 
-// content is what a file holds.
+// content is the data of a file.
 type content struct {
 	pages []page
-	// size is what reads see, diskSize what is durable. grown is the size that
-	// the next sync makes durable.
+	// size is the size that reads see, diskSize is the durable size, and grown is the size that the next sync
+	// makes durable.
 	size, diskSize, grown int64
-	// The pages from lo up to hi may need a sync.
+	// Only the pages in [lo, hi) may need a sync.
 	lo, hi int
 }
 
-// touch notes that the page i needs a sync.
+// touch records that page i needs a sync.
 func (c *content) touch(i int) {
 	if c.lo >= c.hi {
 		c.lo, c.hi = i, i+1
@@ -54,7 +52,7 @@ func (c *content) touch(i int) {
 
 func (c *content) settled() { c.lo, c.hi = 0, 0 }
 
-// grow makes room in the table for the page i.
+// grow returns page i, extending the page table if necessary.
 func (c *content) grow(i int) *page {
 	for len(c.pages) <= i {
 		c.pages = append(c.pages, page{})
@@ -62,7 +60,7 @@ func (c *content) grow(i int) *page {
 	return &c.pages[i]
 }
 
-// read copies what the cache has at off into p.
+// read copies cached data at off into p. It stops with EIO at a bad sector.
 func (c *content) read(p []byte, off int64) (int, error) {
 	if off >= c.size {
 		return 0, io.EOF
@@ -89,7 +87,7 @@ func (c *content) read(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// readable is how many bytes from at on can be read.
+// readable returns the number of bytes from at up to the next bad sector or the end of the page.
 func (pg *page) readable(at int) int {
 	for s := at / SectorSize; s < sectorsPerPage; s++ {
 		if pg.bad&(1<<s) != 0 {
@@ -99,7 +97,7 @@ func (pg *page) readable(at int) int {
 	return BlockSize - at
 }
 
-// content is what reads see.
+// content returns the cached version of the page.
 func (pg *page) content() *block {
 	if pg.now == nil {
 		return &zeros
@@ -107,15 +105,14 @@ func (pg *page) content() *block {
 	return pg.now
 }
 
-// write puts p at off into the cache. hold allocates the space of one more
-// page or refuses; the write ends there. older says with which chance in
-// percent a sector that was dirty had already reached the disk.
+// write copies p into the cache at off. It calls hold to allocate each new page, and stops if that fails. older
+// is the percent chance that a dirty sector reaches the disk before it is overwritten.
 func (c *content) write(p []byte, off int64, hold func() error, rng *rand.Rand, older int) (int, error) {
 	for done := 0; done < len(p); {
 		i, at := int((off+int64(done))/BlockSize), int((off+int64(done))%BlockSize)
 		part := p[done:min(len(p), done+BlockSize-at)]
 		pg := c.grow(i)
-		if pg.bad != 0 && len(part) < BlockSize { // the rest of the block would have to be read
+		if pg.bad != 0 && len(part) < BlockSize { // a partial write needs to read the block first
 			return done, syscall.EIO
 		}
 		pg.bad = 0
@@ -153,7 +150,7 @@ func (pg *page) write(part []byte, at int, rng *rand.Rand, older int) {
 	copy(pg.now[at:], part)
 }
 
-// own makes now a block that may be written in place.
+// own gives the page a private copy of its cached block, so that it can be modified in place.
 func (pg *page) own() {
 	if pg.owned {
 		return
@@ -165,7 +162,7 @@ func (pg *page) own() {
 	pg.now, pg.owned = b, true
 }
 
-// store brings the sectors of mask to the disk.
+// store writes the sectors in mask to the disk.
 func (pg *page) store(mask uint8) {
 	if mask == 0xff || (pg.dirty|pg.lost)&^mask == 0 {
 		pg.disk, pg.owned = pg.now, false
@@ -183,7 +180,7 @@ func (pg *page) store(mask uint8) {
 	pg.disk = b
 }
 
-// sync makes everything dirty durable, and the size.
+// sync makes all dirty sectors and the file size durable.
 func (c *content) sync() {
 	for i := c.lo; i < c.hi; i++ {
 		pg := &c.pages[i]
@@ -198,7 +195,8 @@ func (c *content) sync() {
 	c.settled()
 }
 
-// failSync makes everything dirty clean and stores it only by chance.
+// failSync simulates a failed sync. It marks all dirty sectors clean, but writes each to the disk only with a
+// chance of keeps percent.
 func (c *content) failSync(rng *rand.Rand, keeps int) {
 	for i := c.lo; i < c.hi; i++ {
 		pg := &c.pages[i]
@@ -217,8 +215,8 @@ func (c *content) failSync(rng *rand.Rand, keeps int) {
 	c.settled()
 }
 
-// writeBack stores dirty sectors of the first end bytes by chance; they stay
-// dirty, because nobody may rely on it.
+// writeBack writes a random subset of the dirty sectors in the first end bytes to the disk. They stay dirty,
+// because writeback guarantees nothing.
 func (c *content) writeBack(end int64, rng *rand.Rand, percent int) {
 	for i := c.lo; i < c.hi && int64(i)*BlockSize < end; i++ {
 		if kept := drawSectors(c.pages[i].dirty, rng, percent); kept != 0 {
@@ -227,7 +225,7 @@ func (c *content) writeBack(end int64, rng *rand.Rand, percent int) {
 	}
 }
 
-// evict drops what the cache calls clean, so that reads see the disk again.
+// evict drops the cached sectors that a failed sync lost, so that reads return the disk's version.
 func (c *content) evict() {
 	for i := range c.pages {
 		pg := &c.pages[i]
@@ -251,7 +249,7 @@ func drawSectors(mask uint8, rng *rand.Rand, percent int) uint8 {
 	return kept
 }
 
-// copySector copies the first n bytes of the sector s; a nil source is zeros.
+// copySector copies the first n bytes of sector s. A nil src is all zeros.
 func copySector(dst, src *block, s, n int) {
 	part := dst[s*SectorSize:][:n]
 	if src == nil {

@@ -5,24 +5,22 @@ import (
 	"slices"
 )
 
-// CrashOptions say how much of what no sync covered survives.
+// CrashOptions controls how much unsynced state survives a simulated crash.
 type CrashOptions struct {
-	// Seed decides about each sector and name.
+	// Seed determines which sectors and directory changes survive.
 	Seed uint64
-	// Survive is the chance in percent of each unsynced sector, size and name
-	// change to be on the disk.
+	// Survive is the percent chance that each unsynced sector, size change and directory change reaches the
+	// disk.
 	Survive int
-	// Mixed lets each file draw whether all, none or Survive percent of what
-	// it did not sync is there.
+	// Mixed makes each file randomly keep all, none or Survive percent of its unsynced data.
 	Mixed bool
-	// Torn is the chance in percent that a surviving sector has only its first
-	// bytes. Disks promise that sectors are whole; default 0.
+	// Torn is the percent chance that only a prefix of a surviving sector is written. The default is 0, since
+	// disks promise atomic sector writes.
 	Torn int
 }
 
-// Crash returns the disk as a power cut at this moment might leave it, as a
-// file system of its own: no handles, no locks, no faults, everything in it
-// durable. The system that crashed is not changed and may go on.
+// Crash returns a new file system with one possible state of the disk after a power failure at this moment.
+// Everything in it is durable, and it has no open files, locks or faults. f is unchanged and remains usable.
 func (f *FS) Crash(o CrashOptions) *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -51,7 +49,8 @@ func (f *FS) Crash(o CrashOptions) *FS {
 	return c
 }
 
-// survivingNames draws which pending changes of names are on the disk.
+// survivingNames randomly selects the pending directory changes that survive, and returns a function that lists
+// a directory after the crash.
 func (f *FS) survivingNames(o CrashOptions) func(dir *node) map[string]*node {
 	after := map[*node]map[string]*node{}
 	rng := chance(o.Seed, "/")
@@ -82,7 +81,7 @@ func (f *FS) survivingNames(o CrashOptions) func(dir *node) map[string]*node {
 	}
 }
 
-// draw gives the chance to survive in one file.
+// draw returns the survival percentage to use for one file.
 func (o CrashOptions) draw(rng *rand.Rand) int {
 	if !o.Mixed {
 		return o.Survive
@@ -90,7 +89,7 @@ func (o CrashOptions) draw(rng *rand.Rand) int {
 	return [...]int{0, o.Survive, 100}[rng.IntN(3)]
 }
 
-// crash is what a power cut leaves of one node, without its children.
+// crash returns the node's state after a power failure, without its children.
 func (n *node) crash(o CrashOptions, at string) *node {
 	if n.isDir() {
 		return newDir(at)
@@ -117,7 +116,7 @@ func (n *node) crash(o CrashOptions, at string) *node {
 	return m
 }
 
-// crashSize draws a size between the durable and the cached one.
+// crashSize returns a random file size between the durable and the cached size.
 func (n *node) crashSize(rng *rand.Rand, survive int) int64 {
 	if n.grown <= n.diskSize {
 		return n.diskSize
@@ -132,8 +131,7 @@ func (n *node) crashSize(rng *rand.Rand, survive int) int64 {
 	}
 }
 
-// crash composes what the disk has of a page, and says whether anything
-// unsynced is in it.
+// crash returns the page's content after a power failure, and reports whether it includes unsynced data.
 func (pg *page) crash(rng *rand.Rand, survive, torn int) (b *block, written bool) {
 	if pg.dirty == 0 {
 		return pg.disk, false
@@ -160,7 +158,7 @@ func (pg *page) crash(rng *rand.Rand, survive, torn int) (b *block, written bool
 	return b, kept != 0
 }
 
-// cut clears what lies past the end of the file in its last page.
+// truncateBlock returns a copy of b with the bytes from end on zeroed.
 func cut(b *block, end int) *block {
 	if b == nil || end == 0 {
 		return nil
@@ -170,8 +168,8 @@ func cut(b *block, end int) *block {
 	return &c
 }
 
-// Clone copies the running system: cache, disk and what is pending, without
-// handles, locks and faults. Later changes of one do not show in the other.
+// Clone returns an independent copy of the file system, including its cache and unsynced changes, but without
+// open files, locks or faults.
 func (f *FS) Clone() *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// FileInfo describes one file to a test.
+// FileInfo is the path and size of a file.
 type FileInfo struct {
 	Path string
 	Size int64
 }
 
-// Files lists all files that lookups see, by path.
+// Files returns all currently visible files, sorted by path.
 func (f *FS) Files() []FileInfo {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -32,15 +32,14 @@ func (f *FS) Files() []FileInfo {
 	return out
 }
 
-// FlipBit inverts one bit of a file, in the cache and on the disk, as decay
-// does.
+// FlipBit simulates bit rot by inverting one bit of a file, both in the cache and on the disk.
 func (f *FS) FlipBit(path string, offset int64, bit uint) error {
 	return f.damage(path, func(n *node) error {
 		return n.alter(offset, func(b *byte) { *b ^= 1 << (bit % 8) })
 	})
 }
 
-// Overwrite puts bytes into a file, in the cache and on the disk.
+// Overwrite replaces bytes of a file, both in the cache and on the disk.
 func (f *FS) Overwrite(path string, offset int64, p []byte) error {
 	return f.damage(path, func(n *node) error {
 		for i, v := range p {
@@ -52,7 +51,7 @@ func (f *FS) Overwrite(path string, offset int64, p []byte) error {
 	})
 }
 
-// SpoilSector has the sector at an offset of a file be unreadable until its block is written whole.
+// MarkBadSector makes the sector at the given file offset unreadable until its whole block is overwritten.
 func (f *FS) SpoilSector(path string, offset int64) error {
 	return f.damage(path, func(n *node) error {
 		if offset < 0 || offset >= n.size {
@@ -63,7 +62,7 @@ func (f *FS) SpoilSector(path string, offset int64) error {
 	})
 }
 
-// Truncate cuts a file to size bytes, in the cache and on the disk.
+// Truncate shortens a file to size bytes, both in the cache and on the disk.
 func (f *FS) Truncate(path string, size int64) error {
 	return f.damage(path, func(n *node) error {
 		if size < 0 || size > n.size {
@@ -82,7 +81,7 @@ func (f *FS) Truncate(path string, size int64) error {
 	})
 }
 
-// RemoveFile takes a file away, durably.
+// RemoveFile removes a file and makes all pending directory changes durable.
 func (f *FS) RemoveFile(path string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -96,8 +95,8 @@ func (f *FS) RemoveFile(path string) error {
 	return nil
 }
 
-// EvictCache drops what the cache calls clean, as memory pressure does: reads
-// see the disk where a failed sync left it.
+// EvictCache simulates memory pressure by dropping clean pages. Reads then no longer see the data that a failed
+// sync lost.
 func (f *FS) EvictCache() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -111,7 +110,7 @@ func (f *FS) EvictCache() {
 	walk(f.root)
 }
 
-// damage changes a file behind everybody's back.
+// damage applies change to a file directly, bypassing fault injection and the counters.
 func (f *FS) damage(path string, change func(*node) error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -125,7 +124,7 @@ func (f *FS) damage(path string, change func(*node) error) error {
 	return wrap(Op{Kind: Write, Path: clean(path)}, err)
 }
 
-// alter changes one byte in both images.
+// alter modifies one byte, both in the cache and on the disk.
 func (n *node) alter(offset int64, change func(*byte)) error {
 	if offset < 0 || offset >= n.size {
 		return fs.ErrInvalid

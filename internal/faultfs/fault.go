@@ -5,8 +5,7 @@ import "fmt"
 // Kind is the kind of an operation.
 type Kind uint8
 
-// The kinds of operations. Those from Create on change, or may change, what a
-// crash leaves behind.
+// The kinds of operations. Create and all later kinds can affect the state after a crash.
 const (
 	Open Kind = iota
 	List
@@ -35,22 +34,21 @@ var kindNames = [...]string{
 
 func (k Kind) String() string { return kindNames[k] }
 
-// Changes says whether operations of this kind count as changes.
+// Changes reports whether operations of this kind can affect the state after a crash.
 func (k Kind) Changes() bool { return k >= Create }
 
-// IsSync says whether operations of this kind promise durability.
+// IsSync reports whether the operation is a kind of sync.
 func (k Kind) IsSync() bool { return k >= Sync }
 
-// Op is one operation, as an Injector sees it before it takes effect.
+// Op describes a file system operation. An Injector receives it before it takes effect.
 type Op struct {
-	// N numbers all operations, Change those that may change the disk; an
-	// operation that does not has the number of the next one that does.
+	// N is the index among all operations, and Change is the index among those that can modify the disk. For a
+	// read-only operation, Change is the index of the next modifying one.
 	N, Change int64
 	Kind      Kind
-	// Path is what the file was opened as. To is the new name of a link or a
-	// rename.
+	// Path is the name under which the file was opened. To is the new name in a link or rename.
 	Path, To string
-	// Offset and Len are what a read, a write or a reservation spans.
+	// Offset and Len are the byte range of a read, write or preallocation.
 	Offset int64
 	Len    int64
 }
@@ -66,28 +64,27 @@ func (o Op) String() string {
 	return s
 }
 
-// Fault is what happens to one operation. The zero Fault lets it pass.
+// Fault describes the failure to inject into one operation. The zero Fault injects nothing.
 type Fault struct {
-	// Err is what the operation returns: syscall.EIO, syscall.ENOSPC, syscall.EINTR,
-	// syscall.EMFILE, syscall.ENOMEM, io.ErrShortWrite, … Without Done it has no
-	// effect, with three exceptions: a write stores Bytes bytes, a read delivers Bytes
-	// bytes, and a sync turns dirty sectors clean without storing them, unless it was
-	// only interrupted.
+	// Err is the error to return, such as syscall.EIO, syscall.ENOSPC, syscall.EINTR or io.ErrShortWrite.
+	// Unless Done is set, the operation has no effect, with three exceptions: a write stores Bytes bytes, a
+	// read returns Bytes bytes, and a sync that fails with anything but EINTR marks dirty sectors clean without
+	// storing them.
 	Err error
-	// Bytes is the part of a failed write or read that was done.
+	// Bytes is the number of bytes that a failed read or write transfers.
 	Bytes int
-	// Done makes the operation take its full effect before it returns Err: the
-	// answer got lost, not the work.
+	// Done makes the operation take full effect even though it returns Err.
 	Done bool
-	// Crash stops the machine in place of this operation.
+	// Crash halts the simulated machine instead of performing the operation.
 	Crash bool
 }
 
-// Injector decides about one operation. It is called with the file system
-// locked: it must be quick and must not call back.
+// Injector chooses the fault for an operation. It is called with the file system locked, so it must be quick
+// and must not use the file system.
 type Injector func(Op) Fault
 
-// admit numbers an operation and asks whether it may happen.
+// admit numbers an operation and returns its injected fault, or ErrCrashed if the machine has halted. The
+// caller must hold f.mu.
 func (f *FS) admit(op *Op) (Fault, error) {
 	if f.frozen {
 		return Fault{}, ErrCrashed
@@ -115,7 +112,7 @@ func (f *FS) trace(op Op, err error) {
 	}
 }
 
-// do runs one operation that either happens or does not.
+// do runs an all-or-nothing operation, subject to fault injection.
 func (f *FS) do(op Op, effect func() error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

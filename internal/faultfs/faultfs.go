@@ -1,18 +1,17 @@
-// Package faultfs is a file system in memory that lies the way disks lie. It
-// models a page cache over a disk: what reads see and what would be there
-// after a power cut are kept apart, and only syncs bring the second up to the
-// first. Crash gives one of the disks that a power cut could leave behind.
-// Faults are data: an Injector is asked about each operation and may refuse
-// it, shorten it, fail it after it took effect, or stop the machine there.
+// Package faultfs is an in-memory file system for testing crash safety and I/O error handling.
 //
-// What always holds: bytes and names that a sync reported as stable are in
-// every crash image; what no sync covered may be there, be lost, or be there
-// in part, sector by sector and name by name; after a failed sync the cache
-// calls its dirty sectors clean although the disk never got them, and reads
-// still show them, as Linux does. All chance comes from seeds and from names,
-// never from the order in which files are visited.
+// It models a page cache over a disk. Reads see the cache, and only a sync guarantees that data reaches the
+// disk. [FS.Crash] returns one of the states that a power failure could leave. An [Injector] is consulted on
+// every operation and can fail it, perform part of it, fail it after it took effect, or halt the machine.
 //
-// Only tests and fault drills import it.
+// The model has these properties:
+//
+//   - Data and directory entries that were synced successfully survive every crash.
+//   - Each unsynced sector and directory change may or may not survive, independently.
+//   - As on Linux, a failed sync marks dirty sectors clean without writing them, and reads still see them.
+//   - All randomness derives from seeds and path names, never from the order in which files are visited.
+//
+// Only tests and fault-injection tools import this package.
 package faultfs
 
 import (
@@ -26,50 +25,45 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// ErrCrashed is what every operation returns once the machine has stopped.
+// ErrCrashed is returned by every operation after the simulated machine has halted.
 var ErrCrashed = errors.New("faultfs: the machine has stopped")
 
-// Config says how a file system behaves. The zero value is a disk without
-// bounds and without mischief.
+// Config configures an FS. The zero value has no limits and no random faults.
 type Config struct {
-	// Seed decides all that is left to chance while the system runs.
+	// Seed seeds all random choices made while the file system runs.
 	Seed uint64
-	// Capacity bounds the allocated bytes, counted in blocks of 4 KiB.
-	// Default 0: no bound.
+	// Capacity limits the allocated bytes, which are counted in 4 KiB blocks. Zero means no limit.
 	Capacity int64
-	// Handles bounds the handles that are open at a time, as a process may have
-	// only so many descriptors; one more is EMFILE. Default 0: no bound.
+	// Handles limits the number of open files; further opens fail with EMFILE. Zero means no limit.
 	Handles int
-	// WriteBack is the chance in percent that a dirty sector had already
-	// reached the disk when it is overwritten, so that a crash may show the
-	// older of two unsynced versions. Default 0.
+	// WriteBack is the percent chance that a dirty sector reaches the disk before it is overwritten, so that a
+	// crash can expose the older of two unsynced versions. Default 0.
 	WriteBack int
-	// FailedSyncKeeps is the chance in percent that a sector or a name reached
-	// the disk although its sync failed. Default 0: a failed sync stores
-	// nothing.
+	// FailedSyncKeeps is the percent chance that a sector or directory change reaches the disk even though its
+	// sync fails. Default 0.
 	FailedSyncKeeps int
-	// FullSyncTo makes SyncTo a full sync that says so. By default it
-	// promises nothing, and stores what WriteBack leaves to chance.
+	// FullSyncTo makes SyncTo perform and report a full sync. By default SyncTo guarantees nothing, and writes
+	// each dirty sector with the WriteBack chance.
 	FullSyncTo bool
-	// SyncTakes is how long a SyncData takes; other operations go on meanwhile. It
-	// stores what is there at half of it. Default 0: no time passes.
+	// SyncTakes is the duration of SyncData, during which other operations can run. The sync captures the
+	// file's content halfway through. Default 0.
 	SyncTakes time.Duration
-	// Trace, if not nil, is told of each operation and how it ended. It is
-	// called with the file system locked and must not call back.
+	// Trace, if not nil, is called with each operation and its result. It runs with the file system locked and
+	// must not use the file system.
 	Trace func(op Op, err error)
 }
 
-// FS is the file system. It is safe for concurrent use.
+// FS is an in-memory vfs.FS with fault injection. It is safe for concurrent use.
 type FS struct {
 	mu      sync.Mutex
 	cfg     Config
 	root    *node
-	pending []change // name changes that no sync covers, oldest first
+	pending []change // unsynced directory changes, oldest first
 	locked  map[string]bool
 	counts  map[string]*Counters
 
-	// used is all allocated bytes; limbo is the part of it that belongs to
-	// files that are removed, though a crash could still bring them back.
+	// used is the total of allocated bytes. limbo is the portion held by removed files that a crash could still
+	// bring back.
 	used, limbo int64
 	handles     int
 
@@ -82,7 +76,7 @@ type FS struct {
 
 var _ vfs.FS = (*FS)(nil)
 
-// New makes an empty file system.
+// New returns an empty file system.
 func New(cfg Config) *FS {
 	f := &FS{
 		cfg:     cfg,
@@ -95,75 +89,72 @@ func New(cfg Config) *FS {
 	return f
 }
 
-// SetInjector installs the function that decides about faults; nil removes
-// it.
+// SetInjector sets the function that chooses faults. A nil Injector disables injection.
 func (f *FS) SetInjector(in Injector) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.inject = in
 }
 
-// SetCapacity changes the bound on allocated bytes, as when somebody frees or
-// fills space beside the store; 0 removes it.
+// SetCapacity changes the limit on allocated bytes, to simulate another program filling or freeing the disk.
+// Zero removes the limit.
 func (f *FS) SetCapacity(bytes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.cfg.Capacity = bytes
 }
 
-// NoMoreHandles has only as many handles open from now on as are open now, as when the rest
-// of the process has taken all others.
+// NoMoreHandles limits open files to the number open now, to simulate the process running out of descriptors.
 func (f *FS) NoMoreHandles() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.cfg.Handles = f.handles
 }
 
-// FreeHandles removes the bound on open handles.
+// FreeHandles removes the limit on open files.
 func (f *FS) FreeHandles() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.cfg.Handles = 0
 }
 
-// CrashAt stops the machine in place of the change number n, counted from the
-// making of the file system (see Changes). Negative: never.
+// CrashAt makes the machine halt instead of performing modifying operation number n, as counted by Changes. A
+// negative n disables this.
 func (f *FS) CrashAt(n int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.crashAt = n
 }
 
-// Freeze stops the machine now: every later operation returns ErrCrashed.
+// Freeze halts the machine immediately. Every later operation returns ErrCrashed.
 func (f *FS) Freeze() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.frozen = true
 }
 
-// Frozen says whether the machine has stopped.
+// Frozen reports whether the machine has halted.
 func (f *FS) Frozen() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.frozen
 }
 
-// Changes counts the operations so far that could change what a crash leaves
-// behind.
+// Changes returns the number of operations so far that could affect the state after a crash.
 func (f *FS) Changes() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.changes
 }
 
-// Counters count what was done to one path.
+// Counters holds the I/O statistics of one path.
 type Counters struct {
 	Reads, Writes, Syncs int64
-	// BytesRead and BytesWritten count what took effect.
+	// BytesRead and BytesWritten count the bytes actually transferred.
 	BytesRead, BytesWritten int64
 }
 
-// Count gives the counters of the files that were opened as path.
+// Count returns the statistics of the files opened under path.
 func (f *FS) Count(path string) Counters {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -173,7 +164,7 @@ func (f *FS) Count(path string) Counters {
 	return Counters{}
 }
 
-// TotalCount gives the sum of the counters of all files.
+// TotalCount returns the statistics summed over all files.
 func (f *FS) TotalCount() Counters {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -197,20 +188,20 @@ func (f *FS) counters(path string) *Counters {
 	return c
 }
 
-// chance is the source of everything random about one name, so that two files
-// never disturb one another's fate.
+// newRand returns a random source for one path, so that operations on one file never affect the random choices
+// for another.
 func chance(seed uint64, name string) *rand.Rand {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(name))
 	return rand.New(rand.NewPCG(seed, h.Sum64()))
 }
 
-// hit draws with a chance in percent.
+// hit returns true with the given percent chance.
 func hit(rng *rand.Rand, percent int) bool {
 	return percent >= 100 || percent > 0 && rng.IntN(100) < percent
 }
 
-// wrap names the operation and the file, as the operating system's errors do.
+// wrap wraps a non-nil err in an fs.PathError, as package os does.
 func wrap(op Op, err error) error {
 	if err == nil {
 		return nil

@@ -23,7 +23,7 @@ type file struct {
 
 var _ vfs.File = (*file)(nil)
 
-// run admits one operation on the handle and performs it.
+// run performs one operation on the handle, passing any injected fault to effect.
 func (h *file) run(op Op, effect func(Fault) error) error {
 	h.fs.mu.Lock()
 	defer h.fs.mu.Unlock()
@@ -40,7 +40,7 @@ func (h *file) run(op Op, effect func(Fault) error) error {
 	return err
 }
 
-// partial is what a transfer of all bytes becomes under a fault.
+// partial returns the prefix of all that a read or write transfers under this fault.
 func (t Fault) partial(all []byte) []byte {
 	if t.Err == nil || t.Done {
 		return all
@@ -80,7 +80,7 @@ func (h *file) readAt(p []byte, off int64) (n int, err error) {
 		if fault.Err != nil {
 			return wrap(op, fault.Err)
 		}
-		return err // io.EOF stays bare
+		return err // io.EOF must not be wrapped
 	})
 	return n, err
 }
@@ -123,7 +123,7 @@ func (h *file) sync(kind Kind) error {
 		ok := fault.Err == nil || fault.Done
 		switch {
 		case !ok && errors.Is(fault.Err, syscall.EINTR):
-			// A signal came before anything was done: what is dirty stays so.
+			// The sync was interrupted before it started, so dirty sectors stay dirty.
 		case h.n.isDir():
 			rng := chance(f.cfg.Seed, h.path)
 			f.syncDir(h.n, func() bool { return ok || hit(rng, f.cfg.FailedSyncKeeps) })
@@ -136,8 +136,8 @@ func (h *file) sync(kind Kind) error {
 	})
 }
 
-// SyncTo stores part of the prefix by chance and promises nothing, unless the
-// file system was told to make it a full sync.
+// SyncTo writes a random subset of the first length bytes and guarantees nothing, unless Config.FullSyncTo is
+// set.
 func (h *file) SyncTo(length int64) (full bool, err error) {
 	if h.n.isDir() {
 		return false, nil
@@ -155,8 +155,8 @@ func (h *file) SyncTo(length int64) (full bool, err error) {
 	return false, err
 }
 
-// Preallocate allocates space and keeps the size. What was reserved is kept
-// over a crash once the file is synced.
+// Preallocate allocates space without changing the file size. The allocation is durable once the file is
+// synced.
 func (h *file) Preallocate(off, length int64) error {
 	if h.n.isDir() {
 		return nil
@@ -185,7 +185,7 @@ func (h *file) Stat() (info vfs.FileInfo, err error) {
 	return info, nil
 }
 
-// Close gives the handle back even when it returns an error.
+// Close releases the handle, even if it returns an injected error.
 func (h *file) Close() error {
 	op := Op{Kind: Close, Path: h.path}
 	return h.run(op, func(fault Fault) error {
@@ -195,8 +195,8 @@ func (h *file) Close() error {
 	})
 }
 
-// Prefetch is advice, and not taken.
+// Prefetch does nothing.
 func (h *file) Prefetch(int64, int64) error { return nil }
 
-// Fd says that there is no descriptor below.
+// Fd returns vfs.InvalidFd, because there is no real descriptor.
 func (h *file) Fd() uintptr { return vfs.InvalidFd }

@@ -30,8 +30,7 @@ func (f *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	return f.open(Open, name, false, func() (*node, error) { return f.lookup(name) }, opts...)
 }
 
-// OpenReadWrite implements vfs.FS. It counts as a change, because it makes
-// the file if there is none.
+// OpenReadWrite implements vfs.FS. It counts as a modifying operation because it may create the file.
 func (f *FS) OpenReadWrite(name string, _ vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	return f.open(Create, name, true, func() (*node, error) {
 		dir, base, n, err := f.slot(name)
@@ -86,7 +85,7 @@ func (f *FS) open(
 	return h, nil
 }
 
-// forget gives back the handle of an open whose answer was lost.
+// undoOpen releases the handle of an open that took effect but returned an injected error.
 func (f *FS) forget(n *node) {
 	if n == nil {
 		return
@@ -96,7 +95,7 @@ func (f *FS) forget(n *node) {
 	f.closed(n)
 }
 
-// closed gives a handle of n back.
+// releaseHandle releases one handle of n. The caller must hold f.mu.
 func (f *FS) closed(n *node) {
 	n.opens--
 	f.handles--
@@ -129,20 +128,20 @@ func (f *FS) Remove(name string) error {
 	return f.do(Op{Kind: Remove, Path: clean(name)}, func() error { return f.remove(name) })
 }
 
-// RemoveAll implements vfs.FS. Each name in it may survive a crash by itself.
+// RemoveAll implements vfs.FS. It is not atomic: each removal survives a crash independently.
 func (f *FS) RemoveAll(name string) error {
 	return f.do(Op{Kind: Remove, Path: clean(name)}, func() error { return f.removeAll(name) })
 }
 
-// Rename implements vfs.FS. A crash shows the old name or the new one, never
-// both or none, unless other changes of these names are pending.
+// Rename implements vfs.FS. After a crash exactly one of the two names exists, unless they have other unsynced
+// changes.
 func (f *FS) Rename(oldname, newname string) error {
 	return f.do(Op{Kind: Rename, Path: clean(oldname), To: clean(newname)}, func() error {
 		return f.rename(oldname, newname)
 	})
 }
 
-// ReuseForWrite implements vfs.FS: the old bytes stay.
+// ReuseForWrite implements vfs.FS. The file keeps its old content.
 func (f *FS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if err := f.Rename(oldname, newname); err != nil {
 		return nil, err
@@ -156,7 +155,7 @@ func (f *FS) MkdirAll(dir string, _ os.FileMode) error {
 	return f.do(Op{Kind: Mkdir, Path: clean(dir)}, func() error { return f.mkdirAll(dir) })
 }
 
-// Lock implements vfs.FS. Locks end with the machine.
+// Lock implements vfs.FS. Locks do not survive a crash.
 func (f *FS) Lock(name string) (io.Closer, error) {
 	at := clean(name)
 	err := f.do(Op{Kind: Lock, Path: at}, func() error {
@@ -183,7 +182,7 @@ type lock struct {
 	path string
 }
 
-// Close releases the lock. It always succeeds, as the end of a process does.
+// Close releases the lock. It never fails, just as a process exit always releases its locks.
 func (l *lock) Close() error {
 	l.fs.mu.Lock()
 	defer l.fs.mu.Unlock()
@@ -224,7 +223,7 @@ func (f *FS) Stat(name string) (vfs.FileInfo, error) {
 	return info, nil
 }
 
-// GetDiskUsage implements vfs.FS. Without a capacity the disk has a tebibyte.
+// GetDiskUsage implements vfs.FS. If no capacity is set, it reports a 1 TiB disk.
 func (f *FS) GetDiskUsage(name string) (vfs.DiskUsage, error) {
 	var u vfs.DiskUsage
 	err := f.do(Op{Kind: Usage, Path: clean(name)}, func() error {
@@ -255,7 +254,7 @@ func (*FS) PathDir(p string) string { return path.Dir(p) }
 // Unwrap implements vfs.FS.
 func (*FS) Unwrap() vfs.FS { return nil }
 
-// info is what Stat tells.
+// info implements vfs.FileInfo.
 type info struct {
 	name string
 	size int64

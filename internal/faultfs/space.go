@@ -2,7 +2,7 @@ package faultfs
 
 import "syscall"
 
-// hold allocates one block for n, if there is space.
+// allocateBlock allocates one block for n, or returns ENOSPC.
 func (f *FS) hold(n *node) error {
 	if err := f.reserve(1); err != nil {
 		return err
@@ -12,9 +12,9 @@ func (f *FS) hold(n *node) error {
 	return nil
 }
 
-// reserve says whether so many more blocks fit. Space of removed files counts
-// as taken until their removal is durable; running short of it makes all
-// names durable, as a journaling file system does.
+// reserve returns ENOSPC unless the given number of additional blocks fit. Removed files occupy space until
+// their removal is durable. When space runs short, reserve first commits all pending directory changes, as a
+// journaling file system does.
 func (f *FS) reserve(blocks int64) error {
 	if f.cfg.Capacity == 0 || f.used+blocks*BlockSize <= f.cfg.Capacity {
 		return nil
@@ -29,8 +29,7 @@ func (f *FS) reserve(blocks int64) error {
 	return nil
 }
 
-// preallocate allocates the blocks of a span, all or none, and keeps the
-// size.
+// preallocate allocates all blocks of a byte range, or none of them, without changing the file size.
 func (f *FS) preallocate(n *node, off, length int64) error {
 	if off < 0 || length <= 0 {
 		return syscall.EINVAL
@@ -56,8 +55,8 @@ func (f *FS) preallocate(n *node, off, length int64) error {
 	return nil
 }
 
-// settle follows what became of a node's space after its names or handles
-// changed.
+// updateUsage updates the space accounting after n's links or handles have changed, and frees n once nothing
+// can refer to it.
 func (f *FS) settle(n *node) {
 	limbo := n.links == 0 && n.opens == 0
 	if limbo != n.limbo {

@@ -12,18 +12,18 @@ import (
 
 // node is a file or a directory.
 type node struct {
-	// path is where it was made; its chances are drawn by it.
+	// path is the path at which the node was created. It seeds the node's random choices.
 	path string
-	// children, nil for a file, is what lookups see; disk is what is durable.
+	// children holds the visible directory entries and is nil for a file. disk holds the durable entries.
 	children, disk map[string]*node
 	content
 	rng *rand.Rand
 	mod time.Time
-	// links counts the names that lookups see, claims the names that a crash
-	// may bring back: durable ones and those of pending changes. opens counts
-	// handles. Without any of them the space is free.
+	// links counts the visible directory entries for the node, claims counts the durable or pending entries
+	// that could exist after a crash, and opens counts its handles. The node's space is freed when all three
+	// are zero.
 	links, claims, opens int
-	// blocks is what the file holds; limbo says that it is counted there.
+	// blocks is the number of allocated blocks. limbo is set if they are counted in FS.limbo.
 	blocks int64
 	limbo  bool
 }
@@ -34,25 +34,23 @@ func newDir(at string) *node {
 
 func (n *node) isDir() bool { return n.children != nil }
 
-// change is one operation on names that no sync covers yet; it survives a
-// crash whole or not at all.
+// change is an unsynced directory operation. It survives a crash entirely or not at all.
 type change []entry
 
-// entry gives a name in a directory to a node, or to none.
+// entry sets a name in a directory to a node, or removes the name if to is nil.
 type entry struct {
 	dir  *node
 	name string
 	to   *node
 }
 
-// clean gives the one form of a path: slashes, no leading one, empty for the
-// root.
+// clean returns the canonical form of a path: slash-separated, with no leading slash, and empty for the root.
 func clean(name string) string {
 	c := path.Clean("/" + name)
 	return strings.TrimPrefix(c, "/")
 }
 
-// find looks a path up; the node is nil if the last name does not exist.
+// find resolves a path. n is nil if only the last element does not exist.
 func (f *FS) find(name string) (dir *node, base string, n *node, err error) {
 	rest := clean(name)
 	if rest == "" {
@@ -84,7 +82,7 @@ func (f *FS) lookup(name string) (*node, error) {
 	return n, err
 }
 
-// slot finds where a name that is not the root's may be set.
+// slot is like find, but rejects the root, which has no directory entry to change.
 func (f *FS) slot(name string) (dir *node, base string, n *node, err error) {
 	dir, base, n, err = f.find(name)
 	if err == nil && dir == nil {
@@ -93,7 +91,7 @@ func (f *FS) slot(name string) (dir *node, base string, n *node, err error) {
 	return dir, base, n, err
 }
 
-// set changes names in what lookups see, and leaves the change pending.
+// set applies a change to the visible directory entries and records it as pending.
 func (f *FS) set(ch ...entry) {
 	for _, e := range ch {
 		old := e.dir.children[e.name]
@@ -128,10 +126,9 @@ func (f *FS) commit(ch change) {
 	}
 }
 
-// syncDir commits what is pending for a directory, if stored says so. The
-// names of a failed sync stay pending, unlike the sectors of one: they are
-// written through the file system's own journal, which either comes through
-// or takes the whole file system down.
+// syncDir commits each pending change in dir for which stored returns true. After a failed sync the other
+// changes stay pending, unlike file sectors, because a real file system journals its directory changes and
+// either commits them eventually or fails as a whole.
 func (f *FS) syncDir(dir *node, stored func() bool) {
 	kept := f.pending[:0]
 	for _, ch := range f.pending {
@@ -145,7 +142,7 @@ func (f *FS) syncDir(dir *node, stored func() bool) {
 	f.pending = kept
 }
 
-// create gives a name to a new file; one that existed goes first.
+// create creates an empty file, first removing any existing entry with that name.
 func (f *FS) create(dir *node, base, at string) *node {
 	if dir.children[base] != nil {
 		f.set(entry{dir, base, nil})
