@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// benchRecords are 4,096 records of 256 bytes under 16-byte keys. The bytes are
-// random, or a quarter of them if there shall be something to compress.
+// benchRecords returns 4,096 records with 16-byte keys and 256-byte values. The values are random, or
+// three-quarters zeros if c compresses.
 func benchRecords(c Compression) []Record {
 	rng := rand.NewChaCha8([32]byte{1})
 	recs := make([]Record, 4096)

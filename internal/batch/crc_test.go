@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Other producer fields leave a batch as whole as it was, whatever its size.
+// Rewriting the producer fields keeps a valid batch valid and a corrupt batch corrupt, at any size.
 func TestRenewedFieldsKeepTheChecksum(t *testing.T) {
 	for _, size := range []int{0, 1, 7, 100, 4096, 1 << 20} {
 		p := Producer{Session: 1, First: 9, Floor: 3, Prev: 8}

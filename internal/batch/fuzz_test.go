@@ -17,7 +17,7 @@ func addSeeds(f *testing.F) {
 	f.Add(golden(f, "plain"), false)
 }
 
-// repair puts right what a fuzzer can't: magic, version, size and checksums.
+// repair fixes the fields that a fuzzer is unlikely to get right: magic number, version, size and checksums.
 func repair(b []byte, doit bool) {
 	if !doit || len(b) < HeaderSize {
 		return
@@ -28,8 +28,8 @@ func repair(b []byte, doit bool) {
 	reseal(b)
 }
 
-// FuzzReader: no bytes make it panic, take more memory than a batch may need,
-// or read two encodings of the same records.
+// FuzzReader checks that no input makes a Reader panic or allocate more than a batch may need, and that the
+// records have only one accepted encoding.
 func FuzzReader(f *testing.F) {
 	addSeeds(f)
 	f.Fuzz(func(t *testing.T, b []byte, doit bool) {
@@ -92,8 +92,8 @@ func reencode(t *testing.T, r *Reader) (payload []byte, n int) {
 	return payload, n
 }
 
-// FuzzValidate: no bytes make it panic, and what it takes is read to the end
-// and within the limits, also after a selection of all.
+// FuzzValidate checks that no input makes Validate panic, and that an accepted batch is within the limits and
+// fully readable, including after picking all of its records.
 func FuzzValidate(f *testing.F) {
 	addSeeds(f)
 	f.Fuzz(func(t *testing.T, b []byte, doit bool) {

@@ -12,8 +12,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// The golden files are what version 1 is. The flag writes those that are
-// missing and touches no other.
+// The golden files define format version 1. This flag creates missing ones and never overwrites a file.
 var addGolden = flag.Bool("add-golden", false, "write the golden files that do not exist")
 
 const t0 = ident.Timestamp(1_480_000_000_000_000)
@@ -41,7 +40,7 @@ type goldenBatch struct {
 	name    string
 	options Options
 	records []Record
-	offsets []ident.Offset // nil: from the stamp's base on
+	offsets []ident.Offset // nil means consecutive from the stamp's base
 }
 
 func goldenBatches() []goldenBatch {
@@ -101,7 +100,7 @@ func (g *goldenBatch) build(t *testing.T) []byte {
 
 func (g *goldenBatch) file() string { return "testdata/v1-" + g.name + ".batch" }
 
-// golden is the content of a golden file.
+// golden returns the content of a golden file.
 func golden(t testing.TB, name string) []byte {
 	t.Helper()
 	b, err := os.ReadFile((&goldenBatch{name: name}).file())
@@ -147,7 +146,7 @@ func TestGoldenBatchesDecode(t *testing.T) {
 
 func TestUncompressedBatchesEncodeToTheGoldenBytes(t *testing.T) {
 	for _, g := range goldenBatches() {
-		// What a compressor writes may change with its version.
+		// Compressed output may change with the library's version.
 		if g.options.Compression == None && !bytes.Equal(g.build(t), golden(t, g.name)) {
 			t.Errorf("%s: other bytes than in %s", g.name, g.file())
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// reseal makes both checksums right again after a change.
+// reseal recomputes both checksums after a modification.
 func reseal(b []byte) []byte {
 	binary.LittleEndian.PutUint32(b[atPayloadCRC:], payloadCRC(b))
 	binary.LittleEndian.PutUint32(b[atHeaderCRC:], headerCRC(b))

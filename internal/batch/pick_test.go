@@ -59,7 +59,7 @@ func TestSelectKeepsOriginals(t *testing.T) {
 
 func TestSelectFromTheLargestBatchIsRead(t *testing.T) {
 	b := NewBuilder(Options{Compression: S2})
-	short := Record{Value: make([]byte, 124)} // a longer head needs a longer length
+	short := Record{Value: make([]byte, 124)} // sized so that the added offset needs a longer length prefix
 	for b.Count() < MaxRecords-1 {
 		if err := b.Add(&short); err != nil {
 			t.Fatal(err)
@@ -94,8 +94,7 @@ func TestSelectRefusesADamagedBatch(t *testing.T) {
 	}
 }
 
-// What a batch unpacks to is bounded by who picks from it, and whoever goes on behind what was
-// passed misses nothing.
+// Pick respects its budget however far the batch expands, and resuming after the consumed records misses none.
 func TestPickEndsWhereTheRoomDoes(t *testing.T) {
 	b := NewBuilder(Options{Compression: Zstd})
 	for i := range 100 {

@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// wrap makes a batch with good checksums around any payload.
+// wrap builds a batch with valid checksums around an arbitrary payload.
 func wrap(h Header, payload ...[]byte) []byte {
 	all := slices.Concat(payload...)
 	b := make([]byte, h.PayloadAt(), h.PayloadAt()+len(all))
@@ -115,7 +115,7 @@ func TestReaderKeepsNothingOfABatchThatIsRefused(t *testing.T) {
 	}
 }
 
-// allocated is how many bytes f allocates.
+// allocated returns the number of bytes that f allocates.
 func allocated(f func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -129,10 +129,10 @@ func TestPayloadThatExpandsToAnotherSizeIsRefusedWithoutMemoryForIt(t *testing.T
 	if err != nil {
 		t.Fatal(err)
 	}
-	record := []byte{0x80, 1, 0, 0} // 128 bytes, all zero behind this
+	record := []byte{0x80, 1, 0, 0} // start of a 128-byte record; the rest is zeros
 	exact := slices.Concat(record, make([]byte, 126))
 	bomb := slices.Concat(record, make([]byte, 64<<20))
-	unsized := func(b []byte) []byte { // a frame that does not say its size
+	unsized := func(b []byte) []byte { // a frame without a content size
 		var out writer
 		w, err := zstd.NewWriter(&out)
 		if err != nil {
@@ -167,7 +167,7 @@ func TestPayloadThatExpandsToAnotherSizeIsRefusedWithoutMemoryForIt(t *testing.T
 		b := wrap(Header{Count: 1, Compression: c.compression, RawSize: uint32(len(exact))}, c.payload)
 		var r Reader
 		var err error
-		const enough = 2 << 20 // for the state of a decoder, and less than the bomb
+		const enough = 2 << 20 // enough for the decoder's state, far less than the bomb
 		if n := allocated(func() { err = r.Reset(b) }); n > enough {
 			t.Errorf("%s: %d bytes allocated", name, n)
 		}
@@ -213,7 +213,7 @@ func TestReadingAllocatesNothingPerRecord(t *testing.T) {
 				t.Fatal(r.Err())
 			}
 		}
-		walk() // decompression takes its memory here
+		walk() // allocates the decompression buffer
 		if n := testing.AllocsPerRun(20, walk); n > 1 {
 			t.Errorf("compression %d: %v allocations for 1,000 records", c, n)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// drawTime draws a time that is not zero, now and then at an end of its range.
+// drawTime generates a non-zero timestamp, sometimes an extreme one.
 func drawTime(t *rapid.T, label string) ident.Timestamp {
 	return ident.Timestamp(rapid.OneOf(
 		rapid.Int64Range(1_700_000_000_000_000, 1_700_000_001_000_000),
@@ -65,8 +65,7 @@ func drawOptions(t *rapid.T) Options {
 	return o
 }
 
-// drawBatch builds a batch of drawn records, stamps it, and gives the records
-// with their sequences.
+// drawBatch generates a stamped batch and returns it with its records, options and stamp.
 func drawBatch(t *rapid.T) ([]byte, []Record, Options, Stamp) {
 	o := drawOptions(t)
 	recs := make([]Record, rapid.IntRange(1, 12).Draw(t, "records"))
@@ -93,7 +92,7 @@ func drawBatch(t *rapid.T) ([]byte, []Record, Options, Stamp) {
 	return out, recs, o, s
 }
 
-// requireView compares what a Reader shows with what was added.
+// requireView fails the test unless v matches want at the given offset.
 func requireView(t interface{ Fatalf(string, ...any) }, v *View, want *Record, offset ident.Offset) {
 	got := Record{
 		Kind: v.Kind, Key: v.Key, Value: v.Value, Time: v.Time, Expiry: v.Expiry, NotBefore: v.NotBefore,
@@ -115,7 +114,7 @@ func requireView(t interface{ Fatalf(string, ...any) }, v *View, want *Record, o
 }
 
 func TestReaderGivesBackWhatWasAdded(t *testing.T) {
-	var r Reader // one for all batches: nothing of one may show in the next
+	var r Reader // reused, to check that no state leaks between batches
 	rapid.Check(t, func(t *rapid.T) {
 		out, recs, o, s := drawBatch(t)
 		if err := r.Reset(out); err != nil {

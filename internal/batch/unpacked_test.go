@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Whoever picks from an unpacked batch gets the same as who picks from the batch.
+// Picking from an Unpacked gives the same result as picking from the encoded batch.
 func TestAnUnpackedBatchGivesTheSame(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := NewBuilder(Options{Compression: Compression(rapid.IntRange(0, 2).Draw(t, "compression"))})

@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// drawMoment draws a time as users have it, often one that a program may take for none.
+// drawMoment generates a time.Time, often a boundary value or one that could be mistaken for unset.
 func drawMoment(t *rapid.T, label string) time.Time {
 	us := rapid.OneOf(
 		rapid.SampledFrom([]int64{-1, 0, 1, firstSecond * 1_000_000, lastSecond*1_000_000 + 999_999}),
@@ -53,10 +53,10 @@ func TestWhatIsReadIsWhatWasWritten(t *testing.T) {
 		}
 		got := r.Record().ToRecord()
 		if want.Expires.Equal(time.Unix(0, 0)) {
-			want.Expires = want.Expires.Add(time.Microsecond) // the moment itself stands for never
+			want.Expires = want.Expires.Add(time.Microsecond) // the epoch itself would mean no expiry
 		}
 		if want.NotBefore.Equal(time.Unix(0, 0)) {
-			want.NotBefore = time.Time{} // long ago is at once
+			want.NotBefore = time.Time{} // the epoch means no delay
 		}
 		if len(want.Value) == 0 {
 			want.Value, got.Value = nil, nil
@@ -89,7 +89,7 @@ func TestRecordsThatNobodyCouldReadAsTheyWereMeantAreRefused(t *testing.T) {
 	}
 }
 
-// A program that does not know of deletions reads one, gives it a value and writes it.
+// A program that is unaware of deletions may read a tombstone, set a value and write it back.
 func TestADeletionThatIsGivenAValueIsThatValue(t *testing.T) {
 	b := NewBuilder(Options{})
 	for _, rec := range []record.Record{
@@ -115,8 +115,7 @@ func TestADeletionThatIsGivenAValueIsThatValue(t *testing.T) {
 	}
 }
 
-// What the program at the other end has not refused gets a code that says what to do, and the
-// record that has the fault.
+// An invalid record that the client did not reject gets a status code that tells the producer what to fix.
 func TestValidateSaysWhichRecordToCorrect(t *testing.T) {
 	fine := Record{Value: []byte("v")}
 	for name, c := range map[string]struct {
@@ -131,7 +130,7 @@ func TestValidateSaysWhichRecordToCorrect(t *testing.T) {
 		if status.CodeOf(err) != c.want {
 			t.Errorf("%s: %v, want %s", name, err, c.want)
 		}
-		var r Reader // what was stored before stays readable
+		var r Reader // batches that are already stored must stay readable
 		if err := r.Reset(b); err != nil {
 			t.Fatal(err)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// one is a batch of the records, as a Builder makes it.
+// one builds a batch from recs.
 func one(t *testing.T, o Options, recs ...Record) []byte {
 	t.Helper()
 	b := NewBuilder(o)
@@ -39,7 +39,7 @@ func TestValidateRefusesWhatProducersMayNotWrite(t *testing.T) {
 	hundred := Limits{MaxValue: 100}
 	flipped := golden(t, "plain")
 	flipped[HeaderSize+5] ^= 1
-	// over is a batch that a Builder would not make.
+	// over encodes a record without the Builder's limit checks.
 	over := func(r Record) []byte {
 		var e encoder
 		return wrap(Header{Count: 1}, e.append(nil, &r, e.size(&r)))

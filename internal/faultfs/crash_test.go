@@ -218,7 +218,7 @@ func TestSyncToPromisesNothing(t *testing.T) {
 	}
 }
 
-// history does the same operations each time.
+// history performs a fixed sequence of operations.
 func history(t *testing.T, f *faultfs.FS) {
 	for i := range 10 {
 		h := create(t, f, fmt.Sprintf("f%d", i%4))

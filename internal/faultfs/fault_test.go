@@ -52,7 +52,7 @@ func TestFailedSyncStoresNothingAndForgets(t *testing.T) {
 	}
 }
 
-// An interrupted sync has done nothing, so that the next one stores all.
+// An interrupted sync has no effect, so the next sync stores everything.
 func TestAnInterruptedSyncForgetsNothing(t *testing.T) {
 	f := faultfs.New(faultfs.Config{})
 	h := durable(t, f, "x", fill('a', 8192))

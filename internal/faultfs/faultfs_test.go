@@ -75,8 +75,7 @@ func exists(t *testing.T, f *faultfs.FS, name string) bool {
 
 func fill(b byte, n int) []byte { return bytes.Repeat([]byte{b}, n) }
 
-// nothing is a crash that loses all that it may lose, everything one that
-// loses nothing.
+// nothing simulates a crash in which no unsynced data survives, and everything one in which all of it does.
 func nothing(f *faultfs.FS) *faultfs.FS { return f.Crash(faultfs.CrashOptions{}) }
 
 func everything(f *faultfs.FS) *faultfs.FS {

@@ -80,8 +80,7 @@ func TestRemovalFreesSpace(t *testing.T) {
 	if got := readFile(t, nothing(f), "x"); len(got) != 4*faultfs.BlockSize {
 		t.Fatal("an unsynced removal survived")
 	}
-	// The new file takes blocks of the old one, whose removal is therefore
-	// durable: no crash may show both.
+	// The new file reuses the old file's blocks, which makes the removal durable. No crash may show both files.
 	durable(t, f, "y", fill('b', faultfs.BlockSize))
 	c := nothing(f)
 	if exists(t, c, "x") || avail(t, c) != 3*faultfs.BlockSize {

@@ -13,12 +13,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// What is stored can be read by those who may read the directory, and that is the broker's
-// user alone unless somebody has said otherwise. Where all can, the log says so.
+// Files get no wider permissions than the data directory, which is owner-only unless the operator shares it. A
+// world-readable directory logs a warning.
 func TestOnlyWhoMayReadTheDirectoryReadsTheFiles(t *testing.T) {
 	for _, c := range []struct {
 		what       string
-		mode       fs.FileMode // of the directory before; 0 for none
+		mode       fs.FileMode // initial mode of the directory; 0 if it does not exist
 		full       bool
 		dir, files fs.FileMode
 		warned     bool
@@ -80,7 +80,8 @@ func TestOnlyWhoMayReadTheDirectoryReadsTheFiles(t *testing.T) {
 	}
 }
 
-// A broker that does not run as the superuser writes into whatever one has made in its directory.
+// Files that root creates in a data directory must stay writable for a broker that runs as the directory's
+// owner.
 func TestWhatTheSuperuserMakesIsGivenToTheOwnerOfTheDirectory(t *testing.T) {
 	dir, owner := t.TempDir(), os.Geteuid()
 	if owner == 0 {

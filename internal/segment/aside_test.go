@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/faultfs"
 )
 
-// A segment that was repaired and goes on may be damaged again. Each of its damaged files is kept.
+// A repaired segment can be damaged again. Each repair preserves its own copy of the damaged file.
 func TestEachRepairKeepsTheDamagedFile(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	s := openTest(t, disk)
@@ -30,7 +30,7 @@ func TestEachRepairKeepsTheDamagedFile(t *testing.T) {
 	crashed := disk.Crash(faultfs.CrashOptions{Survive: 100})
 	closeTest(t, s)
 	disk = crashed
-	if err := disk.SpoilSector(sealedFile, at[5]); err != nil { // the journal has what stood there
+	if err := disk.SpoilSector(sealedFile, at[5]); err != nil { // the journal still has this data
 		t.Fatal(err)
 	}
 	var damaged []string
@@ -61,7 +61,7 @@ func TestEachRepairKeepsTheDamagedFile(t *testing.T) {
 	}
 }
 
-// readable is what can be read of a file, up to the first sector that cannot.
+// readable returns the content of a file up to its first bad sector.
 func readable(t *testing.T, disk *faultfs.FS, name string) string {
 	t.Helper()
 	f, err := disk.Open(name)
@@ -75,13 +75,13 @@ func readable(t *testing.T, disk *faultfs.FS, name string) string {
 	return string(b)
 }
 
-// The journal has the seal of a segment, and the disk cannot read the block into which the footer
-// goes. The doctor says so, and a repair writes it into a new file.
+// The journal has a segment's seal, but the footer's block is unreadable. The doctor reports this, and a repair
+// writes the footer to a new file.
 func TestARepairWritesAFooterOverAnUnreadableSector(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	s := openTest(t, disk)
 	g := create(t, s, 1)
-	// All records stand in blocks before the last one of the footer.
+	// Append until the footer will cross into a block that holds no records.
 	written := 0
 	for end := int64(1); (end-1)/blockSize == (end+footerSize-1)/blockSize; end = g.Info().Bytes {
 		appendWait(t, g, stamped(t, g, 1, 10))
@@ -127,8 +127,8 @@ func closeTest(t *testing.T, s *Store) {
 	}
 }
 
-// Where a repair writes into a block that the disk cannot read, it replaces the file. Some systems
-// replace none that is open.
+// A repair replaces a file when it has to write to an unreadable block. It must close the file first, because
+// some systems cannot replace an open file.
 func TestARepairReplacesNoOpenFile(t *testing.T) {
 	const openFile = "d/segments/0000000000000002-2.seg"
 	for _, c := range []struct {
@@ -164,7 +164,7 @@ func TestARepairReplacesNoOpenFile(t *testing.T) {
 	}
 }
 
-// keepsOpen is a file system that replaces and removes no file that is open, as Windows does.
+// keepsOpen is a file system that, like Windows, cannot rename or remove open files.
 type keepsOpen struct {
 	vfs.FS
 	mu   sync.Mutex

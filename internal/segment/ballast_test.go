@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/faultfs"
 )
 
-// used is how much space is taken on a disk.
+// used returns the allocated bytes on disk.
 func used(t *testing.T, disk *faultfs.FS) int64 {
 	t.Helper()
 	usage, err := disk.GetDiskUsage("/")
@@ -22,7 +22,7 @@ func used(t *testing.T, disk *faultfs.FS) int64 {
 func reopen(t *testing.T, disk *faultfs.FS, s *Store, cfg Config) *Store {
 	t.Helper()
 	if s != nil {
-		_ = s.Close() // the last checkpoint of a full disk may find no space
+		_ = s.Close() // the final checkpoint may fail on a full disk
 	}
 	s, err := Open(disk, "d", cfg)
 	if err != nil {
@@ -31,8 +31,8 @@ func reopen(t *testing.T, disk *faultfs.FS, s *Store, cfg Config) *Store {
 	return s
 }
 
-// A store that nobody uses takes less than 64 MiB. Once its journal is used there is more of
-// it, and space is held back for all that it may have to write again (D6).
+// An unused store takes less than 64 MiB. The journal grows with use, and the ballast grows to cover everything
+// that replay might write (D6).
 func TestJournalAndBallastGrowWithUse(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	s := reopen(t, disk, nil, Config{})
@@ -41,7 +41,7 @@ func TestJournalAndBallastGrowWithUse(t *testing.T) {
 	}
 	g := create(t, s, 1)
 	for range 40 {
-		appendWait(t, g, stamped(t, g, 1, 100<<10)) // the journal's way
+		appendWait(t, g, stamped(t, g, 1, 100<<10)) // small enough to go through the journal
 	}
 	s.background.Wait()
 	if got := len(s.files.listed()); got != 2 {
@@ -55,9 +55,8 @@ func TestJournalAndBallastGrowWithUse(t *testing.T) {
 	}
 }
 
-// Another program takes all space that it can get, again and again, while the broker is
-// restarted by its supervisor. It starts, what is there is read, and what decides about
-// deletions is written.
+// Another program keeps taking all free space while the broker is restarted repeatedly. The store must still
+// open, serve reads and accept appends to critical segments.
 func TestAFullDiskIsOpenedAgainAndAgain(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	cfg := Config{JournalFileBytes: 1 << 20, BallastReserve: 1 << 20, MinFreeBytes: 1 << 20}
@@ -83,7 +82,7 @@ func TestAFullDiskIsOpenedAgainAndAgain(t *testing.T) {
 	}
 }
 
-// A copy of a ballast is a file that holds nothing.
+// Copying a data directory yields a ballast file with no space allocated. Open must allocate it again.
 func TestACopiedDirectoryGetsItsBallast(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	cfg := Config{JournalFileBytes: 1 << 20, BallastReserve: 1 << 20, MinFreeBytes: 1 << 20}

@@ -10,10 +10,9 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// templates are batches to stamp, by size class: what fits many times into a
-// journal block, what fills some, what goes the direct way. Their values are
-// random, so that a lost sector shows, but every eighth is zeros, so that a
-// lost sector does not.
+// templates holds unstamped batches in three size classes: much smaller than a journal block, a few blocks, and
+// large enough for a direct sync. Values are random so that a lost sector is detectable, except that every
+// eighth batch is zeros to cover the case where it is not.
 var templates = sync.OnceValue(func() [3][][]byte {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var t [3][][]byte
@@ -47,7 +46,7 @@ func template(rng *rand.Rand, size int, zeros, control bool) []byte {
 	return b.Finish()
 }
 
-// nextBatch draws a batch that continues the tail.
+// nextBatch returns a random batch that continues the tail t.
 func nextBatch(rng *rand.Rand, epoch ident.Epoch, t segment.Tail) []byte {
 	class := [...]int{0, 0, 0, 1, 1, 2}[rng.IntN(6)]
 	of := templates()[class]

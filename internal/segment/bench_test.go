@@ -12,10 +12,9 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// BenchmarkWays measures both ways of a commit round on the real disk: so many
-// segments get a batch each of so many bytes, all at once, through the journal
-// or each through its own file. The crossover of Config.DirectBytes comes from
-// it (decision 006).
+// BenchmarkWays compares journaled and direct commits on a real disk, for several segment counts and batch
+// sizes. Each iteration appends one batch to every segment concurrently. The default of Config.DirectBytes is
+// based on it (decision 006).
 func BenchmarkWays(b *testing.B) {
 	for _, segments := range []int{1, 8, 64} {
 		for _, kib := range []int{4, 16, 64, 256} {

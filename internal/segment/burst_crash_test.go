@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// outcome is what became of a step.
+// outcome is the result of a step as the caller sees it.
 type outcome uint8
 
 const (
@@ -24,13 +24,13 @@ const (
 
 func (o outcome) String() string { return [...]string{"pending", "done", "refused", "unknown"}[o] }
 
-// judge reads an answer as a client would.
+// outcomeOf classifies the result of a step as a client would.
 func judge(err error) outcome {
 	switch {
 	case err == nil:
 		return done
 	case errors.Is(err, segment.ErrOutOfRange):
-		return refused // a cut at what an append before it did not bring
+		return refused // a truncation at an offset whose append was rejected
 	case status.Lookup(status.CodeOf(err)).Outcome == status.No:
 		return refused
 	default:
@@ -38,7 +38,7 @@ func judge(err error) outcome {
 	}
 }
 
-// attempt is one step that was handed to the store.
+// attempt is a step that was submitted to the store, and its result.
 type attempt struct {
 	t       *track
 	step    step
@@ -47,7 +47,7 @@ type attempt struct {
 	answers int
 }
 
-// burst hands several steps to the store at once and waits for the answers.
+// burst submits several steps to the store concurrently and waits for their results.
 type burst struct {
 	w        *world
 	wg       sync.WaitGroup
@@ -81,7 +81,7 @@ func (w *world) burst() error {
 	return w.afterwards()
 }
 
-// wait waits for all answers, on the clock of the bubble.
+// wait waits for all results, with a timeout on the synctest clock.
 func (b *burst) wait() error {
 	answered := make(chan struct{})
 	go func() {
@@ -100,7 +100,7 @@ func (b *burst) wait() error {
 			waiting = append(waiting, fmt.Sprintf("%v %v", a.step.kind, a.t.id))
 		}
 	}
-	// With space the store must go on, or the history could not end.
+	// Remove the faults so that the store can finish and the test can exit.
 	b.w.disk.SetInjector(nil)
 	b.w.disk.SetCapacity(0)
 	<-answered
@@ -121,7 +121,7 @@ func describe(s step) string {
 	return ""
 }
 
-// step hands in one step, or none.
+// step submits at most one random step.
 func (b *burst) step() {
 	w := b.w
 	t := w.pick(func(t *track) bool { return !b.closed[t] })
@@ -177,7 +177,7 @@ func (b *burst) answer(a *attempt, err error) {
 	}
 }
 
-// append hands in a batch that continues what was handed in before.
+// append submits a batch that continues the steps already submitted.
 func (b *burst) append(t *track, c content) {
 	s := step{kind: stepAppend, batch: nextBatch(b.w.rng, c.meta.Epoch, c.tail())}
 	a := b.begin(t, s)
@@ -188,8 +188,7 @@ func (b *burst) append(t *track, c content) {
 	b.next[t] = c.apply(s)
 }
 
-// blocking does a step whose call blocks; it is the track's last one in this
-// burst.
+// blocking runs a blocking call in a goroutine. It is the track's last step in this burst.
 func (b *burst) blocking(t *track, s step, call func() error) {
 	b.closed[t] = true
 	a := b.begin(t, s)
@@ -238,7 +237,7 @@ func (b *burst) delete(t *track) {
 		err := store.Delete(ids...)
 		for _, a := range as {
 			if _, there := store.Segment(a.t.id); !there && judge(err) == refused {
-				b.answer(a, nil) // one of the others was refused
+				b.answer(a, nil) // the error was for another segment
 			} else {
 				b.answer(a, err)
 			}
@@ -246,10 +245,9 @@ func (b *burst) delete(t *track) {
 	}()
 }
 
-// resolve brings the answers into the model, segment by segment in the order
-// of the calls.
+// resolve applies the results to the model in submission order.
 func (b *burst) resolve() error {
-	taken := map[*track]bool{} // a step before was refused
+	taken := map[*track]bool{} // tracks with an earlier rejected step
 	for _, a := range b.attempts {
 		b.w.tally.count(a.step.kind.String() + " " + a.outcome.String())
 		var v *violation
@@ -276,10 +274,10 @@ func (b *burst) resolve() error {
 	return nil
 }
 
-// mayRefuse says whether a refusal had a cause.
+// checkRejection returns a violation if nothing explains the rejection of a.
 func (b *burst) mayRefuse(a *attempt, behindRefused bool) error {
 	w := b.w
-	// A delete overtakes the appends that wait.
+	// A deletion causes the queued appends to be rejected.
 	deleted := slices.ContainsFunc(b.attempts, func(o *attempt) bool {
 		return o.t == a.t && o.step.kind == stepDelete
 	})

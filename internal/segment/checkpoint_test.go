@@ -12,7 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/faultfs"
 )
 
-// slowFS is a disk on which before may hold an operation up: "open" to write, or "sync".
+// slowFS calls before ahead of each open for writing ("open") and each data sync ("sync"), so that a test can
+// block them.
 type slowFS struct {
 	*faultfs.FS
 	before func(what, name string)
@@ -38,13 +39,13 @@ func (f slowFile) SyncData() error {
 	return f.File.SyncData()
 }
 
-// tryAppend appends a record of the given size, and gives the outcome.
+// tryAppend appends a record of the given size and returns the result.
 func tryAppend(t *testing.T, g *Segment, size int) error {
 	t.Helper()
 	return g.store.do(func(done func(error)) error { return g.Append(stamped(t, g, 1, size), done) })
 }
 
-// afterPowerCut opens what a power cut leaves, and expects so many records in segment 1.
+// afterPowerCut opens a crashed disk and checks that segment 1 has want records.
 func afterPowerCut(t *testing.T, disk *faultfs.FS, want int) {
 	t.Helper()
 	s := openTest(t, disk)
@@ -60,8 +61,8 @@ func afterPowerCut(t *testing.T, disk *faultfs.FS, want int) {
 	}
 }
 
-// The writer syncs a segment so that its file can be closed. Until that has ended, the journal
-// keeps what it has of the segment.
+// While a segment file is being synced so that it can be closed, a checkpoint must not discard the segment's
+// data from the journal.
 func TestACheckpointWaitsForASyncThatIsUnderWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Bool
@@ -77,7 +78,7 @@ func TestACheckpointWaitsForASyncThatIsUnderWay(t *testing.T) {
 		}
 		g := create(t, s, 1)
 		appendWait(t, g, stamped(t, g, 1, 10))
-		synctest.Wait() // the journal has its second file
+		synctest.Wait() // the second journal file now exists
 		slow.Store(true)
 		idle := make(chan error, 1)
 		go func() { idle <- s.syncIdle() }()
@@ -88,7 +89,7 @@ func TestACheckpointWaitsForASyncThatIsUnderWay(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		synctest.Wait() // the checkpoint has come as far as it can
+		synctest.Wait() // the checkpoint is now blocked
 		after := disk.Crash(faultfs.CrashOptions{})
 		close(goOn)
 		if err := <-idle; err != nil {
@@ -105,8 +106,8 @@ func TestACheckpointWaitsForASyncThatIsUnderWay(t *testing.T) {
 	})
 }
 
-// A checkpoint that could not be written has not taken place: rounds go on in the journal file
-// that it would have freed, and a manifest that is written for another reason says nothing of it.
+// After a checkpoint fails, the writer keeps using the journal file that it would have freed. A manifest
+// written for another reason must therefore not record that checkpoint.
 func TestAFailedCheckpointIsNotInTheNextManifest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		goOn := make(chan struct{})
@@ -143,7 +144,7 @@ func TestAFailedCheckpointIsNotInTheNextManifest(t *testing.T) {
 	})
 }
 
-// noManifest has no descriptor left for the directory, without which no manifest is written.
+// noManifest makes every manifest write fail, by returning EMFILE when the data directory is opened.
 func noManifest(op faultfs.Op) (f faultfs.Fault) {
 	if op.Kind == faultfs.Open && op.Path == "d" {
 		f.Err = syscall.EMFILE

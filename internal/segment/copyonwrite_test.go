@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// copyOnWrite is a full disk on which bytes that have their space need more when they are written
-// again. All there is is what the ballast holds.
+// copyOnWrite simulates a full copy-on-write disk, where even overwrites need free space. Writes succeed only
+// while the ballast is released.
 type copyOnWrite struct{ free bool }
 
 func (c *copyOnWrite) inject(op faultfs.Op) (f faultfs.Fault) {
@@ -26,8 +26,8 @@ func (c *copyOnWrite) inject(op faultfs.Op) (f faultfs.Fault) {
 	return f
 }
 
-// On a full disk the log of the commands is written with the space of the ballast, the journal's
-// part of it as well, and what was written of a refused append is wiped with that.
+// On a full copy-on-write disk, the ballast provides the space for appends to critical segments, for their
+// journal writes, and for erasing a rejected append.
 func TestAFullDiskThatCopiesOnWriteTakesCommands(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	cfg := Config{JournalFileBytes: 1 << 20, BallastReserve: 1 << 20, MinFreeBytes: -1}

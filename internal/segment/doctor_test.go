@@ -16,8 +16,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// filled makes a store with a sealed segment 1 and an open segment 2, closes
-// it, and says at which position each batch of segment 1 begins.
+// filled creates and closes a store with a sealed segment 1 and an open segment 2. It returns the file position
+// of each batch in segment 1.
 func filled(t *testing.T, fs *faultfs.FS) []int64 {
 	t.Helper()
 	s := openTest(t, fs)
@@ -65,7 +65,7 @@ func appendWait(t *testing.T, g *Segment, b []byte) {
 	}
 }
 
-// records reads a segment through and counts its records.
+// records reads a whole segment and returns the number of records.
 func records(g *Segment) (int, error) {
 	n := 0
 	for at := g.Info().Base; ; {
@@ -84,9 +84,8 @@ func records(g *Segment) (int, error) {
 
 const sealedFile = "d/segments/0000000000000001-1.seg"
 
-// Damage in a sealed segment is an error that names file and byte, to a
-// reader, to a scrub and to the doctor; a repair keeps what is good and counts
-// what is lost.
+// Reads, scrubs and the doctor all report corruption in a sealed segment with its file and position. A repair
+// keeps the valid prefix and counts the lost records.
 func TestADamagedSegmentIsFoundAndKeptUpToItsDamage(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	at := filled(t, fs)
@@ -152,7 +151,7 @@ func TestADamagedSegmentIsFoundAndKeptUpToItsDamage(t *testing.T) {
 	}
 }
 
-// What fits is verified at the start, which refuses damage by file and byte.
+// Open verifies the segments that fit in VerifyBytes, and fails with the file and position of any corruption.
 func TestDamageRefusesTheStart(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	at := filled(t, fs)
@@ -166,7 +165,7 @@ func TestDamageRefusesTheStart(t *testing.T) {
 	}
 }
 
-// The doctor sees what the journal would write, and changes nothing unasked.
+// The doctor checks the state after journal replay, but writes nothing unless asked to repair.
 func TestADoctorExaminesWhatACrashLeftAsTheNextStartWouldSeeIt(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	s := openTest(t, fs)
@@ -191,7 +190,7 @@ func TestADoctorExaminesWhatACrashLeftAsTheNextStartWouldSeeIt(t *testing.T) {
 	}
 }
 
-// content is every file of a file system with all its bytes.
+// content returns the paths and contents of all files as one string.
 func content(t *testing.T, fs *faultfs.FS) string {
 	t.Helper()
 	var b strings.Builder
@@ -231,7 +230,7 @@ func TestALostFileIsDamage(t *testing.T) {
 	}
 }
 
-// readOnly is a file system that refuses whatever would change it.
+// readOnly is a file system on which locking, creating and opening for writing fail with EROFS.
 type readOnly struct{ vfs.FS }
 
 func (readOnly) Lock(string) (io.Closer, error) { return nil, syscall.EROFS }
@@ -254,7 +253,7 @@ func TestADoctorExaminesADirectoryThatItCanOnlyRead(t *testing.T) {
 	}
 }
 
-// What the journal has is written again over a part of a file that cannot be read.
+// A repair restores data in an unreadable sector from the journal.
 func TestARepairReplaysOverUnreadableSectors(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	cfg := Config{JournalFileBytes: 1 << 20, BallastReserve: -1, MinFreeBytes: -1}
@@ -286,14 +285,14 @@ func TestARepairReplaysOverUnreadableSectors(t *testing.T) {
 	}
 }
 
-// One sector that the disk cannot read costs what stands in it and behind it in its segment, and
-// the rest is had back. What is set aside has all that can be read.
+// An unreadable sector loses only the records from that sector to the end of its segment. The repair recovers
+// everything else.
 func TestARepairGoesOnOverUnreadableSectors(t *testing.T) {
 	const openFile, journal = "d/segments/0000000000000002-2.seg", "d/journal/000001.journal"
 	for _, c := range []struct {
 		name, file string
 		at         int64
-		kept       [2]int // records of the sealed segment and of the open one
+		kept       [2]int // records left in the sealed and the open segment; -1 means some
 	}{
 		{"in a sealed segment", sealedFile, 5000, [2]int{-1, 60}},
 		{"in an open segment", openFile, 5000, [2]int{60, -1}},

@@ -15,11 +15,12 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// TestDamageIsNeverSilent builds stores with everything in them, damages one
-// place of one file at a time, and opens and reads the store: either an error
-// names the file and a byte at or before the damage, or everything reads back
-// as it was. By default it samples; QUIRE_CRASH_FLIPS=N makes N times as many
-// attempts, 0 flips every bit of every file (hours).
+// TestDamageIsNeverSilent builds stores with every kind of content, corrupts one place in one file at a time,
+// and then opens and reads the store. Either all data must be unchanged, or an error must name the file and a
+// position at or before the corruption.
+//
+// By default it tests a sample. QUIRE_CRASH_FLIPS=N uses N seeds (at least 4), and 0 flips every bit of every
+// file, which takes hours.
 func TestDamageIsNeverSilent(t *testing.T) {
 	oneProcessor(t)
 	times := env(t, "QUIRE_CRASH_FLIPS", 1)
@@ -40,9 +41,8 @@ func TestDamageIsNeverSilent(t *testing.T) {
 	}
 }
 
-// built is a store with sealed, open, weak, cut and deleted segments, a
-// journal that rotated and is needed, and indexes. All that strong segments
-// have is marked as durable.
+// buildWorld creates a store with sealed, open, weak-durability, truncated and deleted segments, index files,
+// and a journal that has rotated. All data in fully durable segments is covered by a mark.
 func built(t *testing.T, seed uint64, closed bool) *world {
 	w := newWorld(seed, nil, &tally{counts: map[string]int{}})
 	w.disk.SetCapacity(0)
@@ -56,7 +56,7 @@ func built(t *testing.T, seed uint64, closed bool) *world {
 				t.Fatal(err)
 			}
 		}
-		time.Sleep(2 * time.Second) // beyond the mark interval
+		time.Sleep(2 * time.Second) // longer than MarkInterval
 		if life == 0 || closed {
 			if err := w.close(); err != nil {
 				t.Fatal(err)
@@ -70,21 +70,21 @@ func built(t *testing.T, seed uint64, closed bool) *world {
 	return w
 }
 
-// damager tries damages on clones of one store.
+// damager applies corruptions to clones of one store.
 type damager struct {
 	t    *testing.T
 	seed uint64
 	w    *world
 	want map[ident.SegmentID]content
-	// unmarked says that weak segments that are never synced may have a tail
-	// that no mark covers: the page cache's luck.
+	// unmarked is set if never-synced weak-durability segments may have a tail that no mark covers, and whose
+	// loss is therefore undetectable.
 	unmarked bool
 	tried    map[string]int
-	// noticed counts, by the kind of file, the damages that were reported.
+	// noticed counts the reported corruptions by kind of file.
 	noticed map[string]int
 }
 
-// newDamager builds a store and notes what it has without damage.
+// newDamager builds a store and records its uncorrupted content.
 func newDamager(t *testing.T, seed uint64, closed bool) *damager {
 	d := &damager{t: t, seed: seed, w: built(t, seed, closed), noticed: map[string]int{}, tried: map[string]int{}}
 	got, err := d.readAll(d.w.disk.Clone())
@@ -114,8 +114,8 @@ func (d *damager) readAll(disk *faultfs.FS) (map[ident.SegmentID]content, error)
 	return all, nil
 }
 
-// file tries damages on one file: every bit, or the bits of its beginning and
-// a sample of the others, a cut, and its removal.
+// file corrupts one file in several ways: flipping bits (all, or the first bytes and a sample), truncating it,
+// zeroing sectors and removing it.
 func (d *damager) file(f faultfs.FileInfo, every bool) {
 	rng := rand.New(rand.NewPCG(d.seed, uint64(len(f.Path))))
 	flip := func(at int64, bit uint) {
@@ -152,7 +152,7 @@ func (d *damager) file(f faultfs.FileInfo, every bool) {
 	d.attempt(f.Path, f.Size, "removed", func(disk *faultfs.FS) error { return disk.RemoveFile(f.Path) })
 }
 
-// sector gives the part of a sector from its first byte that is not zero.
+// sector returns the range from the first non-zero byte of the sector containing at to the end of that sector.
 func (d *damager) sector(f faultfs.FileInfo, at int64) (from, to int64) {
 	h, err := d.w.disk.Open(f.Path)
 	d.w.must(err)
@@ -164,8 +164,8 @@ func (d *damager) sector(f faultfs.FileInfo, at int64) (from, to int64) {
 	return from + int64(len(b)-len(bytes.TrimLeft(b, "\x00"))), from + int64(len(b))
 }
 
-// attempt damages a clone, up to the byte last, and judges what the store
-// makes of it.
+// attempt applies damage to a clone and checks how the store reacts. last is the highest position that an error
+// may report.
 func (d *damager) attempt(path string, last int64, what string, damage func(*faultfs.FS) error) {
 	disk := d.w.disk.Clone()
 	if err := damage(disk); err != nil {
@@ -203,10 +203,10 @@ func (d *damager) mustBeSame(path, what string, got map[ident.SegmentID]content)
 	}
 }
 
-// wasNoticed shows that damage to what counts does not go by unseen.
+// checkDetected checks that corruption of essential files was detected often enough.
 func (d *damager) wasNoticed() {
 	for _, kind := range []string{"STORE", "MANIFEST", "seg"} {
-		// What the journal still has is written again over a damaged segment.
+		// Replay overwrites corruption in data that the journal still holds.
 		if kind == "seg" && (d.unmarked || d.tried[kind] < usual(200)) {
 			continue
 		}

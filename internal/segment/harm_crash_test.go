@@ -8,17 +8,16 @@ import (
 	"github.com/quirelog/quire/internal/faultfs"
 )
 
-// harm is what is done to the disk during one life.
+// faultState tracks the faults injected during one process lifetime.
 type harm struct {
-	// fired says that some operation failed because of it, syncFailed that
-	// a sync did.
+	// fired is set once any operation has been made to fail, and syncFailed once a sync has.
 	fired, syncFailed bool
-	// seen counts the operations since it was armed.
+	// seen counts the operations since the injector was installed.
 	seen int64
 }
 
-// arm draws the harm of a life: none, a stop of the machine at some change,
-// one operation that fails, or a disk that dies.
+// arm picks a random fault for the next lifetime: none, a machine crash, one failed operation, or permanent
+// disk failure.
 func (w *world) arm() {
 	w.harm = harm{}
 	w.disk.CrashAt(-1)
@@ -40,8 +39,8 @@ func (w *world) crashAt(change int64) {
 	w.disk.CrashAt(w.disk.Changes() + change)
 }
 
-// failAt injects a fault into the operation number at, counted from now; the
-// dead disk fails all later ones too.
+// failAt injects fault into operation number at, counted from now. If dead is set, all later operations fail
+// too.
 func (w *world) failAt(at int64, fault faultfs.Fault, dead bool) {
 	w.say("  operation %d fails: %+v, for ever: %v", at, fault, dead)
 	w.disk.SetInjector(func(op faultfs.Op) faultfs.Fault {
@@ -55,13 +54,13 @@ func (w *world) failAt(at int64, fault faultfs.Fault, dead bool) {
 		w.tally.count("failed " + op.Kind.String())
 		w.say("    %v is made to fail", op)
 		if op.Kind == faultfs.Lock {
-			fault.Done = false // a lock that nobody holds would stay
+			fault.Done = false // otherwise the lock would be taken and never released
 		}
 		return fault
 	})
 }
 
-// canFail leaves out what no program can do anything about.
+// canFail excludes Close, whose failure a program cannot handle.
 func canFail(k faultfs.Kind) bool { return k != faultfs.Close }
 
 func drawFault(rng *rand.Rand) faultfs.Fault {

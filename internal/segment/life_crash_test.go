@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// live is one life of the process: open, check, work, end.
+// live simulates one process lifetime: it opens the store, checks it, runs a workload and ends the process.
 func (w *world) live() error {
 	opened, err := w.open()
 	if err != nil {
@@ -28,11 +28,11 @@ func (w *world) live() error {
 	return w.end(opened)
 }
 
-// stopped says whether the store, or the machine, is at its end.
+// stopped reports whether the store has failed or the machine has halted.
 func (w *world) stopped() bool { return w.store.Err() != nil || w.disk.Frozen() }
 
-// open opens the store and compares it with the model. It says false if the
-// store was rightly refused.
+// open opens the store and compares it with the model. It returns false and no error if an injected fault made
+// Open fail.
 func (w *world) open() (bool, error) {
 	w.reconciled = false
 	store, err := segment.Open(w.disk, dataDir, w.cfg)
@@ -60,7 +60,7 @@ func (w *world) open() (bool, error) {
 	return true, nil
 }
 
-// excused says whether an error may be, in view of what was done to the disk.
+// excused reports whether the injected faults explain err.
 func (w *world) excused(err error) bool {
 	if w.disk.Frozen() || w.harm.fired {
 		return true
@@ -68,11 +68,10 @@ func (w *world) excused(err error) bool {
 	return w.full && status.CodeOf(err) == status.DiskFull
 }
 
-// end ends the life: the store is closed, the process killed, or the power
-// cut.
+// end ends the lifetime with a kill or a power failure, sometimes after a clean Close.
 func (w *world) end(opened bool) error {
 	if !opened && !w.disk.Frozen() && w.rng.IntN(2) == 0 {
-		// The next open must not find locks or files of the failed one.
+		// The failed Open must not have leaked locks or files.
 		w.say("end: opened again")
 		w.disk.SetInjector(nil)
 		w.cacheKept = w.cacheKept || w.reconciled
@@ -119,7 +118,7 @@ func (w *world) drawCrash() faultfs.CrashOptions {
 	return o
 }
 
-// close ends the store in order: everything, weak or not, is sure then.
+// close shuts the store down cleanly, which makes all data durable, including that of weak-durability segments.
 func (w *world) close() error {
 	err := w.store.Close()
 	w.say("  close%s", ending(err))
@@ -138,7 +137,7 @@ func (w *world) close() error {
 	return fmt.Errorf("close: %w", err)
 }
 
-// lastLife shows that nothing of the past hurts the future.
+// lastLife runs a final lifetime without faults, to check that earlier faults left no lasting damage.
 func (w *world) lastLife() error {
 	w.say("last life")
 	if _, err := w.open(); err != nil || !w.reconciled {

@@ -10,9 +10,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A data directory is open once, whatever it is called, and a refused attempt takes
-// nothing from the store that has it: the lock of the first brokers, which vfs gives,
-// stays out as well.
+// A data directory can be opened only once, under any path. A failed attempt must not release the lock, and the
+// POSIX lock that early versions take through vfs is excluded too.
 func TestADirectoryIsOpenOnceUnderAllItsNames(t *testing.T) {
 	parent := t.TempDir()
 	dir, link := filepath.Join(parent, "data"), filepath.Join(parent, "link")
@@ -38,7 +37,7 @@ func TestADirectoryIsOpenOnceUnderAllItsNames(t *testing.T) {
 			_ = l.Close()
 		}
 	}
-	// Whoever makes a copy of the directory reads the file too, and people remove it.
+	// The lock must survive a backup reading the LOCK file, and an operator deleting it.
 	if _, err := os.ReadFile(lock); err != nil {
 		t.Fatal(err)
 	}

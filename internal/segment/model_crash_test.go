@@ -10,15 +10,15 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// The model of a store: for each segment what must be there, and behind it
-// what may be. The steps of one segment happen in their order, so a crash
-// shows the state after some prefix of the steps in doubt, never another mix.
+// The model records, for each segment, the state that must survive a crash, followed by the steps that may or
+// may not have taken effect. A segment's steps apply in order, so recovery must show the state after some
+// prefix of those steps.
 
 // content is the state of one segment.
 type content struct {
 	exists  bool
 	sealed  bool
-	lost    uint64 // records that a repair gave up
+	lost    uint64 // records lost in a repair
 	meta    segment.Meta
 	batches [][]byte
 }
@@ -37,17 +37,17 @@ func (k stepKind) String() string {
 	return [...]string{"create", "append", "cut", "seal", "delete"}[k]
 }
 
-// step is one change of one segment.
+// step is one operation on one segment.
 type step struct {
 	kind  stepKind
 	meta  segment.Meta
 	batch []byte
-	cut   int // how many batches stay
-	// weak: known to be done, though only the page cache may have it.
+	cut   int // number of batches to keep
+	// weak is set if the step was acknowledged but may exist only in the page cache.
 	weak bool
 }
 
-// apply gives the state after s. Slices are never shared with c.
+// apply returns the state after s. The result shares no slices with c.
 func (c content) apply(s step) content {
 	c.batches = slices.Clone(c.batches)
 	switch s.kind {
@@ -65,7 +65,7 @@ func (c content) apply(s step) content {
 	return c
 }
 
-// tail is where the next batch goes.
+// tail returns the position of the next batch.
 func (c content) tail() segment.Tail {
 	t := segment.Tail{
 		Base: c.meta.Base, UserBefore: c.meta.UserBefore, Chain: c.meta.Chain, LastTime: c.meta.NotBefore,
@@ -87,7 +87,7 @@ func tailAfter(b []byte) segment.Tail {
 	}
 }
 
-// same says in words how two states differ; empty if they do not.
+// same describes the first difference between two states, or returns "" if they are equal.
 func (c content) same(o content) string {
 	switch {
 	case c.exists != o.exists:
@@ -109,16 +109,16 @@ func (c content) same(o content) string {
 	return ""
 }
 
-// track follows one segment id through all its lives.
+// track is the model of one segment ID, across deletions and re-creations.
 type track struct {
 	id ident.SegmentID
-	// sure is what any crash must show, if it shows none of the doubt.
+	// sure is the state that must survive a crash. doubt lists the later steps that may or may not survive.
 	sure  content
 	doubt []step
 	seg   *segment.Segment
 }
 
-// now is the state as the running store has it.
+// now returns the state that the running store should have.
 func (t *track) now() content {
 	c := t.sure
 	for _, s := range t.doubt {
@@ -127,8 +127,7 @@ func (t *track) now() content {
 	return c
 }
 
-// answered notes that s was done. A strong answer stands for all that came
-// before it.
+// answered records that s was acknowledged. A durable acknowledgment also confirms all earlier steps.
 func (t *track) answered(s step) {
 	weak := t.now().meta.Durability.Weak
 	switch {
@@ -143,13 +142,12 @@ func (t *track) answered(s step) {
 	}
 }
 
-// settle makes everything sure, as a seal, a close and a strong answer do.
+// confirmAll marks all steps as durable, as after a seal, a Close or a durable acknowledgment.
 func (t *track) settle() {
 	t.sure, t.doubt = t.now(), nil
 }
 
-// cutDoubt takes back what lies behind the first n batches, whether they are
-// sure or not.
+// cutDoubt discards all batches after the first n, whether they are durable or in doubt.
 func (t *track) cutDoubt(n int) {
 	if n < len(t.sure.batches) {
 		t.sure.batches = slices.Clone(t.sure.batches[:n])
@@ -163,13 +161,12 @@ func (t *track) cutDoubt(n int) {
 	})
 }
 
-// unsure notes that nobody knows whether s was done.
+// unsure records that the outcome of s is unknown.
 func (t *track) unsure(s step) { t.doubt = append(t.doubt, s) }
 
-// recovered judges what a store shows of the segment after it was opened. It
-// must be the state after some prefix of the doubt, of which answered says
-// that the weak answers count: the page cache was not lost. What was found is
-// sure from now on, and the rest never was.
+// recovered checks the segment's state after Open, and updates the model to match. The state must result from
+// some prefix of the steps in doubt. If cacheKept is set, the page cache survived, so that prefix must include
+// all acknowledged weak steps.
 func (t *track) recovered(found content, cacheKept bool) error {
 	least := 0
 	if cacheKept {
@@ -196,8 +193,8 @@ func (t *track) recovered(found content, cacheKept bool) error {
 	return fmt.Errorf("segment %v: %s (and no state from %s to that fits)", t.id, why, t.sure)
 }
 
-// found takes the state c for what the store has. The tail of a weak segment
-// stays in doubt for the next power cut.
+// found adopts c as the segment's state. The unsynced tail of a weak-durability segment stays in doubt until
+// the next power failure.
 func (t *track) found(c content) {
 	if !c.exists || !c.meta.Durability.Weak || c.sealed || t.sure.meta != c.meta {
 		t.sure, t.doubt = c, nil

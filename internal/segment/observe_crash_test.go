@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// observe reads everything that the store has of a segment.
+// observe reads a segment's full state from the store.
 func (w *world) observe(id ident.SegmentID) (content, *segment.Segment, error) {
 	g, ok := w.store.Segment(id)
 	if !ok {
@@ -42,7 +42,7 @@ func (w *world) observe(id ident.SegmentID) (content, *segment.Segment, error) {
 	return c, g, checkInfo(c, info)
 }
 
-// checkInfo compares what a segment says of itself with what it has.
+// checkInfo checks a segment's Info against its content.
 func checkInfo(c content, info segment.Info) error {
 	var first ident.Timestamp
 	if len(c.batches) > 0 {
@@ -61,8 +61,7 @@ func checkInfo(c content, info segment.Info) error {
 	return nil
 }
 
-// recovered compares a store that was just opened with the model, and brings
-// the model up to what it shows.
+// recovered compares a newly opened store with the model, and updates the model to match.
 func (w *world) recovered() error {
 	known := map[ident.SegmentID]bool{}
 	for _, t := range w.tracks {
@@ -91,7 +90,7 @@ func (w *world) recovered() error {
 	return nil
 }
 
-// compare checks that the running store has exactly what it should.
+// compare checks that the segment in the running store equals want.
 func (w *world) compare(t *track, want content) error {
 	found, _, err := w.observe(t.id)
 	switch {
@@ -106,7 +105,7 @@ func (w *world) compare(t *track, want content) error {
 	return nil
 }
 
-// readAround reads and seeks at random places.
+// readAround checks reads and seeks at random positions.
 func (w *world) readAround(t *track) error {
 	c := t.now()
 	i := w.rng.IntN(len(c.batches) + 1)
@@ -151,7 +150,7 @@ func (w *world) seekAround(t *track, c content, at ident.Timestamp) error {
 	return nil
 }
 
-// unlessHarmed lets errors pass that the faults explain.
+// unlessHarmed returns err, or nil if an injected fault explains it.
 func (w *world) unlessHarmed(err error) error {
 	if w.harm.fired || w.disk.Frozen() {
 		return nil
@@ -159,7 +158,7 @@ func (w *world) unlessHarmed(err error) error {
 	return err
 }
 
-// scrub finds nothing in a store that nobody damaged.
+// scrub checks that Scrub finds no corruption.
 func (w *world) scrub() error {
 	var found []error
 	err := w.store.Scrub(context.Background(), 0, func(err error) { found = append(found, err) })
@@ -169,8 +168,7 @@ func (w *world) scrub() error {
 	return nil
 }
 
-// doctor finds nothing either, before recovery and after, and changes nothing
-// while it looks.
+// doctor checks that Doctor finds no damage and writes nothing.
 func (w *world) doctor() error {
 	disk := w.disk.Clone()
 	r, err := segment.Doctor(disk, dataDir, false)

@@ -13,11 +13,10 @@ import (
 	"github.com/quirelog/quire/internal/faultfs"
 )
 
-// TestRecoveryMayDieAnywhere kills a process whose disk had failed it, so that
-// the page cache shows what the disk does not have, and stops the machine at
-// each change that the next start makes, in turn: recovery must not destroy
-// anything on the word of bytes that the power cut takes back.
-// QUIRE_CRASH_RECOVERIES says of how many histories; default 60.
+// TestRecoverySurvivesCrashAtEveryStep kills a process after a disk failure, leaving data in the page cache
+// that is not on disk. It then crashes the machine at each write of the next recovery in turn. Recovery must
+// not destroy anything based on data that the power failure can still lose. QUIRE_CRASH_RECOVERIES sets the
+// number of histories; default 60.
 func TestRecoveryMayDieAnywhere(t *testing.T) {
 	oneProcessor(t)
 	tally := &tally{counts: map[string]int{}}
@@ -34,7 +33,7 @@ func TestRecoveryMayDieAnywhere(t *testing.T) {
 	t.Logf("%d deaths: %v", deaths, tally)
 }
 
-// dying counts the deaths that one history offers.
+// crashRecoveries runs one history and returns the number of crash points that it tested.
 func dying(t *testing.T, seed uint64, story io.Writer, tally *tally) (deaths int, err error) {
 	synctest.Test(t, func(*testing.T) {
 		w := newWorld(seed, story, tally)
@@ -59,8 +58,7 @@ func dying(t *testing.T, seed uint64, story io.Writer, tally *tally) (deaths int
 	return deaths, err
 }
 
-// failedLife ends with a process that was killed after an operation failed in
-// the middle of its work.
+// failedLife runs a lifetime in which the disk fails during the workload and the process is then killed.
 func (w *world) failedLife() error {
 	if err := w.quietLife(); err != nil {
 		return err
@@ -88,7 +86,7 @@ func (w *world) failedLife() error {
 	return nil
 }
 
-// fork is a world of its own that goes on from here.
+// fork returns an independent copy of the world.
 func (w *world) fork() *world {
 	f := *w
 	f.rng = rand.New(rand.NewPCG(uint64(w.disk.Changes()), 3))
@@ -100,8 +98,7 @@ func (w *world) fork() *world {
 	return &f
 }
 
-// dead cuts the power of a machine that stopped at a change of its recovery,
-// and starts again.
+// dead simulates a power failure after recovery halted at change n, and checks that the store opens again.
 func (w *world) dead(n int64) error {
 	if w.store != nil {
 		w.store.Close() //nolint:errcheck // a store on a dead machine

@@ -12,12 +12,11 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// TestRepairTellsWhatIsLost damages a store in one place, lets the doctor
-// look, then repair, and opens the store: what was not damaged is as it was,
-// a damaged segment is kept up to the damage, and says how much it lost; where it is
-// one flipped bit, nothing is.
+// TestRepairReportsLostRecords corrupts a store in one place, runs the doctor without and with repair, and
+// opens the store. Undamaged segments must be unchanged. A damaged segment must keep its valid prefix and
+// report the number of lost records, and a single flipped bit must lose nothing.
 //
-// QUIRE_CRASH_REPAIRS says of how many stores; default 2.
+// QUIRE_CRASH_REPAIRS sets the number of stores; default 2.
 func TestRepairTellsWhatIsLost(t *testing.T) {
 	oneProcessor(t)
 	repaired := 0
@@ -40,8 +39,8 @@ func TestRepairTellsWhatIsLost(t *testing.T) {
 	}
 }
 
-// damaged is a clone of the store with one byte changed, in one bit or in two, if the store is then
-// damaged at all.
+// damaged returns a clone of the disk with one or two bits of a byte flipped, or nil if the store still reads
+// without error.
 func (d *damager) damaged(path string, at int64, oneBit bool) *faultfs.FS {
 	disk := d.w.disk.Clone()
 	d.w.must(disk.FlipBit(path, at, 3))
@@ -82,13 +81,13 @@ func (d *damager) repair(path string, at int64, oneBit bool) {
 		}
 	}
 	if !oneBit && kindOf(path) != "seg" {
-		return // entries of the journal are lost
+		return // journal entries were lost
 	}
 	d.noticed["repaired"]++
 	d.isRepaired(what, disk)
 }
 
-// isRepaired opens a repaired store.
+// isRepaired opens a repaired store, checks its segments and returns their content.
 func (d *damager) isRepaired(what string, disk *faultfs.FS) map[ident.SegmentID]content {
 	got, err := d.readAll(disk)
 	if err != nil {
@@ -111,8 +110,8 @@ func (d *damager) isRepaired(what string, disk *faultfs.FS) map[ident.SegmentID]
 	return got
 }
 
-// TestRepairSurvivesCrashes stops the machine at every change of a repair: the
-// next repair must come to the same end.
+// TestRepairSurvivesCrashes crashes the machine at every write of a repair. A second repair must reach the same
+// result.
 func TestRepairSurvivesCrashes(t *testing.T) {
 	oneProcessor(t)
 	tried := 0
@@ -123,7 +122,7 @@ func TestRepairSurvivesCrashes(t *testing.T) {
 				if kindOf(f.Path) != "seg" || tried == 3 {
 					continue
 				}
-				// Near the end, so that there is something to keep.
+				// Corrupt the file near its end, so that some records survive.
 				if damaged := d.damaged(f.Path, f.Size*9/10, false); damaged != nil {
 					tried += d.interruptedRepairs(f.Path, damaged)
 				}
@@ -135,7 +134,8 @@ func TestRepairSurvivesCrashes(t *testing.T) {
 	}
 }
 
-// interruptedRepairs says whether there was anything to keep, as a number.
+// interruptedRepairs tests a crash at every write of one repair. It returns 1, or 0 if it skipped the test
+// because the repair keeps no part of the segment.
 func (d *damager) interruptedRepairs(path string, damaged *faultfs.FS) int {
 	calm := damaged.Clone()
 	report, err := segment.Doctor(calm, dataDir, true)

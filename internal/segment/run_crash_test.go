@@ -12,17 +12,17 @@ import (
 	"testing/synctest"
 )
 
-// The crash tests run random histories of a store over a faulty disk, each
-// from its seed. These environment variables choose them:
+// TestHistories runs random, seeded histories of a store on a faulty disk. These environment variables control
+// it:
 //
-//	QUIRE_CRASH_SEEDS   how many histories; default 2000, with the race detector 200
-//	QUIRE_CRASH_FIRST   the first seed; default 1
-//	QUIRE_CRASH_TRACE   print the story of each history, failed or not
+//	QUIRE_CRASH_SEEDS   number of histories; default 2000, or 200 with the race detector
+//	QUIRE_CRASH_FIRST   first seed; default 1
+//	QUIRE_CRASH_TRACE   print the trace of every history, not only of failed ones
 //
-// and these make the other crash tests thorough: QUIRE_CRASH_SITES,
-// QUIRE_CRASH_FLIPS, QUIRE_CRASH_REPAIRS, QUIRE_CRASH_RECOVERIES.
+// QUIRE_CRASH_SITES, QUIRE_CRASH_FLIPS, QUIRE_CRASH_REPAIRS and QUIRE_CRASH_RECOVERIES make the other crash
+// tests more thorough.
 //
-// A failure prints its seed, its story and the command that replays it.
+// A failure prints its seed, its trace and the command to replay it.
 func TestHistories(t *testing.T) {
 	oneProcessor(t)
 	first, n := uint64(env(t, "QUIRE_CRASH_FIRST", 1)), env(t, "QUIRE_CRASH_SEEDS", usual(2000))
@@ -39,7 +39,7 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// history runs one history; when it fails it is told again with its story.
+// history runs one history. If it fails, it is run again with tracing.
 func history(t *testing.T, seed uint64, tally *tally) {
 	var story strings.Builder
 	var told *strings.Builder
@@ -61,8 +61,7 @@ func history(t *testing.T, seed uint64, tally *tally) {
 	}
 }
 
-// inBubble runs a history with a clock of its own, so that timers cost nothing
-// and a store that waits for ever is noticed.
+// inBubble runs a history in a synctest bubble, so that timers take no real time and a hung store is detected.
 func inBubble(t *testing.T, seed uint64, story *strings.Builder, tally *tally) (err error) {
 	synctest.Test(t, func(*testing.T) {
 		var w *world
@@ -77,7 +76,7 @@ func inBubble(t *testing.T, seed uint64, story *strings.Builder, tally *tally) (
 	return err
 }
 
-// leave ends what a failed history left running.
+// cleanup stops a store that a failed history left running.
 func (w *world) leave() {
 	w.disk.Freeze()
 	if w.store != nil {
@@ -85,15 +84,14 @@ func (w *world) leave() {
 	}
 }
 
-// oneProcessor makes the order of goroutines, and with it a history, the same
-// in every run of a seed.
+// oneProcessor sets GOMAXPROCS to 1, so that goroutine order, and thus each seed's history, is reproducible.
 func oneProcessor(t *testing.T) {
 	before := runtime.GOMAXPROCS(1)
 	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
 }
 
-// usual is a number of attempts for the plain test command, a tenth of it
-// under the race detector, which makes each ten times as slow.
+// usual returns the default iteration count n, or n/10 under the race detector, which is about ten times
+// slower.
 func usual(n int) int {
 	info, ok := debug.ReadBuildInfo()
 	if ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
@@ -114,7 +112,7 @@ func env(t *testing.T, name string, otherwise int) int {
 	return n
 }
 
-// wentThrough fails if the histories missed what they are for.
+// checkCoverage fails the test if the histories exercised any of the expected events too rarely.
 func wentThrough(t *testing.T, tally *tally) {
 	for _, what := range []string{
 		"append done", "append unknown", "append refused", "seal done", "cut done", "create done", "delete done",

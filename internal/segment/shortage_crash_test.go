@@ -9,8 +9,8 @@ import (
 	"github.com/quirelog/quire/internal/faultfs"
 )
 
-// shortages are the faults that pass by themselves, and the operations that meet them.
-// A signal interrupts what the standard library does not repeat.
+// shortages lists the transient faults and the operations that each can affect. EINTR applies only to calls
+// that the standard library does not retry.
 var shortages = []struct {
 	fault faultfs.Fault
 	meets func(faultfs.Kind) bool
@@ -22,10 +22,9 @@ var shortages = []struct {
 	}},
 }
 
-// TestNoShortageStopsTheStore lets each operation of a life in turn meet a lack of
-// descriptors, a lack of memory or a signal, alone or together with some behind it: what
-// cannot be done is refused, and the store goes on. QUIRE_CRASH_SITES is as for
-// TestEveryCallSiteMayFail.
+// TestStoreSurvivesTransientErrors injects EMFILE, ENOMEM or EINTR at each operation of a lifetime in turn,
+// sometimes for several consecutive operations. Requests may be rejected, but the store must keep running.
+// QUIRE_CRASH_SITES works as in TestEveryCallSiteMayFail.
 func TestNoShortageStopsTheStore(t *testing.T) {
 	oneProcessor(t)
 	stride := int64(env(t, "QUIRE_CRASH_SITES", 7000/usual(1000)))
@@ -47,8 +46,8 @@ func TestNoShortageStopsTheStore(t *testing.T) {
 	t.Logf("%v", tally)
 }
 
-// shortage runs one history whose second life meets a shortage that lasts for up to 12
-// operations.
+// shortage runs one history with a transient fault in its second lifetime, at operation at and up to 12
+// following ones.
 func shortage(t *testing.T, seed uint64, at int64, n int, story *strings.Builder, tally *tally) (err error) {
 	synctest.Test(t, func(*testing.T) {
 		w := newWorld(seed, nil, tally)
@@ -69,7 +68,7 @@ func shortage(t *testing.T, seed uint64, at int64, n int, story *strings.Builder
 	return err
 }
 
-// shorten has the operations from one on meet a shortage.
+// injectShortage injects shortages[n] into operations from through from+more.
 func (w *world) shorten(from, more int64, n int) {
 	s := shortages[n]
 	w.short = true

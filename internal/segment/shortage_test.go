@@ -12,7 +12,7 @@ import (
 
 var fewFiles = Config{JournalFileBytes: 1 << 20, BallastReserve: -1, MinFreeBytes: -1, FileLimit: 16}
 
-// openFew opens a store that may have few files open.
+// openFew opens a store with a low limit on open files.
 func openFew(t *testing.T, disk *faultfs.FS) *Store {
 	t.Helper()
 	s, err := Open(disk, "d", fewFiles)
@@ -22,7 +22,7 @@ func openFew(t *testing.T, disk *faultfs.FS) *Store {
 	return s
 }
 
-// create makes a segment that is a range of its own.
+// create creates a segment whose range ID equals its segment ID.
 func create(t *testing.T, s *Store, id ident.SegmentID) *Segment {
 	t.Helper()
 	g, err := s.Create(Meta{ID: id, Range: ident.RangeID(id), Epoch: 1})
@@ -32,8 +32,8 @@ func create(t *testing.T, s *Store, id ident.SegmentID) *Segment {
 	return g
 }
 
-// A store has far more segments than it may have files open, writes to all of them, and
-// finds everything after a power cut, all of it in the journal.
+// A store can write to far more segments than it may have files open, and recovers all of them from the journal
+// after a power failure.
 func TestAStoreHasMoreSegmentsThanFiles(t *testing.T) {
 	const segments, rounds = 200, 3
 	disk := faultfs.New(faultfs.Config{Handles: fewFiles.FileLimit + 8})
@@ -66,9 +66,8 @@ func TestAStoreHasMoreSegmentsThanFiles(t *testing.T) {
 	}
 }
 
-// When the rest of the process has taken all descriptors, the store makes do with those that
-// it has. Only if all of these are in use, an append that needs a file is refused, with a
-// clear error, and what has its file goes on.
+// When the process has no free descriptors, the store recycles its own. Only if all of those are in use does it
+// reject an append that needs another file, with a clear error. Segments whose files are open keep working.
 func TestWithoutDescriptorsOnlyWhatNeedsAFileIsRefused(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	s := openFew(t, disk)

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/faultfs"
 )
 
-// siteFaults are what each operation of a life is subjected to.
+// siteFaults lists the faults injected at each operation.
 var siteFaults = []faultfs.Fault{
 	{Crash: true},
 	{Err: syscall.EIO},
@@ -19,10 +19,9 @@ var siteFaults = []faultfs.Fault{
 	{Err: io.ErrShortWrite, Bytes: 700},
 }
 
-// TestEveryCallSiteMayFail takes one history and lets each operation that the
-// store performs on its disk in the second life, in turn, fail in each way.
-// By default it takes every 7th operation, fewer under the race detector;
-// QUIRE_CRASH_SITES=N takes every N-th, of more histories if N is below 7.
+// TestEveryCallSiteMayFail injects each kind of fault at each disk operation of a history's second lifetime,
+// one at a time. By default it tests every 7th operation, and fewer under the race detector.
+// QUIRE_CRASH_SITES=N tests every Nth, and uses more histories if N is below 7.
 func TestEveryCallSiteMayFail(t *testing.T) {
 	oneProcessor(t)
 	stride := env(t, "QUIRE_CRASH_SITES", 7000/usual(1000))
@@ -50,8 +49,8 @@ func TestEveryCallSiteMayFail(t *testing.T) {
 	t.Logf("%d runs: %v", runs, tally)
 }
 
-// site runs one history with a fault at one operation of its second life, and
-// says how many operations that life has.
+// site runs one history with a fault at one operation of its second lifetime, and returns the number of
+// operations in that lifetime.
 func site(
 	t *testing.T, seed uint64, at int64, fault faultfs.Fault, story *strings.Builder, tally *tally,
 ) (total int64, err error) {
@@ -76,7 +75,7 @@ func site(
 	return total, err
 }
 
-// quietLife fills a store and closes it, or cuts its power.
+// quietLife fills a store without faults, and then closes or crashes it.
 func (w *world) quietLife() error {
 	if _, err := w.open(); err != nil {
 		return err

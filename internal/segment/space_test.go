@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Those who try again and again do not keep the store from seeing that there is space again.
+// Frequent retries of rejected appends must not keep the store from noticing that space is available again.
 func TestAppendsGoOnWhenThereIsSpaceAgainHoweverOftenTheyAreTried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultfs.New(faultfs.Config{Capacity: 1 << 20})

@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// starve has no checkpoint end, and fills the journal until so many bytes of it are left.
+// starve makes all checkpoints fail and fills the journal until at most left bytes remain.
 func starve(t *testing.T, disk *faultfs.FS, s *Store, g *Segment, left int64) {
 	t.Helper()
 	disk.SetInjector(noManifest)
@@ -33,15 +33,15 @@ func starve(t *testing.T, disk *faultfs.FS, s *Store, g *Segment, left int64) {
 	}
 }
 
-// relieve lets checkpoints end again.
+// relieve lets checkpoints succeed again and waits for the retry.
 func relieve(disk *faultfs.FS) {
 	disk.SetInjector(nil)
 	<-time.After(2 * spaceInterval)
 	synctest.Wait()
 }
 
-// While no checkpoint can free the journal, its rest is for what helps: the log of the commands
-// and deletions. What of that does not fit is refused, and the store goes on.
+// While checkpoints fail, the remaining journal space is kept for critical segments and deletions. Those that
+// do not fit are rejected, and the store keeps running.
 func TestWhatDoesNotFitIntoAStarvedJournalIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultfs.New(faultfs.Config{})
@@ -67,7 +67,7 @@ func TestWhatDoesNotFitIntoAStarvedJournalIsRefused(t *testing.T) {
 		if err := tryAppend(t, critical, 10); err != nil {
 			t.Errorf("a command that fits: %v", err)
 		}
-		// All deletions come into one round.
+		// Hold the lock so that all deletions go into one round.
 		s.writer.turn.take()
 		deleted := make(chan error, 1)
 		go func() { deleted <- s.Delete(ids...) }()
@@ -95,7 +95,7 @@ func TestWhatDoesNotFitIntoAStarvedJournalIsRefused(t *testing.T) {
 	})
 }
 
-// Marks wait for room, too.
+// Marks are deferred while the journal is full.
 func TestAStarvedJournalIsNotFilledWithMarks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultfs.New(faultfs.Config{})
@@ -122,8 +122,8 @@ func TestAStarvedJournalIsNotFilledWithMarks(t *testing.T) {
 	})
 }
 
-// A closing store does not wait for a slow checkpoint. What that will free takes no more records:
-// nothing would find them after a power cut.
+// A closing store stops waiting for a slow checkpoint. It must not write to the journal file that this
+// checkpoint will free, because recovery would not replay those records.
 func TestAClosingStoreWritesNothingIntoAJournalFileThatIsBeingFreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Bool
@@ -146,7 +146,7 @@ func TestAClosingStoreWritesNothingIntoAJournalFileThatIsBeingFreed(t *testing.T
 			appendWait(t, g, stamped(t, g, 1, 30<<10))
 		}
 		slow.Store(true)
-		s.writer.turn.take() // so that both come into one round
+		s.writer.turn.take() // so that both appends go into one round
 		outcomes, closed := make(chan error, 2), make(chan error, 1)
 		for g, size := range map[*Segment]int{g: 100 << 10, critical: 10} {
 			if err := g.Append(stamped(t, g, 1, size), func(err error) { outcomes <- err }); err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// stamped makes a batch that continues the segment's tail.
+// stamped returns a batch that continues the segment's tail.
 func stamped(t testing.TB, g *Segment, records int, size int) []byte {
 	t.Helper()
 	b := batch.NewBuilder(batch.Options{})
@@ -33,8 +33,8 @@ func stamped(t testing.TB, g *Segment, records int, size int) []byte {
 	return out
 }
 
-// Small batches go the journal way and large ones the direct way; all are read
-// back byte by byte, from memory and from files, before and after restarts.
+// Small batches go through the journal and large ones are synced directly. All are read back unchanged, from
+// the cache and from files, before and after restarts.
 func TestWhatWasAppendedIsReadBackAfterRestarts(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := Config{JournalFileBytes: 256 << 10}
@@ -111,7 +111,7 @@ func TestWhatWasAppendedIsReadBackAfterRestarts(t *testing.T) {
 	}
 }
 
-// What waits for the disk is bounded by those who ask first; what is handed in is taken.
+// CheckQueueSpace enforces the queue limit, but Append accepts a batch regardless.
 func TestAFullQueueHasNoRoomAndTakesWhatItIsHanded(t *testing.T) {
 	s, err := Open(vfs.NewMem(), "d", Config{JournalFileBytes: 256 << 10, QueueBytes: 1})
 	if err != nil {
@@ -136,7 +136,7 @@ func TestAFullQueueHasNoRoomAndTakesWhatItIsHanded(t *testing.T) {
 	}
 }
 
-// syncs counts the syncs of a store by their kinds.
+// syncs is an Observer that counts syncs by kind.
 type syncs struct {
 	nobody
 	n [SyncMeta + 1]atomic.Int64
@@ -144,9 +144,8 @@ type syncs struct {
 
 func (s *syncs) Synced(kind SyncKind, _ time.Duration) { s.n[kind].Add(1) }
 
-// A seal waits for one sync of the journal and not for the segment's file, whose
-// blocks are new; of a weak segment the file has to be synced, since nothing else
-// has its batches. Both stand after a power cut.
+// A seal costs one journal sync and does not sync the segment file, except for a weak-durability segment, whose
+// batches are not in the journal. Both kinds of seal survive a power failure.
 func TestASealSyncsTheJournalAlone(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	seen := &syncs{}
@@ -202,7 +201,7 @@ func TestASealSyncsTheJournalAlone(t *testing.T) {
 	}
 }
 
-// Who leads on a store that rests has its outcome at once, and not from another goroutine.
+// On an idle store, Lead commits the append inline and runs its callback before returning.
 func TestWhoLeadsRunsTheRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := Open(vfs.NewMem(), "d", Config{})
@@ -214,7 +213,7 @@ func TestWhoLeadsRunsTheRound(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 3 {
-			synctest.Wait() // the writer rests
+			synctest.Wait() // wait until the writer is idle
 			answered := false
 			s.Lead(func() {
 				err = g.Append(stamped(t, g, 1, 10), func(err error) { answered = err == nil })
@@ -229,7 +228,7 @@ func TestWhoLeadsRunsTheRound(t *testing.T) {
 	})
 }
 
-// A home or a mount that belongs to somebody else may be passed through and not be read.
+// A parent directory, such as another user's home or a mount point, may be traversable but not readable.
 func TestADirectoryAboveMayBeClosedToTheBroker(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	if err := disk.MkdirAll("srv/closed/quire", 0o755); err != nil {
@@ -252,7 +251,7 @@ func TestADirectoryAboveMayBeClosedToTheBroker(t *testing.T) {
 	}
 }
 
-// Whoever closes a store for the second time hears as well that the first did not go well.
+// Every call to Close returns the store's failure, not only the first.
 func TestEveryCloseTellsTheFailure(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	s := openFew(t, disk)

@@ -9,8 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// tally counts what the histories went through, so that a harness that has
-// gone blind is noticed.
+// tally counts the events in the histories, to detect a harness that has stopped exercising some of them.
 type tally struct {
 	mu     sync.Mutex
 	counts map[string]int
@@ -22,7 +21,7 @@ func (t *tally) count(what string) {
 	t.counts[what]++
 }
 
-// Round, Synced and Limit make a tally the observer of the stores.
+// Round, Synced and Limit implement segment.Observer.
 
 func (t *tally) Round(r segment.RoundStats) {
 	if r.Journal {

@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// work does one thing with the store.
+// work performs one random action on the store.
 func (w *world) work() error {
 	switch w.rng.IntN(12) {
 	case 0:
@@ -28,8 +28,8 @@ func (w *world) work() error {
 	return nil
 }
 
-// freeSpace gives the disk space, upon which appends are accepted again by
-// themselves.
+// freeSpace removes the disk's capacity limit and checks that the store accepts appends again without
+// intervention.
 func (w *world) freeSpace() error {
 	w.say("  somebody frees space")
 	w.disk.SetCapacity(0)
@@ -44,7 +44,7 @@ func (w *world) freeSpace() error {
 	return w.afterwards()
 }
 
-// pick draws a track that fits, or none.
+// pick returns a random track that satisfies fits, or nil if it finds none in a few tries.
 func (w *world) pick(fits func(*track) bool) *track {
 	for range 4 {
 		if len(w.tracks) == 0 {
@@ -57,7 +57,7 @@ func (w *world) pick(fits func(*track) bool) *track {
 	return nil
 }
 
-// afterwards checks what holds whenever the store has come to rest.
+// checkInvariants checks the invariants that hold whenever the store is idle.
 func (w *world) afterwards() error {
 	if err := w.store.Err(); err != nil && w.short {
 		return broken("a shortage stopped the store: %v", err)
@@ -77,7 +77,7 @@ func (w *world) afterwards() error {
 	return nil
 }
 
-// doubtful says whether an answer was neither yes nor no.
+// hasUnknownOutcome reports whether the outcome of any step is unknown.
 func (w *world) doubtful() bool {
 	for _, t := range w.tracks {
 		for _, s := range t.doubt {
@@ -89,11 +89,11 @@ func (w *world) doubtful() bool {
 	return false
 }
 
-// mustHaveStopped shows that the store is over, once and for all.
+// mustHaveStopped checks that the store has failed and rejects all further writes.
 func (w *world) mustHaveStopped() error {
 	select {
 	case <-w.store.Done():
-	case <-time.After(5 * slowSync): // a sync that fails has yet to return, and so have the others of its checkpoint
+	case <-time.After(5 * slowSync): // allow the failed sync and the checkpoint's other syncs to return
 		return broken("after a failed sync or an unknown outcome the store goes on")
 	}
 	settled()
@@ -120,7 +120,7 @@ func (w *world) mustHaveStopped() error {
 	return nil
 }
 
-// everyOpenSegmentAccepts appends to each segment that is not sealed.
+// everyOpenSegmentAccepts checks that an append to each open segment succeeds.
 func (w *world) everyOpenSegmentAccepts() error {
 	b := &burst{w: w, closed: map[*track]bool{}, next: map[*track]content{}}
 	for _, t := range w.tracks {

@@ -13,56 +13,54 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// dataDir is where the store lives; its parent is durable, it is not there at
-// first.
+// dataDir is the store's directory. Initially it does not exist, but its parent does and is durable.
 const dataDir = "srv/data"
 
-// slowSync is how long a sync takes in a slow world.
+// slowSync is the duration of a sync when world.slow is set.
 const slowSync = 200 * time.Microsecond
 
-// world is one store with its disk, its clients and its troubles, through
-// several lives of the process.
+// world simulates one store with its disk, workload and faults, across several process lifetimes.
 type world struct {
 	rng   *rand.Rand
 	disk  *faultfs.FS
 	cfg   segment.Config
 	store *segment.Store
 	tally *tally
-	story io.Writer // nil tells nobody
+	story io.Writer // trace output; nil disables tracing
 
 	tracks []*track
 	nextID ident.SegmentID
-	// most bounds the segments.
+	// maxSegments limits the number of segments.
 	most int
-	// full says that the disk is small, so that operations may be refused.
+	// full is set if the disk is small enough that operations may be rejected.
 	full bool
-	// slow says that syncs take time, in which steps are handed in.
+	// slow is set if syncs take time, so that steps can be submitted during them.
 	slow bool
-	// reconciled says that this life compared the store with the model,
-	// cacheKept that the page cache is as it was when that was done last.
+	// reconciled is set once this lifetime has compared the store with the model. cacheKept is set if the page
+	// cache has survived since the last comparison.
 	reconciled, cacheKept bool
-	// made says that some Open succeeded: there is a store.
+	// made is set once any Open has succeeded.
 	made bool
 
 	harm harm
-	// short says that only shortages are met, which stop no store.
+	// short is set if only transient faults are injected, which must not stop the store.
 	short bool
 }
 
-// newWorld draws the configuration of a history.
+// newWorld creates a world with a random configuration derived from seed.
 func newWorld(seed uint64, story io.Writer, t *tally) *world {
 	rng := rand.New(rand.NewPCG(seed, 0x51))
 	w := &world{rng: rng, story: story, tally: t, nextID: 1, full: rng.IntN(4) == 0}
 	w.cfg = segment.Config{OpenFiles: 16, MinFreeBytes: -1, BallastReserve: -1, Observer: t}
 	if rng.IntN(4) > 0 {
-		w.cfg.SyncWorkers = 1 // the syncs of a checkpoint follow each other
+		w.cfg.SyncWorkers = 1 // a checkpoint syncs its files one at a time
 	}
 	w.tune()
 	w.most = []int{4, 12, 24}[rng.IntN(3)]
 	disk := faultfs.Config{
 		Seed: seed, WriteBack: 30 * rng.IntN(3), FailedSyncKeeps: 50 * rng.IntN(2), FullSyncTo: rng.IntN(2) == 0,
 	}
-	if seed%3 == 0 { // fewer files may be open than there are segments
+	if seed%3 == 0 { // allow fewer open files than there are segments
 		w.cfg.FileLimit, disk.Handles = 16, 48
 	}
 	if w.slow = seed%4 >= 2; w.slow {
@@ -88,7 +86,7 @@ func newWorld(seed uint64, story io.Writer, t *tally) *world {
 	return w
 }
 
-// tune draws what an operator may change from one start to the next.
+// tune randomizes the settings that an operator may change between restarts.
 func (w *world) tune() {
 	w.cfg.JournalFileBytes = []int64{64 << 10, 64 << 10, 128 << 10}[w.rng.IntN(3)]
 	w.cfg.JournalFiles = 1 + w.rng.IntN(3)
@@ -116,8 +114,8 @@ func (w *world) say(format string, args ...any) {
 	}
 }
 
-// run lives several lives, each of which ends in its own way, and a last one
-// without trouble, in which everything must be in order.
+// run simulates several lifetimes with random faults, and then one without faults in which every check must
+// pass.
 func (w *world) run() error {
 	for n := range 2 + w.rng.IntN(4) {
 		w.say("life %d", n+1)
@@ -138,7 +136,7 @@ func (w *world) run() error {
 	return w.lastLife()
 }
 
-// between is what may happen while no process has the store open.
+// between sometimes changes the configuration or runs a repair while the store is closed.
 func (w *world) between() error {
 	if w.rng.IntN(5) == 0 {
 		w.tune()
@@ -155,7 +153,7 @@ func (w *world) between() error {
 	return nil
 }
 
-// calm ends all trouble.
+// clearFaults removes all injected faults and the capacity limit.
 func (w *world) calm() {
 	w.disk.SetInjector(nil)
 	w.disk.CrashAt(-1)
@@ -164,11 +162,11 @@ func (w *world) calm() {
 	w.full, w.short = false, false
 }
 
-// settled waits until the store has nothing left to do at this moment.
+// waitIdle waits until all of the store's goroutines are blocked.
 func settled() { synctest.Wait() }
 
-// violation is a broken promise, as against an operation that failed because
-// of the faults.
+// violation is an error for a broken guarantee, as opposed to an operation that failed because of an injected
+// fault.
 type violation struct{ what string }
 
 func (v *violation) Error() string { return v.what }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// BenchmarkWrite is what a megabyte costs, as clients and brokers write it: on its way, and with TLS.
+// BenchmarkWrite measures 1 MiB writes as clients and brokers make them, with and without TLS.
 func BenchmarkWrite(b *testing.B) {
 	a, err := NewAuthority()
 	if err != nil {
@@ -57,7 +57,7 @@ func BenchmarkWrite(b *testing.B) {
 	}
 }
 
-// BenchmarkHandshake has both sides of a connection that begins with TLS.
+// BenchmarkHandshake measures both sides of a TLS handshake.
 func BenchmarkHandshake(b *testing.B) {
 	a, err := NewAuthority()
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// eachKind runs a test with pairs of connections without TLS and with it.
+// eachKind runs test once with plain and once with TLS connection pairs.
 func eachKind(t *testing.T, test func(t *testing.T, pair func() (client, server net.Conn))) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	a, certificates := authority(t), NewCertificates(time.Now)
@@ -61,7 +61,7 @@ func atOnce(work func()) bool {
 	return false
 }
 
-// echo commits what it reads and sends it back, until that fails or it has left the loop.
+// echo serves nc in a loop, committing and echoing what it reads until an error occurs or it leaves the loop.
 func echo(ls *Loops, nc net.Conn, work func(read []byte)) (ended <-chan error) {
 	done, joined := make(chan error, 1), make(chan struct{})
 	go func() {
@@ -99,7 +99,7 @@ func hear(t *testing.T, nc net.Conn, want string) {
 	}
 }
 
-// arrived waits until the other end has all that was written.
+// waitDelivered waits until the socket's send queue is empty.
 func arrived(t *testing.T, nc net.Conn) {
 	t.Helper()
 	if c, ok := nc.(*tls.Conn); ok {

@@ -16,13 +16,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// company is an authority that is not the cluster's.
+// company is an external CA, unrelated to the cluster's.
 type company struct {
 	*Authority
 	t *testing.T
 }
 
-// issue gives a certificate and its key in PEM.
+// issue returns a certificate and its key in PEM format.
 func (c company) issue(name string, ends time.Time) (cert, key []byte) {
 	c.t.Helper()
 	_, own, err := c.Authority.issue(nil, time.Now())
@@ -56,7 +56,7 @@ func write(t *testing.T, path string, b []byte) {
 	}
 }
 
-// Kubernetes has links to a directory with the files, which it makes lead to another one.
+// Certificates are reloaded after the directory's symlink is swapped, which is how Kubernetes updates a secret.
 func TestACertificateOfOnesOwnIsReplacedWhileRunning(t *testing.T) {
 	a, acme, dir := authority(t), company{authority(t), t}, t.TempDir()
 	files := Files{Cert: filepath.Join(dir, "now", "tls.crt"), Key: filepath.Join(dir, "now", "tls.key")}
@@ -90,7 +90,7 @@ func TestACertificateOfOnesOwnIsReplacedWhileRunning(t *testing.T) {
 		if err := shake(t, c.Config(), client); err != nil {
 			t.Error(err)
 		}
-		// Who has the URL of the cluster is not concerned.
+		// Clients that pin the cluster's CA are unaffected.
 		if err := shake(t, c.Config(), Trust(a.Pin(), time.Now)); err != nil {
 			t.Error(err)
 		}
@@ -110,7 +110,7 @@ func TestACertificateOfOnesOwnIsReplacedWhileRunning(t *testing.T) {
 	before := shows()
 	cert, _ := acme.issue("quire.acme.example", time.Now())
 	_, key := acme.issue("quire.acme.example", time.Now())
-	put("c", cert, key) // of another certificate
+	put("c", cert, key) // the key does not match the certificate
 	if err := c.Load(files); status.CodeOf(err) != status.UsageError {
 		t.Errorf("a key of another certificate: %v", err)
 	}

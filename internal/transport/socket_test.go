@@ -36,7 +36,7 @@ func sockets(t *testing.T) (here, there *transport.Socket) {
 	return transport.SocketOf(dialed), transport.SocketOf(accepted)
 }
 
-// TryWrite never waits for a reader, and Write does. Each byte arrives once.
+// TryWrite stops when the kernel's buffer is full, whereas Write blocks. Each byte arrives exactly once.
 func TestASocketWritesWhatTheKernelTakes(t *testing.T) {
 	here, there := sockets(t)
 	all := make([]byte, 32<<20)

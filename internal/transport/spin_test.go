@@ -9,7 +9,7 @@ import (
 func TestPollingStopsWhileItIsInVain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s spin
-		// polled is how many of some waits of one length begin with polling.
+		// polled runs a series of equally long waits and returns how many of them spun.
 		polled := func(waits int, each time.Duration) (n int) {
 			for range waits {
 				began := time.Now()

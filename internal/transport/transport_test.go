@@ -29,14 +29,14 @@ func authority(t *testing.T) *Authority {
 	if err != nil {
 		t.Fatal(err)
 	}
-	back, err := DecodeAuthority(b) // as another node has it
+	back, err := DecodeAuthority(b) // as another node would load it
 	if err != nil || back.Pin() != a.Pin() {
 		t.Fatalf("it comes back as another one: %v", err)
 	}
 	return back
 }
 
-// shake has a client and a server shake hands, and gives the client's error.
+// shake performs a TLS handshake and returns the client's error.
 func shake(t *testing.T, server, client *tls.Config) error {
 	t.Helper()
 	here, there := net.Pipe()
@@ -56,7 +56,7 @@ func TestACertificateIsRenewedBeforeItExpires(t *testing.T) {
 		t.Error("there is a certificate without an authority")
 	}
 	c.Use(a)
-	// A client that comes each week for ten years, at a node that runs all the time.
+	// A client connects weekly for ten years to a node that never restarts.
 	for range 520 {
 		if err := shake(t, c.Config(), Trust(a.Pin(), clock)); err != nil {
 			t.Fatalf("%v: %v", now, err)
@@ -94,7 +94,8 @@ func TestWhoeverIsNotOfTheClusterIsRefused(t *testing.T) {
 			t.Errorf("%s: %v, want %q", name, err, tt.want)
 		}
 	}
-	// Programs that have the authority as a file look at the name as well, whatever it is.
+	// Clients that load the CA from a file also verify the host name, so the certificate must cover any
+	// requested name.
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(a.Certificate())
 	for _, name := range []string{"quire.example.com", "localhost", "127.0.0.1"} {
@@ -107,7 +108,8 @@ func TestWhoeverIsNotOfTheClusterIsRefused(t *testing.T) {
 	}
 }
 
-// selfSigned shows the certificate of an authority, without having its key, behind one of its own.
+// selfSigned returns a server configuration that presents a self-signed certificate followed by a's
+// certificate, without having a's key.
 func selfSigned(t *testing.T, a *Authority) *tls.Config {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -190,7 +192,7 @@ func TestTheFirstByteTellsTLS(t *testing.T) {
 	}
 }
 
-// pipes is a listener for connections in memory.
+// pipes is a listener for in-memory connections.
 type pipes struct {
 	conns chan net.Conn
 	done  chan struct{}
@@ -207,10 +209,10 @@ func (p *pipes) Accept() (net.Conn, error) {
 func (p *pipes) Close() error   { close(p.done); return nil }
 func (p *pipes) Addr() net.Addr { return &net.TCPAddr{} }
 
-// Whoever opens connections and says nothing does not keep others out, and is cut off after a while.
+// Connections that send nothing do not block other clients, and are closed after the handshake timeout.
 func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// A bubble begins in the year 2000.
+		// The synctest clock starts in 2000, before the CA is valid.
 		clock := func() time.Time { return time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC) }
 		a := authority(t)
 		c := NewCertificates(clock)
@@ -244,7 +246,8 @@ func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 	})
 }
 
-// Whoever gets through the handshake, or sends one byte of something else, and never logs in, fills no server.
+// Connections that complete the handshake, or send one non-TLS byte, but never log in cannot fill up the
+// server.
 func TestConnectionsWithoutALoginMakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := func() time.Time { return time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC) }
@@ -291,7 +294,7 @@ func TestRefusalsTooManyAreHeldBack(t *testing.T) {
 	}
 }
 
-// FuzzServerName asks for a certificate under any name, as each client of TLS can.
+// FuzzServerName requests a certificate for an arbitrary server name, as any TLS client can.
 func FuzzServerName(f *testing.F) {
 	a, err := NewAuthority()
 	if err != nil {
@@ -308,7 +311,7 @@ func FuzzServerName(f *testing.F) {
 	})
 }
 
-// slowConn takes so many bytes at a time, and then nothing until the deadline.
+// slowConn accepts at most max bytes per write and then times out.
 type slowConn struct {
 	net.Conn
 	got []byte
@@ -351,7 +354,7 @@ func TestWhoeverIsRefusedAgainAndAgainGetsFewHandshakes(t *testing.T) {
 	var slow Throttle
 	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	shaken := 0
-	for range 10_000 { // of 1,000 a second
+	for range 10_000 { // 1,000 attempts per second
 		now = now.Add(time.Millisecond)
 		if slow.Delay("192.0.2.1:1", now) == 0 {
 			shaken++
@@ -382,7 +385,7 @@ func TestWhoeverIsRefusedAgainAndAgainGetsFewHandshakes(t *testing.T) {
 	}
 }
 
-// countedConn has bytes that have all come already.
+// countedConn serves reads from a buffer and counts them.
 type countedConn struct {
 	net.Conn
 	rest  *bytes.Reader
