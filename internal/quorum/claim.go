@@ -6,27 +6,42 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// claim is what the stores of the open segment have promised.
+// election is the state of an attempt to become the leader: the fence responses of the open segment's stores,
+// and the progress of the repair that follows.
 type claim struct {
-	answers []Message // by slot; Kind zero where there is none
+	answers []Message // indexed by slot; Kind is zero until the store responds
 	askedAt Instant
-	// have sums what the stores were heard to have while it is repaired, movedAt is when
-	// that grew last.
+	// durableSum is the sum of the stores' durable end offsets during the repair, and progressAt is when it
+	// last grew.
 	have    ident.Offset
 	movedAt Instant
 }
 
-// stuckRetries is after how many retries without any progress a repair is given up: the
-// store that has the longest tail may be gone, or have lost it, and what no other has
-// was not committed. Whoever wants the range claims it again, and asks all anew.
+// maxStalledRetries is the number of retry intervals without progress after which a repair is abandoned. The
+// store with the longest tail may be down or may have lost that tail, and batches that no other store has were
+// never committed. The next attempt fences all stores again.
 const stuckRetries = 20
 
-// Claim wants the range, as a view has it. If the view says that it is this
-// process's, and this process has not begun to append there, it serves at once.
-// Otherwise it fences the epoch of the view by promises for the next one, repairs
-// what it finds, and proposes to be granted that epoch with the seal of what it
-// found: one command decides both, so that no grant exists that has nothing to
-// append to. A claim may be made while another one goes on; the catalog decides.
+// AcquireLeadership starts to make this process the leader of the range, based on the catalog view v. If v
+// already grants the range to this process, and the process has not yet served in that epoch, it starts serving
+// at once. Otherwise it runs a failover:
+//
+//  1. Fencing. It asks the stores of the open segment to promise the next
+//     epoch. A store responds with its tail once the promise is durable and
+//     any lease that it gave the old leader has expired. After a quorum has
+//     promised, the old leader can neither commit nor serve a leased read.
+//  2. Repairing. It picks the longest tail among that quorum, which includes
+//     every committed batch because any two quorums overlap, and replicates
+//     it until a quorum has it.
+//  3. Frozen. It proposes one catalog command that seals the segment at that
+//     tail, grants the new epoch to this process and opens the next segment.
+//     Because this is one command, a grant never exists without a segment to
+//     append to.
+//  4. Serving. It accepts appends once it knows that the command was applied.
+//
+// Several processes may try at the same time. The command is a compare-and-set, so the catalog picks one
+// winner. Unlike in Raft, a new leader never continues its predecessor's segment: each segment has one writer,
+// so its replicas are always prefixes of each other. The price is one catalog command per failover.
 func (r *Range) Claim(now Instant, v View) error {
 	r.pass(now)
 	switch {
@@ -52,7 +67,7 @@ func (r *Range) Claim(now Instant, v View) error {
 	return nil
 }
 
-// mine says whether the open segment may be appended to by this process.
+// hasUnusedGrant reports whether v grants the range to this process in an epoch in which it has not served yet.
 func (r *Range) mine(v *View) bool {
 	if r.cfg.breaks(ruleIncarnation) {
 		return v.Range.Owner.Store == r.cfg.Self.Store && r.taken < v.Range.Epoch
@@ -73,8 +88,8 @@ func (r *Range) askFences() {
 	}
 }
 
-// fenced takes a promise. One that comes late, when a quorum has promised
-// already, is a store more that can be repaired.
+// handleFenced processes a fence response. A response that arrives after a quorum has promised adds one more
+// store to the repair.
 func (r *Range) fenced(m *Message) {
 	s := r.out
 	if r.state != Fencing && r.state != Repairing || m.Owner != r.cfg.Self || m.Epoch != r.epoch || m.Segment.ID != s.seg.ID {
@@ -114,8 +129,8 @@ func (r *Range) fenced(m *Message) {
 	}
 }
 
-// repair takes the longest tail among a quorum (R7). All tails are of one chain,
-// so that it has all that any quorum can have committed.
+// startRepair starts replicating the longest tail among the quorum that promised. All tails are prefixes of one
+// chain, so the longest includes everything that any quorum can have committed (R7).
 func (r *Range) repair() {
 	longest := -1
 	for i := range r.claim.answers {
@@ -144,7 +159,7 @@ func (r *Range) repair() {
 	r.checkRepaired()
 }
 
-// checkRepaired proposes the seal when a quorum holds what is to be sealed.
+// checkRepaired records the repair's progress, and proposes the seal once a quorum has the chosen tail.
 func (r *Range) checkRepaired() {
 	s := r.out
 	have := ident.Offset(0)
@@ -164,7 +179,7 @@ func (r *Range) checkRepaired() {
 	}
 }
 
-// serveEarly is what ruleServe forbids.
+// serveEarly starts serving before the seal is committed. It runs only in tests that disable ruleServe.
 func (r *Range) serveEarly() {
 	v := r.view
 	next := *v.Range
@@ -178,7 +193,8 @@ func (r *Range) serveEarly() {
 	r.serve(opened)
 }
 
-// again asks those that have not answered.
+// retryPending handles the timeouts of a failover or proposal: it resends fences, abandons a stalled repair, or
+// asks for another catalog read.
 func (r *Range) again() {
 	switch {
 	case r.state == Fencing && r.now >= r.claim.askedAt.Add(r.cfg.Retry):

@@ -9,29 +9,31 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// markLimit is how many ends of batches a copy remembers. What is repeated from
-// before them is not compared, only answered.
+// maxMarks is the number of batch boundaries that a replica remembers. A retransmission of an older batch is
+// acknowledged without comparing its chain.
 const markLimit = 256
 
-// replica is this store's copy of one segment that is not sealed here.
+// replica is the local replica of a segment that this store has not sealed yet.
 type replica struct {
 	seg Segment
-	// written is behind what was handed to the disk, durable behind what it has.
+	// written is the tail after all batches submitted to the disk, and durable is the tail after those on
+	// stable storage.
 	written, durable Tail
-	created          bool // durably
-	pending          int  // writes on their way
-	// full: the disk refused an append, so that those behind it are refused too.
-	// Nothing is accepted until all of them are answered.
+	created          bool // the segment's creation is durable
+	pending          int  // writes in flight
+	// full is set when the disk rejects an append, which also fails the appends submitted after it. The replica
+	// accepts no batch until all of those have completed.
 	full    bool
 	damaged bool
-	// commit is the commit offset as far as this store was told.
+	// commit is the highest commit offset received from the leader.
 	commit ident.Offset
-	// seal is how the catalog sealed it, once that is known.
+	// seal is the segment's seal in the catalog, or nil while it is unknown.
 	seal    *catalog.Seal
 	sealing bool
-	// marks are the last ends of batches, with their chains.
+	// marks are the most recent batch boundaries, with their chain digests.
 	marks []mark
-	// asker is to hear of the durable tail; owed says that it has news.
+	// lastRequest is the request to acknowledge with the durable tail. needsAck is set while an acknowledgement
+	// is due.
 	asker Message
 	owed  bool
 }
@@ -48,14 +50,14 @@ func (c *replica) mark(t Tail) {
 	c.marks = append(c.marks, mark{t.End, t.Chain})
 }
 
-// knows says whether an end of a batch that this copy has passed has this chain;
-// one that is not remembered has.
+// chainMatches reports whether the replica's chain digest at a past batch boundary equals chain. It returns
+// true for a boundary that is not remembered.
 func (c *replica) knows(at ident.Offset, chain uint64) bool {
 	i, ok := slices.BinarySearchFunc(c.marks, at, func(m mark, at ident.Offset) int { return cmp.Compare(m.end, at) })
 	return !ok || c.marks[i].chain == chain
 }
 
-// back forgets what was not written.
+// rollBack resets the written tail to the durable tail after a failed write.
 func (c *replica) back() {
 	c.written = c.durable
 	for n := len(c.marks); n > 0 && c.marks[n-1].end > c.written.End; n-- {
@@ -63,24 +65,23 @@ func (c *replica) back() {
 	}
 }
 
-// Copy is what a store has of a segment that is not sealed in it, as its driver
-// found it when it started. What was only in the page cache has been made durable
-// before (I19).
+// StoredReplica describes a locally unsealed segment that the driver found on disk at startup. The driver must
+// first sync any data that was only in the page cache, because a store may report only durable data (I19).
 type Copy struct {
-	// Segment may be without its Writer and its slots, which a disk does not keep:
-	// the first message that asks something of the copy has them.
+	// Segment may lack Writer and Replicas, which are not stored on disk. The first request for the segment
+	// fills them in.
 	Segment Segment
 	Tail    Tail
-	// Damaged: the store cannot vouch for it.
+	// Damaged is set if the replica's data cannot be trusted.
 	Damaged bool
 }
 
-// copyOf finds or makes the copy that a message is about. Nil means that the
-// message was answered.
+// replicaFor returns the replica that m refers to, creating it if necessary. It returns nil if it has rejected
+// or dropped m.
 func (r *Range) copyOf(m *Message) *replica {
 	if c := r.copies[m.Segment.ID]; c != nil {
 		if c.seg.Writer.IsZero() {
-			c.seg = m.Segment // it was restored without
+			c.seg = m.Segment // restored from disk without writer and replicas
 		}
 		return c
 	}
@@ -94,7 +95,7 @@ func (r *Range) copyOf(m *Message) *replica {
 	case r.isClosed(m.Segment.ID):
 		a.Refusal = Closed
 	case len(m.Segment.Replicas) > catalog.MaxSlots || !m.Segment.On(r.cfg.Self.Store):
-		return nil // not for this store
+		return nil // this store is not a replica of the segment
 	case len(r.copies) >= r.cfg.MaxCopies && !r.giveWay(m.Segment.ID):
 		a.Refusal = Full
 	default:
@@ -108,11 +109,13 @@ func (r *Range) copyOf(m *Message) *replica {
 	return nil
 }
 
-// giveWay makes room for the copy of a segment: the oldest one here, if it is of an earlier
-// segment, is left to healing. The later segment was opened when that was sealed, so that
-// nobody appends to it or recovers it any more; it was never sealed here because whoever
-// would have brought the rest is gone. Without this a store that has missed the ends of many
-// segments could never follow the range again.
+// evictOldest makes space for a replica of the segment later by dropping the oldest replica and reporting it
+// for background repair. It returns false if that replica is not older than later.
+//
+// Dropping it is safe: the later segment was opened only after the older one was sealed in the catalog, so no
+// leader appends to it or recovers it any more. It is unsealed here only because the leader that would have
+// sent the rest is gone. Without eviction, a store that missed the ends of many segments could never follow the
+// range again.
 func (r *Range) giveWay(later ident.SegmentID) bool {
 	oldest := r.order[0]
 	if oldest >= later {
@@ -137,7 +140,7 @@ func (r *Range) dropCopy(id ident.SegmentID) {
 	}
 }
 
-// accept takes an append of a leader, or of one that repairs.
+// handleAppend processes an Append from a leader, or from a candidate that is repairing the segment.
 func (r *Range) accept(m *Message) {
 	if m.Epoch < r.promise && !r.cfg.breaks(rulePromise) {
 		r.refuseBelow(m, Appended)
@@ -171,7 +174,7 @@ func (r *Range) accept(m *Message) {
 			if c.written.End == had && len(m.Batches) > 0 && r.cfg.breaks(ruleRepetition) {
 				return
 			}
-			c.owed = true // answered with what is durable by then
+			c.owed = true // sendAcks responds with the tail that is durable by then
 			return
 		}
 	}
@@ -179,8 +182,8 @@ func (r *Range) accept(m *Message) {
 	r.send(a)
 }
 
-// repairs says whether an append to a segment whose seal is known here brings it
-// nearer to its end.
+// fitsSeal reports whether an Append to a segment with a known seal stays within the sealed end, and the
+// replica is not being sealed already.
 func (r *Range) repairs(c *replica, m *Message) bool {
 	if r.cfg.breaks(ruleSealed) {
 		return true
@@ -192,7 +195,8 @@ func (r *Range) repairs(c *replica, m *Message) bool {
 	return err == nil && h.End() <= c.seal.End
 }
 
-// take writes what continues the tail and passes over what is there already (R2).
+// writeBatches writes the batches of m that continue the replica's tail and skips those that it already has. It
+// rejects a batch that leaves a gap or does not continue the chain (R2).
 func (r *Range) take(c *replica, m *Message) Refusal {
 	switch {
 	case c.full || r.writing > r.cfg.MaxWriteBytes:
@@ -209,7 +213,7 @@ func (r *Range) take(c *replica, m *Message) Refusal {
 		h, err := batch.ParseHeader(b)
 		switch {
 		case err != nil || int(h.Size) != len(b):
-			return Gap // a driver that checks frames never sees it
+			return Gap // unreachable if the driver validates frames
 		case h.End() <= c.written.End:
 			if !c.knows(h.End(), batch.NextChain(b)) && !r.cfg.breaks(ruleChain) {
 				return Diverged
@@ -229,7 +233,7 @@ func (r *Range) take(c *replica, m *Message) Refusal {
 	return OK
 }
 
-// answerDurable tells the askers of the copies that have news.
+// sendAcks sends the durable tail of every replica for which an acknowledgement is due.
 func (r *Range) answerDurable() {
 	for _, id := range r.order {
 		c := r.copies[id]
@@ -246,8 +250,8 @@ func (r *Range) answerDurable() {
 	}
 }
 
-// Readable is the offset up to which this store may show the records of an open
-// segment: what it has and knows to be committed (R8).
+// Readable returns the offset up to which this store may serve reads of an open segment: the records must be
+// both locally durable and known to be committed (R8). It returns false if the replica is missing or damaged.
 func (r *Range) Readable(id ident.SegmentID) (ident.Offset, bool) {
 	c := r.copies[id]
 	if c == nil || c.damaged {

@@ -8,15 +8,15 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// pendingWrite is what has been handed to the disk.
+// pendingWrite is a disk write in flight.
 type pendingWrite struct {
 	kind  WriteKind
-	copy  *replica // nil of a promise
+	copy  *replica // nil for a promise
 	tail  Tail
 	bytes int
 }
 
-// write hands something to the disk, behind all that was handed to it before.
+// write assigns w the next serial number and queues it for the driver, after all earlier writes.
 func (r *Range) write(w Write, c *replica) {
 	r.serial++
 	w.Serial = r.serial
@@ -28,7 +28,7 @@ func (r *Range) write(w Write, c *replica) {
 	r.next.Writes = append(r.next.Writes, w)
 }
 
-// Stored says what became of a Write. They are answered in their order.
+// Stored reports the outcome of a Write. The driver must report writes in serial order.
 func (r *Range) Stored(now Instant, serial uint64, done Done) {
 	r.pass(now)
 	if r.state == Stopped || serial != r.stored+1 || r.pending.empty() {
@@ -43,7 +43,7 @@ func (r *Range) Stored(now Instant, serial uint64, done Done) {
 	}
 	if w.kind == WritePromise {
 		if done != Durable {
-			r.promising = 0 // whoever wants it asks again
+			r.promising = 0 // the next request for this epoch writes it again
 			r.dropFences(serial)
 		}
 		r.answerFences()
@@ -52,7 +52,7 @@ func (r *Range) Stored(now Instant, serial uint64, done Done) {
 	c := w.copy
 	c.pending--
 	switch {
-	case r.copies[c.seg.ID] != c: // it was given up meanwhile
+	case r.copies[c.seg.ID] != c: // the replica was dropped in the meantime
 	case done == NoRoom:
 		r.noRoom(c, w, serial)
 	case done == Damaged:
@@ -81,8 +81,9 @@ func (r *Range) durable(c *replica, w pendingWrite) {
 	}
 }
 
-// noRoom takes back what was refused. The leader whose own store that is stops:
-// what it has offered at these offsets may be on the others' disks (I2).
+// handleDiskFull rolls back a write that the disk rejected. If the write belongs to the segment that this
+// process leads and there are other replicas, the leader steps down: they may have the rejected batches, so
+// those offsets must not be reused (I2).
 func (r *Range) noRoom(c *replica, w pendingWrite, serial uint64) {
 	switch w.kind {
 	case WriteCreate:
@@ -92,7 +93,7 @@ func (r *Range) noRoom(c *replica, w pendingWrite, serial uint64) {
 		c.full = true
 		c.back()
 	case WriteCut, WriteSeal:
-		c.sealing = false // tried again when the seal is told again
+		c.sealing = false // retried when the seal arrives again
 		c.written = c.durable
 	}
 	if w.kind <= WriteAppend && r.takeBack(c) {
@@ -104,21 +105,21 @@ func (r *Range) noRoom(c *replica, w pendingWrite, serial uint64) {
 	}
 }
 
-// lone says that this process writes a copy that is the segment's only one: what its
-// disk has refused was offered to nobody.
+// isSoleReplica reports whether this process leads c's segment and c is its only replica. A batch that the
+// local disk rejects then exists nowhere else.
 func (r *Range) lone(c *replica) bool {
 	return r.out != nil && r.out.seg.ID == c.seg.ID && len(r.out.seg.Replicas) == 1 && (r.state == Serving || r.state == Frozen)
 }
 
-// refusing says that the only store of the open segment has refused an append, and
-// that those behind it are not answered yet.
+// soleReplicaFull reports whether the open segment's only replica has rejected an append and later writes are
+// still in flight.
 func (r *Range) refusing() bool {
 	c := r.copies[r.out.seg.ID]
 	return c != nil && c.full && r.lone(c)
 }
 
-// takeBack refuses what is behind the durable tail of a lone copy, as if it had not
-// been appended.
+// rejectUnwritten fails all appends after the durable tail of a sole replica and rewinds the stream, as if they
+// had never been made. It returns false if c is not a sole replica.
 func (r *Range) takeBack(c *replica) bool {
 	if !r.lone(c) {
 		return false
@@ -136,7 +137,7 @@ func (r *Range) takeBack(c *replica) bool {
 	return true
 }
 
-// die is the end of the store (D5): its part in the range says nothing any more.
+// stopOnFailure stops the range for good after the store has failed. From then on it ignores all messages (D5).
 func (r *Range) die() {
 	r.stepDown(WhyNot)
 	r.lose()
@@ -145,9 +146,9 @@ func (r *Range) die() {
 	r.order, r.fences = nil, nil
 }
 
-// learnSeal is told how the catalog sealed a segment. It is a fact, whoever tells
-// it: a copy that reaches past it is cut, one that falls short waits to be
-// brought there, and what this store has then is never written again.
+// learnSeal records how the catalog sealed a segment. A seal is final, so it is accepted from any source. A
+// replica that extends past the seal is truncated, and one that falls short waits for the missing batches.
+// After that the replica is immutable.
 func (r *Range) learnSeal(id ident.SegmentID, seal catalog.Seal) {
 	if r.state == Serving && r.out.seg.ID == id {
 		r.stepDown(Deposed)
@@ -162,8 +163,8 @@ func (r *Range) learnSeal(id ident.SegmentID, seal catalog.Seal) {
 	r.closeCopy(c)
 }
 
-// closeCopy cuts and seals a copy that has reached its end. It waits for what is
-// on its way: a cut behind it could not know what there is to cut.
+// sealReplica truncates and seals a replica that has reached its sealed end. It does nothing while writes are
+// in flight, because it could not yet tell whether truncation is needed.
 func (r *Range) closeCopy(c *replica) {
 	if c.seal == nil || c.sealing || c.damaged || c.pending > 0 || !c.created || c.durable.End < c.seal.End {
 		return
@@ -181,7 +182,7 @@ func (r *Range) closeCopy(c *replica) {
 	r.write(Write{Kind: WriteSeal, Segment: c.seg, Tail: end}, c)
 }
 
-// sealedHere lets go of a copy that is done.
+// completeSeal releases a replica whose seal is durable, and acknowledges the Seal request if there was one.
 func (r *Range) sealedHere(c *replica) {
 	r.forget(c.seg.ID)
 	if c.asker.Kind == Seal {
@@ -191,8 +192,8 @@ func (r *Range) sealedHere(c *replica) {
 	}
 }
 
-// maxClosed bounds the segments that are remembered to be sealed here. Below
-// them all are taken to be, so that a late message makes none of them again.
+// maxClosed limits the list of locally sealed segments. All segments older than the list are treated as sealed
+// too, so that a late message cannot recreate one.
 const maxClosed = 128
 
 func (r *Range) isClosed(id ident.SegmentID) bool {
@@ -211,30 +212,30 @@ func (r *Range) forget(id ident.SegmentID) {
 	}
 }
 
-// Forget lets go of a segment that the driver deletes on a committed command. No
-// late message makes it again, and this store brings it to no other any more: one that has
-// deleted it, and started since, would make it again.
+// Forget drops a segment that the driver is deleting because of a committed command. A late message cannot
+// recreate it here. This store also stops replicating it, because a peer that has deleted it and restarted
+// since would recreate it.
 func (r *Range) Forget(id ident.SegmentID) {
 	if r.state == Serving && r.out.seg.ID == id {
-		r.stepDown(Deposed) // another process has replaced it while it was empty
+		r.stepDown(Deposed) // another process replaced the segment while it was empty
 	}
 	r.forget(id)
 	r.finishing = slices.DeleteFunc(r.finishing, func(s *stream) bool { return s.seg.ID == id })
 }
 
-// Trimmed says where the log begins by now. What lies before that is brought to no store any
-// more: those that had it have deleted it.
+// Trimmed reports the new start offset of the log. Segments that end at or before it are no longer replicated,
+// because the stores that had them have deleted them.
 func (r *Range) Trimmed(start ident.Offset) {
 	r.finishing = slices.DeleteFunc(r.finishing, func(s *stream) bool { return s.tail.End <= start })
 }
 
-// Observe tells how the catalog sealed a segment of this store.
+// Observe reports how the catalog sealed one of this store's segments.
 func (r *Range) Observe(now Instant, id ident.SegmentID, seal catalog.Seal) {
 	r.pass(now)
 	r.learnSeal(id, seal)
 }
 
-// closing answers a Seal.
+// handleSeal processes a Seal message.
 func (r *Range) closing(m *Message) {
 	if _, done := slices.BinarySearch(r.closed, m.Segment.ID); done {
 		a := m.answer(Sealed)
@@ -242,7 +243,7 @@ func (r *Range) closing(m *Message) {
 		r.send(a)
 		return
 	}
-	c := r.copyOf(m) // it may have missed all of the segment's life
+	c := r.copyOf(m) // this store may have missed the whole segment
 	if c == nil {
 		return
 	}
@@ -255,13 +256,14 @@ func (r *Range) closing(m *Message) {
 	case c.durable.End < c.seal.End && !c.sealing:
 		a.Refusal = Gap
 	default:
-		c.asker, c.owed = *m, false // answered when it is sealed
+		c.asker, c.owed = *m, false // completeSeal sends the response
 		return
 	}
 	r.send(a)
 }
 
-// load reads for another store, or for a stream of this one.
+// load asks the driver for a disk read, on behalf of a Fetch or of a local stream. It returns false if MaxLoads
+// reads are in flight already.
 func (r *Range) load(l pendingLoad) bool {
 	if len(r.loads) >= r.cfg.MaxLoads {
 		return false
@@ -273,19 +275,19 @@ func (r *Range) load(l pendingLoad) bool {
 	return true
 }
 
-// pendingLoad is a read of the disk on its way.
+// pendingLoad is a disk read in flight.
 type pendingLoad struct {
 	id      uint64
 	segment ident.SegmentID
 	from    ident.Offset
-	// ask is the Fetch that it answers; a stream of this store has none and names
-	// the store that the batches are for.
+	// request is the Fetch that the read serves. For a local stream it is zero, and to is the store that will
+	// receive the batches.
 	ask Message
 	to  ident.StoreID
 }
 
-// Loaded answers a Load with whole batches, as many as there were; none if they
-// could not be read. They may reach past what is durable.
+// Loaded completes a Load with the whole batches that were read, or with none if the read failed. The batches
+// may extend past the durable tail.
 func (r *Range) Loaded(now Instant, id uint64, batches [][]byte) {
 	r.pass(now)
 	i := slices.IndexFunc(r.loads, func(l pendingLoad) bool { return l.id == id })
@@ -309,7 +311,7 @@ func (r *Range) Loaded(now Instant, id uint64, batches [][]byte) {
 	r.send(a)
 }
 
-// fetch reads a segment of this store for one that repairs others with it.
+// handleFetch reads local batches for a leader that needs them to repair other replicas.
 func (r *Range) fetch(m *Message) {
 	if m.Epoch >= r.promise {
 		r.load(pendingLoad{segment: m.Segment.ID, from: m.At, ask: *m})

@@ -1,6 +1,6 @@
 package quorum
 
-// fifo is a queue that keeps its memory.
+// fifo is a queue that reuses its backing array.
 type fifo[T any] struct {
 	items []T
 	head  int
@@ -11,14 +11,14 @@ func (q *fifo[T]) empty() bool { return q.head == len(q.items) }
 func (q *fifo[T]) len() int    { return len(q.items) - q.head }
 func (q *fifo[T]) at(i int) *T { return &q.items[q.head+i] }
 
-// shrink gives the memory back of a queue that is empty.
+// shrink releases the backing array if the queue is empty.
 func (q *fifo[T]) shrink() {
 	if q.empty() {
 		*q = fifo[T]{}
 	}
 }
 
-// cut keeps the first n.
+// truncate keeps the first n items.
 func (q *fifo[T]) cut(n int) {
 	clear(q.items[q.head+n:])
 	q.items = q.items[:q.head+n]

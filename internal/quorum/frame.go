@@ -12,11 +12,12 @@ import (
 // FrameVersion is the version of the messages that AppendMessage writes.
 const FrameVersion = 1
 
-// parts says which parts of a message are written: those that are not zero.
+// parts is a bit set of the optional sections of an encoded message. A section is present only if it is not
+// zero.
 type parts uint8
 
 const (
-	partSegment parts = 1 << iota // the segment beyond its ID
+	partSegment parts = 1 << iota // the segment's fields other than its ID
 	partChain
 	partBatches
 	partAnswer
@@ -43,8 +44,8 @@ func (m *Message) parts() (p parts) {
 	return p
 }
 
-// AppendMessage appends the code of m to b, without the batches: these go behind
-// it as they are, one after the other. FORMAT.md draws it.
+// AppendMessage appends the encoding of m to b, without the batches. The caller sends those after it,
+// concatenated and unchanged. FORMAT.md describes the layout.
 func AppendMessage(b []byte, m *Message) []byte {
 	p := m.parts()
 	w := frameWriter{b: append(b, FrameVersion, byte(m.Kind), byte(p))}
@@ -87,16 +88,15 @@ func AppendMessage(b []byte, m *Message) []byte {
 	return w.b
 }
 
-// frameWriter writes the pieces of a message. An identity is written once, and
-// after that as its place among those that were; an offset as its distance from
-// the one before.
+// frameWriter encodes the fields of a message. An ID is written in full the first time and as an index after
+// that. An offset is written as the difference from the previous offset.
 type frameWriter struct {
 	b     []byte
 	known identities
 	last  ident.Offset
 }
 
-// identities are those of a message in the order of their first appearance.
+// identities lists the store and process IDs of a message in order of first appearance.
 type identities struct {
 	list [catalog.MaxSlots + 9]ident.Incarnation
 	n    int
@@ -147,7 +147,7 @@ func (w *frameWriter) segment(s *Segment) {
 	w.numbers(uint64(s.NotBefore))
 }
 
-// extent is what a tail and a seal both tell.
+// extent encodes the fields that a Tail and a seal have in common.
 func (w *frameWriter) extent(end ident.Offset, chain, users, bytes uint64, last ident.Timestamp) {
 	w.offset(end)
 	w.digest(chain)

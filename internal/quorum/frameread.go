@@ -10,9 +10,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// DecodeMessage reads what AppendMessage wrote; the batches are those of payload.
-// Whatever else body is, or a payload of another length than the message tells, is
-// a *status.Error of code protocol_violation, or version_unsupported.
+// DecodeMessage decodes a message written by AppendMessage. The returned batches alias payload. If body is
+// malformed, or payload does not have the length that body declares, it returns a *status.Error with code
+// protocol_violation; for a newer frame version the code is version_unsupported.
 func DecodeMessage(body, payload []byte) (Message, error) {
 	if len(body) > 0 && body[0] > FrameVersion {
 		return Message{}, status.New(status.VersionMismatch,
@@ -30,7 +30,7 @@ func DecodeMessage(body, payload []byte) (Message, error) {
 	return m, nil
 }
 
-// frameReader is the other side of frameWriter.
+// frameReader decodes the fields that frameWriter encodes.
 type frameReader struct {
 	varint.Scanner
 	known identities
@@ -107,7 +107,7 @@ func (r *frameReader) identity() (i ident.Incarnation) {
 		return i
 	}
 	copy(i[:], r.Take(uint64(len(i))))
-	r.Bad = r.Bad || i.IsZero() || slices.Contains(known, i) // these have a shorter code
+	r.Bad = r.Bad || i.IsZero() || slices.Contains(known, i) // not canonical: both cases have a shorter encoding
 	r.known.list[r.known.n] = i
 	r.known.n++
 	return i
@@ -140,10 +140,10 @@ func (r *frameReader) extent() (end ident.Offset, chain, users, bytes uint64, la
 	return r.offset(), r.digest(), r.Uvarint(), r.Uvarint(), ident.Timestamp(r.Uvarint())
 }
 
-// batches cuts the payload and gives what is left of it.
+// batches slices m.Batches out of payload and returns the remaining bytes.
 func (r *frameReader) batches(m *Message, payload []byte) []byte {
 	n := r.Uvarint()
-	if n > uint64(len(r.Rest)) { // each has a length of at least a byte
+	if n > uint64(len(r.Rest)) { // each batch length takes at least one byte
 		r.Bad = true
 		return nil
 	}

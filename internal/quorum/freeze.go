@@ -8,16 +8,18 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// freeze is a proposal whose outcome is not known. Its seal is that of r.out.
+// pendingProposal is a proposal to seal the segment of Range.active whose outcome is not known yet. The range
+// stays frozen until it is.
 type freeze struct {
 	Proposal
 	tail Tail
-	// askedAt is when it was proposed, lookedAt when that, or the last look, was.
+	// proposedAt is when the command was proposed. checkedAt starts equal to it and advances with each periodic
+	// catalog read.
 	askedAt, lookedAt Instant
 }
 
-// Roll ends the open segment and goes on in another one. An empty segment is not
-// rolled but replaced under a new epoch (R5), and so is any after Regrant.
+// Roll seals the open segment and continues in a new one. An empty segment is instead replaced under a new
+// epoch (R5).
 func (r *Range) Roll(now Instant) error {
 	r.pass(now)
 	if r.state != Serving {
@@ -28,15 +30,16 @@ func (r *Range) Roll(now Instant) error {
 	return nil
 }
 
-// Regrant rolls under a new epoch: the stores that have promised one that nobody
-// was granted follow this process again.
+// Regrant rolls the segment under a new epoch. This wins back stores that promised a higher epoch to a
+// candidate that was never granted it.
 func (r *Range) Regrant(now Instant) error {
 	r.regrant = r.state == Serving
 	return r.Roll(now)
 }
 
-// HandOver ends the open segment, and has another process go on in the next one under a grant of its own
-// (R12). That one needs no fence, and waits for no lease: this process has stopped before.
+// TransferLeadership seals the open segment and, in the same command, grants the next segment to another
+// process. The new leader needs no fence and waits for no lease, because this process stops serving before it
+// proposes (R12).
 func (r *Range) HandOver(now Instant, to catalog.Owner) error {
 	r.pass(now)
 	if r.state != Serving {
@@ -48,8 +51,8 @@ func (r *Range) HandOver(now Instant, to catalog.Owner) error {
 	return nil
 }
 
-// End freezes the range for a split or a merge. The proposal is an Ending, which
-// the driver puts into its command. If it gives that up, it calls Cancel.
+// End freezes the range for a split or a merge. It emits a ProposeEnd proposal, which the driver includes in
+// its own command. A driver that abandons the command must call Cancel.
 func (r *Range) End(now Instant) error {
 	r.pass(now)
 	if r.state != Serving {
@@ -60,9 +63,9 @@ func (r *Range) End(now Instant) error {
 	return nil
 }
 
-// Cancel has a range that is frozen for its end go on, if it did not end. A
-// command that was proposed may still arrive, so that only another one that is
-// committed, a roll, unfreezes: it raises the version that the first one compares.
+// Cancel resumes a range that End froze, unless the range turns out to have ended. The split or merge may still
+// be applied late, so Cancel cannot simply unfreeze. It proposes a roll, which increments the version that the
+// earlier command compares, and the range resumes once that is committed.
 func (r *Range) Cancel(now Instant) {
 	r.pass(now)
 	if r.state == Frozen && r.proposal.Kind == ProposeEnd {
@@ -70,7 +73,7 @@ func (r *Range) Cancel(now Instant) {
 	}
 }
 
-// frozenAt is where the segment is to end: at the commit offset (R4).
+// freezePoint returns the tail at which a leader seals its segment, which is the commit offset (R4).
 func (r *Range) frozenAt() Tail {
 	if r.cfg.breaks(ruleSealCommit) {
 		return r.out.tail
@@ -85,7 +88,8 @@ func (r *Range) rollKind(t Tail) ProposalKind {
 	return ProposeRoll
 }
 
-// propose hands out a command. One that is handed out again compares the same.
+// propose emits a command that seals the open segment at t. A retry compares the same catalog state, so at most
+// one attempt is applied.
 func (r *Range) propose(k ProposalKind, t Tail) {
 	v := r.view.Range
 	r.proposals++
@@ -98,7 +102,8 @@ func (r *Range) propose(k ProposalKind, t Tail) {
 	r.next.Proposal = r.proposal.Proposal
 }
 
-// Outcome is the answer of a Proposal. One that is unknown is looked up.
+// Outcome reports the result of a Proposal. If the result is unknown, the range stays frozen and asks for a
+// catalog read.
 func (r *Range) Outcome(now Instant, o Outcome) {
 	r.pass(now)
 	if r.state != Frozen || o.Serial != r.proposal.Serial {
@@ -115,7 +120,7 @@ func (r *Range) Outcome(now Instant, o Outcome) {
 	r.judge(&o.View, o.Verdict == No)
 }
 
-// Looked is the answer of a Look.
+// OnCatalogRead delivers the view that Ready.ReadCatalog asked for.
 func (r *Range) Looked(now Instant, v View) {
 	r.pass(now)
 	r.resolve(&v)
@@ -124,7 +129,8 @@ func (r *Range) Looked(now Instant, v View) {
 	}
 }
 
-// judge decides by the catalog what became of the proposal.
+// resolveProposal infers from the catalog view v what happened to the pending proposal, and then retries it,
+// resumes, ends the range or steps down.
 func (r *Range) judge(v *View, refused bool) {
 	p, now := &r.proposal, v.Range
 	was := r.view.Range
@@ -134,16 +140,16 @@ func (r *Range) judge(v *View, refused bool) {
 	}
 	switch {
 	case now.Version < was.Version:
-		// A view from before; the driver owes a newer one.
+		// The view is stale. Wait for a newer one.
 	case now.Open == nil:
 		r.over(v)
 	case now.Version == was.Version && now.Epoch == was.Epoch && now.Open.ID == p.Open:
-		// Not applied, or not yet. Only a command that was applied unfreezes.
+		// Not applied, or not yet. Only an applied command unfreezes the range.
 		r.repropose(refused)
 	case now.Owner == r.cfg.Self && now.Epoch == target && now.Version == was.Version+1 &&
 		(p.Kind != ProposeTake || target > r.taken):
-		// A grant that this process has used already, and was told of once more since it
-		// claimed with an old view, is worth nothing: it would offer the same offsets again.
+		// The proposal was applied. The condition excludes a grant that this process has already used and sees
+		// again after an election with a stale view: serving under it would assign the same offsets twice.
 		r.goOn(v)
 	case !r.heir.Process.IsZero() && now.Owner == r.heir && now.Epoch == target:
 		r.stepDown(HandedOver)
@@ -154,7 +160,8 @@ func (r *Range) judge(v *View, refused bool) {
 	}
 }
 
-// repropose proposes the same once more. An end that was refused is given up, and so is an heir.
+// repropose retries the pending proposal. After a rejection it drops the transfer target, and replaces a
+// ProposeEnd with a roll.
 func (r *Range) repropose(refused bool) {
 	if refused {
 		r.heir = catalog.Owner{}
@@ -168,10 +175,11 @@ func (r *Range) repropose(refused bool) {
 	}
 }
 
-// goOn begins the next segment. What was not committed in the last one is
-// returned, in its order, before anything else is taken. How that one ended is
-// read from the catalog: an older proposal of this process, made before it gave up
-// and claimed the range again, may have come first, and with another end.
+// openNextSegment starts serving the next segment. The uncommitted appends of the previous one are returned to
+// the driver, in order, before any new append is accepted.
+//
+// The seal is read from the catalog and not from the pending proposal. An older proposal of this process, made
+// before it stepped down and ran again, may have been applied instead, with a different end.
 func (r *Range) goOn(v *View) {
 	s := r.out
 	seal := v.sealOf(&s.seg)
@@ -184,11 +192,12 @@ func (r *Range) goOn(v *View) {
 	r.serve(opened)
 }
 
-// over ends the range. The stores are still told of its last segment.
+// endRange moves to Ended after a split or merge. If this process ended the range, it keeps replicating the
+// last segment and its seal.
 func (r *Range) over(v *View) {
 	s := r.out
-	// Only what this process ended goes on where its own appends left off: others
-	// may have been leader since, and what they appended comes first.
+	// Uncommitted appends can be retried in order only if this process ended the range. Otherwise other leaders
+	// may have appended in between, and their records come first.
 	own := v.Range.Owner == r.cfg.Self && v.Range.Epoch == r.epoch && v.Range.Version == r.view.Range.Version+1
 	r.view = *v
 	if own {
@@ -206,15 +215,15 @@ func (r *Range) over(v *View) {
 	r.cfg.Leases.leave(r.cfg.Range)
 }
 
-// giveBack returns what lies behind the end of a segment.
+// returnUncommitted completes the appends after a segment's end as Returned and removes them from the stream.
 func (r *Range) giveBack(s *stream, end ident.Offset) {
 	r.settle(s, end, Returned)
 	s.entries.cut(s.find(end))
 	s.answered = s.entries.len()
 }
 
-// settle answers all that has no answer: the segment ended at an offset, and what
-// lies behind that has a fate.
+// completeEntries emits a result for every outstanding append of a segment that was sealed at end: Committed up
+// to end, and rest after it.
 func (r *Range) settle(s *stream, end ident.Offset, rest Fate) {
 	for i := s.answered; i < s.entries.len(); i++ {
 		e := s.entries.at(i)
@@ -230,12 +239,11 @@ func (r *Range) settle(s *stream, end ident.Offset, rest Fate) {
 	s.answered = s.entries.len()
 }
 
-// orphanTime is how long the fate of appends is waited for whose leader stepped
-// down.
+// orphanTimeout is how long a former leader waits to learn the outcome of its outstanding appends.
 const orphanTime = 10 * time.Second
 
-// orphans are appends without an answer of a segment that this process does not
-// write any more. How the catalog sealed it decides them.
+// orphans are the appends that were outstanding when this process stopped leading a segment. The segment's seal
+// in the catalog determines their outcome.
 type orphans struct {
 	segment ident.SegmentID
 	entries []orphanEntry
@@ -258,13 +266,13 @@ func (r *Range) orphan(s *stream) {
 	r.next.Look = r.next.Look || len(r.orphans.entries) > 0
 }
 
-// resolve answers the orphans if a view says how their segment ended.
+// resolveOrphans completes the orphaned appends if v shows how their segment was sealed.
 func (r *Range) resolve(v *View) {
 	if len(r.orphans.entries) == 0 {
 		return
 	}
 	if open := v.Range.Open; open != nil && open.ID <= r.orphans.segment {
-		return // a view from before
+		return // stale view
 	}
 	for _, o := range r.orphans.entries {
 		r.next.Results = append(r.next.Results, Result{o.token, v.fate(r.orphans.segment, o.base, o.end), o.base})
@@ -272,7 +280,7 @@ func (r *Range) resolve(v *View) {
 	r.orphans.entries = nil
 }
 
-// lose answers the orphans without knowing.
+// abandonOrphans completes the orphaned appends as Lost.
 func (r *Range) lose() {
 	for _, o := range r.orphans.entries {
 		r.next.Results = append(r.next.Results, Result{o.token, Lost, o.base})

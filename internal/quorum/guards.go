@@ -2,11 +2,11 @@
 
 package quorum
 
-// Rule is a rule that a test can take away. It can be named, and a Config be told of it,
-// only where the build tag guards is set: no program that is shipped has it.
+// Rule is a safety rule that a test can disable. It exists only under the build tag guards, so a released
+// binary cannot disable one.
 type Rule = rule
 
-// The rules that the simulation of whole clusters needs.
+// The rules that the cluster simulation disables.
 const (
 	RuleIncarnation    = ruleIncarnation
 	RulePromise        = rulePromise
@@ -38,8 +38,8 @@ const (
 	RuleSealed         = ruleSealed
 )
 
-// Break has a range not keep a rule.
+// Break disables a rule in the range.
 func (c *Config) Break(r Rule) { c.broken = r }
 
-// Break has the leases not keep a rule.
+// Break disables a rule in the leases.
 func (c *LeaseConfig) Break(r Rule) { c.broken = r }

@@ -12,83 +12,90 @@ import (
 )
 
 const (
-	// maxExceptions bounds the ranges that a grant names as not granted. A store
-	// that would have to name more grants nothing to that holder.
+	// maxExceptions limits the ranges that a lease excludes. A store that would have to list more stops
+	// renewing that holder's lease.
 	maxExceptions = 1024
-	// maxHolders bounds whom a store grants anything. What it has excepted for a
-	// holder is only forgotten when that process is Gone.
+	// maxHolders limits the processes to which a store grants leases. A holder's entry, with its exceptions, is
+	// removed only by Gone.
 	maxHolders = 4096
 )
 
-// LeaseConfig is what Leases are made of. A zero number means its default.
+// LeaseConfig configures Leases. A zero value selects the default.
 type LeaseConfig struct {
 	Self catalog.Owner
-	// Duration is how long a grant holds. All stores have the same. Default 1 s.
+	// Duration is how long a lease lasts. It must be the same on all stores. Default 1 s.
 	Duration time.Duration
-	// Margin is what a holder subtracts, for clocks that run at different speeds.
-	// Default a tenth of Duration.
+	// Margin is subtracted from Duration by the holder, to allow for clock drift. The default is a tenth of
+	// Duration.
 	Margin time.Duration
 
 	broken rule
 }
 
-// Leases are what one process grants to others and holds of others (R9): for all
-// ranges at once, per pair of processes. A store grants that it will answer no
-// fence against the holder before the grant has run out on its own clock; the
-// holder counts from when it asked, so that it stops first.
+// Leases tracks the read leases that one process has granted and holds. A leader with leases from a quorum can
+// serve linearizable reads without a network round trip (R9).
 //
-// They are safe for concurrent use: many ranges share them, each under a lock of
-// its own. What a fence excepts and what a grant names are decided under one lock,
-// so that no grant misses a fence that was before it.
+// A lease is a store's promise not to respond to a fence against the holder until Duration has passed on the
+// store's clock. No new leader can be elected without a fence response from at least one store of that quorum.
+// The store counts from when it receives the renewal, and the holder from when it sent it, less a margin, so
+// the holder's lease always expires first. This assumes that clocks run at about the same rate; they need not
+// be synchronized.
+//
+// A lease is between two processes and covers all their ranges, so renewal traffic does not grow with the
+// number of ranges. To let a single range fail over while the holder is alive, a fence adds an Exception for
+// that range to all later renewals, and then waits only for the lease granted before. Leases are not persisted.
+// A restarted process therefore delays fence responses for one full Duration.
+//
+// Leases is safe for concurrent use, since many ranges share it under their own locks. One mutex covers both
+// fences and renewals, so a renewal cannot miss the exception of an earlier fence.
 type Leases struct {
 	cfg     LeaseConfig
 	started Instant
 
-	mu      sync.Mutex // guards all below
+	mu      sync.Mutex // guards the fields below
 	granted map[catalog.Owner]*grant
 	held    map[ident.StoreID]*holding
-	// serving is in which epoch this process is the leader of a range.
+	// serving maps each range that this process leads to its epoch.
 	serving map[ident.RangeID]ident.Epoch
 }
 
-// grant is what a process was granted.
+// grant is a lease that this process has granted to another.
 type grant struct {
 	until  Instant
-	except []fencedRange // by range
+	except []fencedRange // sorted by range
 }
 
-// fencedRange is an exception, and until when what was granted before it may be
-// valid.
+// fencedRange is an Exception, with the expiry of the last lease that was granted without it.
 type fencedRange struct {
 	Exception
 	until Instant
 }
 
-// holding is what a store has granted to this process.
+// heldLease is a lease that a store has granted to this process.
 type holding struct {
-	by     ident.Incarnation // the process that has granted it
+	by     ident.Incarnation // the granting process
 	until  Instant
-	sent   Instant // of the newest renewal that was granted
+	sent   Instant // send time of the newest granted renewal
 	except []Exception
 }
 
-// Exception is a range that a grant does not hold for in the epochs below one.
+// Exception excludes a range from a lease for all epochs below Epoch.
 type Exception struct {
 	Range ident.RangeID
 	Epoch ident.Epoch
 }
 
-// Renewal asks a store to grant or renew.
+// Renewal is a request to a store to grant or renew a lease.
 type Renewal struct {
 	Holder catalog.Owner
-	// Sent is the holder's clock, which the grant gives back.
+	// Sent is the send time on the holder's clock. The response echoes it.
 	Sent Instant
-	// Dropped are exceptions that the holder has heard of, and that are nothing to
-	// it any more: it has dropped the range, or has it in a later epoch.
+	// Dropped lists the exceptions that the store may forget, because the holder no longer leads the range or
+	// leads it in an epoch that the exception does not affect.
 	Dropped []Exception
 }
 
-// LeaseGrant is the answer: a grant of all ranges but the excepted ones.
+// LeaseGrant is the response to a Renewal: a lease on all ranges except those in Except.
 type LeaseGrant struct {
 	Holder  catalog.Owner
 	Grantor catalog.Owner
@@ -96,7 +103,7 @@ type LeaseGrant struct {
 	Except  []Exception
 }
 
-// NewLeases are those of a process that starts now.
+// NewLeases returns the lease state of a process that starts at now.
 func NewLeases(now Instant, cfg LeaseConfig) (*Leases, error) {
 	if cfg.Duration == 0 {
 		cfg.Duration = time.Second
@@ -113,7 +120,7 @@ func NewLeases(now Instant, cfg LeaseConfig) (*Leases, error) {
 	}, nil
 }
 
-// Renewal is what to send to a store whose lease is wanted.
+// Renewal returns the request that obtains or renews a lease from a store.
 func (l *Leases) Renewal(now Instant, to ident.StoreID) Renewal {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -128,7 +135,8 @@ func (l *Leases) Renewal(now Instant, to ident.StoreID) Renewal {
 	return r
 }
 
-// Grant answers a Renewal; ok says whether there is an answer.
+// Grant handles a Renewal and returns the response. If ok is false, a limit was reached and no response must be
+// sent.
 func (l *Leases) Grant(now Instant, r Renewal) (a LeaseGrant, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -150,7 +158,8 @@ func (l *Leases) Grant(now Instant, r Renewal) (a LeaseGrant, ok bool) {
 	return a, true
 }
 
-// grantOf is called with the lock held.
+// grantOf returns the holder's entry, creating it if necessary, or nil if there are too many holders. The
+// caller must hold l.mu.
 func (l *Leases) grantOf(holder catalog.Owner) *grant {
 	g := l.granted[holder]
 	if g == nil && len(l.granted) < maxHolders {
@@ -160,14 +169,14 @@ func (l *Leases) grantOf(holder catalog.Owner) *grant {
 	return g
 }
 
-// Gone says that a process has ended: nothing has to be remembered of it.
+// Gone removes the lease granted to a process that has exited.
 func (l *Leases) Gone(holder catalog.Owner) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.granted, holder)
 }
 
-// Granted takes a grant.
+// Granted records a lease received from a store.
 func (l *Leases) Granted(now Instant, g LeaseGrant) {
 	if g.Holder != l.cfg.Self {
 		return
@@ -180,7 +189,7 @@ func (l *Leases) Granted(now Instant, g LeaseGrant) {
 		l.held[g.Grantor.Store] = h
 	}
 	if g.Sent < h.sent {
-		return // a newer one may name more exceptions
+		return // out of order; the newer grant may list more exceptions
 	}
 	from, margin := g.Sent, l.cfg.Margin
 	if l.cfg.broken == ruleLeaseSend {
@@ -208,28 +217,28 @@ func (l *Leases) leave(rng ident.RangeID) {
 	}
 }
 
-// fence makes the range an exception of what the holder is granted from now on,
-// and says until when what it was granted before may be valid.
+// fence excludes a range from all future leases of the holder. It returns the time until which an earlier lease
+// may be valid; the fence response must wait until then.
 func (l *Leases) fence(now Instant, x Exception, claimant, holder catalog.Owner) Instant {
 	switch {
 	case l == nil, l.cfg.broken == ruleLeaseWait:
 		return now
 	case holder.Store == claimant.Store:
-		return now // it is the claimant, or was before it: the claimant has its store's lock
+		return now // the holder is the candidate or its predecessor, which has exited: the candidate holds the store's lock
 	}
-	// What this process's predecessor has granted is not known.
+	// The previous process on this store may have granted leases just before it exited.
 	until := max(now, l.started.Add(l.cfg.Duration))
 	if l.cfg.broken == ruleLeaseStart {
 		until = now
 	}
 	if holder == l.cfg.Self {
-		return until // it knows of the promise itself
+		return until // the local leader sees the promise directly
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	g := l.grantOf(holder)
 	if g == nil {
-		return until // it was never granted anything, and will not be
+		return until // too many holders: this one has no lease and gets none
 	}
 	i, ok := slices.BinarySearchFunc(g.except, x.Range, func(e fencedRange, r ident.RangeID) int {
 		return cmp.Compare(e.Range, r)
@@ -243,11 +252,12 @@ func (l *Leases) fence(now Instant, x Exception, claimant, holder catalog.Owner)
 	return max(until, g.except[i].until)
 }
 
-// holds says whether a quorum of the open segment's stores has granted the range to
-// this process. Its own store has as long as it has promised nothing else. A grant
-// only counts of the process that has followed this leader as well: one that has
-// started since may have promised another epoch before, of which it has no exception
-// in memory, and would then not follow.
+// holds reports whether this process has valid leases on the range from a quorum of the open segment's stores.
+// The local store always counts; the caller checks that it has not promised a higher epoch.
+//
+// A lease counts only if the granting process has also acknowledged an append from this leader. A restarted
+// process may have promised a higher epoch before its restart and have no exception for it in memory, but it
+// would then reject the append.
 func (l *Leases) holds(now Instant, rng ident.RangeID, epoch ident.Epoch, s *stream) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -5,28 +5,28 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Kind says what a message is.
+// Kind is the type of a Message.
 type Kind uint8
 
-// The kinds of messages. Those that ask are answered by the kind behind them.
+// The message kinds. Each request is followed by its response.
 const (
 	_ Kind = iota
-	// Append carries batches of Segment from From on, or none: then it asks for
-	// the tail and tells the commit offset.
+	// Append carries batches of Segment, starting at offset At. Without batches it is a heartbeat that requests
+	// the tail and carries the commit offset.
 	Append
-	// Appended tells the durable tail of a segment.
+	// Appended reports the durable tail of a replica.
 	Appended
-	// Fence asks for a promise and for the tail of Segment (R6).
+	// Fence asks a store to reject all lower epochs and to report the tail of Segment (R6).
 	Fence
-	// Fenced is the promise.
+	// Fenced confirms that the promise is durable, and reports the tail.
 	Fenced
-	// Fetch asks for batches of Segment from From on.
+	// Fetch requests batches of Segment, starting at offset At.
 	Fetch
-	// Fetched has them.
+	// Fetched carries the requested batches.
 	Fetched
-	// Seal tells that Segment was sealed in the catalog.
+	// Seal announces that the catalog has sealed Segment.
 	Seal
-	// Sealed says that it is sealed in the store as well.
+	// Sealed confirms that the store has sealed its replica.
 	Sealed
 )
 
@@ -34,25 +34,25 @@ func (k Kind) String() string {
 	return [...]string{"?", "append", "appended", "fence", "fenced", "fetch", "fetched", "seal", "sealed"}[k]
 }
 
-// Refusal says why a message is not answered with yes.
+// Rejection is the reason why a store rejected a request.
 type Refusal uint8
 
-// The refusals.
+// The rejection reasons.
 const (
-	// OK is none.
+	// OK means that the request was accepted.
 	OK Refusal = iota
-	// Below: the store promised a higher epoch.
+	// StaleEpoch means that the store has promised a higher epoch.
 	Below
-	// Gap: the batches do not begin at the tail; Next says where it is.
+	// Gap means that the batches do not start at the replica's tail, which is at Message.Next.
 	Gap
-	// Diverged: they do not continue the chain, or another process writes the
-	// segment. It never happens while the rules are kept.
+	// Diverged means that the batches do not continue the chain, or that the segment has a different writer. It
+	// indicates a protocol violation.
 	Diverged
-	// Full: the disk has no room, or the store no memory.
+	// Full means that the disk is full or the store has reached a memory limit.
 	Full
-	// CannotVouch: what the store has of the segment is damaged (I14).
+	// Corrupt means that the store's replica is damaged (I14).
 	CannotVouch
-	// Closed: the segment is sealed here.
+	// Closed means that the store has sealed the segment.
 	Closed
 )
 
@@ -60,47 +60,48 @@ func (r Refusal) String() string {
 	return [...]string{"ok", "below", "gap", "diverged", "full", "cannot-vouch", "closed"}[r]
 }
 
-// Message is what one store's part in the range tells another's. The byte slices
-// in it are never changed, by nobody, and are kept as long as it takes.
+// Message is a request or response between two stores of a range. Its byte slices are immutable, and the
+// receiver may retain them.
 type Message struct {
 	Kind     Kind
 	From, To ident.StoreID
 	Range    ident.RangeID
-	// Epoch and Owner say in whose name a message asks; an answer has those of
-	// what it answers.
+	// Epoch and Owner identify the leader or candidate that sent the request. A response echoes them.
 	Epoch ident.Epoch
 	Owner catalog.Owner
-	// Segment is complete in Append, Fence and Seal; elsewhere it is its ID.
+	// Segment is fully set in Append, Fence and Seal. Other kinds need only its ID.
 	Segment Segment
-	// Seq numbers what a leader sends; an answer has the one that it answers.
+	// Seq is the sequence number of a leader's request. A response echoes it.
 	Seq uint64
 
-	// Append, Fetch, Fetched: where the batches begin, and the chain there.
+	// At is the offset of the first of Batches, and Chain is the chain digest at that offset. They are used by
+	// Append, Fetch and Fetched.
 	At      ident.Offset
 	Chain   uint64
 	Batches [][]byte
-	// Append: the commit offset of this segment and of no other (R8). Appended:
-	// the one that the follower knows.
+	// Commit is the leader's commit offset in an Append, and the follower's in an Appended. It applies only to
+	// Segment (R8).
 	Commit ident.Offset
-	// Confirm numbers the reads that wait for a quorum; Appended echoes it.
+	// Confirm is the number of the latest quorum read. Appended echoes it.
 	Confirm uint64
 
-	// Fence: who may hold leases of the epoch before.
+	// Holder, in a Fence, is the previous leader, which may still hold leases.
 	Holder catalog.Owner
-	// Seal: how the segment ended.
+	// Seal, in a Seal message, is the segment's seal in the catalog.
 	Seal catalog.Seal
 
-	// The answers.
+	// Rejection and the fields below it are for responses. Promise is the highest epoch that the store has
+	// promised.
 	Refusal Refusal
 	Promise ident.Epoch
-	// By is the process that answers.
+	// By is the sending process.
 	By ident.Incarnation
-	// Tail is durable; Next is where the store would take the next batch.
+	// Tail is the replica's durable tail. Next is the offset at which it expects the next batch.
 	Tail Tail
 	Next ident.Offset
 }
 
-// answer is a message back to whoever sent m.
+// response returns a message of kind k addressed to the sender of m.
 func (m *Message) answer(k Kind) Message {
 	return Message{
 		Kind: k, From: m.To, To: m.From, Range: m.Range, Epoch: m.Epoch, Owner: m.Owner, Seq: m.Seq,

@@ -8,40 +8,41 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// maxPatience is how long a silent store is left alone at the most.
+// maxRetryInterval caps the backoff between retries to an unresponsive store.
 const maxPatience = 2 * time.Second
 
-// peer is how far one store is with a stream.
+// peer is the replication progress of one store in a stream, like Progress in etcd's raft.
 type peer struct {
-	store ident.StoreID // zero is a vacant slot
-	// known: it has told its tail. durable is that, next is what it is sent next.
+	store ident.StoreID // zero for a vacant slot
+	// known is set once the store's tail is known. durable is that tail, and next is the offset to send next.
 	known   bool
 	durable Tail
 	next    ident.Offset
-	// sent is how many bytes of the segment lie before next.
+	// sent is the number of bytes in the segment before next.
 	sent uint64
-	// probing: one message at a time, until it is answered; again: the next one
-	// at once.
+	// probing limits the peer to one message in flight until it responds. sendNow sends the next probe without
+	// waiting for the retry interval.
 	probing, again bool
-	// out: it refuses for good; it does not count.
+	// excluded is set when the store has rejected the stream permanently. It no longer counts towards a quorum.
 	out bool
-	// sealed: it has the whole segment and has sealed it.
+	// sealed is set when the store has the whole segment and has sealed it.
 	sealed bool
-	// loading: a read of what it is to be sent is on its way.
+	// loading is set while the next batches for the store are being read or fetched.
 	loading bool
-	commit  ident.Offset // that it was told and has confirmed
-	// seq is of the last message to it; answers up to rewound do not move next
-	// back any more.
+	commit  ident.Offset // the commit offset that the store has acknowledged
+	// seq is the sequence number of the last message sent. rewound is its value at the last rewind; responses
+	// to messages up to it cannot rewind next again.
 	seq, rewound    uint64
 	sentAt, heardAt Instant
-	// told and confirm are the last reads that it was asked to confirm, and that
-	// it has confirmed.
+	// confirmSent is the number of the latest quorum read sent to the store, and confirm is the latest that it
+	// has confirmed.
 	told, confirm uint64
-	// by is the process that last followed in this epoch, said the one whose tail is known.
+	// followerProcess is the store's process that last accepted an Append in this epoch. tailProcess is the one
+	// that reported durable.
 	by, said ident.Incarnation
 }
 
-// pump sends each store of a stream what it is due.
+// replicate sends each store of a stream the messages that are due.
 func (r *Range) pump(s *stream) {
 	for i := range s.peers {
 		p := &s.peers[i]
@@ -53,8 +54,7 @@ func (r *Range) pump(s *stream) {
 }
 
 func (r *Range) pumpPeer(s *stream, p *peer) {
-	// A sealed segment is told when all of it is there, or when its store has
-	// said nothing yet and may have more than all of it.
+	// Send the seal once the store has all of the segment's batches.
 	if s.sealed != nil && p.known && p.durable.End >= s.tail.End {
 		if r.due(p) {
 			m := r.message(Seal, s, p)
@@ -94,23 +94,23 @@ func (r *Range) pumpPeer(s *stream, p *peer) {
 	}
 }
 
-// due says whether a store is to be asked again.
+// retryDue reports whether it is time to send the store another probe or seal.
 func (r *Range) due(p *peer) bool {
 	return p.again || p.seq == 0 || r.now >= p.sentAt.Add(r.patience(p))
 }
 
-// patience is how long an answer is waited for: the longer, the longer the store
-// has been silent.
+// retryInterval returns how long to wait for a response. It grows with the time for which the store has been
+// silent.
 func (r *Range) patience(p *peer) time.Duration {
 	return min(max(r.cfg.Retry, time.Duration(r.now-p.heardAt)/4), maxPatience)
 }
 
-// rewind goes back to an offset and probes from there.
+// rewind resets the next offset to send and enters probing mode.
 func (p *peer) rewind(to ident.Offset) {
 	p.next, p.probing, p.rewound, p.sent = to, true, p.seq, p.durable.Bytes
 }
 
-// message begins a message of a stream.
+// message returns a new request to p with the common fields set, and records it as sent.
 func (r *Range) message(k Kind, s *stream, p *peer) Message {
 	p.seq++
 	p.sentAt, p.again, p.told = r.now, false, r.confirm
@@ -120,8 +120,8 @@ func (r *Range) message(k Kind, s *stream, p *peer) Message {
 	}
 }
 
-// sendEmpty asks for the tail and tells the commit offset. It begins where the
-// next batches will, so that a store that has not got there says so.
+// sendEmpty sends a heartbeat, which requests the tail and carries the commit offset. It is positioned at the
+// next batch to send, so that a store that has missed batches responds with Gap.
 func (r *Range) sendEmpty(s *stream, p *peer) {
 	m := r.message(Append, s, p)
 	m.At, m.Chain = s.seg.Base, s.seg.Chain
@@ -131,8 +131,8 @@ func (r *Range) sendEmpty(s *stream, p *peer) {
 	r.send(m)
 }
 
-// sendFrom sends the batches from next on, as many as a message holds, or has
-// them read. False means that there was nothing to send now.
+// sendFrom sends one message of batches starting at p.next, or starts loading them if they are not in memory.
+// It returns false if it can do neither.
 func (r *Range) sendFrom(s *stream, p *peer) bool {
 	if p.next >= s.tail.End || p.loading {
 		return p.loading
@@ -142,11 +142,11 @@ func (r *Range) sendFrom(s *stream, p *peer) bool {
 	}
 	i := s.find(p.next)
 	if i == s.entries.len() {
-		return r.sendOld(s, p) // sealed past what was in memory here
+		return r.sendOld(s, p) // the seal is past the batches in memory
 	}
 	from := s.before(i)
 	if from.End != p.next {
-		p.out = true // its tail is none of the ends of the batches
+		p.out = true // the store's tail is not at a batch boundary
 		return false
 	}
 	n, size := 0, 0
@@ -169,8 +169,8 @@ func (r *Range) sendFrom(s *stream, p *peer) bool {
 	return true
 }
 
-// sendOld has batches read that are not in memory. They are sent when they are
-// there, one message at a time.
+// loadForPeer reads batches that are not in memory from the local disk or fetches them from another store.
+// sendLoaded forwards them, one message at a time. It reports whether the read was started.
 func (r *Range) sendOld(s *stream, p *peer) bool {
 	source := s.holder(r.cfg.Self.Store, p)
 	if source == r.cfg.Self.Store {
@@ -196,7 +196,7 @@ func slotOf(s *stream, id ident.StoreID) int {
 	return -1
 }
 
-// fetched are batches that another store has read for a stream.
+// handleFetched forwards batches fetched from another store to the peer that needs them.
 func (r *Range) fetched(m *Message) {
 	s := r.streamOf(m.Segment.ID)
 	if s != nil && m.Owner == r.cfg.Self && m.Epoch == r.epoch && m.Seq < uint64(len(s.peers)) {
@@ -204,7 +204,7 @@ func (r *Range) fetched(m *Message) {
 	}
 }
 
-// passOn sends a store batches that were read for it.
+// sendLoaded validates batches that were loaded for a store and sends them to it.
 func (r *Range) passOn(id ident.SegmentID, to ident.StoreID, at ident.Offset, batches [][]byte) {
 	s := r.streamOf(id)
 	if s == nil {
@@ -235,7 +235,7 @@ func (r *Range) passOn(id ident.SegmentID, to ident.StoreID, at ident.Offset, ba
 	r.send(m)
 }
 
-// streamOf finds the stream of a segment.
+// streamOf returns the stream of a segment, or nil.
 func (r *Range) streamOf(id ident.SegmentID) *stream {
 	if s := r.out; s != nil && s.seg.ID == id {
 		return s
@@ -248,7 +248,7 @@ func (r *Range) streamOf(id ident.SegmentID) *stream {
 	return nil
 }
 
-// appended takes what a store says of its tail.
+// handleAppended updates a peer's progress from its response to an Append.
 func (r *Range) appended(m *Message) {
 	s := r.streamOf(m.Segment.ID)
 	if s == nil || m.Owner != r.cfg.Self || m.Epoch != r.epoch {
@@ -273,7 +273,7 @@ func (r *Range) appended(m *Message) {
 		return
 	case Closed:
 		if m.Tail == (Tail{}) {
-			p.out = true // it knows nothing of it any more: it was retired
+			p.out = true // the store no longer has the segment
 			r.hopeless(s)
 			return
 		}
@@ -281,8 +281,8 @@ func (r *Range) appended(m *Message) {
 		p.probing = true
 	}
 	if m.By != p.said {
-		// What another process said before it may have lost, in a topic that does not sync.
-		// What is committed stays committed; the store is sent the rest again.
+		// The store may have restarted. In a topic that does not sync each write, it may have lost data that it
+		// acknowledged. Trust its new tail and resend the rest; the commit offset does not move back.
 		p.said, p.known = m.By, false
 	}
 	if !r.noteTail(s, p, m.Tail) {
@@ -305,14 +305,14 @@ func (r *Range) appended(m *Message) {
 	r.progress(s)
 }
 
-// noteTail compares a store's tail with what is known here of the chain. Below
-// what is in memory nothing can be compared, and nothing there is open any more.
+// updatePeerTail records a store's durable tail, or returns false if it conflicts with the leader's chain. A
+// tail before the batches in memory cannot be compared, but that part of the log is already decided.
 func (r *Range) noteTail(s *stream, p *peer, t Tail) bool {
 	if mine, ok := s.tailAt(t.End); ok && mine.Chain != t.Chain || t.End < s.seg.Base {
 		return false
 	}
 	if t.End > s.tail.End && s == r.out && r.state == Serving {
-		return false // this process offered nothing there
+		return false // the store has batches that this leader never sent
 	}
 	if !p.known || t.End > p.durable.End {
 		p.durable = t
@@ -324,7 +324,7 @@ func (r *Range) noteTail(s *stream, p *peer, t Tail) bool {
 	return true
 }
 
-// sealedAt takes that a store has sealed a segment.
+// handleSealed records that a store has sealed its replica.
 func (r *Range) sealedAt(m *Message) {
 	s := r.streamOf(m.Segment.ID)
 	if s == nil || s.sealed == nil || m.Owner != r.cfg.Self || m.Tail.End != s.tail.End || m.Tail.Chain != s.tail.Chain {
@@ -335,10 +335,10 @@ func (r *Range) sealedAt(m *Message) {
 	}
 }
 
-// finish begins to bring a sealed segment to all of its stores.
+// startFinishing keeps replicating a sealed segment in the background until all of its stores have it.
 func (r *Range) finish(s *stream, seal catalog.Seal) {
 	if seal.End == s.seg.Base {
-		return // it is retired
+		return // an empty segment is deleted
 	}
 	s.tail, s.sealed = s.seg.sealedTail(seal), &seal
 	s.commit = s.tail
@@ -354,14 +354,15 @@ func (r *Range) finish(s *stream, seal catalog.Seal) {
 	}
 }
 
-// giveUp leaves a sealed segment to healing, unless it is everywhere.
+// reportIncomplete reports a sealed segment for background repair, unless every slot has sealed it.
 func (r *Range) giveUp(s *stream) {
 	if !s.finished(true) {
 		r.next.Incomplete = append(r.next.Incomplete, s.seg.ID)
 	}
 }
 
-// finished says whether all stores have the segment, or all that are going to.
+// finished reports whether every store has sealed the segment. Unless whole is set, vacant slots and excluded
+// stores are ignored.
 func (s *stream) finished(whole bool) bool {
 	for i := range s.peers {
 		if p := &s.peers[i]; !p.sealed && (whole || !p.store.IsZero() && !p.out) {

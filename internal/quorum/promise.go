@@ -6,21 +6,20 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// maxFences bounds the fences that wait for an answer: more candidates than that
-// at one time are told nothing and ask again.
+// maxFences limits the pending fences. Further candidates get no response and retry.
 const maxFences = 16
 
-// waitingFence is a fence that is not answered yet.
+// pendingFence is a Fence request whose response is not due yet.
 type waitingFence struct {
 	ask Message
-	// after is the write that must be durable, until the instant before which a
-	// lease of the holder may be valid.
+	// after is the serial of the last write that must be durable before the response. until is when the
+	// previous leader's lease has certainly expired.
 	after uint64
 	until Instant
-	tail  Tail // only of a broken ruleFenceTail
+	tail  Tail // used only when a test disables ruleFenceTail
 }
 
-// promiseTo refuses from now on what is below an epoch, and makes that durable.
+// promiseTo rejects all epochs below e from now on, and persists that promise.
 func (r *Range) promiseTo(e ident.Epoch) {
 	r.promise = max(r.promise, e)
 	if r.promise > r.promising && !r.cfg.breaks(ruleDurablePromise) {
@@ -29,15 +28,15 @@ func (r *Range) promiseTo(e ident.Epoch) {
 	}
 }
 
-// refuseBelow answers what is of an epoch below the promise.
+// rejectStaleEpoch rejects a request from an epoch below the promised one.
 func (r *Range) refuseBelow(m *Message, kind Kind) {
 	a := m.answer(kind)
 	a.Refusal, a.Promise = Below, r.promise
 	r.send(a)
 }
 
-// fence promises (R6). What was accepted before is on its way to the disk before
-// the promise is, so that the answer, which waits for the promise, has it.
+// handleFence promises the candidate's epoch and queues the response. Writes complete in order, so once the
+// promise is durable, all batches accepted before it are too, and the reported tail includes them (R6).
 func (r *Range) fence(m *Message) {
 	if m.Epoch < r.promise {
 		r.refuseBelow(m, Fenced)
@@ -53,7 +52,7 @@ func (r *Range) fence(m *Message) {
 	i := slices.IndexFunc(r.fences, func(f waitingFence) bool { return f.ask.From == m.From })
 	switch {
 	case i >= 0 && r.fences[i].ask.Epoch == m.Epoch && r.fences[i].ask.Segment.ID == m.Segment.ID && r.fences[i].ask.Owner == m.Owner:
-		return // asked again; the first one is answered
+		return // a retry; the first request gets the response
 	case i >= 0:
 		r.fences[i] = w
 	case len(r.fences) < maxFences:
@@ -62,7 +61,7 @@ func (r *Range) fence(m *Message) {
 	r.answerFences()
 }
 
-// answerFences answers those whose time has come.
+// respondToFences responds to the pending fences whose writes are durable and whose lease wait is over.
 func (r *Range) answerFences() {
 	r.fences = slices.DeleteFunc(r.fences, func(f waitingFence) bool {
 		if f.after > r.stored || r.now < f.until {
@@ -85,7 +84,7 @@ func (r *Range) answerFence(f *waitingFence) {
 	case c.damaged && !r.cfg.breaks(ruleDamaged):
 		a.Refusal = CannotVouch
 	case !c.created:
-		return // there was no room for it; it is asked again
+		return // the replica could not be created; the candidate retries
 	default:
 		a.Tail, a.Next = c.durable, c.written.End
 		if r.cfg.breaks(ruleFenceTail) {
@@ -95,8 +94,7 @@ func (r *Range) answerFence(f *waitingFence) {
 	r.send(a)
 }
 
-// dropFences forgets those that rest on a write that was not made. They are
-// asked again.
+// dropFences drops the pending fences that depend on a failed write. Their candidates retry.
 func (r *Range) dropFences(serial uint64) {
 	r.fences = slices.DeleteFunc(r.fences, func(f waitingFence) bool { return f.after >= serial })
 }

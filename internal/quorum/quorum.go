@@ -1,28 +1,57 @@
-// Package quorum replicates one range: a Range is the part that one store has in
-// it. It is pure. Inputs are method calls that carry now, the output is Ready; it
-// has no goroutine, clock, file or socket, and the same inputs in the same order
-// give the same output.
+// Package quorum implements the replication protocol of one range. Each store that takes part runs a [Range], a
+// deterministic state machine in the style of etcd's RawNode: inputs are method calls that carry the current
+// time, and the output is a [Ready]. The package uses no goroutines, clocks, files or sockets.
 //
-// Every Range is a follower of whoever is the leader: it keeps the copies of the
-// segments that this store holds, promises and answers. One of them, with a grant
-// of the catalog, is the leader as well, and its own store is a follower like
-// the others, reached without the network. A driver owns the disk, the sockets
-// and the catalog. It does what Ready says: it performs Ready.Writes in their
-// order and answers each with Stored, sends Ready.Messages, reads Ready.Loads and
-// answers with Loaded, carries Ready.Proposal to the catalog and answers with
-// Outcome, and answers Ready.Look, by a linearizable read, with Looked.
+// # Replication
 //
-// What always holds (the names are those of the design's rules and invariants):
-// a result says Committed when a majority of all slots of the segment has the
-// batch on stable storage and never before (I1, I13, R3); between the proposal of
-// a seal and the knowledge of its outcome nothing is appended, committed or read
-// under the lease (R4); a promise and all that was accepted before it are durable
-// before a fence is answered (R6); a new leader appends nothing before the seal
-// of what it recovered is known to be committed (R7).
+// A range's log is a sequence of segments, of which only the last is open. The catalog, a separate
+// Raft-replicated service, records the leader, its epoch, the replicas of each segment and the end of each
+// sealed segment. The data itself does not go through Raft.
 //
-// A Range belongs to one goroutine, or to a lock of its caller. The Leases that it
-// shares with the other ranges of its process have a lock of their own, which a
-// Range takes within its caller's and never holds while it calls anything.
+// The leader stamps each batch with its offset and a running checksum of the log (the chain), and sends it to
+// all stores of the open segment. A store accepts only batches that continue its tail, and acknowledges them
+// once they are durable. A batch is committed when a majority of the segment's slots have it. Every Range is a
+// follower at all times; the leader replicates to its own store with the same messages, bypassing the network.
+// Slow stores are caught up from memory, or else from disk.
+//
+// A segment has one writer and a fixed replica set. Any change (a roll, a leadership transfer, a split or a
+// merge) follows the same steps: the leader freezes the range, proposes a catalog command that seals the
+// segment at the commit offset, and stays frozen until it knows the outcome. A timeout is not an outcome,
+// because the command may still be applied later.
+//
+// # Failover and reads
+//
+// A new leader fences the old one on a majority of the stores, repairs the end of the open segment and seals
+// it; see [Range.AcquireLeadership]. A linearizable read relies either on time-based [Leases] or on a round
+// trip to a majority ([Range.ReadQuorum]).
+//
+// # The driver
+//
+// The driver owns the disk, the network and the catalog client. For each Ready it must:
+//
+//   - perform Writes in order, and report each with Stored
+//   - send Messages
+//   - read Loads, and deliver the batches with Loaded
+//   - submit Proposal to the catalog, and report the result with Outcome
+//   - if ReadCatalog is set, make a linearizable read and call OnCatalogRead
+//
+// # Invariants
+//
+// The numbers refer to docs/rules.md.
+//
+//   - An append is reported as Committed only after a majority of all slots of
+//     the segment have it on stable storage (I1, I13, R3).
+//   - From proposing a seal until learning its outcome, a leader does not
+//     append, commit or serve leased reads (R4).
+//   - A store responds to a fence only after the promise, and every batch that
+//     it accepted earlier, is durable (R6).
+//   - A new leader does not append until it knows that the seal of the
+//     recovered segment is committed (R7).
+//
+// # Concurrency
+//
+// A Range is not safe for concurrent use. The Leases that it shares with the other ranges of the process have
+// their own mutex, which is acquired inside the caller's lock and is never held across a call to other code.
 package quorum
 
 import (
@@ -33,57 +62,53 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Instant is a reading of a process's own clock. It never runs back, goes on
-// while the machine is suspended, and means nothing to another process.
+// Instant is a reading of a process's monotonic clock. The clock must keep running while the machine is
+// suspended. Instants of different processes are not comparable.
 type Instant int64
 
-// Add is the instant d after i.
+// Add returns the instant d after i.
 func (i Instant) Add(d time.Duration) Instant { return i + Instant(d) }
 
-// Config is what a Range is made of. A zero number means its default.
+// Config configures a Range. A zero value selects the default.
 type Config struct {
 	Range ident.RangeID
-	// Self is this store and this process.
+	// Self identifies the local store and process.
 	Self catalog.Owner
-	// Leases are those of the process; nil is a range without any.
+	// Leases is the lease state of the process. If it is nil, the range does not use leases.
 	Leases *Leases
 
-	// Heartbeat is after how long without an append the followers are told the
-	// commit offset. Default 50 ms.
+	// Heartbeat is how long the leader waits for another append before it sends the commit offset in an empty
+	// message. Default 50 ms.
 	Heartbeat time.Duration
-	// Retry is after how long without an answer something is asked again.
-	// Default 200 ms.
+	// Retry is how long to wait for a response before resending a request. Default 200 ms.
 	Retry time.Duration
 
-	// MaxUncommittedBytes bounds the batches that are appended and not committed:
-	// beyond them Append is refused. Default 32 MiB.
+	// MaxUncommittedBytes limits the appended but uncommitted batches. Beyond it, Append returns ErrOverloaded.
+	// Default 32 MiB.
 	MaxUncommittedBytes int
-	// MaxInflightBytes bounds what is sent to one store and not answered. A
-	// message that has been begun is sent whole. Default 8 MiB.
+	// MaxInflightBytes limits the unacknowledged bytes sent to one store. The last message may exceed it.
+	// Default 8 MiB.
 	MaxInflightBytes int
-	// MaxRetainedBytes bounds the committed batches that are kept in memory for
-	// slower stores; what is older is read from the disk. Default 8 MiB.
+	// MaxRetainedBytes limits the committed batches kept in memory for slow stores. Older batches are read from
+	// disk. Default 8 MiB.
 	MaxRetainedBytes int
-	// MaxMessageBytes is about how large a message becomes; one batch may exceed
-	// it by itself. Default 1 MiB.
+	// MaxMessageBytes is the target size of a message. A single batch may exceed it. Default 1 MiB.
 	MaxMessageBytes int
-	// MaxWriteBytes bounds what this store has accepted and not made durable:
-	// beyond it appends of others are dropped, and sent again. Default 32 MiB.
+	// MaxWriteBytes limits the bytes that this store has accepted but not yet made durable. Beyond it, the
+	// store rejects Append messages and the leader resends them. Default 32 MiB.
 	MaxWriteBytes int
-	// MaxCopies bounds the segments that a store has and that are not sealed
-	// here. The oldest over it is left to healing. Default 64.
+	// MaxOpenReplicas limits the locally unsealed segments. Beyond it, the oldest is left to background repair.
+	// Default 64.
 	MaxCopies int
-	// MaxFinishing bounds the sealed segments that are still brought to slower
-	// stores. The oldest over it is left to healing. Default 4.
+	// MaxFinishing limits the sealed segments that the leader keeps replicating to slow stores. Beyond it, the
+	// oldest is left to background repair. Default 4.
 	MaxFinishing int
-	// MaxLoads bounds the reads of the disk on their way for other stores.
-	// Default 16.
+	// MaxLoads limits the disk reads in flight on behalf of other stores. Default 16.
 	MaxLoads int
-	// MaxReads bounds the reads that wait for a quorum. Default 1024.
+	// MaxReads limits the pending quorum reads. Default 1024.
 	MaxReads int
 
-	// broken is a rule that is not kept: only the tests of this package set it,
-	// to see that the simulation notices.
+	// broken is a rule that a test has disabled, to check that the simulation detects the violation.
 	broken rule
 }
 

@@ -7,13 +7,14 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Range is the part of one store in one range. See the package comment.
+// Range is one store's replication state machine for one range. See the package comment.
 type Range struct {
 	cfg Config
 	now Instant
 
-	// As a follower. copies are those that are not sealed here, order their ids,
-	// rising; closed and closedThrough are those that are.
+	// Follower state. promise is the highest promised epoch, and promising the highest submitted to the disk.
+	// replicas holds the locally unsealed segments, and order their IDs in ascending order. The segments in
+	// closed, and all up to closedThrough, are sealed locally.
 	promise, promising ident.Epoch
 	copies             map[ident.SegmentID]*replica
 	order              []ident.SegmentID
@@ -21,49 +22,49 @@ type Range struct {
 	closedThrough      ident.SegmentID
 	fences             []waitingFence
 
-	// The disk: the serials of the last write that was handed out and of the last
-	// that was answered, what lies between, and its bytes.
+	// Disk state. serial is the last write issued, and stored the last completed. pending holds the writes in
+	// between, and writing is their size in bytes.
 	serial, stored uint64
 	pending        fifo[pendingWrite]
 	writing        int
 	loads          []pendingLoad
 	loadID         uint64
 
-	// As a leader. epoch is in whose name it speaks; view is what that rests on;
-	// taken is the last epoch in which it has served.
+	// Leader state. epoch is the epoch of this leader or candidate, view is the catalog state that it is based
+	// on, and servedEpoch is the last epoch in which this process served.
 	state     State
 	epoch     ident.Epoch
 	taken     ident.Epoch
 	view      View
 	claim     claim
-	out       *stream // the open segment, or the one that is repaired
+	out       *stream // the open segment, or the segment under repair
 	proposal  freeze
 	proposals uint64
-	// finishing are sealed segments that not all stores have.
+	// finishing holds the sealed segments that some stores still lack.
 	finishing []*stream
 	orphans   orphans
-	regrant   bool          // the next roll takes a new epoch
-	heir      catalog.Owner // who is to lead next, see HandOver
+	regrant   bool          // the next roll starts a new epoch
+	heir      catalog.Owner // the next leader; see TransferLeadership
 	quorumAt  Instant
-	cutOffAt  Instant // when it was said that there is none
+	cutOffAt  Instant // when QuorumLost was last reported
 	reads     []waitingRead
-	confirm   uint64 // the last number of reads that wait
+	confirm   uint64 // number of the latest quorum read
 
-	local    fifo[Message] // to this store itself
+	local    fifo[Message] // messages addressed to this store
 	dirty    bool
 	next     Ready
-	previous *Ready // for its memory; nil in an idle range
+	previous *Ready // kept to reuse its slices; nil in an idle range
 }
 
-// Disk is what a store knows of a range when it starts.
+// Disk is the persistent state of a range that a store loads at startup.
 type Disk struct {
 	Promise ident.Epoch
 	Copies  []Copy
-	// Closed are the segments that are sealed in the store.
+	// Closed lists the locally sealed segments.
 	Closed []ident.SegmentID
 }
 
-// New is the part of a store in a range, as its disk has it.
+// New returns an idle Range restored from d.
 func New(now Instant, cfg Config, d Disk) (*Range, error) {
 	if err := cfg.fill(); err != nil {
 		return nil, err
@@ -85,10 +86,10 @@ func New(now Instant, cfg Config, d Disk) (*Range, error) {
 	return r, nil
 }
 
-// State says what the range is as a leader.
+// State returns the leadership state.
 func (r *Range) State() State { return r.state }
 
-// Epoch is the one in whose name a leader speaks.
+// Epoch returns the epoch in which this process leads, or last tried to lead.
 func (r *Range) Epoch() ident.Epoch { return r.epoch }
 
 func (r *Range) pass(now Instant) {
@@ -96,8 +97,8 @@ func (r *Range) pass(now Instant) {
 	r.dirty = true
 }
 
-// Tick tells the time. A driver calls it at least each heartbeat while Resting
-// says no.
+// Tick advances the clock and handles timeouts. The driver must call it at least once per heartbeat interval
+// unless the range is Quiescent.
 func (r *Range) Tick(now Instant) {
 	r.pass(now)
 	if r.state == Stopped {
@@ -111,8 +112,8 @@ func (r *Range) Tick(now Instant) {
 	r.dropFinished()
 }
 
-// Resting says that nothing is due however much time passes: all stores have all
-// that there is and know that it is committed. An idle range costs no timer.
+// Quiescent reports whether the range needs no Tick: nothing is pending, and all stores have every batch and
+// know that it is committed. An idle range therefore costs no timer.
 func (r *Range) Resting() bool {
 	if r.state != Idle && r.state != Serving && r.state != Ended && r.state != Stopped {
 		return false
@@ -128,7 +129,7 @@ func (r *Range) Resting() bool {
 	})
 }
 
-// Shrink gives back memory that an idle range does not need. Nobody uses its last Ready any more.
+// Shrink releases memory that an idle range does not need. The caller must be done with the last Ready.
 func (r *Range) Shrink() {
 	r.previous = nil
 	if r.next.Empty() {
@@ -141,9 +142,8 @@ func (r *Range) Shrink() {
 	}
 }
 
-// Connected says that a store can be reached again, perhaps by another process than
-// before: one that has started knows no commit offset, and nothing would tell it
-// one while nobody appends.
+// Connected reports that a store is reachable again, and makes the leader probe it. The store may have
+// restarted and lost its commit offset, and without new appends it would not otherwise learn it again.
 func (r *Range) Connected(now Instant, store ident.StoreID) {
 	r.pass(now)
 	if r.out != nil {
@@ -154,8 +154,8 @@ func (r *Range) Connected(now Instant, store ident.StoreID) {
 	}
 }
 
-// Step takes a message. One that is not for this range and store is dropped, as
-// the network might have done.
+// Step processes a message from another store. A message for a different range or store is dropped, which the
+// protocol tolerates like any message loss.
 func (r *Range) Step(now Instant, m *Message) {
 	r.pass(now)
 	if r.state == Stopped || m.Range != r.cfg.Range || m.To != r.cfg.Self.Store {
@@ -194,7 +194,7 @@ func (r *Range) send(m Message) {
 	r.next.Messages = append(r.next.Messages, m)
 }
 
-// Ready hands out what is to be done.
+// Ready returns the work that the driver must do. It first processes the messages addressed to the local store.
 func (r *Range) Ready() Ready {
 	for r.dirty && r.state != Stopped {
 		r.dirty = false

@@ -2,16 +2,16 @@ package quorum
 
 import "github.com/quirelog/quire/internal/ident"
 
-// waitingRead waits until a quorum has confirmed that this is still the leader.
+// pendingRead is a read waiting for a quorum to confirm that this process is still the leader.
 type waitingRead struct {
 	id, confirm uint64
 	commit      ident.Offset
 	until       Instant
 }
 
-// Commit is the commit offset of the open segment, for a read under the lease. The
-// reader looks up there first and then asks Leased: in the other order the lease
-// may have run out, and the range have moved on, before the look-up (R9).
+// Commit returns the commit offset for a leased read, or false if the range is not serving. The caller must do
+// its lookup first and call Leased afterwards. In the opposite order, the lease could expire and another leader
+// could append before the lookup (R9).
 func (r *Range) Commit() (ident.Offset, bool) {
 	if r.state != Serving && !(r.state == Frozen && r.cfg.breaks(ruleLeaseFrozen)) || r.out == nil {
 		return 0, false
@@ -19,8 +19,8 @@ func (r *Range) Commit() (ident.Offset, bool) {
 	return r.out.commit.End, true
 }
 
-// Leased says whether a read that has looked up to an offset of the open segment
-// is current. Frozen, nothing is: the range may go on elsewhere already.
+// Leased reports whether this process holds a valid lease, which makes a lookup done before the call
+// linearizable. It returns false while the range is frozen, because another process may already be leading it.
 func (r *Range) Leased(now Instant) bool {
 	r.pass(now)
 	if _, ok := r.Commit(); !ok || r.cfg.Leases == nil || r.promise > r.epoch {
@@ -29,8 +29,8 @@ func (r *Range) Leased(now Instant) bool {
 	return r.cfg.Leases.holds(r.now, r.cfg.Range, r.epoch, r.out)
 }
 
-// ReadQuorum asks a quorum whether this is still the leader; the answer is a
-// Read. It needs no clock that can be trusted.
+// ReadQuorum asks a quorum to confirm that this process is still the leader, like Raft's ReadIndex. The result
+// arrives in Ready.Reads under id. Unlike Leased, it makes no assumption about clocks.
 func (r *Range) ReadQuorum(now Instant, id uint64) error {
 	r.pass(now)
 	switch {
@@ -50,7 +50,7 @@ func (r *Range) ReadQuorum(now Instant, id uint64) error {
 	return nil
 }
 
-// checkReads answers the reads that a quorum has confirmed.
+// checkReads completes the reads that a quorum has confirmed.
 func (r *Range) checkReads(s *stream, quorum int) {
 	for len(r.reads) > 0 {
 		w := r.reads[0]

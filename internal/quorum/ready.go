@@ -7,70 +7,70 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// The refusals of Append and the other calls of a driver.
+// Errors returned by Append and the other methods of Range.
 var (
-	// ErrNotLeader: this process has no grant that it may use.
+	// ErrNotLeader means that this process is not serving the range.
 	ErrNotLeader = errors.New("not the leader of the range")
-	// ErrFrozen: the open segment is being sealed. The driver keeps the batch, and
-	// appends it after what is Returned.
+	// ErrFrozen means that the open segment is being sealed. The driver keeps the batch and retries it after
+	// any Returned appends.
 	ErrFrozen = errors.New("the range is frozen")
-	// ErrOverloaded: too much is appended and not committed.
+	// ErrOverloaded means that there are too many uncommitted bytes or pending reads.
 	ErrOverloaded = errors.New("too many bytes are not committed yet")
-	// ErrNoRoom: the only store of the open segment has no room on its disk.
+	// ErrDiskFull means that the only replica of the open segment is out of disk space.
 	ErrNoRoom = errors.New("the disk has no room")
-	// ErrFailed: the store has failed, for ever.
+	// ErrFailed means that the store has failed permanently.
 	ErrFailed = errors.New("the store has failed")
 )
 
-// Ready is what a driver has to do. It and its slices are good until the call
-// after the next of Ready; the batches in it for ever.
+// Ready is the work that a driver must do. Its slices are reused, and stay valid only until the next call of
+// Range.Ready. The batches in them stay valid forever.
 type Ready struct {
 	Writes   []Write
 	Messages []Message
 	Loads    []Load
 	Results  []Result
 	Reads    []Read
-	// Proposal, if its Serial is not zero, is for the catalog.
+	// Proposal is a command to submit to the catalog, if its Serial is not zero.
 	Proposal Proposal
-	// Look asks for a linearizable read of the range in the catalog.
+	// ReadCatalog asks for a linearizable read of the range's catalog entry.
 	Look bool
-	// Changed: State says something else than before, and Why.
+	// Changed is set if the leadership state has changed. State and Reason are then valid.
 	Changed bool
 	State   State
 	Why     Why
-	// Challenged: a store has promised a higher epoch. Nobody may have been
-	// granted it; Regrant then makes this store's followers whole again.
+	// Challenged is set if a store has promised a higher epoch. If that epoch was never granted, Regrant wins
+	// the store back.
 	Challenged bool
-	// CutOff: this leader has not heard of a quorum for five seconds. If the
-	// control plane sees one, the driver resigns (R1).
+	// QuorumLost is set if no quorum has responded to this leader for five seconds. If the control plane can
+	// reach one, the driver should give up leadership (R1).
 	CutOff bool
-	// Incomplete are segments that were sealed and are not on all of their
-	// stores, and that nobody brings there any more. They are healing's.
+	// Incomplete lists sealed segments that some of their stores lack and that this range has stopped
+	// replicating. They need background repair.
 	Incomplete []ident.SegmentID
-	// Faults are segments of this store that it cannot vouch for.
+	// Faults lists segments whose local replica is damaged.
 	Faults []ident.SegmentID
 }
 
-// Empty says that there is nothing to do.
+// Empty reports whether there is no work.
 func (r *Ready) Empty() bool {
 	return len(r.Writes)+len(r.Messages)+len(r.Loads)+len(r.Results)+len(r.Reads)+len(r.Incomplete)+len(r.Faults) == 0 &&
 		r.Proposal.Serial == 0 && !r.Look && !r.Changed && !r.Challenged && !r.CutOff
 }
 
-// WriteKind says what a Write is.
+// WriteKind is the type of a Write.
 type WriteKind uint8
 
 // The kinds of writes.
 const (
-	// WriteCreate makes a segment.
+	// WriteCreate creates a segment.
 	WriteCreate WriteKind = iota
 	// WriteAppend appends a batch.
 	WriteAppend
-	// WriteCut discards what lies at or past Tail.End.
+	// WriteTruncate discards the records at and after Tail.End.
 	WriteCut
-	// WriteSeal ends a segment for ever.
+	// WriteSeal makes a segment immutable.
 	WriteSeal
-	// WritePromise remembers the range's promise.
+	// WritePromise persists the promised epoch.
 	WritePromise
 )
 
@@ -78,35 +78,35 @@ func (k WriteKind) String() string {
 	return [...]string{"create", "append", "cut", "seal", "promise"}[k]
 }
 
-// Write is what the disk is to make durable.
+// Write is a disk operation that the driver must make durable.
 type Write struct {
 	Kind    WriteKind
 	Serial  uint64
 	Segment Segment
 	Batch   []byte
-	// Tail is that behind the batch or the cut.
+	// Tail is the replica's tail after the write.
 	Tail    Tail
 	Promise ident.Epoch
 }
 
-// Done says what became of a Write. Writes are answered in their order.
+// WriteOutcome is the result of a Write.
 type Done uint8
 
 // The outcomes of a write.
 const (
-	// Durable: it is on stable storage.
+	// Durable means that the write is on stable storage.
 	Durable Done = iota
-	// NoRoom: nothing was written, and nothing will be of the appends to that
-	// segment that were handed out behind it and before this answer.
+	// DiskFull means that nothing was written. Later appends to the same segment that were issued before this
+	// outcome is reported must fail too.
 	NoRoom
-	// Failed: the outcome is unknown, and the store has stopped (D5).
+	// Failed means that the outcome is unknown and the store has stopped (D5).
 	Failed
-	// Damaged: a cut found another chain than the seal has.
+	// Damaged means that the chain digest after a truncation does not match the seal.
 	Damaged
 )
 
-// Load asks for batches of a segment of this store, from one on that begins at
-// From, of about MaxBytes and at least one.
+// Load asks the driver to read about MaxBytes, and at least one batch, from a local segment. From is the offset
+// of the first batch.
 type Load struct {
 	ID       uint64
 	Segment  ident.SegmentID
@@ -114,48 +114,48 @@ type Load struct {
 	MaxBytes int
 }
 
-// Fate is what became of an append.
+// AppendOutcome is the final state of an append.
 type Fate uint8
 
-// The fates.
+// The outcomes of an append.
 const (
-	// Committed: it is in the log at Base.
+	// Committed means that the batch is in the log at Result.Base.
 	Committed Fate = iota
-	// Returned: it is not in the log and never will be: its segment was sealed
-	// before it. The driver judges it again and appends a copy of its bytes.
+	// Returned means that the segment was sealed before the batch, which is not in the log and never will be.
+	// The driver validates it again and appends a copy of its bytes.
 	Returned
-	// Dropped: it is not in the log and never will be, and others may have been
-	// appended since, so that it has no place any more. Its client is told.
+	// Dropped means that the batch is not in the log and never will be. Another leader may have appended since,
+	// so it cannot be retried in its original position.
 	Dropped
-	// Lost: this process does not know.
+	// Lost means that this process could not determine the outcome.
 	Lost
-	// Refused: it is not in the log and never will be, nor is any that was appended
-	// behind it, because the disk of the only store has no room.
+	// Rejected means that the only replica's disk is full. Neither the batch nor any appended after it is in
+	// the log, or ever will be.
 	Refused
 )
 
-// Result is the fate of one Append. Results come in the order of the appends.
+// Result is the outcome of one Append. Results are delivered in append order.
 type Result struct {
 	Token uint64
 	Fate  Fate
-	// Base is where the append was; of a Dropped one it says nothing.
+	// Base is the offset that the batch was assigned. It is meaningless for Returned and Dropped.
 	Base ident.Offset
 }
 
-// Read is the answer of a read that waited for a quorum.
+// Read is the result of ReadQuorum.
 type Read struct {
 	ID uint64
 	OK bool
-	// Commit is the offset up to which the reader has to see the log.
+	// Commit is the offset up to which the read must reflect the log.
 	Commit ident.Offset
 }
 
-// ProposalKind says which command is to be proposed.
+// ProposalKind is the type of catalog command to propose.
 type ProposalKind uint8
 
 // The kinds of proposals.
 const (
-	// ProposeTake is a catalog.Grant to this process, or to that of Proposal.To.
+	// ProposeGrant is a catalog.Grant to this process, or to Proposal.To if that is set.
 	ProposeTake ProposalKind = iota
 	// ProposeRoll is a catalog.Roll.
 	ProposeRoll
@@ -165,8 +165,8 @@ const (
 
 func (k ProposalKind) String() string { return [...]string{"take", "roll", "end"}[k] }
 
-// Proposal is a command that seals the open segment. It compares Epoch, Version
-// and Open, so that one that is proposed twice is applied once.
+// Proposal is a catalog command that seals the open segment. It is a compare-and-set on Epoch, Version and
+// Open, so a duplicate has no effect.
 type Proposal struct {
 	Serial  uint64
 	Kind    ProposalKind
@@ -174,25 +174,25 @@ type Proposal struct {
 	Version uint64
 	Open    ident.SegmentID
 	Seal    catalog.Seal
-	// To, if not zero, is the process that a ProposeTake grants the range, see HandOver.
+	// To, if not zero, is the new leader in a ProposeGrant; see TransferLeadership.
 	To catalog.Owner
 }
 
-// Verdict is what is known of a proposal.
+// ProposalStatus is what the driver knows about a submitted Proposal.
 type Verdict uint8
 
-// The verdicts.
+// The statuses of a proposal.
 const (
-	// Unknown: a time-out, a broken connection.
+	// Unknown means that no response arrived, for example after a timeout or a broken connection.
 	Unknown Verdict = iota
-	// Yes: it was applied.
+	// ProposalApplied means that the catalog applied the command.
 	Yes
-	// No: the catalog has refused it.
+	// ProposalRejected means that the catalog rejected the command.
 	No
 )
 
-// Outcome answers a Proposal. View is read after the verdict; of an unknown one
-// it is nothing.
+// Outcome is the result of a Proposal. View must be read after the catalog's response, and is ignored if Status
+// is Unknown.
 type Outcome struct {
 	Serial  uint64
 	Verdict Verdict

@@ -9,37 +9,37 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Segment is what is known of a segment from its opening on. It never changes.
+// Segment is the immutable metadata that a segment gets when it is opened.
 type Segment struct {
 	catalog.OpenSegment
-	// Writer is the one process that offers it new batches (I2).
+	// Writer is the only process that may append new batches to the segment (I2).
 	Writer catalog.Owner
-	// NotBefore is the log clock of the range at the opening.
+	// NotBefore is the range's log time when the segment was opened.
 	NotBefore ident.Timestamp
 }
 
-// Quorum is the majority of the slots, for appends and for recovery, as long as
-// the segment lives.
+// Quorum returns the majority of the segment's slots, including vacant ones. It applies to both appends and
+// recovery, and never changes.
 func (s *Segment) Quorum() int { return len(s.Replicas)/2 + 1 }
 
-// start is the tail of the empty segment.
+// start returns the tail of the empty segment.
 func (s *Segment) start() Tail {
 	return Tail{End: s.Base, Chain: s.Chain, LastTime: s.NotBefore}
 }
 
-// Tail is how far a segment reaches somewhere.
+// Tail describes the end of a prefix of a segment.
 type Tail struct {
 	// End is the offset after the last record.
 	End ident.Offset
-	// Users counts the user records of the segment, Bytes its batches' bytes.
+	// Users is the number of user records in the prefix, and Bytes is the size of its batches.
 	Users, Bytes uint64
-	// Chain is the digest through the last batch.
+	// Chain is the running digest of the log up to and including the last batch.
 	Chain uint64
 	// LastTime is the append time of the last batch, or the segment's NotBefore.
 	LastTime ident.Timestamp
 }
 
-// after is the tail behind a batch that follows t.
+// after returns the tail that results from appending batch b at t.
 func (t *Tail) after(h *batch.Header, b []byte) Tail {
 	return Tail{
 		End: h.End(), Users: t.Users + h.UserRecords(), Bytes: t.Bytes + uint64(len(b)),
@@ -47,7 +47,7 @@ func (t *Tail) after(h *batch.Header, b []byte) Tail {
 	}
 }
 
-// seal is how the segment ends if it ends at t.
+// seal returns the seal that ends the segment at t.
 func (s *Segment) seal(t Tail) catalog.Seal {
 	if t.End == s.Base {
 		return catalog.EmptySeal(s.OpenSegment)
@@ -55,7 +55,7 @@ func (s *Segment) seal(t Tail) catalog.Seal {
 	return catalog.Seal{End: t.End, Digest: t.Chain, Users: t.Users, Bytes: t.Bytes, LastTime: t.LastTime}
 }
 
-// sealedTail is the tail of a segment that was sealed.
+// sealedTail returns the tail of the segment as sealed by e.
 func (s *Segment) sealedTail(e catalog.Seal) Tail {
 	if e.End == s.Base {
 		return s.start()
@@ -63,18 +63,19 @@ func (s *Segment) sealedTail(e catalog.Seal) Tail {
 	return Tail{End: e.End, Users: e.Users, Bytes: e.Bytes, Chain: e.Digest, LastTime: e.LastTime}
 }
 
-// View is a range as a linearizable read of the catalog has it.
+// View is a range's catalog entry, as returned by a linearizable read.
 type View struct {
 	Range *catalog.Range
 }
 
-// open is the open segment.
+// open returns the open segment.
 func (v *View) open() Segment {
 	r := v.Range
 	return Segment{OpenSegment: *r.Open, Writer: r.Owner, NotBefore: r.LastTime}
 }
 
-// sealed finds how a segment was sealed. Empty ones are retired and not found.
+// sealed returns the seal of a segment. It returns false for an empty segment, which the catalog deletes
+// instead of keeping.
 func (v *View) sealed(id ident.SegmentID) (catalog.Seal, bool) {
 	i, ok := slices.BinarySearchFunc(v.Range.Segments, id, func(s catalog.SealedSegment, id ident.SegmentID) int {
 		return cmp.Compare(s.ID, id)
@@ -85,20 +86,20 @@ func (v *View) sealed(id ident.SegmentID) (catalog.Seal, bool) {
 	return v.Range.Segments[i].Seal, true
 }
 
-// fate is what became of an append to a segment that is open no more.
+// appendOutcome returns the outcome of an append at [base, end) in a segment that is no longer open.
 func (v *View) fate(id ident.SegmentID, base, end ident.Offset) Fate {
 	seal, ok := v.sealed(id)
 	switch {
 	case ok && end <= seal.End:
 		return Committed
 	case !ok && base < v.Range.Start:
-		return Lost // the segment has left the log since
+		return Lost // the segment has been trimmed since
 	}
-	return Dropped // an empty segment leaves no trace
+	return Dropped // past the seal, or the segment was empty and deleted
 }
 
-// sealOf is how a segment ended that was open before the last change: one that is not
-// found was empty.
+// sealOf returns the seal of a segment that was open until the last catalog change. If the segment is missing,
+// it was empty.
 func (v *View) sealOf(s *Segment) catalog.Seal {
 	if seal, ok := v.sealed(s.ID); ok {
 		return seal

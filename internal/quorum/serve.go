@@ -8,11 +8,11 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// cutOffAfter is how long a leader may be without a quorum before it says so.
+// quorumLossTimeout is how long a leader waits for a quorum before it reports QuorumLost.
 const cutOffAfter = 5 * time.Second
 
-// serve begins to append to the open segment of the view, which this process was
-// granted and in which it has offered nothing yet.
+// serve starts leading the open segment of r.view. This process must hold the grant, and must not have appended
+// to the segment before.
 func (r *Range) serve(e event) {
 	r.become(e, WhyNot)
 	r.epoch, r.taken = r.view.Range.Epoch, r.view.Range.Epoch
@@ -24,9 +24,9 @@ func (r *Range) serve(e event) {
 	r.quorumAt = r.now
 }
 
-// Append hands in one batch, which the driver has validated, and whose bytes
-// nobody else touches from then on. It is stamped with its place, and with at as
-// its append time unless that would run back. Its Result comes with a Ready.
+// Append adds a validated batch to the log and takes ownership of b. It stamps the batch with its position and
+// with the append time at, raised if necessary so that log time never decreases. A later Ready delivers the
+// Result under token.
 func (r *Range) Append(now Instant, at ident.Timestamp, token uint64, b []byte) error {
 	r.pass(now)
 	switch {
@@ -58,8 +58,8 @@ func (r *Range) Append(now Instant, at ident.Timestamp, token uint64, b []byte) 
 	return nil
 }
 
-// Tail is where the next batch goes; its Bytes are those of the open segment. It is
-// nothing while this process has none.
+// Tail returns the tail after the last appended batch, committed or not. It is zero unless this process is the
+// leader or a candidate.
 func (r *Range) Tail() Tail {
 	if r.out == nil {
 		return Tail{}
@@ -67,8 +67,8 @@ func (r *Range) Tail() Tail {
 	return r.out.tail
 }
 
-// Committed is the open segment, and the tail behind what a quorum has of it, as far as
-// this leader knows. That stays true however the segment ends.
+// Committed returns the open segment and its committed tail, or false unless the range is serving or frozen.
+// The committed prefix survives however the segment is sealed.
 func (r *Range) Committed() (catalog.OpenSegment, Tail, bool) {
 	if r.state != Serving && r.state != Frozen || r.out == nil {
 		return catalog.OpenSegment{}, Tail{}, false
@@ -76,7 +76,7 @@ func (r *Range) Committed() (catalog.OpenSegment, Tail, bool) {
 	return r.out.seg.OpenSegment, r.out.commit, true
 }
 
-// Own is the end of what this store has of the open segment by itself.
+// LocalEnd returns the durable end offset of the local replica of the open segment.
 func (r *Range) Own() ident.Offset {
 	if r.out == nil || r.copies[r.out.seg.ID] == nil {
 		return 0
@@ -84,7 +84,7 @@ func (r *Range) Own() ident.Offset {
 	return r.copies[r.out.seg.ID].durable.End
 }
 
-// progress looks what a stream's newest answer has changed.
+// onPeerProgress advances the commit offset, the repair or the finishing of a stream after a peer's response.
 func (r *Range) progress(s *stream) {
 	switch {
 	case s != r.out:
@@ -97,7 +97,7 @@ func (r *Range) progress(s *stream) {
 	}
 }
 
-// quorum is how many stores have to have a batch of a segment (R3).
+// quorum returns the number of stores that must have a batch to commit it (R3).
 func (r *Range) quorum(s *stream) int {
 	if !r.cfg.breaks(ruleFixedCount) {
 		return s.seg.Quorum()
@@ -111,7 +111,8 @@ func (r *Range) quorum(s *stream) int {
 	return alive/2 + 1
 }
 
-// advance moves the commit offset to what a quorum has, and answers.
+// advanceCommit moves the commit offset to the highest offset that is durable on a quorum, and completes the
+// appends and reads that were waiting.
 func (r *Range) advance(s *stream) {
 	q := r.quorum(s)
 	end := min(s.quorumEnd(q), s.tail.End)
@@ -140,7 +141,7 @@ func (r *Range) answer(e *entry, f Fate, base ident.Offset) {
 	r.next.Results = append(r.next.Results, Result{e.token, f, base})
 }
 
-// noteQuorum remembers when a quorum was last heard of.
+// noteQuorum updates the time at which a quorum last responded.
 func (r *Range) noteQuorum(s *stream, q int) {
 	since := r.now.Add(-2 * r.cfg.Retry)
 	n := 0
@@ -154,7 +155,8 @@ func (r *Range) noteQuorum(s *stream, q int) {
 	}
 }
 
-// checkCutOff tells the driver of a leader whose appends nobody answers (R1).
+// checkQuorumLoss sets Ready.QuorumLost if appends have been outstanding without a responsive quorum for too
+// long (R1).
 func (r *Range) checkCutOff() {
 	if r.state != Serving {
 		return
@@ -162,15 +164,15 @@ func (r *Range) checkCutOff() {
 	if r.out.uncommitted() == 0 {
 		r.quorumAt = r.now
 	}
-	// Said again and again: who is cut off may reach nobody who could take over.
+	// Report it repeatedly: a partitioned leader may not reach any node that could take over.
 	if r.now >= max(r.quorumAt, r.cutOffAt).Add(cutOffAfter) {
 		r.cutOffAt, r.next.CutOff = r.now, true
 	}
 }
 
-// challenged takes that a store has promised a higher epoch than this leader's.
-// It may be one that was never granted: then the others still make a quorum, and
-// a new grant for this process wins that store back.
+// handleHigherPromise handles a store that has promised an epoch above this leader's. That epoch may never have
+// been granted. In that case the leader continues while the other stores form a quorum, and a new grant wins
+// the store back.
 func (r *Range) challenged(s *stream, p *peer, promise ident.Epoch) {
 	if promise <= r.epoch {
 		return
@@ -188,7 +190,8 @@ func (r *Range) challenged(s *stream, p *peer, promise ident.Epoch) {
 	}
 }
 
-// hopeless gives up when a quorum can't be had any more.
+// stepDownIfNoQuorum steps down if too many stores are excluded for a quorum to be possible. For a sealed
+// segment it only drops finished streams.
 func (r *Range) hopeless(s *stream) {
 	if s != r.out {
 		r.dropFinished()
@@ -218,8 +221,8 @@ func (r *Range) dropFinished() {
 	r.finishing = kept
 }
 
-// Resign gives the grant up. What is not committed becomes Lost, unless the
-// catalog tells in time how the segment ended.
+// Resign gives up leadership. Uncommitted appends complete as Lost, unless the catalog shows in time how the
+// segment was sealed.
 func (r *Range) Resign(now Instant) {
 	r.pass(now)
 	if r.state != Stopped && r.state != Ended {
@@ -227,7 +230,7 @@ func (r *Range) Resign(now Instant) {
 	}
 }
 
-// stepDown ends whatever this process was doing as a leader.
+// stepDown stops leading or campaigning and returns to Idle.
 func (r *Range) stepDown(why Why) {
 	if r.state == Idle || r.state == Stopped || r.state == Ended {
 		return
@@ -239,7 +242,7 @@ func (r *Range) stepDown(why Why) {
 	r.standDown()
 }
 
-// standDown forgets what only a leader has.
+// clearLeaderState fails pending reads and discards the state that only a leader needs.
 func (r *Range) standDown() {
 	r.cfg.Leases.leave(r.cfg.Range)
 	r.failReads()

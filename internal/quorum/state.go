@@ -2,25 +2,25 @@ package quorum
 
 import "fmt"
 
-// State is what a Range is as a leader. As a follower it has none: a store
-// follows at all times.
+// State is the leadership state of a Range. There is no follower state, because a store acts as a follower at
+// all times.
 type State uint8
 
 // The states.
 const (
-	// Idle: somebody else's, or nobody's.
+	// Idle means that this process is neither the leader nor a candidate.
 	Idle State = iota
-	// Fencing: it wants the range and waits for the promises of a quorum.
+	// Fencing means that the candidate is waiting for a quorum of promises.
 	Fencing
-	// Repairing: it brings a quorum to the longest tail.
+	// Repairing means that the candidate is replicating the longest tail to a quorum.
 	Repairing
-	// Frozen: it proposed to seal the open segment and does not know the outcome.
+	// Frozen means that a proposal to seal the open segment is pending.
 	Frozen
-	// Serving: it appends.
+	// Serving means that this process is the leader and accepts appends.
 	Serving
-	// Ended: the range was split or merged.
+	// Ended means that the range was split or merged.
 	Ended
-	// Stopped: the store has failed.
+	// Stopped means that the store has failed.
 	Stopped
 )
 
@@ -28,41 +28,41 @@ func (s State) String() string {
 	return [...]string{"idle", "fencing", "repairing", "frozen", "serving", "ended", "stopped"}[s]
 }
 
-// Why says why a Range became idle, or ended by another's command.
+// StepDownReason is the reason why a Range became idle, or was ended by another process.
 type Why uint8
 
 // The reasons.
 const (
-	// WhyNot: there is none to give.
+	// NoReason accompanies all other state changes.
 	WhyNot Why = iota
-	// Deposed: the catalog has another owner, or a quorum promised another epoch.
+	// Deposed means that the catalog has another leader, or that too many stores reject this one.
 	Deposed
-	// Stale: the view that a claim was made with is old.
+	// Stale means that an election was based on an outdated view, or that its repair stalled.
 	Stale
-	// Resigned: the driver called Resign.
+	// Resigned means that the driver called Resign.
 	Resigned
-	// NoSpace: the leader's own store is full (R1).
+	// NoSpace means that the leader's own store is full (R1).
 	NoSpace
-	// HandedOver: another process leads the range now, as HandOver wanted.
+	// Transferred means that TransferLeadership succeeded.
 	HandedOver
 )
 
-// event is what moves a leader from one state to another.
+// event triggers a transition between leadership states.
 type event uint8
 
 const (
-	granted   event = iota // the view says that the range is this process's
-	claimed                // the driver wants the range
+	granted   event = iota // the catalog already grants the range to this process
+	claimed                // the driver started an election
 	fenced                 // a quorum promised
 	repaired               // a quorum has the longest tail
-	freezing               // the driver wants the segment or the range to end
+	freezing               // the driver asked to seal the segment or end the range
 	opened                 // the proposal opened the next segment
-	ended                  // the range has no open segment any more
-	deposed                // the grant is not worth anything any more
+	ended                  // the range was split or merged
+	deposed                // this process stepped down
 	storeDied              // the store failed
 )
 
-// transition is the whole life of a leader.
+// transition returns the state that follows s on event e. It panics on an invalid transition.
 func (s State) transition(e event) State {
 	switch {
 	case e == storeDied:
@@ -89,7 +89,7 @@ func (s State) transition(e event) State {
 	panic(fmt.Sprintf("quorum: event %d in state %v", e, s))
 }
 
-// become moves to the next state and tells the driver.
+// changeState applies an event and reports any state change in the next Ready.
 func (r *Range) become(e event, why Why) {
 	next := r.state.transition(e)
 	if next == r.state {

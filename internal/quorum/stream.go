@@ -9,22 +9,22 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// stream brings a segment to the stores of its slots: the open one as it grows,
-// the one that is repaired, one that was sealed and has slower stores.
+// stream is the leader's state for replicating one segment to its stores. The segment may be open, under
+// repair, or sealed but still incomplete on slow stores.
 type stream struct {
 	seg Segment
-	// tail is behind all that there is to send, commit behind what is committed.
+	// tail is the end of all batches to send, and commit is the end of the committed ones.
 	tail, commit Tail
-	// entries are in memory: those that are not committed, and some before them.
-	// start is the tail that the first of them follows.
+	// entries holds the batches in memory: all uncommitted ones, and some committed ones for slow stores. start
+	// is the tail before the first entry.
 	entries fifo[entry]
 	start   Tail
-	// answered are the entries that have their result, from the head on.
+	// completed is the number of leading entries whose Result has been emitted.
 	answered int
 	peers    []peer
-	// source is the store that has what is not in memory.
+	// source is a store that has the batches that are not in memory.
 	source ident.StoreID
-	// sealed is how it ended in the catalog, if it did.
+	// sealed is the segment's seal in the catalog, or nil.
 	sealed *catalog.Seal
 	// credit raises the limit on uncommitted bytes until creditEnd is committed, see snapshotCredit.
 	credit    int
@@ -33,7 +33,7 @@ type stream struct {
 
 // entry is a batch in memory.
 type entry struct {
-	tail  Tail // behind it
+	tail  Tail // the tail after this batch
 	batch []byte
 	token uint64
 }
@@ -46,8 +46,8 @@ func newStream(now Instant, seg Segment, tail Tail, source ident.StoreID) *strea
 	return s
 }
 
-// fresh says that the segment has just been opened: no store has anything of it, so
-// that the first batches need not wait for what the stores say of their tails.
+// markPeersEmpty records that no store has any data of a newly opened segment, so that the first batches can be
+// sent without probing.
 func (s *stream) fresh() {
 	for i := range s.peers {
 		s.peers[i].known = !s.peers[i].store.IsZero()
@@ -61,14 +61,14 @@ func (s *stream) peer(id ident.StoreID) *peer {
 	return nil
 }
 
-// reconnect has a store asked at once.
+// reconnect schedules an immediate probe of a store.
 func (s *stream) reconnect(now Instant, id ident.StoreID) {
 	if p := s.peer(id); p != nil {
 		p.commit, p.heardAt, p.probing, p.again = 0, now, true, true
 	}
 }
 
-// before is the tail that the entry i follows.
+// before returns the tail before entry i.
 func (s *stream) before(i int) Tail {
 	if i == 0 {
 		return s.start
@@ -76,12 +76,12 @@ func (s *stream) before(i int) Tail {
 	return s.entries.at(i - 1).tail
 }
 
-// find is the entry that begins at an offset or after it.
+// find returns the index of the first entry that ends after the offset at.
 func (s *stream) find(at ident.Offset) int {
 	return sort.Search(s.entries.len(), func(i int) bool { return s.entries.at(i).tail.End > at })
 }
 
-// tailAt is the tail at an end of a batch that is in memory.
+// tailAt returns the tail at an offset, or false if that is not a batch boundary in memory.
 func (s *stream) tailAt(at ident.Offset) (Tail, bool) {
 	if at < s.start.End || at > s.tail.End {
 		return Tail{}, false
@@ -93,7 +93,7 @@ func (s *stream) tailAt(at ident.Offset) (Tail, bool) {
 	return t, t.End == at
 }
 
-// uncommitted counts the bytes that are not committed.
+// uncommitted returns the size of the uncommitted batches in bytes.
 func (s *stream) uncommitted() int { return int(s.tail.Bytes - s.commit.Bytes) }
 
 // snapshotPartBytes is the size from which a control batch counts as a part of a large snapshot.
@@ -109,7 +109,7 @@ func (s *stream) snapshotCredit() int {
 	return s.credit
 }
 
-// push puts a batch behind the tail.
+// push appends a batch to the stream.
 func (s *stream) push(h *batch.Header, b []byte, token uint64) {
 	s.tail = s.tail.after(h, b)
 	if h.Kind == batch.Control && len(b) >= snapshotPartBytes {
@@ -118,7 +118,7 @@ func (s *stream) push(h *batch.Header, b []byte, token uint64) {
 	s.entries.push(entry{s.tail, b, token})
 }
 
-// holders counts the slots whose stores have at least what lies before an offset.
+// holders returns the number of stores whose durable tail has reached the offset at.
 func (s *stream) holders(at ident.Offset) int {
 	n := 0
 	for i := range s.peers {
@@ -129,7 +129,7 @@ func (s *stream) holders(at ident.Offset) int {
 	return n
 }
 
-// quorumEnd is the greatest offset before which a quorum of this many has all.
+// quorumEnd returns the highest offset that is durable on at least quorum stores.
 func (s *stream) quorumEnd(quorum int) ident.Offset {
 	var ends [catalog.MaxSlots]ident.Offset
 	n := 0
@@ -146,8 +146,8 @@ func (s *stream) quorumEnd(quorum int) ident.Offset {
 	return ends[n-quorum]
 }
 
-// holder is a store that has what is not in memory: this one if it has all of it,
-// or else those that have it in turn.
+// pickSource returns a store from which to read batches that are not in memory. It prefers the local store, and
+// otherwise rotates among the stores that have the whole tail.
 func (s *stream) holder(self ident.StoreID, p *peer) ident.StoreID {
 	if s.source == self {
 		return self
@@ -165,8 +165,8 @@ func (s *stream) holder(self ident.StoreID, p *peer) ident.StoreID {
 	return s.source
 }
 
-// shrink lets go of entries that are answered and that all stores have, or that
-// are over the limit.
+// shrink releases completed entries that every store has, and further ones until at most limit committed bytes
+// remain.
 func (s *stream) shrink(limit int) {
 	all := s.tail.End
 	for i := range s.peers {
