@@ -9,28 +9,29 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// disk performs the writes of a range in their order, and answers them in it. An
-// append is handed to the store, which calls back. The others wait for the disk in a
-// goroutine, and all writes behind them wait for them.
+// disk executes a range's writes in order and reports their outcomes to the core in the same order. An append
+// is submitted to the store, which calls back. Any other write blocks, so it runs in its own goroutine while
+// later writes are queued.
 type disk struct {
 	r *Range
-	// waiting are behind one that is performed by itself.
+	// queued holds the writes that arrived while a blocking write is running, which blocked indicates.
 	waiting []quorum.Write
 	alone   bool
-	// answered is the last serial that the core was told of; early are answers that
-	// overtook others.
+	// completed is the last serial reported to the core. outOfOrder holds outcomes that arrived before their
+	// predecessors.
 	answered uint64
 	early    []answer
-	// handed is the last append that the store took. untold are durable, see done.
+	// lastAppend is the serial of the last append that the store accepted. unreported holds durable appends
+	// that onAppendDone has not reported yet.
 	handed uint64
 	untold []uint64
-	// created is the highest epoch of a segment that is durable here: it promises as
-	// much as a promise of that epoch.
+	// created is the highest epoch of a durable local segment. Such a segment implies a promise of its epoch,
+	// which saves a write.
 	created ident.Epoch
 	// seg is the segment of the last append.
 	seg *segment.Segment
-	// refusal is why the last write was refused that found no room, failure why the store has
-	// stopped, as the first write heard of it.
+	// rejection is the error of the last write that failed for lack of space or file descriptors. failure is
+	// the error with which the store stopped.
 	refusal, failure error
 }
 
@@ -39,7 +40,7 @@ type answer struct {
 	done   quorum.Done
 }
 
-// write performs a write, or keeps it until its turn. The caller has the lock.
+// write starts a write, or queues it after a blocking one. The caller must hold the range's lock.
 func (d *disk) write(w quorum.Write) {
 	if d.alone {
 		d.waiting = append(d.waiting, w)
@@ -52,7 +53,7 @@ func (d *disk) write(w quorum.Write) {
 		d.answer(w.Serial, quorum.Durable)
 	default:
 		d.alone = true
-		own := w // so that an append stays on the stack
+		own := w // copy here, so that w does not escape to the heap for appends
 		d.r.h.tasks.Go(func() { d.perform(&own) })
 	}
 }
@@ -65,7 +66,7 @@ func (d *disk) append(w *quorum.Write) {
 		err = seg.Append(w.Batch, func(err error) { d.done(serial, err, err == nil && seg.DurableEnd() > end) })
 	}
 	if err != nil {
-		// One before it was refused, and its answer is on the way.
+		// An earlier append was rejected, and its outcome is still in flight.
 		d.answer(serial, d.outcome(err))
 		return
 	}
@@ -80,7 +81,8 @@ func (d *disk) segment(id ident.SegmentID) *segment.Segment {
 	return seg
 }
 
-// perform does what waits for the disk.
+// runBlocking executes a blocking write without the lock, reports its outcome, and starts the writes queued
+// after it.
 func (d *disk) perform(w *quorum.Write) {
 	damaged, err := d.change(w)
 	d.r.Lock()
@@ -105,7 +107,8 @@ func (d *disk) perform(w *quorum.Write) {
 	}
 }
 
-// change says whether a cut found another chain than the seal has.
+// applyWrite executes any write other than an append. damaged is set if the chain digest after a truncation
+// does not match the seal.
 func (d *disk) change(w *quorum.Write) (damaged bool, err error) {
 	store := d.r.h.cfg.Store
 	switch w.Kind {
@@ -127,7 +130,7 @@ func (d *disk) change(w *quorum.Write) (damaged bool, err error) {
 	return false, err
 }
 
-// outcome says what an error of the store means.
+// outcome maps a store error to a write outcome, and records the error.
 func (d *disk) outcome(err error) quorum.Done {
 	switch {
 	case err == nil:
@@ -136,7 +139,7 @@ func (d *disk) outcome(err error) quorum.Done {
 		return quorum.NoRoom
 	}
 	switch status.CodeOf(err) {
-	case status.DiskFull, status.LimitReached: // no space, or no more files
+	case status.DiskFull, status.LimitReached: // out of disk space or file descriptors
 		d.refusal = err
 		return quorum.NoRoom
 	}
@@ -144,8 +147,8 @@ func (d *disk) outcome(err error) quorum.Done {
 	return quorum.Failed
 }
 
-// done is called by the store. more says that its commit round has another append of the range, which is answered next: the core
-// hears of them together.
+// onAppendDone is the store's completion callback. more is set if the same group commit includes a later append
+// of this range. The outcome is then held back, so that the core processes them all in one step.
 func (d *disk) done(serial uint64, err error, more bool) {
 	d.r.Lock()
 	if more && serial < d.handed {
@@ -162,7 +165,7 @@ func (d *disk) done(serial uint64, err error, more bool) {
 	d.answerAt(now, serial, d.outcome(err))
 }
 
-// answer tells the core, in the order of the writes.
+// complete reports a write's outcome to the core once all earlier writes have been reported.
 func (d *disk) answer(serial uint64, done quorum.Done) { d.answerAt(d.r.h.now(), serial, done) }
 
 func (d *disk) answerAt(now quorum.Instant, serial uint64, done quorum.Done) {

@@ -2,8 +2,8 @@ package replica
 
 import "github.com/quirelog/quire/internal/ident"
 
-// Readable returns how far this store's copy of an open segment is known to be committed. Unlike
-// Range.Readable it does not create the range, and returns false if this process has not used the range yet.
+// Readable returns the offset up to which the local replica of an open segment is known to be committed. Unlike
+// [Host.Range] it does not create a Driver, and returns false if this process has not used the range yet.
 func (h *Host) Readable(id ident.RangeID, segment ident.SegmentID) (ident.Offset, bool) {
 	h.mu.Lock()
 	r := h.ranges[id]

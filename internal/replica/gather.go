@@ -2,15 +2,15 @@ package replica
 
 import "sync"
 
-// gathering has the ranges that were appended to during calls of Gather.
+// flushBatch collects the ranges whose flush is deferred by running calls of Coalesce.
 type gathering struct {
 	mu     sync.Mutex
 	calls  int
 	ranges []*Range
 }
 
-// Gather calls f, which waits for nothing. What is appended meanwhile goes to the disk and to other stores when it has returned, with
-// one message for each range.
+// Coalesce calls f, which must not block. Appends made in the meantime are written and replicated after f
+// returns, so that each range can send them in one message.
 func (h *Host) Gather(f func()) {
 	g := &h.gathering
 	g.mu.Lock()
@@ -29,7 +29,8 @@ func (h *Host) Gather(f func()) {
 	}
 }
 
-// UnlockAppended is Unlock after an append. During a Gather it leaves to that what has become due.
+// UnlockAfterAppend is like FlushAndUnlock, but while a Coalesce call is running it leaves the flush to that
+// call.
 func (r *Range) UnlockAppended() {
 	if r.gathered = r.gathered || r.h.gathering.add(r); r.gathered {
 		r.Leave()

@@ -9,9 +9,9 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// load makes the part of the store in a range from its disk. Of a copy that is not
-// sealed the store knows where it begins and ends; who writes it, and where else it
-// is, stands in the catalog, or comes with the first message about it.
+// load creates the Driver of a range from the store's state. For an unsealed segment the store knows only the
+// start and end. The writer and the replica set come from the catalog, or from the first message about the
+// segment.
 func (h *Host) load(id ident.RangeID, unsealed []segment.Info) *Range {
 	r := &Range{h: h, id: id}
 	r.disk.r = r
@@ -29,8 +29,8 @@ func (h *Host) load(id ident.RangeID, unsealed []segment.Info) *Range {
 		if known && view.Range.Open != nil && view.Range.Open.ID == info.ID {
 			c.Segment.Replicas, c.Segment.Writer = view.Range.Open.Replicas, view.Range.Owner
 		}
-		// Of the only copy what a repair had to give up stays a gap. With others there,
-		// such a copy cannot vouch.
+		// If this is the only replica, records lost to corruption remain as a gap. If there are others, mark it
+		// damaged so that recovery does not trust it.
 		c.Damaged = info.Lost > 0 && len(c.Segment.Replicas) > 1
 		d.Copies = append(d.Copies, c)
 		r.disk.created = max(r.disk.created, info.Epoch)
@@ -41,7 +41,7 @@ func (h *Host) load(id ident.RangeID, unsealed []segment.Info) *Range {
 	}
 	var err error
 	if r.core, err = quorum.New(h.now(), quorum.Config{Range: id, Self: h.cfg.Self, Leases: h.leases}, d); err != nil {
-		panic(err) // the range has an id, and the host a store and a process
+		panic(err) // unreachable: the range, store and process IDs are all set
 	}
 	if known {
 		r.observe(view.Range)
@@ -49,8 +49,8 @@ func (h *Host) load(id ident.RangeID, unsealed []segment.Info) *Range {
 	return r
 }
 
-// withOpen adds the segment that the catalog has open and the store has sealed: a repair
-// does that, and so did brokers of before replication, before they told the catalog.
+// withOpen adds the catalog's open segment to unsealed if the store has already sealed it. A repair can leave
+// that state, and so could versions before replication, which sealed locally before updating the catalog.
 func (h *Host) withOpen(cr *catalog.Range, unsealed []segment.Info) []segment.Info {
 	if cr.Open == nil || slices.ContainsFunc(unsealed, func(u segment.Info) bool { return u.ID == cr.Open.ID }) {
 		return unsealed
@@ -61,7 +61,7 @@ func (h *Host) withOpen(cr *catalog.Range, unsealed []segment.Info) []segment.In
 	return unsealed
 }
 
-// closed are the newest segments of a range that are sealed in the store.
+// closed returns the IDs of the range's recent segments that are sealed in the store.
 func (h *Host) closed(cr *catalog.Range, unsealed []segment.Info) []ident.SegmentID {
 	var ids []ident.SegmentID
 	for i := max(0, len(cr.Segments)-newest); i < len(cr.Segments); i++ {
@@ -74,7 +74,7 @@ func (h *Host) closed(cr *catalog.Range, unsealed []segment.Info) []ident.Segmen
 	return ids
 }
 
-// observe tells the core how the catalog sealed what is open here, and where the log begins.
+// observe passes the log's start offset, and the catalog's seals of locally open segments, to the core.
 func (r *Range) observe(cr *catalog.Range) {
 	r.core.Trimmed(cr.Start)
 	for i := range cr.Segments {
@@ -85,13 +85,13 @@ func (r *Range) observe(cr *catalog.Range) {
 	}
 }
 
-// newest is how many sealed segments of a range are looked at when it has changed. A core
-// has fewer that are open.
+// maxRecentSegments is how many of a range's newest sealed segments are checked against the store. It covers
+// the number of replicas that the core keeps open.
 const newest = 64
 
-// Follow tells a range what the catalog has of it now, if this store has a part in it.
-// Its leader would tell each store of the last few segments only, and later: one that is
-// rolled quickly would have more and more copies that nobody seals.
+// OnCatalogChange passes a range's new catalog entry to its Driver, if there is one. The leader also sends
+// seals, but later and only for the last few segments, so a range that rolls quickly would otherwise accumulate
+// unsealed replicas.
 func (h *Host) Follow(cr *catalog.Range) {
 	h.mu.Lock()
 	r := h.ranges[cr.ID]
@@ -106,7 +106,8 @@ func (h *Host) Follow(cr *catalog.Range) {
 	r.observe(&last)
 }
 
-// Forget lets go of a segment of this store that is deleted next, by a committed command.
+// Forget detaches a local segment from its range. Call it before deleting the segment because of a committed
+// command.
 func (h *Host) Forget(id ident.SegmentID) {
 	seg, there := h.cfg.Store.Segment(id)
 	if !there {
@@ -138,7 +139,7 @@ func tailOf(info *segment.Info) quorum.Tail {
 	}
 }
 
-// meta is what a copy is created with.
+// meta returns the metadata with which to create a local replica of g.
 func (r *Range) meta(g *quorum.Segment) segment.Meta {
 	_, durability, _ := r.h.cfg.Catalog.View(r.id)
 	return segment.Meta{
@@ -147,7 +148,7 @@ func (r *Range) meta(g *quorum.Segment) segment.Meta {
 	}
 }
 
-// load reads batches that are not in memory any more.
+// load reads batches from disk for the core. It is called without the lock.
 func (r *Range) load(l quorum.Load) {
 	var list [][]byte
 	if seg, ok := r.h.cfg.Store.Segment(l.Segment); ok {
@@ -155,7 +156,7 @@ func (r *Range) load(l quorum.Load) {
 		if err != nil {
 			r.h.cfg.Log.Warn("a segment cannot be read for another store", "range", r.id, "segment", l.Segment, "err", err)
 		}
-		list = b.List // the messages keep them
+		list = b.List // not released, because messages retain the batches
 	}
 	r.Lock()
 	defer r.Unlock()

@@ -15,14 +15,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// promiseBit marks the segments that hold promises. The control plane's log has the
-// bit above it, and the catalog gives out ids without either.
+// promiseBit marks the IDs of segments that hold promises. The control plane's log uses the next higher bit,
+// and segment IDs from the catalog have neither.
 const promiseBit ident.SegmentID = 1 << 62
 
-// promises are the epochs below which this store takes nothing of a range (R6): a
-// record each, of range and epoch, in a segment of the store. What counts is the
-// highest of a range, so that it does not matter in which segment a record stands, or
-// whether it stands there twice.
+// promises persists, for each range, the epoch below which this store rejects requests (R6). Each promise is a
+// (range, epoch) record in a dedicated segment. Only the highest epoch of a range counts, so duplicates and the
+// order of segments do not matter.
 type promises struct {
 	store *segment.Store
 	clock func() time.Time
@@ -33,8 +32,7 @@ type promises struct {
 	builder *batch.Builder
 }
 
-// openPromises reads the promises, and writes them into a new segment if a former
-// process has left any.
+// openPromises loads the promises of earlier processes and compacts them into a new segment.
 func openPromises(store *segment.Store, clock func() time.Time) (*promises, error) {
 	p := &promises{
 		store: store, clock: clock, epochs: map[ident.RangeID]ident.Epoch{},
@@ -84,17 +82,17 @@ func (p *promises) read(info *segment.Info) error {
 	return nil
 }
 
-// promiseSize is that of a record's value: range and epoch, little-endian.
+// promiseSize is the size of a record's value: range ID and epoch, both little-endian.
 const promiseSize = 16
 
-// begin makes a segment that has all promises, and waits until it is durable.
+// startSegment creates a segment, writes all promises to it and waits until they are durable.
 func (p *promises) begin(id ident.SegmentID) error {
 	seg, err := p.store.Create(segment.Meta{ID: id, Epoch: 1, Critical: true})
 	if err != nil {
 		return err
 	}
 	p.seg = seg
-	var last <-chan error // those before it have the same outcome
+	var last <-chan error // if the last write succeeds, so did the earlier ones
 	for _, r := range slices.Sorted(maps.Keys(p.epochs)) {
 		if last, err = p.append(r, p.epochs[r]); err != nil {
 			return err
@@ -106,21 +104,21 @@ func (p *promises) begin(id ident.SegmentID) error {
 	return <-last
 }
 
-// of is what was promised to a range.
+// epochOf returns the highest epoch promised for a range.
 func (p *promises) of(r ident.RangeID) ident.Epoch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.epochs[r]
 }
 
-// forget lets go of a range that is no more, with the next process.
+// forget drops the promise of a deleted range from memory. The record stays on disk.
 func (p *promises) forget(r ident.RangeID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.epochs, r)
 }
 
-// promise makes a promise, and returns when it is durable.
+// promise records a promise and blocks until it is durable.
 func (p *promises) promise(r ident.RangeID, e ident.Epoch) error {
 	written, err := p.note(r, e)
 	if err != nil {
@@ -141,7 +139,7 @@ func (p *promises) note(r ident.RangeID, e ident.Epoch) (<-chan error, error) {
 	return p.append(r, e)
 }
 
-// append hands in a record; the channel has its outcome.
+// append submits a promise record and returns a channel that receives the outcome.
 func (p *promises) append(r ident.RangeID, e ident.Epoch) (<-chan error, error) {
 	v := binary.LittleEndian.AppendUint64(nil, uint64(r))
 	v = binary.LittleEndian.AppendUint64(v, uint64(e))
@@ -156,7 +154,7 @@ func (p *promises) append(r ident.RangeID, e ident.Epoch) (<-chan error, error) 
 		batch.Stamp{
 			Epoch: p.seg.Epoch(), Base: tail.Base, UserBefore: tail.UserBefore, Chain: tail.Chain, AppendTime: max(at, tail.LastTime),
 		}.Apply(b)
-		// A full disk may have moved the tail back since it was looked at.
+		// Retry if a full disk has moved the tail back since it was read.
 		if err := p.seg.Append(b, func(err error) { written <- err }); !errors.Is(err, segment.ErrNotAtTail) {
 			return written, err
 		}

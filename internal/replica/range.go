@@ -9,27 +9,28 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// Primary is told what becomes of a range and of what was appended to it. Its
-// methods are called with the range's lock, and may call the range, but not lock it.
+// Primary is the leader logic above a Driver, which receives append results and state changes. Its methods are
+// called with the Driver's lock held. They may call the Driver, but must not lock it.
 type Primary interface {
-	// Settled has the fate of an append. They come in the order of the appends.
+	// OnAppendResult delivers the outcome of an append, in append order.
 	Settled(quorum.Result)
-	// Changed says that the range has become something else as a leader.
+	// OnStateChange reports a change of the leadership state.
 	Changed(quorum.State, quorum.Why)
-	// Ending has the proposal that an End wants made.
+	// OnEndProposal delivers the proposal that results from Driver.End.
 	Ending(quorum.Proposal)
-	// Confirmed answers a ReadQuorum.
+	// Confirmed delivers the result of Driver.Confirm.
 	Confirmed(quorum.Read)
-	// Challenged says that a store has promised another epoch, CutOff that no quorum
-	// has answered for long.
+	// OnHigherPromise reports that a store has promised a higher epoch. OnQuorumLost reports that no quorum has
+	// responded for a long time.
 	Challenged()
 	CutOff()
-	// Release gives what is to be done when the lock is free, or nil.
+	// Release is called just before FlushAndUnlock unlocks. It returns a function to run after unlocking, or
+	// nil.
 	Release() func()
 }
 
-// Range is the part of the store in one range. Its methods are called with its
-// lock, but for Lock itself.
+// Driver runs one quorum.Range against the real disk, network, clock and catalog. The caller must hold its lock
+// for every method except Lock.
 type Range struct {
 	h  *Host
 	id ident.RangeID
@@ -39,14 +40,16 @@ type Range struct {
 	disk    disk
 	primary Primary
 	busy    bool
-	// gathered: a call of Gather is going to unlock it.
+	// flushDeferred is set while a Coalesce call is responsible for the next flush.
 	gathered bool
 }
 
-// Lock takes the range's lock.
+// Lock acquires the range's lock.
 func (r *Range) Lock() { r.mu.Lock() }
 
-// Unlock does what has become due and gives the lock back.
+// FlushAndUnlock starts the disk writes, messages and proposals that the core has produced, notifies the
+// Primary, and releases the lock. It then runs the Primary's deferred callbacks. It does not wait for any I/O.
+// Use it after every call that may have changed the range.
 func (r *Range) Unlock() {
 	r.process()
 	if busy := !r.core.Resting(); busy != r.busy {
@@ -63,13 +66,14 @@ func (r *Range) Unlock() {
 	}
 }
 
-// Shrink gives back memory that an idle range does not need. The caller has the lock.
+// Shrink releases memory that an idle range does not need.
 func (r *Range) Shrink() { r.core.Shrink() }
 
-// Leave gives the lock back after a look that has changed nothing.
+// Unlock releases the lock without flushing. Use it only if the range has not changed, or if a later flush is
+// certain; otherwise use FlushAndUnlock.
 func (r *Range) Leave() { r.mu.Unlock() }
 
-// process does what the core says, until it says nothing more.
+// processReady handles the core's Ready values until there is no more work.
 func (r *Range) process() {
 	for {
 		rd := r.core.Ready()
@@ -100,7 +104,7 @@ func (r *Range) process() {
 	}
 }
 
-// tell gives the leader what is its.
+// notifyPrimary delivers the results and events in rd to the Primary.
 func (r *Range) tell(rd *quorum.Ready) {
 	for _, res := range rd.Results {
 		r.primary.Settled(res)
@@ -125,7 +129,8 @@ func (r *Range) receive(m *quorum.Message) {
 	r.core.Step(r.h.now(), m)
 }
 
-// propose has a command made that seals the open segment.
+// propose submits a proposal to the catalog in the background. A proposal to end the range goes to the Primary
+// instead.
 func (r *Range) propose(p quorum.Proposal) {
 	if p.Kind == quorum.ProposeEnd && r.primary != nil {
 		r.primary.Ending(p)
@@ -139,7 +144,7 @@ func (r *Range) propose(p quorum.Proposal) {
 	})
 }
 
-// look reads the range in the catalog. Without an answer the core asks again.
+// readCatalog makes a linearizable catalog read for the core. If it fails, the core asks again later.
 func (r *Range) look() {
 	v, ok := r.h.cfg.Catalog.Look(r.h.ctx, r.id)
 	if !ok {
@@ -150,72 +155,70 @@ func (r *Range) look() {
 	r.core.Looked(r.h.now(), v)
 }
 
-// Serve makes p the one who is told, and who appends.
+// SetPrimary registers the Primary that appends to the range and receives its events.
 func (r *Range) Serve(p Primary) { r.primary = p }
 
-// State is that of the range as a leader.
+// State returns the leadership state.
 func (r *Range) State() quorum.State { return r.core.State() }
 
-// Failure is why the store has stopped, once the range has.
+// Failure returns the error with which the store stopped, or nil.
 func (r *Range) Failure() error { return r.disk.failure }
 
-// Refusal is why the store had no room for what it refused last: no space, or no more files.
+// LastRejection returns the error of the last write that failed for lack of disk space or file descriptors.
 func (r *Range) Refusal() error { return r.disk.refusal }
 
-// Epoch is that in whose name it appends.
+// Epoch returns the epoch in which this process leads.
 func (r *Range) Epoch() ident.Epoch { return r.core.Epoch() }
 
-// Tail is where the next batch goes, and Size how many bytes the open segment has.
+// Tail returns the tail after the last appended batch.
 func (r *Range) Tail() quorum.Tail { return r.core.Tail() }
 
-// Committed is the open segment and the end of what a quorum has of it, while this is
-// the leader.
+// Committed returns the open segment and its committed tail, or false if this process is not the leader.
 func (r *Range) Committed() (catalog.OpenSegment, quorum.Tail, bool) { return r.core.Committed() }
 
-// Own is the end of what this store has of the open segment, whoever else has it.
+// LocalEnd returns the durable end offset of the local replica of the open segment.
 func (r *Range) Own() ident.Offset { return r.core.Own() }
 
-// Readable is how far this store may show its copy of a segment to readers.
+// Readable returns the offset up to which the local replica of a segment may be read.
 func (r *Range) Readable(id ident.SegmentID) (ident.Offset, bool) { return r.core.Readable(id) }
 
-// Append hands in a batch; see quorum.Range.
+// Append adds a batch to the log; see [quorum.Range.Append].
 func (r *Range) Append(at ident.Timestamp, token uint64, b []byte) error {
 	return r.core.Append(r.h.now(), at, token, b)
 }
 
-// Claim wants the range, as the view has it.
+// AcquireLeadership starts an election; see [quorum.Range.AcquireLeadership].
 func (r *Range) Claim(v quorum.View) error { return r.core.Claim(r.h.now(), v) }
 
-// Roll, Regrant, End, Cancel and Resign are those of quorum.Range.
+// Roll seals the open segment and continues in a new one.
 func (r *Range) Roll() error { return r.core.Roll(r.h.now()) }
 
-// Regrant rolls under a new epoch.
+// Regrant rolls the segment under a new epoch.
 func (r *Range) Regrant() error { return r.core.Regrant(r.h.now()) }
 
-// HandOver has another process lead the range.
+// TransferLeadership makes another process the leader.
 func (r *Range) HandOver(to catalog.Owner) error { return r.core.HandOver(r.h.now(), to) }
 
-// End freezes the range; the Primary's Ending gets the proposal.
+// End freezes the range for a split or merge. Primary.OnEndProposal receives the proposal.
 func (r *Range) End() error { return r.core.End(r.h.now()) }
 
-// Cancel goes on after an End that is not to be.
+// Cancel resumes the range after an End whose split or merge was abandoned.
 func (r *Range) Cancel() { r.core.Cancel(r.h.now()) }
 
-// Resign gives the range up.
+// Resign gives up leadership.
 func (r *Range) Resign() { r.core.Resign(r.h.now()) }
 
-// Outcome answers the proposal of an Ending.
+// Outcome reports the result of the proposal that End produced.
 func (r *Range) Outcome(o quorum.Outcome) { r.core.Outcome(r.h.now(), o) }
 
-// Leased says whether a read that looked up before is current.
+// Leased reports whether the leader's lease is valid, which makes a lookup done before the call linearizable.
 func (r *Range) Leased() bool { return r.core.Leased(r.h.now()) }
 
-// Confirm asks a quorum whether this is the leader still; the Primary's Confirmed
-// gets the answer.
+// Confirm asks a quorum whether this process is still the leader. Primary.Confirmed receives the result.
 func (r *Range) Confirm(id uint64) error { return r.core.ReadQuorum(r.h.now(), id) }
 
-// Observe tells how the catalog sealed a segment.
+// Observe reports how the catalog sealed a segment.
 func (r *Range) Observe(id ident.SegmentID, seal catalog.Seal) { r.core.Observe(r.h.now(), id, seal) }
 
-// Context ends when the host closes.
+// Context returns a context that is canceled when the Host closes.
 func (r *Range) Context() context.Context { return r.h.ctx }

@@ -1,14 +1,11 @@
-// Package replica runs the ranges of one store: it drives the part that the store
-// has in each, a quorum.Range, over the disk, the clock and the other stores. It
-// decides nothing itself.
+// Package replica connects the replication state machines of one store to the disk, the network, the clock and
+// the catalog. A [Host] has one [Driver] per range, which wraps a quorum.Range. All protocol decisions are made
+// in package quorum.
 //
-// A Range has a lock. Whoever calls it takes the lock first, and Unlock does what
-// has become due: writes are handed to the disk, messages to the network, outcomes
-// to the Primary. So a call, and all that follows from it, is one step, as it is in
-// the simulation. What waits (the disk, the catalog) has goroutines of its own, which
-// come back through the lock. An idle range has no goroutine and no timer.
-//
-// internal/node may call it.
+// A caller locks the Driver, calls it, and then calls FlushAndUnlock, which submits the resulting writes to the
+// disk, sends the messages and delivers results to the [Primary]. A call and its effects are thus one atomic
+// step, as they are in the simulation. Blocking disk and catalog operations run in their own goroutines and
+// take the lock to report back. An idle range has no goroutine and no timer.
 package replica
 
 import (
@@ -27,50 +24,49 @@ import (
 	"github.com/quirelog/quire/internal/tasks"
 )
 
-// Config says what a Host runs on. Only Alone and Log have defaults.
+// Config configures a Host. All fields except SingleNode and Log are required.
 type Config struct {
 	Store *segment.Store
-	// Self is this store and this process.
+	// Self identifies the local store and process.
 	Self catalog.Owner
-	// Clock tells the time of day, for the records of the host's own log.
+	// Clock returns the wall-clock time, which is used to timestamp promise records.
 	Clock func() time.Time
-	// Send hands a message to another store. It does not wait, and may lose it. The
-	// message is the host's again when it returns, its batches stay as they are.
+	// Send sends a message to another store. It must not block and may drop the message. It must not retain the
+	// Message, but may retain the batches, which are immutable.
 	Send func(*quorum.Message)
-	// Catalog is what the ranges need of the control plane.
+	// Catalog provides access to the control plane.
 	Catalog Catalog
-	// Alone says that there is no other store: nobody is promised anything.
+	// SingleNode is set if there are no other stores. Promises are then not persisted.
 	Alone bool
-	// Log gets the story. Default: dropped.
+	// Log is the logger. By default, output is discarded.
 	Log *slog.Logger
 }
 
-// Catalog is the control plane as a range sees it.
+// Catalog is the part of the control plane that a Driver uses.
 type Catalog interface {
-	// View gives a range as this node knows it, and its topic's durability. It does
-	// not wait, and is called with the range's lock. False: there is no such range.
+	// View returns the locally cached catalog entry of a range and its topic's durability, or false if the
+	// range is unknown. It is called with the range's lock held and must not block.
 	View(ident.RangeID) (quorum.View, segment.Durability, bool)
-	// Look gives a range as a linearizable read has it. False: it could not be read.
+	// Look returns a range's catalog entry from a linearizable read, or false if the read failed.
 	Look(context.Context, ident.RangeID) (quorum.View, bool)
-	// Propose makes the command of a proposal that is none for the end of the range,
-	// and says what became of it.
+	// Propose submits a grant or roll to the catalog and returns the outcome.
 	Propose(context.Context, ident.RangeID, quorum.Proposal) quorum.Outcome
 }
 
-// Host has the ranges of one store. It is safe for concurrent use.
+// Host holds the Drivers of all ranges of one store. It is safe for concurrent use.
 type Host struct {
 	cfg       Config
 	leases    *quorum.Leases
 	promises  *promises
 	stopwatch *Stopwatch
 
-	// unsealed are the segments of the store that were open when it started, by
-	// range, until the range is looked at.
+	// mu guards ranges and unsealed. unsealed holds the segments that were open at startup, until their range
+	// is first used.
 	mu       sync.Mutex
 	ranges   map[ident.RangeID]*Range
 	unsealed map[ident.RangeID][]segment.Info
 
-	// busy are the ranges for which time counts.
+	// busyMu guards busy, the set of ranges that need ticks.
 	busyMu sync.Mutex
 	busy   map[*Range]struct{}
 	wake   chan struct{}
@@ -82,7 +78,7 @@ type Host struct {
 	tasks tasks.Group
 }
 
-// Open reads what the store has promised, and runs its ranges.
+// Open loads the store's promises and starts a Host.
 func Open(cfg Config) (*Host, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -108,23 +104,23 @@ func Open(cfg Config) (*Host, error) {
 	return h, nil
 }
 
-// Close ends the goroutines. What was handed to the disk is answered before, so
-// the store must still be open, or have failed.
+// Close stops the Host's goroutines. It waits for their disk writes to complete, so the store must still be
+// open, or have failed.
 func (h *Host) Close() {
 	h.stop()
 	h.tasks.Stop()
 }
 
-// now is the clock of leases and patience.
+// now returns the monotonic time used for leases and timeouts.
 func (h *Host) now() quorum.Instant { return quorum.Instant(h.stopwatch.Elapsed()) }
 
-// Leases are those of the process, for whoever carries them to other stores.
+// Leases returns the lease state of the process. The caller exchanges renewals with other stores.
 func (h *Host) Leases() *quorum.Leases { return h.leases }
 
-// Now is the clock that the leases go by.
+// Now returns the current time on the lease clock.
 func (h *Host) Now() quorum.Instant { return h.now() }
 
-// Range gives the part of the store in a range. It is made at the first call.
+// Range returns the Driver of a range, creating it on first use.
 func (h *Host) Range(id ident.RangeID) *Range {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -137,14 +133,14 @@ func (h *Host) Range(id ident.RangeID) *Range {
 	return r
 }
 
-// Receive takes a message of another store.
+// Receive processes a message from another store.
 func (h *Host) Receive(m *quorum.Message) {
 	if m.Range != 0 {
 		h.Range(m.Range).receive(m)
 	}
 }
 
-// Connected says that a store can be reached again.
+// Connected notifies all ranges that a store is reachable again.
 func (h *Host) Connected(store ident.StoreID) {
 	for _, r := range h.all() {
 		r.Lock()
@@ -153,7 +149,7 @@ func (h *Host) Connected(store ident.StoreID) {
 	}
 }
 
-// Drop lets go of a range that is no more.
+// Drop releases the Driver of a deleted range.
 func (h *Host) Drop(id ident.RangeID) {
 	h.mu.Lock()
 	r := h.ranges[id]
@@ -176,10 +172,10 @@ func (h *Host) all() []*Range {
 	return list
 }
 
-// tickEvery is how often a range is told the time while something is due in it.
+// tickInterval is the time between ticks of a range that has pending work.
 const tickEvery = 25 * time.Millisecond
 
-// tick tells the busy ranges the time. While there are none it has no timer.
+// tick periodically ticks the busy ranges until the Host closes. It sleeps while there are none.
 func (h *Host) tick() {
 	timer := time.NewTimer(tickEvery)
 	defer timer.Stop()
@@ -200,7 +196,7 @@ func (h *Host) tick() {
 	}
 }
 
-// tickBusy says whether there was any.
+// tickBusy ticks every busy range once and reports whether there were any.
 func (h *Host) tickBusy() bool {
 	h.busyMu.Lock()
 	due := slices.Collect(maps.Keys(h.busy))
@@ -213,7 +209,7 @@ func (h *Host) tickBusy() bool {
 	return len(due) > 0
 }
 
-// watch has a range told the time from now on, or no more.
+// setTicking adds a range to the busy set or removes it.
 func (h *Host) watch(r *Range, busy bool) {
 	h.busyMu.Lock()
 	defer h.busyMu.Unlock()

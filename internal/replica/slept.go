@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// slept is how long the machine has slept since it was started: what a clock that goes on
-// meanwhile has more than one that does not.
+// slept returns how long the machine has been suspended since boot: the difference between a clock that runs
+// during suspension and one that does not.
 func slept() time.Duration {
-	on, still := int32(7), int32(1) // CLOCK_BOOTTIME, CLOCK_MONOTONIC of Linux
+	on, still := int32(7), int32(1) // CLOCK_BOOTTIME and CLOCK_MONOTONIC on Linux
 	if runtime.GOOS == "darwin" {
 		on, still = 6, 8 // CLOCK_MONOTONIC, CLOCK_UPTIME_RAW
 	}

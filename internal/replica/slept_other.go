@@ -4,5 +4,5 @@ package replica
 
 import "time"
 
-// slept is nothing: the monotonic clock of Windows goes on while the machine sleeps.
+// slept returns zero, because the monotonic clock on Windows keeps running during suspension.
 func slept() time.Duration { return 0 }

@@ -5,23 +5,23 @@ import (
 	"time"
 )
 
-// Stopwatch measures time that goes on while the machine sleeps, as leases, ages and
-// patience do. The monotonic clock that Go has stands still then, on Linux and on Macs. The
-// time of day does not, but it can be set.
+// Stopwatch is a monotonic clock that includes the time for which the machine was suspended, as leases and
+// timeouts require. Go's monotonic clock stops during suspension on Linux and macOS, and the wall clock can be
+// set.
 type Stopwatch struct {
 	began time.Time
-	// slept is how long the machine has slept since it was started, and before how much of
-	// that was over when the watch was.
+	// slept returns the total suspended time since boot. before is its value when the stopwatch started.
 	slept  func() time.Duration
 	before time.Duration
 
-	// skew is how far the time of day was ahead of began and the monotonic clock when slept
-	// was asked last, in nanoseconds. As long as it is the same there was no sleep.
+	// skew is the wall-clock time minus the elapsed monotonic time, in nanoseconds, at the last call of slept.
+	// While it stays the same, the machine has not been suspended. asleep caches the suspended time since the
+	// start.
 	skew   atomic.Int64
 	asleep atomic.Int64
 }
 
-// NewStopwatch starts a watch.
+// NewStopwatch returns a running Stopwatch.
 func NewStopwatch() *Stopwatch { return newStopwatch(slept) }
 
 func newStopwatch(slept func() time.Duration) *Stopwatch {
@@ -30,18 +30,19 @@ func newStopwatch(slept func() time.Duration) *Stopwatch {
 	return w
 }
 
-// Elapsed is the time since the watch was started. It never runs back.
+// Elapsed returns the time since the Stopwatch started. It never decreases.
 func (w *Stopwatch) Elapsed() time.Duration {
 	now := time.Now()
 	awake := now.Sub(w.began)
 	return awake + w.sleep(now.UnixNano()-int64(awake))
 }
 
-// leastSleep is what is told from the time that it takes to read two clocks.
+// minDetectableSleep is the shortest suspension that can be distinguished from the delay between reading two
+// clocks.
 const leastSleep = time.Millisecond
 
-// sleep is how much of the time since the start the machine has slept. To ask the system takes
-// longer than all else here, and is only of use if the time of day has jumped.
+// sleep returns the suspended time since the start. The system calls are comparatively slow, so it makes them
+// only after the wall clock has jumped.
 func (w *Stopwatch) sleep(skew int64) time.Duration {
 	if jump := time.Duration(skew - w.skew.Load()); jump.Abs() > leastSleep {
 		for {
