@@ -15,11 +15,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// nowhere is the span of no keys.
+// emptySpan is the key span of a batch without keys. It is not a valid key range.
 var nowhere = keyspace.KeyRange{First: 1}
 
-// Accept validates a batch for a topic and notes what its range has to know of it. Split says
-// that the topic has several ranges. An append that is refused is to be answered as well.
+// Accept validates a batch for a topic and returns an Append with the metadata needed to route and deduplicate
+// it. split must be set if the topic has several ranges. The Append is returned even with an error, and the
+// caller must still complete it.
 func Accept(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done func(Result, error)) (Append, error) {
 	a := Append{Batch: b, Began: began, Done: done, Span: nowhere, Located: split}
 	limits := batch.Limits{MaxValue: int(t.Settings.MaxValueBytes), Keyed: t.Type == catalog.Cache, Each: a.note}
@@ -42,7 +43,7 @@ func Accept(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done f
 	return a, nil
 }
 
-// InvalidBatch gives a batch's fault its code.
+// InvalidBatch converts a batch validation error to an error with a status code.
 func InvalidBatch(err error) error {
 	switch {
 	case status.CodeOf(err) != status.Internal:
@@ -57,24 +58,25 @@ func InvalidBatch(err error) error {
 	return status.New(status.BatchCorrupt, "the batch is refused: %w", err)
 }
 
-// Condition is what must hold of a key for an append to a log with a key index. The zero
-// value is none, and at most one of the two is set.
+// Condition is a precondition on a key, for an append to a log with a key index. At most one field may be set.
+// The zero value means no condition.
 type Condition struct {
-	// IfAbsent: the log has no record of the key.
+	// IfAbsent requires that the log has no record with the key.
 	IfAbsent bool
-	// IfVersion: this is the version of the key's newest record.
+	// IfVersion requires that the key's newest record has this version.
 	IfVersion string
 }
 
-// condition is one that a batch waits with.
+// condition is a parsed Condition and the key to which it applies.
 type condition struct {
 	said Condition
 	key  []byte
 	history.Condition
 }
 
-// Demand gives an append its condition, and refuses what would mean nothing. With a condition all
-// its records have one key, so that they are in one range and are appended all or none.
+// SetCondition makes the append conditional, or returns an error if c is invalid for the topic. All records of
+// a conditional append must have the same key, so that they go to one range and are appended atomically.
+// Appends to a counter topic are rejected even without a condition.
 func (a *Append) Demand(t *catalog.Topic, c Condition) error {
 	switch {
 	case t.Type == catalog.Counter:
@@ -102,7 +104,7 @@ func (a *Append) Demand(t *catalog.Topic, c Condition) error {
 	return nil
 }
 
-// onlyKey is the key that all records of a batch have.
+// onlyKey returns the key shared by all records of a batch, or an error if there is none.
 func onlyKey(b []byte) (key []byte, err error) {
 	var r batch.Reader
 	if err := r.Reset(b); err != nil {
@@ -121,7 +123,7 @@ func onlyKey(b []byte) (key []byte, err error) {
 	return key, r.Err()
 }
 
-// ParseVersion reads a version that a user gives back.
+// ParseVersion parses a key version supplied by a client.
 func ParseVersion(s string) (keytable.Version, error) {
 	v, err := keytable.ParseVersion(s)
 	if err != nil {
@@ -130,7 +132,7 @@ func ParseVersion(s string) (keytable.Version, error) {
 	return v, nil
 }
 
-// judgeCondition says why a condition does not hold, if there is any.
+// checkCondition returns an error if c does not hold. A nil condition always holds.
 func (r *Range) judgeCondition(c *condition) error {
 	if c == nil {
 		return nil
@@ -145,13 +147,14 @@ func (r *Range) judgeCondition(c *condition) error {
 	return status.New(status.ConditionFailed, "the newest record of key %q has version %s", c.key, current)
 }
 
-// retained says whether retention has left what stands at a place.
+// retained reports whether the record at a location is still in the log.
 func (r *Range) retained(at keytable.Place) bool {
 	cr, ok := r.cfg.World.Topic().Range(at.Range)
 	return ok && at.Offset >= cr.Start
 }
 
-// PositionOf says where a record belongs, unless any range will do.
+// PositionOf returns a record's position in the keyspace, derived from its key or else its message ID. It
+// returns false if the record has neither and can go to any range.
 func PositionOf(v *batch.View) (at ident.Position, some bool) {
 	if v.Key != nil {
 		return keyspace.PositionOf(v.Key), true

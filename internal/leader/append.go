@@ -13,60 +13,61 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Append is one append on its way.
+// Append is an append request in flight.
 type Append struct {
 	Batch   []byte
 	Records int
-	// Span is that of its keys, once it is Located: no valid key range without any.
+	// Span covers the positions of the batch's keys, once Located is set. It is not a valid key range if there
+	// are no keys.
 	Span    keyspace.KeyRange
 	Located bool
-	// Write is a change of a key, of which the leader makes the batch. It is valid until Conclude.
+	// Write, if not nil, is a key write from which the leader builds Batch. It is valid until
+	// Completion.Finish.
 	Write *KeyWrite
 	Began quorum.Instant
 	Done  func(Result, error)
-	// Own: the broker itself waits for it.
+	// Internal is set if the broker itself issued the append. It is not retried automatically.
 	Own bool
-	// Doubtful: an earlier try at another broker had no answer, and may be in the log.
+	// Ambiguous is set if an earlier attempt on another broker got no response and may be in the log.
 	Doubtful bool
 	// Fences is set if the append has no records and fences a producer's earlier sessions, see Fence.
 	Fences bool
 	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
 	UploadKey string
 
-	// numbered is set if the batch has a producer's sequences. messages are the records with an
-	// identity of their own. condition, if not nil, must hold of the batch's key.
+	// sequenced is set if the batch has producer sequence numbers. messages lists the records that have a
+	// message ID. condition, if not nil, must hold for the batch's key.
 	numbered  *numbered
 	messages  []producers.Message
 	condition *condition
-	// told: it is answered, and only the log is not done with it.
+	// acked is set if the append was acknowledged early and is only waiting to commit.
 	told bool
-	// whole, if not nil, is the append with what was left out of this one, see repeats.
+	// original, if not nil, is the append as it was before dropDuplicateMessages removed records.
 	whole *Append
 }
 
-// Result is the answer to an append that was made.
+// Result is the response to a successful append.
 type Result struct {
 	AppendTime ident.Timestamp
-	// Repeated: the records had been appended before, by an earlier try of their
-	// producer. AppendTime is that of then, and zero if it is forgotten.
+	// Duplicate is set if an earlier attempt had already appended the records. AppendTime is then the time of
+	// that attempt, or zero if it is no longer known.
 	Repeated bool
-	// Version is that of the last record, as far as the batch was not cut, and Sum that
-	// of a counter.
+	// Version is the version of the last record, unless the batch was split across ranges. Sum is a counter's
+	// value after the write.
 	Version keytable.Version
 	Sum     int64
-	// Cuts are hints: where to cut later batches, if KeyRanges was another number or
-	// the batch went over a cut. Each is the first position after a cut; a lone 0
-	// says that there are none.
+	// Cuts tells the client where to split later batches. It is set if the client assumed the wrong number of
+	// key ranges, or if this batch spanned several. Each element is the first position of a range; a single 0
+	// means that there is only one range.
 	Cuts []ident.Position
-	// BatchBytes is a hint: the topic wants later batches to be no larger; 0 if this one
-	// was not.
+	// BatchBytes is the topic's preferred maximum batch size, if this batch exceeded it, and otherwise 0.
 	BatchBytes int
 	// ShortWindow is set if the write has a message ID and its range had to drop IDs early. It is the
 	// time for which the range still detects duplicates.
 	ShortWindow time.Duration
 }
 
-// Size is what the append takes while it waits.
+// Size returns the approximate memory that the append uses while it is queued.
 func (a *Append) Size() int64 {
 	n := int64(len(a.Batch))
 	if a.Write != nil {
@@ -78,7 +79,7 @@ func (a *Append) Size() int64 {
 	return n
 }
 
-// Producer has the producer fields of a batch or a change that is numbered, else nil.
+// Producer returns the producer fields of an idempotent append, or nil.
 func (a *Append) Producer() *batch.Producer {
 	if a.numbered == nil {
 		return nil
@@ -86,7 +87,7 @@ func (a *Append) Producer() *batch.Producer {
 	return &a.numbered.fields
 }
 
-// If is the condition of a batch as it was said.
+// If returns the append's condition as it was passed to SetCondition.
 func (a *Append) If() Condition {
 	if a.condition == nil {
 		return Condition{}
@@ -94,18 +95,18 @@ func (a *Append) If() Condition {
 	return a.condition.said
 }
 
-// Messages says whether records of the batch have an identity of their own.
+// HasMessageIDs reports whether any record in the batch has a message ID.
 func (a *Append) Messages() bool { return len(a.messages) > 0 }
 
-// Answer is what an append is told.
+// Completion is a finished append and its outcome.
 type Answer struct {
 	Append
 	Result Result
 	Err    error
 }
 
-// Conclude gives the memory of the append back, and what it is told; false if it was told
-// already.
+// Finish releases the append's pooled memory and returns the values to pass to Done. It returns false if the
+// append was already acknowledged.
 func (a *Answer) Conclude() (Result, error, bool) {
 	defer a.numbered.release()
 	if a.told {
@@ -117,10 +118,10 @@ func (a *Answer) Conclude() (Result, error, bool) {
 	return a.Result, nil, true
 }
 
-// Refuse is an answer to an append that no range has taken.
+// Reject returns the Completion of an append that failed before any range accepted it.
 func Refuse(a *Append, err error) Answer { return Answer{Append: *a, Err: err} }
 
-// answer tells an append its outcome when the lock is free.
+// complete records an append's outcome, for the driver to deliver after unlocking.
 func (r *Range) answer(a *Append, res Result, err error) {
 	if r.answers == nil {
 		if spare, ok := spareAnswers.Get().(*[]Answer); ok {
@@ -132,10 +133,11 @@ func (r *Range) answer(a *Append, res Result, err error) {
 
 var spareAnswers sync.Pool
 
-// keptAnswers bounds a list whose memory is used again.
+// maxPooledCompletions is the largest capacity of a slice that is kept for reuse.
 const keptAnswers = 1024
 
-// Told takes back what Answers gave, when all were told.
+// RecycleCompletions returns a slice from Leader.Completions to the pool. Call it after running all the
+// callbacks.
 func Told(answers []Answer) {
 	if len(answers) > 0 && cap(answers) <= keptAnswers {
 		clear(answers)
@@ -143,16 +145,16 @@ func Told(answers []Answer) {
 	}
 }
 
-// Budget bounds the bytes of what waits. It is safe for concurrent use.
+// Budget limits the total bytes of queued appends. It is safe for concurrent use.
 type Budget struct {
 	limit int64
 	used  atomic.Int64
 }
 
-// NewBudget is one of so many bytes.
+// NewBudget returns a Budget of limit bytes.
 func NewBudget(limit int64) *Budget { return &Budget{limit: limit} }
 
-// take says whether there was room for n bytes, and counts them then.
+// tryAcquire reserves n bytes and reports whether they fit within the limit.
 func (b *Budget) take(n int64) bool {
 	if b.used.Add(n) <= b.limit {
 		return true
@@ -161,6 +163,5 @@ func (b *Budget) take(n int64) bool {
 	return false
 }
 
-// add counts n bytes that have to be kept, whatever the limit; of fewer than none they are free
-// again.
+// add reserves n bytes regardless of the limit. A negative n releases bytes.
 func (b *Budget) add(n int64) { b.used.Add(n) }

@@ -14,44 +14,44 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// The log of a cache or a counter is compacted by the leader of its range: what is still needed
-// of the oldest segments is appended again, and then they leave the log.
+// Compaction thresholds and work limits. See Compaction for the mechanism.
 
 const (
-	// leastDead is how many dead bytes there are at least before a range is compacted; less
-	// if its segments are smaller.
+	// minDeadBytes is the amount of garbage below which a range is not compacted. A topic with smaller segments
+	// uses its segment size instead.
 	leastDead = 16 << 20
-	// CopyBytes is about how much is copied under one hold of the lock by default.
+	// CopyBytes is the default for Config.CompactionChunkBytes.
 	CopyBytes = 64 << 10
-	// sweepLeaves is how many leaves of the index are swept under one hold of the lock.
+	// sweepLeaves is the number of index leaves swept per lock acquisition.
 	sweepLeaves = 16
 )
 
-// ErrInterrupted ends a compaction that another leader, or the next one, goes on with.
+// ErrInterrupted means that a compaction stopped because the range changed. A later compaction, possibly on
+// another leader, continues the work.
 var ErrInterrupted = errors.New("the range has changed while it was compacted")
 
-// Usage is how many bytes the log of a range has, those of the ranges that it continues
-// among them, and what they are worth.
+// Usage is the size of a range's log, including the logs of its ancestors. All is the total in bytes, and Live
+// is the part that the index still needs.
 type Usage struct {
 	All, Live uint64
-	// openAll and openLive are those of the open segment alone.
+	// openAll and openLive count only the open segment.
 	openAll, openLive uint64
-	// emptied are those that compaction has been through. They wait for readers, or for other ranges.
+	// emptied counts the bytes of compacted segments that are kept for slow readers or for other ranges.
 	emptied uint64
 }
 
-// Dead is what the index does not need.
+// Dead returns the bytes that the index no longer needs.
 func (u *Usage) Dead() uint64 { return u.All - min(u.All, u.Live) }
 
-// OpenDead is what it does not need of the open segment.
+// OpenDead returns the dead bytes in the open segment.
 func (u *Usage) OpenDead() uint64 { return u.openAll - min(u.openAll, u.openLive) }
 
-// Usage looks at the extents of the log.
+// Usage sums the sizes of the log's extents.
 func (x *KeyIndex) Usage() (u Usage) {
 	for _, e := range x.Extents() {
 		u.All += e.Bytes
 		u.Live += e.Live
-		u.openAll, u.openLive = e.Bytes, e.Live // the last one stays
+		u.openAll, u.openLive = e.Bytes, e.Live // the last extent is the open segment
 		if e.Emptied {
 			u.emptied += e.Bytes
 		}
@@ -59,26 +59,26 @@ func (x *KeyIndex) Usage() (u Usage) {
 	return u
 }
 
-// Upkeep is what the log of a cache or a counter needs.
+// Upkeep is the next maintenance action for the log of a cache or counter.
 type Upkeep uint8
 
 const (
-	// NoUpkeep: nothing.
+	// NoUpkeep means that there is nothing to do.
 	NoUpkeep Upkeep = iota
-	// SweepKeys: the index still has keys that are another range's since a split, or have left
-	// the log.
+	// SweepKeys means that the index still has keys that were trimmed, or that belong to another range since a
+	// split.
 	SweepKeys
-	// Grace: nothing yet, but there are segments that go when their grace period is over.
+	// Grace means that compacted segments are waiting for their grace period to end.
 	Grace
-	// LetGo: there are segments that nothing is needed of.
+	// TrimSegments means that compacted segments can be deleted.
 	LetGo
-	// Compact: the log has more dead bytes than live ones.
+	// Compact means that the log has more dead bytes than live ones.
 	Compact
-	// CompactOpen: so it has, and many of them are in the open segment, which is rolled first.
+	// CompactOpen is like Compact, but much of the garbage is in the open segment, which must be rolled first.
 	CompactOpen
 )
 
-// Upkeep says what is to be done next about the range's log.
+// Upkeep returns the next maintenance action for the range's log. It also sweeps a small part of the index.
 func (r *Range) Upkeep(t *catalog.Topic) Upkeep {
 	if r.keys == nil || !r.open {
 		return NoUpkeep
@@ -102,77 +102,95 @@ func (r *Range) Upkeep(t *catalog.Topic) Upkeep {
 	return NoUpkeep
 }
 
-// worthCompacting is how many dead bytes a range of a topic has at least before it is compacted.
+// compactionThreshold returns the minimum number of dead bytes for which a range of t is compacted.
 func worthCompacting(t *catalog.Topic) uint64 { return min(t.Settings.SegmentBytes, leastDead) }
 
-// Sweep lets go of some keys that are not the range's any more. It says whether there are more.
+// Sweep removes some keys that no longer belong to the range from its index, and reports whether more remain.
 func (r *Range) Sweep() bool { return r.keys != nil && r.keys.Sweep(sweepLeaves) }
 
-// Compaction empties the sealed segments of a range and of those that it continues, oldest first,
-// and has each leave the log when nobody needs anything of it. The driver asks Next what is to
-// be done, and does it without the lock. It ends with ErrInterrupted when the range has another
-// leader or has lost something that was appended.
+// Compaction is the state of one compaction of a cache or counter range.
+//
+// Unlike in Kafka, compaction never rewrites a segment. The leader appends the live records of the oldest
+// segment to the end of the log again, and then trims that segment. The copies are replicated like any other
+// batch, so followers need no compaction logic and a failover loses no committed progress. The cost is that
+// live data crosses the network again.
+//
+// Segments are processed oldest first, starting with those of the range's ancestors, so that a tombstone never
+// disappears before the value it deleted (K3). For each segment:
+//
+//  1. The driver reads its batches without the lock and passes them to Copy.
+//     Copy checks each record against the index and appends the live ones
+//     under one lock acquisition, so a copy cannot overwrite a newer value (K2).
+//  2. The compaction waits until the copies are committed, along with any newer
+//     records that made a copy unnecessary.
+//  3. It commits a control record that says how far the log has been copied.
+//  4. After a grace period for slow readers, the segment is trimmed. If it
+//     belongs to an ancestor, every range that shares it must agree first (K5).
+//
+// The driver calls Next in a loop with the lock held, and performs each Step without it. The compaction fails
+// with ErrInterrupted if the epoch changes, the range stops serving or appends are rolled back.
 type Compaction struct {
 	r        *Range
 	epoch    ident.Epoch
 	discards int
-	// last is the last range whose segments are emptied, and end where the open segment began.
+	// last is the last range whose segments are compacted. end is the base of the open segment when the
+	// compaction started.
 	last ident.RangeID
 	end  ident.Offset
-	// from is the segment that is emptied, at how far it was read.
+	// from is the segment being compacted, and at is the next offset to read from it.
 	from keytable.Extent
 	at   ident.Offset
-	// until is how far the log has to be committed before anything else is done.
+	// until is the offset that must be committed before the compaction moves on from that segment.
 	until ident.Offset
-	// held: other ranges need what could go, as far as was asked since a segment was emptied last.
+	// held is set if other ranges blocked the last trim. It is cleared when the next segment is started.
 	held   bool
 	copies batch.Builder
-	// late are copies that are appended with the next ones, which K2 forbids.
+	// late holds copies that are delayed by one step, in tests that disable ruleKeyCopy.
 	late      []byte
 	lateCount int
 }
 
-// Compact begins a compaction through the segments of a range, which this one continues or is. With
-// no range nothing is copied, and only what is free goes.
+// Compact starts a compaction up to and including the segments of last, which is this range or one of its
+// ancestors. If last is zero, it copies nothing and only trims segments that are already free.
 func (r *Range) Compact(last ident.RangeID) *Compaction {
 	open, _, _ := r.log.Committed()
 	return &Compaction{r: r, epoch: r.log.Epoch(), discards: r.discards, last: last, end: open.Base}
 }
 
-// Step is what a compaction wants done next.
+// Step is the next action that the driver of a compaction must perform.
 type Step struct {
 	Do StepKind
-	// Range and From say what is to be read, up to To, or what is to leave the log before To.
+	// For Copy, the driver reads [From, To) of Range. For Trim, it trims Range up to To.
 	Range    ident.RangeID
 	From, To ident.Offset
-	// Segment is the extent's, which Range and Base name.
+	// Base is the first offset of the segment to read.
 	Base ident.Offset
 }
 
-// StepKind says what a Step is.
+// StepKind is the type of a Step.
 type StepKind uint8
 
 const (
-	// Finished: there is nothing left to do.
+	// Finished means that the compaction is complete.
 	Finished StepKind = iota
-	// Again: Next is to be asked again, after others had the lock.
+	// Again asks the driver to release the lock briefly and call Next again.
 	Again
-	// Commit: all that is appended is to be committed first, see OnceCommitted.
+	// Commit asks the driver to wait until everything appended so far is committed; see Leader.OnceCommitted.
 	Commit
-	// Copy: batches of a sealed segment are to be read, and given to Copy.
+	// Copy asks the driver to read batches of a sealed segment and pass them to Compaction.Copy.
 	Copy
-	// Trim: sealed segments may leave the log, if all ranges that continue theirs agree; Trimmed
-	// says whether they did.
+	// Trim asks the driver to trim sealed segments if all ranges that share them agree, and then to call
+	// Compaction.Trimmed.
 	Trim
 )
 
-// Interrupted says whether the compaction cannot go on.
+// Interrupted reports whether the range has changed so that the compaction must stop.
 func (c *Compaction) Interrupted() bool {
 	r := c.r
 	return r.ended != nil || r.keys == nil || !r.Serves() || r.log.Epoch() != c.epoch || r.discards != c.discards
 }
 
-// Next says what is to be done next.
+// Next returns the next step, or ErrInterrupted.
 func (c *Compaction) Next() (Step, error) {
 	r := c.r
 	if c.Interrupted() {
@@ -189,7 +207,7 @@ func (c *Compaction) Next() (Step, error) {
 		return Step{Do: Again}, nil
 	}
 	if rec, due := r.keys.Emptied(); due {
-		// It says how far the log was copied (K5).
+		// Record in the log how far it has been copied (K5).
 		b := batch.NewBuilder(batch.Options{Kind: batch.Control})
 		rec.Time = r.now()
 		if err := b.Add(&rec); err != nil {
@@ -216,20 +234,23 @@ func (c *Compaction) Next() (Step, error) {
 	return Step{Do: Copy, Range: e.Range, Base: e.Base, From: e.Base, To: e.End}, nil
 }
 
-// needsMore says whether a key still stands in the segment that is emptied. If none does, the rest of it is not read: all that
-// counters need of a segment is often at its beginning.
+// needsMore reports whether the segment being compacted still holds a live key. If not, the rest of it is not
+// read. For counters, the first few batches often cover every key.
 func (c *Compaction) needsMore() bool {
 	return slices.ContainsFunc(c.r.keys.Extents(), func(e keytable.Extent) bool {
 		return e.Range == c.from.Range && e.Base == c.from.Base && e.Keys > 0
 	})
 }
 
-// Trimmed says what became of a Trim.
+// Trimmed reports whether a Trim step removed any segment.
 func (c *Compaction) Trimmed(some bool) { c.held = !some }
 
-// Copy appends one batch of copies of what is still needed of batches, and gives those that are
-// left. The copies are the truth as of now: nothing may be appended before them (K2). Done is
-// called when they are committed, or not known to be; it is not if there are none.
+// Copy appends one batch with the live records from left, and returns the sources that it has not finished.
+// Checking liveness and appending happen in one call, because a write in between would be overwritten by a
+// stale copy (K2).
+//
+// some reports whether there was anything to copy. If so, and err is nil, done is called when the batch is
+// committed or has failed.
 func (c *Compaction) Copy(left []keytable.Source, done func(error)) (rest []keytable.Source, some bool, err error) {
 	r := c.r
 	if c.Interrupted() {
@@ -257,12 +278,12 @@ func (c *Compaction) Copy(left []keytable.Source, done func(error)) (rest []keyt
 			err = r.AppendOwn(b, n, done)
 		}
 	}
-	// Others were not copied because of newer records, which have to be committed as well.
+	// Records were skipped because newer ones replace them, so those must be committed too.
 	c.until = r.end
 	return left, some, err
 }
 
-// free are the segments that the range needs no more.
+// free returns the segments that the range no longer needs.
 func (r *Range) free() []keytable.Extent {
 	if !r.breaks(ruleKeyOrder) {
 		return r.keys.Free()
@@ -279,7 +300,7 @@ func (r *Range) free() []keytable.Extent {
 	return own
 }
 
-// FreeOf is the offset up to which a range that this one continues is not needed.
+// FreeOf returns the offset below which this range no longer needs the log of its ancestor id.
 func (r *Range) FreeOf(id ident.RangeID) (to ident.Offset) {
 	r.keys.Forget(r.cfg.World.Topic())
 	if !slices.ContainsFunc(r.keys.Extents(), func(e keytable.Extent) bool { return e.Range == id }) {
@@ -293,9 +314,9 @@ func (r *Range) FreeOf(id ident.RangeID) (to ident.Offset) {
 	return to
 }
 
-// Sharers are the other ranges that continue one: their leaders have to agree before segments of
-// it leave the log (K5). What one has said once stays true, also of those that continue it later:
-// its word is in its log.
+// Sharers returns the other active ranges that descend from range id. Their leaders must agree before its
+// segments are trimmed (K5). An agreement is recorded in that range's log, so it stays valid and also binds its
+// future children.
 func (r *Range) Sharers(t *catalog.Topic, id ident.RangeID) (list []ident.RangeID) {
 	if id == r.cfg.Range || r.breaks(ruleKeySharers) {
 		return nil

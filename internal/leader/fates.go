@@ -6,7 +6,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Settled takes the fate of an append. They come in the order of the appends.
+// OnAppendResult handles the outcome of a replicated append, and of the responses that were waiting for it.
+// Outcomes arrive in append order.
 func (r *Range) Settled(res quorum.Result) {
 	p, resting, ok := r.pending.take(res.Token)
 	current := ok
@@ -49,7 +50,7 @@ func (r *Range) Settled(res quorum.Result) {
 	}
 }
 
-// settle answers an append; what the broker appended by itself has nobody to tell.
+// completePending completes a pending entry, unless it has no callback.
 func (r *Range) settle(p *pending, err error) {
 	if p.a.Done == nil {
 		return
@@ -60,8 +61,8 @@ func (r *Range) settle(p *pending, err error) {
 	r.answer(&p.a, p.res, err)
 }
 
-// unknown is the error of an append of which nobody knows whether it is in the log, or
-// that the disk has refused.
+// outcomeError returns the error for an append that the disk rejected or whose outcome is unknown. For a
+// rejected append it also rolls back the derived state.
 func (r *Range) unknown(res quorum.Result) error {
 	if res.Fate == quorum.Refused {
 		r.discard(res.Base)
@@ -73,14 +74,15 @@ func (r *Range) unknown(res quorum.Result) error {
 	return status.New(status.Unknown, "the range has lost its leader before it was known whether the append is in the log")
 }
 
-// back has an append judged again, with what else was returned and before all that
-// waits. The log may still send the old bytes to somebody.
+// requeue puts an append that the log returned back in the queue, to be validated again. It goes after earlier
+// returned appends and before all others, which preserves the order. The batch is copied, because replication
+// may still be sending the old bytes.
 func (r *Range) back(p *pending) {
 	switch {
 	case p.a.Done == nil:
-		return // it is made anew
+		return // a control batch, which is regenerated if needed
 	case p.a.Own:
-		r.settle(p, ErrNoLeader) // so is this, by whoever waits
+		r.settle(p, ErrNoLeader) // the internal caller retries
 		return
 	}
 	if p.token != 0 {
@@ -93,20 +95,20 @@ func (r *Range) back(p *pending) {
 	r.returned++
 }
 
-// again has an append look for its range's leader again: another process is that now, and
-// the log does not have it. If it has a producer's sequences, they keep its order.
+// reroute passes a dropped append to the driver, which retries it at the new leader. Its order is preserved
+// only if it has producer sequence numbers.
 func (r *Range) again(p *pending) {
 	switch {
 	case p.a.Done == nil:
 		return
 	case p.a.Own:
-		r.settle(p, ErrNoLeader) // whoever waits makes it anew, or another leader does
+		r.settle(p, ErrNoLeader) // the internal caller or the next leader redoes it
 		return
 	}
 	r.work.Again = append(r.work.Again, p.a.anew())
 }
 
-// discard forgets what left the log again.
+// rollBack undoes all state derived from the records at and after from, which have left the log uncommitted.
 func (r *Range) discard(from ident.Offset) {
 	if from >= r.end || r.breaks(ruleDiscard) {
 		return

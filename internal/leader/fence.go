@@ -17,8 +17,8 @@ func Fence(id batch.ProducerID, session uint64, keyRange keyspace.KeyRange, bega
 	}
 }
 
-// fence is hand for an append that was made by Fence. It writes the record even if the session is known:
-// the state keeps a session whose batches were truncated, so the log may not have it.
+// fence is the part of tryAppend for an append made by Fence. It writes the record even if the session is
+// known: the state keeps a session whose batches were truncated, so the log may not have it.
 func (r *Range) fence(a *Append, at ident.Timestamp) bool {
 	id, session := a.numbered.fields.ID, a.numbered.fields.Session
 	r.updatePolicy()

@@ -10,14 +10,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// ErrNoLeader answers appends for which nobody has become the leader in time.
+// ErrNoLeader is the error for an append that found no leader in time. The append had no effect.
 var ErrNoLeader = status.New(status.Unavailable, "the range has no leader: too few of its replicas can be reached")
 
-// errNoQuorum answers appends whose fate is open for too long.
+// errNoQuorum is the error for an append that was not committed in time. It may still commit.
 var errNoQuorum = status.New(status.NoQuorum, "too few replicas of the range have answered in time")
 
-// Of is the store whose process is to append to a range: the owner's while that is alive,
-// else the first one alive that has the open segment; zero if nobody is.
+// StoreFor returns the store that should lead a range: the current owner if it is alive, and otherwise the
+// first live replica of the open segment. It returns zero if there is none.
 func Of(cr *catalog.Range, alive func(ident.StoreID) bool) ident.StoreID {
 	if alive(cr.Owner.Store) {
 		return cr.Owner.Store
@@ -32,10 +32,10 @@ func Of(cr *catalog.Range, alive func(ident.StoreID) bool) ident.StoreID {
 	return ident.StoreID{}
 }
 
-// Leader is the store that leads the range or is to, as far as this process knows.
+// LeaderStore returns the store that leads the range or should take it over, according to the cached catalog.
 func (r *Range) Leader() ident.StoreID { return Of(r.known(), r.cfg.World.Alive) }
 
-// Shared says whether another store that is alive has a range's open segment.
+// HasLiveReplica reports whether another live store is a replica of the open segment.
 func (r *Range) Shared() bool { return r.shared(r.known()) }
 
 func (r *Range) shared(cr *catalog.Range) bool {
@@ -44,19 +44,20 @@ func (r *Range) shared(cr *catalog.Range) bool {
 	})
 }
 
-// Find brings what waits to a leader: this process becomes it, if it is to be, or another
-// node gets what waits. If neither can be now, it is tried again in a while.
+// DispatchQueued finds a leader for the queued appends. It starts an election if this process should lead, or
+// forwards the appends if another node should. While appends remain queued, it asks the driver for a retry.
 func (r *Range) Find() {
 	if r.log.State() != quorum.Idle || r.ended != nil {
-		return // it is on the way, or over
+		return // already leading or campaigning, or the range has ended
 	}
-	// As new as can be: whoever has just lost a claim would take the range away again.
+	// Use the latest catalog entry. With an older one, a process that has just lost an election would depose
+	// the winner.
 	cr := r.newest()
 	switch to := Of(cr, r.cfg.World.Alive); {
 	case cr.Open == nil:
 		r.work.Refresh = true
 	case to == r.cfg.Self.Store && r.cfg.World.Elapsed() < r.yield && r.shared(cr):
-		// Another store is to have it.
+		// Back off, so that another store can take over.
 	case to == r.cfg.Self.Store:
 		r.Claim()
 	case !to.IsZero():
@@ -69,7 +70,7 @@ func (r *Range) Find() {
 	}
 }
 
-// newest is the range as the catalog has it at this moment.
+// latestCatalogRange returns the range's newest catalog entry, falling back to the cached one.
 func (r *Range) newest() *catalog.Range {
 	if cr := r.cfg.World.Present(); cr != nil {
 		return cr
@@ -77,7 +78,7 @@ func (r *Range) newest() *catalog.Range {
 	return r.known()
 }
 
-// Claim has this process become the leader, if nobody else is on the way.
+// AcquireLeadership starts an election, unless this process is already leading or campaigning.
 func (r *Range) Claim() {
 	if r.log.State() != quorum.Idle {
 		return
@@ -92,8 +93,8 @@ func (r *Range) Claim() {
 	}
 }
 
-// Look is called in a while after a Retry: it answers what has waited for too long, and looks for a
-// leader for the rest.
+// OnRetryTimer fails the appends that are older than limit and dispatches the rest again. The driver calls it
+// shortly after Work.Retry was set.
 func (r *Range) Look(limit time.Duration) {
 	r.Expire(limit)
 	r.work.Retry = r.work.Retry || r.Busy()
@@ -102,8 +103,8 @@ func (r *Range) Look(limit time.Duration) {
 	}
 }
 
-// Expire answers what has waited for longer than a limit: what waits for a leader has had no
-// effect, of what waits for its replicas nobody knows.
+// ExpireAppends fails the appends that are older than limit. A queued append fails with ErrNoLeader and had no
+// effect. One that is being replicated fails with an unknown outcome.
 func (r *Range) Expire(limit time.Duration) {
 	if !r.Busy() {
 		return

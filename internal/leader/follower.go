@@ -8,28 +8,27 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Follower is the index of a range's keys as this store's copy of the log has it. It is kept up
-// to date while another store leads the range, so that this one can take over without reading
-// the log, and answers reads that may be stale.
+// Follower maintains a range's key index from the local replica while another store leads. The index serves
+// stale reads, and lets this store take over without replaying the whole log.
 type Follower struct {
 	keys *KeyIndex
-	// in and at are how far the log was read.
+	// in and at are the segment and offset up to which the log has been replayed.
 	in ident.SegmentID
 	at ident.Offset
-	// whole is the topic as it was when all that it needs was known to have been read.
+	// completeAt is the last topic state for which the index was known to be complete.
 	whole *catalog.Topic
 }
 
-// errTrimmed: what comes next has left the log.
+// errTrimmed means that the next records to replay have been trimmed.
 var errTrimmed = errors.New("the index of a follower is behind the log")
 
-// Drop forgets the index: this store has no copy of the log any more.
+// Drop discards the index. Call it when this store no longer replicates the range.
 func (f *Follower) Drop() { f.keys = nil }
 
-// Known says that there is an index, and Memory about how much it takes.
+// Known reports whether the follower has an index.
 func (f *Follower) Known() bool { return f.keys != nil }
 
-// Memory is about how much memory the index takes.
+// Memory returns the approximate size of the index in bytes.
 func (f *Follower) Memory() int64 {
 	if f.keys == nil {
 		return 0
@@ -37,13 +36,13 @@ func (f *Follower) Memory() int64 {
 	return f.keys.Memory()
 }
 
-// Behind says whether the open segment has something before end that was not read.
+// Behind reports whether the index has not yet reached offset end of the open segment.
 func (f *Follower) Behind(cr *catalog.Range, end ident.Offset) bool {
 	return f.keys == nil || f.in != cr.Open.ID || f.at < end
 }
 
-// Follow reads what has come since the last time, up to an offset of the open segment. If it
-// cannot, it goes on from there the next time, or begins anew where that is not possible.
+// Follow replays new records up to offset end of the open segment. After an error, the next call resumes at the
+// same point, or rebuilds the index if it cannot.
 func (f *Follower) Follow(x *Recovery, end ident.Offset, maps SegmentMaps) (err error) {
 	cr := x.Range
 	if f.keys == nil {
@@ -74,12 +73,12 @@ func (f *Follower) Follow(x *Recovery, end ident.Offset, maps SegmentMaps) (err 
 	return nil
 }
 
-// read reads a segment from where the index is.
+// read replays segment g from the index's current position up to offset to.
 func (f *Follower) read(x *Recovery, g *catalog.OpenSegment, to ident.Offset) error {
 	cr := x.Range
 	if g.ID > f.in {
 		if g.Base > f.at && f.in != 0 {
-			return errTrimmed // what was between has gone unread
+			return errTrimmed // the records in between were trimmed before they were replayed
 		}
 		if err := f.keys.Begin(keytable.Extent{Range: cr.ID, KeyRange: cr.KeyRange, Epoch: g.Epoch, Base: g.Base}); err != nil {
 			return err
@@ -99,9 +98,10 @@ func (f *Follower) read(x *Recovery, g *catalog.OpenSegment, to ident.Offset) er
 	return nil
 }
 
-// Keys gives the index for reads that may be stale, if it tells of a state that there was. This
-// store may have heard that segments have left the log, and not yet of the copies of what was in
-// them: then an index that was whole before is as it was.
+// Keys returns the index for stale reads, or nil if it has never been complete. This store may learn that
+// segments were trimmed before it has replayed the compacted copies of their records. In that case an index
+// that was complete earlier is returned without applying the trim, so that it still shows a state that once
+// existed.
 func (f *Follower) Keys(t *catalog.Topic, id ident.RangeID) *KeyIndex {
 	if f.whole == t {
 		return f.keys
@@ -117,8 +117,8 @@ func (f *Follower) Keys(t *catalog.Topic, id ident.RangeID) *KeyIndex {
 	return f.keys
 }
 
-// Lead gives what a new leader knows of its keys: what the follower knows and the rest of the
-// log, or all of that. It says whether it was spared the log.
+// Promote returns the key index for a new leader and resets the follower. It catches the follower's index up if
+// it can, which reused reports, and otherwise replays the whole log.
 func (f *Follower) Lead(x *Recovery, maps SegmentMaps) (keys *KeyIndex, spared bool, err error) {
 	cr := x.Range
 	if cr.Open == nil {
@@ -126,7 +126,7 @@ func (f *Follower) Lead(x *Recovery, maps SegmentMaps) (keys *KeyIndex, spared b
 	}
 	if f.keys != nil {
 		if err := f.Follow(x, cr.Open.Base, maps); err != nil && f.keys != nil {
-			return nil, false, err // it is tried again, and begins where this has ended
+			return nil, false, err // the caller retries, and the replay resumes from here
 		}
 	}
 	known := f.keys

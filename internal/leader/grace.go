@@ -6,20 +6,21 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// A compaction may empty a segment a moment after its last record. If the segment left the log then, a reader that
-// is a moment behind, or is looking for another broker, would miss changes. So it stays for a grace period.
+// Compaction can empty a segment moments after its last record was written. Deleting it at once would make a
+// reader that lags slightly, or is reconnecting, miss changes. So it is kept for a grace period.
 const (
-	// graceTime is counted from the last record, and is longer than a failover takes.
+	// gracePeriod is counted from the segment's last record, and is longer than a failover takes.
 	graceTime = 10 * time.Second
-	// graceFactor bounds the space: the period ends early when the log behind the segment has so many times the
-	// bytes that are worth compacting.
+	// graceFactor limits the disk space used. The period ends early once the log after the segment has reached
+	// graceFactor times the compaction threshold.
 	graceFactor = 4
 )
 
-// SkipGrace lets all that the log has now go as soon as it is emptied: somebody has asked for the space.
+// SkipGrace waives the grace period for all records appended so far. It is used when compaction is requested
+// explicitly.
 func (r *Range) SkipGrace() { r.ungraced = r.now() }
 
-// pastGrace gives those of the oldest extents whose grace period is over.
+// pastGrace returns the prefix of oldest whose grace period has ended.
 func (r *Range) pastGrace(oldest []keytable.Extent) []keytable.Extent {
 	now, most := r.now(), graceFactor*worthCompacting(r.cfg.World.Topic())
 	behind := r.keys.Usage().All

@@ -2,11 +2,11 @@
 
 package leader
 
-// Rule is a rule that a simulation can take away. It can be named, and a Config be told of it,
-// only where the build tag guards is set: no program that is shipped has it.
+// Rule is a safety rule that a simulation can disable. It exists only under the build tag guards, so a released
+// binary cannot disable one.
 type Rule = rule
 
-// The rules.
+// The rules that can be disabled.
 const (
 	RuleRetry        = ruleRetry
 	RulePartial      = rulePartial
@@ -33,5 +33,5 @@ const (
 	RuleSumAppended  = ruleSumAppended
 )
 
-// Break has a range not keep a rule.
+// Break disables a rule in the leader.
 func (c *Config) Break(r Rule) { c.broken = r }

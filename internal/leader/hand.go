@@ -11,8 +11,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Append appends what a client of this node wants appended, or keeps it until there is a
-// leader, or says why neither.
+// Append submits an append from a client of this node. It is appended at once or queued until there is a
+// leader. If Append returns an error, the append had no effect and the caller must complete it.
 func (r *Range) Append(a Append) error {
 	if r.ended != nil {
 		return r.ended
@@ -20,7 +20,8 @@ func (r *Range) Append(a Append) error {
 	return r.take(a)
 }
 
-// Take appends for another node, if this one is the leader or is to become it.
+// AppendForwarded submits an append that another node forwarded. It returns ErrNotLeader unless this process is
+// the leader or should become it.
 func (r *Range) Take(a Append) error {
 	if r.ended != nil || r.log.State() == quorum.Idle && r.Leader() != r.cfg.Self.Store {
 		return ErrNotLeader
@@ -28,8 +29,8 @@ func (r *Range) Take(a Append) error {
 	return r.take(a)
 }
 
-// ErrNotLeader refuses what only the leader of a range can do. Another node looks again who that
-// is.
+// ErrNotLeader rejects a request that only the range's leader can serve. The sending node looks up the leader
+// again.
 var ErrNotLeader = status.New(status.Unavailable, "this broker is not the leader of the range")
 
 func (r *Range) take(a Append) error {
@@ -45,7 +46,8 @@ func (r *Range) take(a Append) error {
 	return r.wait(a)
 }
 
-// roomForKey refuses an append that may bring a new key when there is no memory for it.
+// checkKeyMemory rejects an append that may add a key while the key indexes are at their memory limit. Deletes
+// and writes to existing keys are allowed.
 func (r *Range) roomForKey(a *Append) error {
 	if r.keys == nil || a.Fences {
 		return nil
@@ -57,8 +59,24 @@ func (r *Range) roomForKey(a *Append) error {
 	return err
 }
 
-// hand gives an append to the log, or answers it. It says false if the log takes
-// nothing now, and the append is to wait.
+// tryAppend is the core of the write path. It either passes a to the log or arranges for its completion, and
+// returns true. It returns false if the log is frozen or has no leader, and the caller must then queue a.
+//
+// The steps run under the range's lock, and none of them blocks:
+//
+//  1. Choose the log time, which never decreases, and write a snapshot of the
+//     producer state if one is due.
+//  2. Deduplicate by producer sequence number and by message ID.
+//  3. Check the condition, if any. For a key write, build the batch.
+//  4. Append the batch to the log, and apply it to the key index and the
+//     producer state.
+//  5. Ask for a roll if the segment is full.
+//
+// Step 4 updates the state before the batch is committed. That lets the next append be checked without waiting
+// for replication, so even conditional writes to one key are pipelined. It has two consequences. First, a
+// duplicate or a rejection may be based on uncommitted records, so its response waits in Leader.pending until
+// those commit (I13). Second, if the log returns a batch uncommitted, for example after a roll, rollBack undoes
+// its effects, and the batch and all responses after it go through tryAppend again in order.
 func (r *Range) hand(a *Append) bool {
 	tail := r.log.Tail()
 	at := max(r.cfg.World.Now(), tail.LastTime)
@@ -88,7 +106,7 @@ func (r *Range) hand(a *Append) bool {
 			return answered || r.turnedAway(a, err)
 		}
 	}
-	// The version of the last record.
+	// The result carries the version of the batch's last record.
 	res.Version = keytable.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End + ident.Offset(a.Records) - 1}
 	base, err := r.put(a.Batch, a.Records, at, pending{a: *a, at: at, res: res})
 	if err != nil {
@@ -98,7 +116,7 @@ func (r *Range) hand(a *Append) bool {
 		r.first = at
 	}
 	if r.producers == nil {
-		return true // the log is read again, and has it
+		return true // the state is being reloaded from the log, which includes this batch
 	}
 	r.producers.Remember(a.messages, r.log.Epoch(), base, at)
 	if byID {
@@ -106,7 +124,7 @@ func (r *Range) hand(a *Append) bool {
 	} else if a.numbered != nil {
 		r.accept(a.numbered, base, at)
 	}
-	if r.producers != nil { // after the IDs are stored, so that the write which evicts some is told too
+	if r.producers != nil { // after storing the IDs, so that the write that evicts some is warned too
 		r.pending[len(r.pending)-1].res.ShortWindow = r.shortWindow(a, at)
 	}
 	if r.log.Tail().Bytes >= r.snapshot.bytes+r.rollBytes() {
@@ -115,7 +133,8 @@ func (r *Range) hand(a *Append) bool {
 	return true
 }
 
-// put hands a batch to the log, and says where it begins.
+// appendToLog passes a batch to the replicated log, tracks it as pending and applies it to the key index. It
+// returns the batch's first offset.
 func (r *Range) put(b []byte, records int, at ident.Timestamp, p pending) (ident.Offset, error) {
 	base := r.log.Tail().End
 	p.token, p.end = r.token+1, base+ident.Offset(records)
@@ -134,8 +153,8 @@ func (r *Range) put(b []byte, records int, at ident.Timestamp, p pending) (ident
 	return base, nil
 }
 
-// control appends records of the broker's own, in one batch. Nobody waits for them: what
-// rests on them comes behind them in the log.
+// appendControl appends internal records as one control batch. Callers need not wait for it to commit, because
+// anything that depends on it comes later in the log.
 func (r *Range) control(at ident.Timestamp, p pending, records ...*batch.Record) error {
 	b := batch.NewBuilder(batch.Options{Kind: batch.Control})
 	for _, rec := range records {
@@ -149,13 +168,13 @@ func (r *Range) control(at ident.Timestamp, p pending, records ...*batch.Record)
 		return err
 	}
 	if r.producers == nil {
-		return quorum.ErrFrozen // the log is read again
+		return quorum.ErrFrozen // the state is being reloaded from the log
 	}
 	return nil
 }
 
-// AppendOwn appends a batch of the broker's own, and has done called when it is committed
-// or is not known to be. The range serves.
+// AppendInternal appends a batch generated by the broker, and calls done when it is committed or has failed.
+// The range must be serving.
 func (r *Range) AppendOwn(b []byte, records int, done func(error)) error {
 	at, tail := r.now(), r.log.Tail()
 	if r.snapshot.due(&tail) {
@@ -172,7 +191,8 @@ func (r *Range) AppendOwn(b []byte, records int, done func(error)) error {
 	return nil
 }
 
-// turnedAway answers an append that the log did not take, unless it is to wait.
+// handleAppendError completes an append that the log rejected and returns true. It returns false if the append
+// should be queued instead.
 func (r *Range) turnedAway(a *Append, err error) bool {
 	switch {
 	case errors.Is(err, quorum.ErrFrozen), errors.Is(err, quorum.ErrNotLeader):
@@ -189,7 +209,8 @@ func (r *Range) turnedAway(a *Append, err error) bool {
 	return true
 }
 
-// noRoom is why the store has refused an append: it has no space, or no more files.
+// diskFullError returns the error for an append that the store rejected for lack of disk space or file
+// descriptors.
 func (r *Range) noRoom() error {
 	if err := r.cfg.World.Refusal(); status.CodeOf(err) == status.LimitReached {
 		return err
@@ -197,7 +218,7 @@ func (r *Range) noRoom() error {
 	return status.New(status.DiskFull, "the disk has too little space for the append")
 }
 
-// wait keeps an append until the log takes it.
+// enqueue queues an append and looks for a leader. It fails if the queue budget is exhausted.
 func (r *Range) wait(a Append) error {
 	if !r.cfg.Waiting.take(a.Size()) {
 		r.cfg.World.Limit("waiting_bytes")
@@ -208,8 +229,8 @@ func (r *Range) wait(a Append) error {
 	return nil
 }
 
-// Wait keeps an append that had no effect elsewhere until there is another leader. It is not
-// looked for at once: nobody may have taken the range over yet.
+// QueueForRetry queues an append that an earlier leader did not apply. It is dispatched by the retry timer and
+// not at once, because no new leader may have been elected yet.
 func (r *Range) Wait(a Append) error {
 	switch {
 	case r.ended != nil:
@@ -223,7 +244,7 @@ func (r *Range) Wait(a Append) error {
 	return nil
 }
 
-// leaveWaiting gives what waits, of which nothing is left.
+// drainQueue removes and returns all queued appends.
 func (r *Range) leaveWaiting() []Append {
 	waiting := r.waiting
 	r.waiting, r.returned = nil, 0
@@ -233,7 +254,7 @@ func (r *Range) leaveWaiting() []Append {
 	return waiting
 }
 
-// refuseWaiting answers what waits with err.
+// failQueued completes all queued appends with err.
 func (r *Range) refuseWaiting(err error) {
 	waiting := r.leaveWaiting()
 	for i := range waiting {

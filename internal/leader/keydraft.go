@@ -11,24 +11,24 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// draft is a change of a key as it would be appended now, or why it is refused.
+// draft is the record that a key write would append now, or the reason for rejecting the write.
 type draft struct {
 	record batch.Record
-	// sum is that of a counter after the change.
+	// sum is the counter's value after the write.
 	sum     int64
 	refused error
-	// current is the version that the key has, as far as a refusal rests on it.
+	// current is the key's current version, if a condition failed.
 	current keytable.Version
 }
 
-// deltaMemory is that of the delta that was drafted last.
+// deltaBuffer is the reusable memory of the last drafted counter delta.
 type deltaMemory struct {
 	value   []byte
 	headers [1]record.Header
 }
 
-// draft makes the record of a change that is appended at a time of the log. version is that of its condition. The record is
-// valid until the next draft.
+// draft builds the record for a key write at log time at. version is the version that its condition requires,
+// or zero. The record is valid until the next call.
 func (r *Range) draft(w *KeyWrite, version keytable.Version, at ident.Timestamp) (d draft, err error) {
 	if r.keys.Counter.Index != nil {
 		d.record = batch.Record{Key: w.Key, Time: at}
@@ -53,7 +53,7 @@ func (r *Range) draft(w *KeyWrite, version keytable.Version, at ident.Timestamp)
 	return d, nil
 }
 
-// cacheRecord is that of a put or a delete.
+// cacheRecord returns the record for a put or a delete.
 func (w *KeyWrite) cacheRecord(at ident.Timestamp) batch.Record {
 	if w.Change == KeyDelete {
 		return batch.Record{Kind: batch.Tombstone, Key: w.Key, Time: at}
@@ -61,8 +61,9 @@ func (w *KeyWrite) cacheRecord(at ident.Timestamp) batch.Record {
 	return batch.Record{Kind: batch.Value, Key: w.Key, Value: w.Value, Time: at, Expiry: w.expiry(at)}
 }
 
-// judgeKey says what a key of a cache has, if the change has to know, and whether its condition
-// holds.
+// checkKeyCondition evaluates a cache write's condition against all appended records, committed or not. It
+// skips the lookup if the write does not need the key's state. If the result depends on an expiry that log time
+// has not reached, it first appends a time record.
 func (r *Range) judgeKey(w *KeyWrite, version keytable.Version, at ident.Timestamp) (now cache.Verdict, err error) {
 	if !w.IfAbsent && version == (keytable.Version{}) && !w.KeepTTL {
 		return cache.Verdict{Holds: true}, nil
@@ -81,8 +82,8 @@ func (r *Range) judgeKey(w *KeyWrite, version keytable.Version, at ident.Timesta
 	return now, nil
 }
 
-// draftCount makes the record of a change of a counter. Each delta says when the counter expires,
-// so that its last record has all there is to know of it.
+// draftCount builds the record for a counter write. Every delta carries the counter's expiry and sum, so the
+// last record fully describes the counter.
 func (r *Range) draftCount(d *draft, w *KeyWrite) (err error) {
 	rec := &d.record
 	if w.Change == KeyDelete {

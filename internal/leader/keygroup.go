@@ -6,42 +6,46 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// GroupBytes is about how large the batch of a group may become: for one value a whole batch is read.
+// GroupBytes is the target size of a batch built by AppendGroup. It is small because reading one value reads
+// its whole batch.
 const GroupBytes = KeyedBatchBytes
 
-// GroupWrite is a change of a key that is appended with others.
+// GroupWrite is a key write that shares a batch with others.
 type GroupWrite struct {
 	KeyWrite
-	// If stands in place of IfVersion, whose text costs as much as to judge it.
+	// If replaces IfVersion, because parsing the string costs as much as checking the condition.
 	If keytable.Version
-	// HeldAt, if not zero, is a Head of the range's index at which the condition held, of a key that does not expire. While the
-	// index is there, it is not judged again.
+	// HeldAt, if not zero, is the index's Head at which the caller found that the condition held. It may be set
+	// only for a key that does not expire. If the head has not moved, the condition is not checked again.
 	HeldAt keytable.Version
-	// Version and Expiry are those that the key gets.
+	// Version and Expiry are set by AppendGroup to the key's new version and expiry.
 	Version keytable.Version
 	Expiry  ident.Timestamp
-	// Done is called once if the change was taken, and is quick.
+	// Done is called once if the write was accepted. It must not block.
 	Done func(keytable.Version, error)
 }
 
-// Alone is the change as it is appended by itself.
+// Unbatched returns the equivalent standalone write.
 func (w *GroupWrite) Alone() KeyWrite {
 	alone := w.KeyWrite
 	alone.IfVersion = w.If.String()
 	return alone
 }
 
-// LeaveGroup tells changes that they were not made here: each is to be appended by itself.
+// FailGroup completes the writes with ErrNoLeader, which tells their callers to retry them individually.
 func LeaveGroup(writes []*GroupWrite) {
 	for _, w := range writes {
 		w.Done(keytable.Version{}, ErrNoLeader)
 	}
 }
 
-// AppendGroup appends changes of different keys as one batch, each under its own condition. It takes them only if
-// this process leads the range and can append at once, and gives back what is refused or has no room: that is to be
-// appended one by one. done is called once with all that it has taken, and with ErrNoLeader if none of that is in the
-// log. Nobody appends it again by itself, since a condition that was judged here may not hold at another time.
+// AppendGroup appends writes to distinct keys as one batch, checking each write's condition separately. It
+// accepts writes only if this process leads the range and can append at once. It returns the writes that it did
+// not accept, for example because a condition failed or the batch was full; the caller submits those
+// individually.
+//
+// If any write was accepted, done is called once with all accepted writes. ErrNoLeader means that none of them
+// is in the log. The batch is never retried automatically, because its conditions may no longer hold.
 func (r *Range) AppendGroup(writes []*GroupWrite, done func([]*GroupWrite, Result, error)) (left []*GroupWrite) {
 	if r.ended != nil || !r.Serves() || r.keys == nil || r.cfg.World.RoomForKeys() != nil {
 		return writes
@@ -74,7 +78,7 @@ func (r *Range) AppendGroup(writes []*GroupWrite, done func([]*GroupWrite, Resul
 		w.Expiry = d.record.Expiry
 		taken = append(taken, w)
 	}
-	// A draft may have written the time into the log, and found that this process does not lead any more.
+	// Drafting may have appended a time record and found that this process is no longer serving.
 	if len(taken) == 0 || !r.Serves() || r.cfg.World.Room(b.Size()) != nil {
 		return writes
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// KeyIndex is the log of a range read by key. One of Cache, Counter and Log has the Index as well.
+// KeyIndex is the in-memory index of a range's keys. Exactly one of Cache, Counter and Log is set, depending on
+// the topic type, and it shares the embedded Index.
 type KeyIndex struct {
 	*keytable.Index
 	Cache   cache.State
@@ -21,12 +22,11 @@ type KeyIndex struct {
 	Log     history.State
 	reader  batch.Reader
 	delta   deltaMemory
-	// open is the segment that has begun last.
+	// open is the segment that is currently being appended to.
 	open ident.SegmentID
 }
 
-// NewKeyIndex is that of a range of which nothing was read. A topic that is not read by
-// key has none.
+// NewKeyIndex returns an empty index for a range, or nil if the topic is not read by key.
 func NewKeyIndex(t *catalog.Topic, id ident.RangeID, keyRange keyspace.KeyRange) *KeyIndex {
 	switch {
 	case t.Type == catalog.Cache:
@@ -42,7 +42,7 @@ func NewKeyIndex(t *catalog.Topic, id ident.RangeID, keyRange keyspace.KeyRange)
 	return nil
 }
 
-// over gives an index of the same kind.
+// withIndex returns a KeyIndex of the same type as x, backed by i.
 func (x *KeyIndex) over(i *keytable.Index) *KeyIndex {
 	switch {
 	case x.Cache.Index != nil:
@@ -53,7 +53,7 @@ func (x *KeyIndex) over(i *keytable.Index) *KeyIndex {
 	return &KeyIndex{Index: i, Log: history.State{Index: i}}
 }
 
-// Forget has the index let go of what has left the log.
+// Forget drops trimmed segments from the index.
 func (x *KeyIndex) Forget(t *catalog.Topic) {
 	for _, e := range x.Extents() {
 		if in, ok := t.Range(e.Range); !ok || e.End <= in.Start {
@@ -62,7 +62,7 @@ func (x *KeyIndex) Forget(t *catalog.Topic) {
 	}
 }
 
-// append takes a batch that the log was handed.
+// append applies a batch that was just appended and is not committed yet.
 func (x *KeyIndex) append(maps SegmentMaps, b []byte) error {
 	if err := x.reader.Reset(b); err != nil {
 		return err
@@ -70,21 +70,21 @@ func (x *KeyIndex) append(maps SegmentMaps, b []byte) error {
 	if err := x.Append(&x.reader); err != nil || x.Log.Index == nil {
 		return err
 	}
-	x.Sweep(1) // what Forget and splits have left, little by little
+	x.Sweep(1) // incrementally remove the keys left over by Forget and by splits
 	if maps == nil {
 		return nil
 	}
 	return maps.Append(x.open, b)
 }
 
-// cut tells the maps what has left the log again.
+// truncateMaps truncates the open segment's key map at offset from.
 func (x *KeyIndex) cut(maps SegmentMaps, from ident.Offset) {
 	if maps != nil && x.Log.Index != nil {
 		maps.Cut(x.open, from)
 	}
 }
 
-// Read takes a batch of the committed log.
+// Read applies a committed batch.
 func (x *KeyIndex) Read(b []byte) error {
 	if err := x.reader.Reset(b); err != nil {
 		return err
@@ -92,7 +92,7 @@ func (x *KeyIndex) Read(b []byte) error {
 	return x.Replay(&x.reader)
 }
 
-// restate is that of the index's kind.
+// rewriteLive adds the live records of s to b, up to about budget bytes, and reports whether s has more.
 func (x *KeyIndex) restate(s *keytable.Source, b *batch.Builder, budget int) (more bool, err error) {
 	if x.Cache.Index != nil {
 		return x.Cache.Restate(s, b, budget)
@@ -100,7 +100,7 @@ func (x *KeyIndex) restate(s *keytable.Source, b *batch.Builder, budget int) (mo
 	return x.Counter.Restate(s, b, budget)
 }
 
-// hasAll says whether the index has all copies of what has left the log.
+// hasAll reports whether the index has seen the compacted copies of all trimmed segments.
 func (x *KeyIndex) hasAll(t *catalog.Topic, cr *catalog.Range) bool {
 	if !t.Type.Compacts() || t.Settings.RetentionBytes > 0 || t.Settings.RetentionAge > 0 {
 		return true
@@ -108,7 +108,7 @@ func (x *KeyIndex) hasAll(t *catalog.Topic, cr *catalog.Range) bool {
 	return !slices.ContainsFunc(t.Lineage(cr), func(in *catalog.Range) bool { return !x.Knows(in.ID, in.Start) })
 }
 
-// beginKeys begins the open segment in the index, if it has not begun.
+// beginKeys registers the open segment with the index, unless that was done already.
 func (r *Range) beginKeys() error {
 	open, _, _ := r.log.Committed()
 	if r.keys == nil || r.keys.open == open.ID {

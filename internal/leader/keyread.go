@@ -7,22 +7,23 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Found is what an index says of a key.
+// Found is the result of a key lookup.
 type Found struct {
-	// Found: the key has a value, which stands at Place, or is a counter.
+	// Found is set if the key exists. Its value is at Place, unless it is a counter.
 	Found bool
 	Place keytable.Place
-	// Version and Expiry are those of a counter, or of the value that a cache has now.
+	// Version and Expiry describe the counter or the value that was found.
 	Version keytable.Version
 	Expiry  ident.Timestamp
 	Sum     int64
 	Short   cache.Short
-	// Tick: something expires between the log's time and now, which has to come into the log
-	// before anybody is told (K6).
+	// Tick is set if the key has expired by the wall clock but not yet by log time. A time record must be
+	// committed before the expiry is reported (K6).
 	Tick bool
 }
 
-// Find looks a key up in the committed log: the value of a version, or without one what it has now.
+// Find looks up a key in the committed log. It returns the given version, or the current value if version is
+// zero.
 func (x *KeyIndex) Find(key []byte, version keytable.Version, now ident.Timestamp) (f Found) {
 	switch {
 	case x.Counter.Index != nil:
@@ -44,21 +45,23 @@ func (x *KeyIndex) Find(key []byte, version keytable.Version, now ident.Timestam
 	return Found{Found: a.Found, Place: a.Item.Place, Version: a.Item.Version, Expiry: a.Item.Expiry, Short: a.Item.Short, Tick: a.Tick}
 }
 
-// FindKey looks a key up as the leader. Whether that was current is asked afterwards (R9).
+// FindKey looks up a key on the leader. The caller must call CheckRead afterwards to learn whether the result
+// is linearizable (R9).
 func (r *Range) FindKey(key []byte, version keytable.Version) Found {
 	if r.keys.Cache.Index != nil && r.breaks(ruleKeyCommitted) {
 		e := r.keys.Latest(key)
 		return Found{Found: e.Size > 0, Version: e.Version, Place: r.keys.PlaceOf(&e)}
 	}
 	f := r.keys.Find(key, version, 0)
-	f.Tick = f.Expiry != 0 && f.Expiry <= r.cfg.World.Now() // most keys need no look at the clock
+	f.Tick = f.Expiry != 0 && f.Expiry <= r.cfg.World.Now() // read the clock only for keys that expire
 	if f.Tick && r.breaks(ruleKeyTick) {
 		return Found{}
 	}
 	return f
 }
 
-// judgeCommitted judges a condition by what is committed, which K7 forbids.
+// checkCommitted evaluates a condition against committed records only. That violates K7, and is used only by
+// tests that disable ruleKeyAppended.
 func judgeCommitted(x *KeyIndex, key []byte, c cache.Condition, at ident.Timestamp) cache.Verdict {
 	a := x.Cache.Get(key, at)
 	none := !a.Found || a.Tick
@@ -67,20 +70,21 @@ func judgeCommitted(x *KeyIndex, key []byte, c cache.Condition, at ident.Timesta
 	return v
 }
 
-// Currency says whether what a leader has looked up is as new as the question.
+// ReadStatus indicates whether a lookup on the leader is linearizable.
 type Currency uint8
 
 const (
-	// NotLeading: this process is not the leader, or not any more.
+	// NotLeading means that this process is not serving the range.
 	NotLeading Currency = iota
-	// Current: nobody else can have appended.
+	// Linearizable means that the lease is valid, so no other leader can have appended.
 	Current
-	// AskQuorum: a majority has to confirm that.
+	// NeedsQuorum means that a majority must first confirm this process's leadership.
 	AskQuorum
 )
 
-// Currency is asked after the look-up, under the same hold of the lock (R9): another leader could
-// have been there between the two, and this one again.
+// CheckRead returns the status of a lookup that was just made. byQuorum disables the use of leases. Call it
+// after the lookup without releasing the lock in between; otherwise leadership could move away and back
+// unnoticed (R9).
 func (r *Range) Currency(byQuorum bool) Currency {
 	switch {
 	case r.log.State() != quorum.Serving:

@@ -13,41 +13,40 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// KeyChange is what a KeyWrite does to its key.
+// KeyChange is the operation of a KeyWrite.
 type KeyChange uint8
 
-// The changes. A put is of caches, an add of counters.
+// The operations. KeyPut applies only to caches, and KeyAdd only to counters.
 const (
 	KeyPut KeyChange = iota
 	KeyDelete
 	KeyAdd
-	// KeyTouch changes when the key expires, and nothing else.
+	// KeyTouch changes only the key's expiry.
 	KeyTouch
 )
 
-// KeyWrite changes one key of a cache or a counter.
+// KeyWrite is a write to one key of a cache or counter topic.
 type KeyWrite struct {
 	Topic  string
 	Key    []byte
 	Change KeyChange
-	// Value is that of a put.
+	// Value is the value to put.
 	Value []byte
-	// TTL is how long the key stays; without one it stays for ever, but a counter that is
-	// added to keeps the expiry that it has. With KeepTTL a value keeps it as well, and the
-	// TTL is that of a key which is new.
+	// TTL is the key's time to live. Zero means no expiry, except that an add keeps the counter's existing
+	// expiry. With KeepTTL, an existing key keeps its expiry and TTL applies only to a new key.
 	TTL     time.Duration
 	KeepTTL bool
 	// TTLMicros, if positive, replaces a TTL that does not fit into a time.Duration. TTL must be set too,
 	// for nodes of an older release.
 	TTLMicros int64
-	// IfAbsent and IfVersion are conditions of a put or a delete: that the key has no
-	// value, or the one of this version. At most one is set.
+	// IfAbsent and IfVersion make a put or delete conditional on the key having no value, or having this
+	// version. At most one may be set.
 	IfAbsent  bool
 	IfVersion string
-	// Delta is that of an add.
+	// Delta is the amount to add.
 	Delta int64
-	// Number, if not nil, has the range recognize the write when it is sent again. Prev is
-	// the floor: writes have no order among each other.
+	// Number, if not nil, holds the producer fields that deduplicate retries. Its Prev equals its Floor,
+	// because key writes are not ordered relative to each other.
 	Number *batch.Producer
 	// ID is the digest of the write's message ID, or zero. Set it with Identify.
 	ID producers.MessageID
@@ -71,7 +70,7 @@ func (w *KeyWrite) Identify(id []byte) error {
 
 func (w *KeyWrite) hasID() bool { return w.ID != producers.MessageID{} && w.Number != nil }
 
-// Check refuses what no broker can do.
+// Check returns an error if the write is invalid for a topic with this type and these settings.
 func (w *KeyWrite) Check(typ catalog.TopicType, settings *catalog.Settings) error {
 	conditional, counts := w.IfAbsent || w.IfVersion != "", typ == catalog.Counter
 	switch {
@@ -96,7 +95,7 @@ func (w *KeyWrite) Check(typ catalog.TopicType, settings *catalog.Settings) erro
 	return err
 }
 
-// NeedsLevel2 is what the change asks for that a released broker does not know; empty if nothing.
+// NeedsLevel2 describes the feature of the write that requires feature level 2, or returns "" if there is none.
 func (w *KeyWrite) NeedsLevel2(typ catalog.TopicType) string {
 	switch {
 	case w.KeepTTL:
@@ -109,7 +108,7 @@ func (w *KeyWrite) NeedsLevel2(typ catalog.TopicType) string {
 	return ""
 }
 
-// Append is the append of a change that was checked. It has a copy of w and of its Number.
+// Append returns the Append for a write that has passed Check. It copies w and w.Number.
 func (w *KeyWrite) Append(began quorum.Instant, done func(Result, error)) Append {
 	at := keyspace.PositionOf(w.Key)
 	a := Append{Span: keyspace.KeyRange{First: at, Last: at}, Located: true, Records: 1, Began: began, Done: done}
@@ -137,9 +136,9 @@ func (w *KeyWrite) expiry(at ident.Timestamp) ident.Timestamp {
 	return min(at+ident.Timestamp(min(micros, lastExpiry)), lastExpiry)
 }
 
-// prepare makes the batch of a change, at log time at, unless it is refused:
-// then it is answered when what that rests on is committed. With byID the batch
-// stores the write's message ID instead of its producer.
+// prepare builds the batch for a key write at log time at. If the write is rejected, answered is set and the
+// response waits until the records it depends on are committed. With byID, the batch stores the write's message
+// ID instead of its producer.
 func (r *Range) prepare(a *Append, byID bool, at ident.Timestamp) (res Result, answered bool, err error) {
 	w := a.Write
 	version, err := ParseVersion(w.IfVersion)
@@ -172,9 +171,9 @@ func (r *Range) prepare(a *Append, byID bool, at ident.Timestamp) (res Result, a
 	return res, false, nil
 }
 
-// deny refuses a change when what that rests on is committed. It has to be current as well,
-// as what a get says: if no lease shows that, a record of the broker's own does, which only a
-// range's leader can have committed.
+// reject fails the write once the records that its condition read are committed. A rejection reveals the key's
+// state, so it must be linearizable like a read. Without a valid lease, reject first appends a time record,
+// whose commit proves that this process was still the leader.
 func (r *Range) deny(a *Append, res Result, why error, at ident.Timestamp) error {
 	if !r.log.Leased() && !r.breaks(ruleKeyRefusal) {
 		if err := r.logTime(at); err != nil {
@@ -185,14 +184,14 @@ func (r *Range) deny(a *Append, res Result, why error, at ident.Timestamp) error
 	return nil
 }
 
-// logTime writes a time into the log on which a refusal rests: that something has expired is true
-// when the log says so (K6).
+// appendTimeRecord appends an empty control record that advances log time to at. A key counts as expired only
+// once log time has reached its expiry, so that all replicas agree (K6).
 func (r *Range) logTime(at ident.Timestamp) error {
 	return r.control(at, pending{a: r.own(func(error) {})}, &batch.Record{})
 }
 
-// Tick moves the log clock on to now, by a record of the broker's own, and has done called when
-// that is committed or not known to be.
+// Tick advances log time to the present by appending a control record, and calls done when that is committed or
+// has failed.
 func (r *Range) Tick(done func(error)) error {
 	return r.control(r.now(), pending{a: r.own(done)}, &batch.Record{})
 }

@@ -1,17 +1,35 @@
-// Package leader decides what the leader of a range decides: what is appended and in which
-// order, what a retry is told, whether a condition holds, when a segment is succeeded, what a
-// new leader has to know, and what may leave the log. It is pure. The broker drives it over
-// its disk, its clock and the other nodes; the simulation of whole clusters drives the same
-// code over its own.
+// Package leader implements the decisions of a range's leader: ordering and deduplicating appends, checking
+// conditions, rolling segments, recovering state after a failover, and compaction. It sits on top of package
+// quorum, which replicates the batches. The package is deterministic and does no I/O, so the broker and the
+// cluster simulation run the same code.
 //
-// A Range is called under one lock, which is that of its Log as well. Each call says what has
-// happened. Before the driver gives the lock back it does what Work says, and then, without the
-// lock, tells what Answers has.
+// # The write path
 //
-// What always holds (the names are those of the design's rules and invariants): no answer is
-// given before the log that it rests on is committed (I13); what leaves the log again leaves
-// all that was concluded from it; nothing is appended while a segment is being sealed (R4); and
-// a leader appends nothing before it knows the producers and the keys of its range.
+// [Accept] validates a batch, and [Routes.Route] picks its range, splitting the batch if its keys span several.
+// [Leader.Append] then deduplicates it, checks its condition and passes it to the [Log]; tryAppend describes
+// these steps. When a quorum has the batch, [Leader.OnAppendResult] completes it.
+//
+// If the range cannot accept appends, they wait in a queue, in order. Leaders are elected on demand: a queued
+// append makes this process either start an election or forward the append to the node that should lead. A new
+// leader first rebuilds the producer state and the key index; see [Recovery].
+//
+// [Leader.Freeze] describes splits and merges, and [Compaction] describes compaction.
+//
+// # The driver
+//
+// A Leader and its Log share one lock. Before releasing it, the driver performs or starts the tasks returned by
+// [Leader.Work] and collects [Leader.Completions]. It runs their callbacks after unlocking.
+//
+// # Invariants
+//
+// The numbers refer to docs/rules.md.
+//
+//   - No response, not even a duplicate or a rejection, is sent before the
+//     records that it depends on are committed (I13). A topic can opt out and
+//     be acknowledged once the leader's own replica is durable.
+//   - Truncating the log rolls back all state derived from the truncated records.
+//   - Nothing is appended while a segment is being sealed (R4).
+//   - A leader does not append until it has recovered its producers and keys.
 package leader
 
 import (
@@ -25,7 +43,8 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// Log is the replication of the range, as a quorum.Range does it. Its driver adds the time.
+// Log is the replicated log of the range. Its methods correspond to those of quorum.Range, with the driver
+// supplying the current time.
 type Log interface {
 	State() quorum.State
 	Epoch() ident.Epoch
@@ -43,168 +62,173 @@ type Log interface {
 	Resign()
 }
 
-// World is what a leader sees of its surroundings. Nothing here waits.
+// Env is a Leader's view of the broker. None of its methods may block.
 type World interface {
-	// Topic is the topic as this process serves it.
+	// Topic returns the topic's catalog entry as this process has cached it.
 	Topic() *catalog.Topic
-	// Present is the range as the catalog has it at this moment, which Topic may not have yet; nil
-	// if it is forgotten.
+	// Present returns the range's latest catalog entry, which may be newer than the one in Topic, or nil if the
+	// catalog no longer has it.
 	Present() *catalog.Range
-	// Now is the time of day, Elapsed a clock that goes on evenly and never runs back.
+	// Now returns the wall-clock time, and Elapsed the monotonic time.
 	Now() ident.Timestamp
 	Elapsed() quorum.Instant
-	// Alive says whether the process of a store is taken to be there.
+	// Alive reports whether a store's process is considered alive.
 	Alive(ident.StoreID) bool
-	// Room says why so many bytes cannot be appended, if disks are full.
+	// Room returns an error if there is no disk space for an append of this size.
 	Room(bytes int) error
-	// RoomForKeys says why no new key can be taken, if there is no memory for it.
+	// RoomForKeys returns an error if there is no memory for a new key.
 	RoomForKeys() error
-	// Outdated says that a segment was opened with another durability than the topic has now.
+	// Outdated reports whether a segment was opened with a durability setting other than the topic's current
+	// one.
 	Outdated(ident.SegmentID) bool
-	// Level is the one that all nodes have.
+	// Level returns the cluster's feature level.
 	Level() int
-	// Refusal is why the store has refused the last append, Failure why it has stopped.
+	// Refusal returns the error with which the store rejected the last append, and Failure the error with which
+	// it stopped.
 	Refusal() error
 	Failure() error
-	// Limit counts that something has hit a limit.
+	// Limit counts a hit of the named limit in the metrics.
 	Limit(name string)
-	// Fault reports what never happens as long as all code is right.
+	// Fault reports an internal error that indicates a bug.
 	Fault(what string, err error)
 }
 
-// SegmentMaps know where in a segment each key has records, for logs with a key index.
+// SegmentMaps maintains, for logs with a key index, a map per segment from each key to the offsets of its
+// records.
 type SegmentMaps interface {
 	Begin(id ident.SegmentID, base ident.Offset)
 	Append(id ident.SegmentID, b []byte) error
 	Cut(id ident.SegmentID, from ident.Offset)
 }
 
-// Config is what a Range is made of.
+// Config configures a Leader.
 type Config struct {
 	Range    ident.RangeID
 	KeyRange keyspace.KeyRange
-	// Self is this store and this process. Alone: there is no other node.
+	// Self identifies the local store and process. SingleNode is set if there are no other nodes.
 	Self  catalog.Owner
 	Alone bool
 	World World
 	// Maps may be nil.
 	Maps SegmentMaps
-	// Waiting bounds what waits for a leader or a segment, over all ranges of the process.
+	// QueueBudget limits the bytes of queued appends. All ranges of the process share it.
 	Waiting *Budget
-	// SnapshotBytes is after how many bytes of a segment what the range knows of producers is
-	// written into it again. A large snapshot is written less often, see snapshotRatio.
+	// SnapshotBytes is the number of bytes appended between two snapshots of the producer state. A large
+	// snapshot is written less often; see snapshotRatio.
 	SnapshotBytes int64
-	// SegmentBytes, if not 0, is the size at which a segment is rolled, whatever its topic says.
+	// SegmentBytes, if not 0, overrides the topic's segment size.
 	SegmentBytes uint64
-	// PieceBytes is about how much a compaction copies under one hold of the lock. Default CopyBytes.
+	// CompactionChunkBytes is about how many bytes a compaction copies per lock acquisition. The default is
+	// CopyBytes.
 	PieceBytes int
 
 	broken rule
 }
 
-// Range is what one process is to a range that takes appends: its leader, or on the way to the
-// one that is. What cannot be appended now waits in order: while there is no leader, while a
-// segment is sealed, while the range is split or merged (then what waits goes to its children).
+// Leader handles the appends to one active range in one process. It exists whether or not the process currently
+// leads the range; if it does not, the Leader forwards appends or starts an election. Appends are queued in
+// order while there is no leader, while a segment is being sealed, and during a split or merge, after which
+// they move to the child ranges.
 type Range struct {
 	cfg Config
 	log Log
 
-	// open: appends are handed to the log as they come. Otherwise they wait.
+	// open is set while appends go straight to the log. Otherwise they wait in queue.
 	open    bool
 	waiting []Append
-	// pending are the appends that the log has, and what is answered when those before it are
-	// committed; former are those of an earlier time as the leader.
+	// pending holds the uncommitted appends and the responses that depend on them. orphaned holds those left
+	// from an earlier period of leadership.
 	pending, former pendings
-	pendingRoom     pendings // see addPending
+	pendingRoom     pendings // backing array of pending; see addPending
 	token           uint64
-	// returned are those of waiting that the log had and gave back: they come first.
+	// returned is the number of appends at the front of queue that the log has returned.
 	returned int
-	// whenIdle is to be done when nothing is pending any more.
+	// onDrained, if not nil, is called when pending becomes empty.
 	whenIdle func()
 
-	first ident.Timestamp // when the open segment got its first records; 0 while it has none
-	// end is behind the last batch that the log was handed. discards counts how often it has
-	// moved back.
+	first ident.Timestamp // time of the open segment's first append, or 0
+	// end is the offset after the last batch passed to the log. rollbacks counts how often it has moved back.
 	end      ident.Offset
 	discards int
-	// producers is what the range knows of producers; nil until it is recovered from the log.
+	// producers is the deduplication state. It is nil until it has been recovered.
 	producers *producers.State
 	snapshot  snapshot
-	// keys is the log read by key, if the topic is.
+	// keys is the key index, or nil if the topic has none or it has not been recovered.
 	keys *KeyIndex
-	// ended has the keys of a range that was split or merged: only its children look at them.
+	// endedKeys is the key index after a split or merge. Only child ranges use it.
 	endedKeys *KeyIndex
-	// inherited, if not zero, is the epoch in which producers and keys hold that came from the
-	// parents. In a later one others have appended, and the log has to be read.
+	// inherited, if not zero, is the epoch for which the producers and keys inherited from the parents are
+	// valid. In a later epoch another leader may have appended, so they must be recovered from the log.
 	inherited ident.Epoch
-	// ungraced is the time up to which segments get no grace period, see SkipGrace.
+	// skipGraceUntil is the time up to which segments get no grace period; see SkipGrace.
 	ungraced ident.Timestamp
 
-	// reaching: the control plane is asked for before the segment is succeeded; why says for what.
+	// probing is set while the driver checks that the control plane is reachable before a roll. rollReason is
+	// the reason for that roll.
 	reaching bool
 	why      Succession
-	// ending gets the proposal that ends the range, if somebody ends it.
+	// ending, if not nil, receives the proposal that ends the range; see Freeze.
 	ending func(quorum.Proposal)
-	// ended is why the range takes no appends; ErrMoved after a split or merge.
+	// ended is the reason why the range accepts no more appends. It is ErrMoved after a split or merge.
 	ended error
-	// yield is until when another process may take the range over undisturbed.
+	// yieldUntil is the time before which this process does not campaign, so that another can take over.
 	yield quorum.Instant
 
 	work    Work
 	answers []Answer
 }
 
-// New is a range of which this process has done nothing yet.
+// New returns an idle Leader. Call Attach before using it.
 func New(cfg Config) *Range { return &Range{cfg: cfg} }
 
-// Attach gives the range its log, before the first call that needs it.
+// Attach sets the range's log. It must be called before any method that uses the log.
 func (r *Range) Attach(log Log) { r.log = log }
 
-// ErrMoved: the range was split or merged. Its appends go to its children now.
+// ErrMoved means that the range was split or merged, and its appends must go to its children.
 var ErrMoved = errors.New("the range has moved")
 
-// Times of those who wait for a leader.
+// Timeouts and intervals.
 const (
-	// Retry is how long what waits is left alone before it is looked at again.
+	// RetryInterval is the time between attempts to dispatch queued appends.
 	Retry = 30 * time.Millisecond
-	// Patience is how long an append waits for a leader, or for its replicas.
+	// AppendTimeout is how long an append waits for a leader or for a quorum.
 	Patience = 10 * time.Second
-	// crowdedFor is how long a store that had no room leaves a range to the others.
+	// diskFullBackoff is how long a leader whose disk was full leaves the range to other stores.
 	crowdedFor = 2 * time.Second
-	// yieldFor is how long a leader that a quorum has left for another one lets that have the
-	// range: it has to wait until the leases of the present one are over.
+	// deposedBackoff is how long a former leader refrains from campaigning. Its successor needs that time,
+	// because it must wait for the old leases to expire.
 	yieldFor = 1500 * time.Millisecond
 )
 
-// Work is what a Range wants done. The driver does it before it gives the lock back, or begins
-// it then if it takes time. Nothing of it calls the Log at once.
+// Work lists the tasks that a Leader needs from its driver. The driver performs them before it releases the
+// lock, or starts them in the background if they block. None of them calls the Log synchronously.
 type Work struct {
-	// Recover, if not zero, is the epoch for which a Recovery has to read the log; then Recovered
-	// is called.
+	// Recover, if not zero, asks the driver to run a Recovery for this epoch and then call Recovered.
 	Recover ident.Epoch
-	// Reach: the control plane is to be reached, and Reached says whether it could.
+	// ProbeControlPlane asks the driver to check that the control plane is reachable and then call
+	// OnControlPlaneProbe.
 	Reach bool
-	// Refresh: the catalog may know more of the range than Topic does.
+	// Refresh asks the driver to reload the topic, because the cached entry may be stale.
 	Refresh bool
-	// Retry: something waits, and Look is to be called in a while.
+	// Retry asks the driver to call OnRetryTimer after RetryInterval.
 	Retry bool
-	// Leave: another store of the open segment is to take the range.
+	// Yield asks the driver to get another replica of the open segment to take over.
 	Leave bool
-	// Changed: who waits for the range to become something else may look.
+	// StateChanged asks the driver to wake goroutines waiting for a state change.
 	Changed bool
-	// Forward are appends for the leader, which is on another node, in their order.
+	// Forward lists appends to send, in order, to the leader on another node.
 	Forward []Forward
-	// Again are appends that the log has dropped: Wait is called for each.
+	// Dropped lists appends that the log dropped. The driver calls QueueForRetry for each.
 	Again []Append
 }
 
-// Forward is an append for another node.
+// Forward is an append to be sent to the node of store To.
 type Forward struct {
 	To ident.StoreID
 	Append
 }
 
-// Work gives what is to be done, if there is anything.
+// Work returns and clears the outstanding tasks. some is false if there are none.
 func (r *Range) Work() (w Work, some bool) {
 	w = r.work
 	some = w.Recover != 0 || w.Reach || w.Refresh || w.Retry || w.Leave || w.Changed || len(w.Forward)+len(w.Again) > 0
@@ -214,7 +238,7 @@ func (r *Range) Work() (w Work, some bool) {
 	return w, some
 }
 
-// Answers gives what appends are to be told without the lock.
+// Completions returns the finished appends. Run their callbacks after unlocking.
 func (r *Range) Answers() []Answer {
 	if len(r.pending) > 0 && r.cfg.World.Topic().Settings.Ack == catalog.AckPrimary {
 		r.answerEarly()
@@ -224,30 +248,29 @@ func (r *Range) Answers() []Answer {
 	return answers
 }
 
-// Serves says that this process is the leader and takes appends.
+// Serves reports whether this process is the leader and accepts appends.
 func (r *Range) Serves() bool { return r.open && r.log.State() == quorum.Serving }
 
-// Ended is why the range takes no more appends, or nil.
+// Ended returns the reason why the range accepts no more appends, or nil.
 func (r *Range) Ended() error { return r.ended }
 
-// Waits says whether appends wait for a leader or a segment, and Busy whether anything has no
-// answer yet.
+// HasQueued reports whether any append is waiting for a leader or an open segment.
 func (r *Range) Waits() bool { return len(r.waiting) > 0 }
 
-// Busy says whether anything has no answer yet.
+// Busy reports whether any append is queued or being replicated.
 func (r *Range) Busy() bool { return len(r.waiting)+len(r.pending) > 0 }
 
-// Began is when the open segment got its first records; 0 while it has none.
+// FirstAppendTime returns the time of the open segment's first append, or 0 if there was none.
 func (r *Range) Began() ident.Timestamp { return r.first }
 
-// Keys is the log read by key; nil if this process does not lead the range, or its topic is not
-// read by key.
+// Keys returns the key index, or nil if this process does not lead the range or the topic is not read by key.
 func (r *Range) Keys() *KeyIndex { return r.keys }
 
-// now is the time of the next append: that of the log does not run back.
+// now returns the log time for the next append. It never decreases, even if the wall clock does.
 func (r *Range) now() ident.Timestamp { return max(r.cfg.World.Now(), r.log.Tail().LastTime) }
 
-// known is the range as the topic has it, or what is left of one that is forgotten.
+// cachedCatalogRange returns the range's entry in the cached topic, or a placeholder if the topic no longer
+// lists it.
 func (r *Range) known() *catalog.Range {
 	if cr, ok := r.cfg.World.Topic().Range(r.cfg.Range); ok {
 		return cr

@@ -16,14 +16,14 @@ func policyOf(t *catalog.Topic, level int) producers.Policy {
 	return producers.Policy{Window: t.Settings.DuplicateWindow, Unscoped: level < producers.Level}
 }
 
-// updatePolicy passes the current duplicate window and feature level to the state of producers.
+// updatePolicy passes the current duplicate window and feature level to the producer state.
 func (r *Range) updatePolicy() {
 	level := r.cfg.World.Level()
 	r.producers.Policy, r.producers.Patient = policyOf(r.cfg.World.Topic(), level), level < 2
 }
 
-// note counts a record of the batch, and notes the identity that it has: without a key it
-// belongs where that says, unless its producer has said it.
+// noteRecord counts a record of the batch and collects its message ID, if any. A record without a key or
+// sequence number is routed by that ID.
 func (a *Append) note(v *batch.View) {
 	if id, ok := producers.MessageOf(v); ok {
 		a.messages = append(a.messages, producers.NewMessage(a.Records, v.Key, id))
@@ -34,9 +34,9 @@ func (a *Append) note(v *batch.View) {
 	a.Records++
 }
 
-// repeats takes the messages out of a batch that the range has taken already: the log gets a
-// shorter one, that knows the whole. If nothing is left, it is answered when what is there is
-// committed, as an append that was made before.
+// dropDuplicateMessages returns an append without the records whose message IDs are already in the log. If all
+// records are duplicates, answered is set, and the append completes as a duplicate once the originals are
+// committed.
 func (r *Range) repeats(a *Append, at ident.Timestamp) (rest *Append, answered bool) {
 	messages := a.messages
 	if a.UploadKey != "" && r.producers.Messages() > 0 {
@@ -61,7 +61,7 @@ func (r *Range) repeats(a *Append, at ident.Timestamp) (rest *Append, answered b
 	return rest, false
 }
 
-// without gives an append that lacks some of its records.
+// without returns a copy of the append without the records at the given sorted indices.
 func (a *Append) without(indices []int) (*Append, error) {
 	var in batch.Reader
 	if err := in.Reset(a.Batch); err != nil {
@@ -95,8 +95,9 @@ func (a *Append) without(indices []int) (*Append, error) {
 	return &rest, in.Err()
 }
 
-// anew gives an append that the log has given back, to be judged anew: what was left out of it
-// may not be there any more. The log may still send its bytes to somebody.
+// cloneForRetry returns the append to retry after the log has returned or dropped a. It restores records that
+// were removed as duplicates, since their originals may have been rolled back too. The result does not share
+// a's batch, which replication may still be sending.
 func (a *Append) anew() Append {
 	if a.whole != nil {
 		return *a.whole
@@ -106,8 +107,8 @@ func (a *Append) anew() Append {
 	return next
 }
 
-// lineMessages returns the messages of an upload's batch, and for each other record the message that it
-// was if the upload was first tried before an upgrade to producers.Level.
+// lineMessages returns a message for every record of an upload's batch. A record without a message ID gets the
+// one that it would have had if the upload was first tried before an upgrade to producers.Level.
 func (a *Append) lineMessages() []producers.Message {
 	var in batch.Reader
 	if in.Reset(a.Batch) != nil {
@@ -124,7 +125,7 @@ func (a *Append) lineMessages() []producers.Message {
 	return all
 }
 
-// duplicate completes an append with the result of its first attempt, once that is committed.
+// completeDuplicate completes an append with the result of its first attempt, once that is committed.
 func (r *Range) duplicate(a *Append, first producers.Place, at ident.Timestamp) {
 	r.rest(pending{a: *a, res: Result{
 		Repeated: true, AppendTime: first.AppendTime, Sum: first.Sum,

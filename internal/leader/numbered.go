@@ -13,21 +13,20 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// numbered is what a range has to know of a batch with a producer's sequences.
+// sequenced holds the producer fields and the per-record sequence numbers of an idempotent batch.
 type numbered struct {
 	fields  batch.Producer
 	records []producers.Record
-	// write is the memory of a change of a key.
+	// write is the storage for Append.Write, which saves an allocation.
 	write KeyWrite
 }
 
-// numberedMemory keeps the memory of batches that have been judged.
 var numberedMemory = sync.Pool{New: func() any { return new(numbered) }}
 
-// numberedBytes is what a record of a numbered batch takes while it waits.
+// sequencedRecordBytes is the memory charged per record of a queued idempotent batch.
 const numberedBytes = 16
 
-// release gives back the memory of a batch that has been judged.
+// release returns n to the pool. n may be nil.
 func (n *numbered) release() {
 	if n != nil {
 		n.write = KeyWrite{}
@@ -35,9 +34,8 @@ func (n *numbered) release() {
 	}
 }
 
-// number has the checks of a batch, which go over its records, note their
-// sequences and positions. The batch is not checked yet. Every record has a
-// position, so the span is that of all of them.
+// collectSequences sets up limits so that validating the batch also collects each record's sequence number and
+// position. In an idempotent batch even keyless records have a position, so the span covers all records.
 func (a *Append) number(limits *batch.Limits) error {
 	fields, err := batch.ProducerOf(a.Batch)
 	if err != nil {
@@ -56,13 +54,13 @@ func (a *Append) number(limits *batch.Limits) error {
 	return nil
 }
 
-// NumberOf makes the identity of a write that has no order among others: all sequences up to
-// floor have an outcome, or are given up.
+// NumberOf returns the producer fields for a write that is not ordered relative to others. All sequence numbers
+// up to floor must have completed or been abandoned.
 func NumberOf(id [16]byte, session, sequence, floor uint64) *batch.Producer {
 	return &batch.Producer{ID: id, Session: session, First: sequence, Floor: floor, Prev: floor, KeyRange: keyspace.Full()}
 }
 
-// numbered is what the range has to know to recognize a write that has a number, with a copy of the write.
+// sequenced returns the deduplication data of a write that has a Number, including a copy of the write.
 func (w *KeyWrite) numbered(at ident.Position) *numbered {
 	n := numberedMemory.Get().(*numbered)
 	n.fields, n.write = *w.Number, *w
@@ -71,18 +69,18 @@ func (w *KeyWrite) numbered(at ident.Position) *numbered {
 	return n
 }
 
-// Refusal is an error of an append that tells the producer more than its code.
+// Rejection is an append error with details that the producer needs in order to retry.
 type Refusal struct {
-	// Err has code and message.
+	// Err holds the code and the message.
 	Err *status.Error
-	// Cuts, with range_moved, are where to cut as in Result.
+	// Cuts, for range_moved, lists the range boundaries as in Result.Cuts.
 	Cuts []ident.Position
-	// Appended, with partial_duplicate, are the sequences of the batch that are
-	// in the log or settled.
+	// Appended, for partial_duplicate, lists the batch's sequence numbers that are in the log or at or below
+	// the producer's floor.
 	Appended []uint64
 }
 
-// AsRefusal finds a refusal that has more to say than its code, or nil.
+// AsRejection returns the Rejection in err's chain, or nil.
 func AsRefusal(err error) *Refusal {
 	var r *Refusal
 	_ = errors.As(err, &r)
@@ -93,7 +91,7 @@ func (r *Refusal) Error() string { return r.Err.Error() }
 
 func (r *Refusal) Unwrap() error { return r.Err }
 
-// moved refuses a batch whose producer has to encode it again.
+// moved returns the error for an idempotent batch that spans several ranges. The producer must split it.
 func moved(t *catalog.Topic) *Refusal {
 	return &Refusal{
 		Err:  status.New(status.RangeMoved, "the records of the batch belong to several ranges; its producer has to cut it"),
@@ -101,9 +99,9 @@ func moved(t *catalog.Topic) *Refusal {
 	}
 }
 
-// judge answers a batch with a producer's sequences, unless it is to be appended
-// at log time at. An answer rests on what is in the log so far, so it is given
-// when that is committed (I13).
+// checkSequences checks an idempotent batch against the producer state at log time at. It returns false if the
+// batch should be appended. Otherwise the batch is a duplicate or is rejected, and it completes once the log so
+// far is committed, because the decision depends on it (I13).
 func (r *Range) judge(a *Append, at ident.Timestamp) (answered bool) {
 	v := r.producers.Judge(&a.numbered.fields, a.numbered.records, at)
 	p := pending{a: *a}
@@ -118,7 +116,7 @@ func (r *Range) judge(a *Append, at ident.Timestamp) (answered bool) {
 			p.res.Version = keytable.Version{Epoch: place.Epoch, Offset: place.Offset}
 			p.res.Sum = place.Sum
 			if v.Results[i].Known == producers.Settled && a.Write != nil && a.Write.Change == KeyAdd {
-				p.res.Sum, _ = r.keys.Counter.Sum(a.Write.Key, 0) // that after the add is forgotten
+				p.res.Sum, _ = r.keys.Counter.Sum(a.Write.Key, 0) // the original result is gone; use the current sum
 			}
 		}
 	default:
@@ -128,7 +126,7 @@ func (r *Range) judge(a *Append, at ident.Timestamp) (answered bool) {
 	return true
 }
 
-// refusal is the error of a verdict.
+// rejectionError returns the client's error for a rejected idempotent batch.
 func (r *Range) refusal(a *Append, v *producers.Verdict) error {
 	switch v.Err.Code {
 	case status.LimitReached:
@@ -142,8 +140,8 @@ func (r *Range) refusal(a *Append, v *producers.Verdict) error {
 		}
 		return refusal
 	case status.OutOfOrder:
-		// The record before may be in another range, of which the producer has not
-		// heard.
+		// The preceding record may be in another range, after a split that the producer does not know about
+		// yet.
 		if both, _ := a.numbered.fields.KeyRange.Intersect(r.cfg.KeyRange); both != a.numbered.fields.KeyRange {
 			return moved(r.cfg.World.Topic())
 		}
@@ -151,19 +149,19 @@ func (r *Range) refusal(a *Append, v *producers.Verdict) error {
 	return v.Err
 }
 
-// accept notes that a batch was handed to the log, its first record at base.
+// recordSequences updates the producer state with a batch that was appended at offset base.
 func (r *Range) accept(n *numbered, base ident.Offset, at ident.Timestamp) {
 	err := r.producers.Accept(&n.fields, n.records, r.log.Epoch(), base, at)
 	if err == nil {
 		return
 	}
-	// It was judged a moment ago: a fault of this program. The log decides.
+	// The batch has just passed the same checks, so this is a bug. Rebuild the state from the log.
 	r.cfg.World.Fault("the state of producers is read again", err)
 	r.readAgain()
 }
 
-// CloseProducer forgets a producer whose id nobody chose: it sends nothing more. Where it cannot
-// now, the producer expires.
+// CloseProducer removes the state of a producer with a random ID that will send nothing more. It is best
+// effort: if the range cannot append now, the producer expires later.
 func (r *Range) CloseProducer(id batch.ProducerID, session uint64) {
 	if !r.open || !r.producers.Closes(id, session) {
 		return

@@ -8,17 +8,17 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Parents collect what the ranges that were split or merged knew when they ended, for one that
-// continues them.
+// Parents collects the final in-memory state of the ranges that were split or merged, for one child range to
+// inherit.
 type Parents struct {
 	producers []*producers.State
 	keys      []*KeyIndex
 	last      ident.Timestamp
 }
 
-// Leave adds what this range knows, if this process has ended it: parent is how the catalog has
-// it. One that was deposed, and has not heard of it, knows what never came into the log, and not
-// what others have appended.
+// ExportState adds this range's producer state and key index to p. parent is the range's catalog entry after
+// the split or merge. It does nothing unless this process ended the range: a leader that was deposed without
+// noticing has records that never committed, and lacks those of its successors.
 func (r *Range) Leave(p *Parents, parent *catalog.Range) {
 	if (parent.Owner != r.cfg.Self || parent.Epoch != r.log.Epoch()) && !r.breaks(ruleParentOwner) {
 		return
@@ -35,9 +35,10 @@ func (r *Range) Leave(p *Parents, parent *catalog.Range) {
 	}
 }
 
-// Inherit takes what is known of all parents, if this process is the first leader of the range: it
-// holds for the epoch in which the catalog has it. What cannot be joined is read from the log later.
-// It says whether there are producers, which are to stand in the range's own log soon.
+// Inherit initializes a child range from its parents' state, which saves replaying their logs. It applies only
+// if this process is the child's first leader, and the state is valid only in the epoch of cr. Any state that
+// cannot be inherited is recovered from the log later. Inherit reports whether there is producer state, which
+// should soon be written to the child's own log.
 func (r *Range) Inherit(p *Parents, cr *catalog.Range) bool {
 	parents := len(cr.Parents)
 	if parents == 0 || cr.Owner != r.cfg.Self && !r.breaks(ruleParentOwner) || r.breaks(ruleInherit) {
@@ -53,8 +54,8 @@ func (r *Range) Inherit(p *Parents, cr *catalog.Range) bool {
 	return r.producers != nil && r.producers.Len()+r.producers.Messages() > 0
 }
 
-// childKeys is the index of a range with one or two parents; nil if it has to be read from the
-// log.
+// childKeys derives a range's key index from those of its one or two parents. It returns nil if the index must
+// be recovered from the log.
 func childKeys(parents []*KeyIndex, id ident.RangeID, keyRange keyspace.KeyRange) *KeyIndex {
 	var x *keytable.Index
 	var err error
@@ -69,14 +70,15 @@ func childKeys(parents []*KeyIndex, id ident.RangeID, keyRange keyspace.KeyRange
 	return parents[0].over(x)
 }
 
-// Moved ends the range after a split or a merge, and gives what waits for those that continue it.
+// Moved ends the range after a split or merge, and returns the queued appends for the caller to route to the
+// children.
 func (r *Range) Moved() []Append {
 	r.ended, r.open = ErrMoved, false
 	return r.leaveWaiting()
 }
 
-// Follow keeps what has waited for a parent of this range, in its order, before anybody else
-// appends here.
+// QueueFromParent queues an append that was queued in a parent range. To preserve order, the caller must pass
+// all of them, in order, before the range receives new appends.
 func (r *Range) Follow(a Append) {
 	r.cfg.Waiting.add(a.Size())
 	r.waiting = append(r.waiting, a)

@@ -7,23 +7,22 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// pending is an append that the log has and whose fate is open, or an answer that rests on the
-// appends before it (I13).
+// pending is an uncommitted append, or a response that must wait until the appends before it are committed
+// (I13).
 type pending struct {
-	// token is that of an append, and rises. Zero is an answer.
+	// token identifies the append to the log, and increases with each one. It is zero for a waiting response.
 	token uint64
-	end   ident.Offset // behind the append
-	a     Append       // nothing of what the broker appends by itself
+	end   ident.Offset // offset after the append
+	a     Append       // zero for a control batch without a callback
 	at    ident.Timestamp
 	res   Result
 	err   error
 }
 
-// pendings are in the order in which they were handed in. The first is an append.
+// pendingQueue holds pending entries in log order. The first entry is always an append.
 type pendings []pending
 
-// take gives the append of a token, which is the first one left, and the answers that
-// rest on nothing behind it.
+// take removes the first append, if it has this token, and the responses that directly follow it.
 func (f *pendings) take(token uint64) (x pending, resting []pending, ok bool) {
 	list := *f
 	if len(list) == 0 || list[0].token != token {
@@ -42,7 +41,7 @@ func (f *pendings) take(token uint64) (x pending, resting []pending, ok bool) {
 	return x, resting, true
 }
 
-// addPending appends to r.pending, in the same memory again whenever all was taken.
+// addPending appends p to r.pending. It reuses the backing array whenever the queue has drained.
 func (r *Range) addPending(p *pending) {
 	if len(r.pending) == 0 {
 		r.pending = r.pendingRoom
@@ -72,8 +71,8 @@ func (r *Range) Shrink() (again ident.Timestamp) {
 	return r.now() + ident.Timestamp(idleExpiryInterval.Microseconds())
 }
 
-// rest answers an append that the log does not get, when what it rests on is committed. With a
-// rule that is not kept it is told at once.
+// completeAfterCommit completes p, which appends nothing, once all appends before it are committed. If a test
+// has disabled the rule unless, it completes p at once.
 func (r *Range) rest(p pending, unless rule) {
 	if len(r.pending) == 0 || r.breaks(unless) {
 		r.settle(&p, p.err)
@@ -82,18 +81,18 @@ func (r *Range) rest(p pending, unless rule) {
 	r.addPending(&p)
 }
 
-// OnceCommitted calls done when all that the log has now is committed, or not known to be.
+// OnceCommitted calls done when everything appended so far is committed or has failed.
 func (r *Range) OnceCommitted(done func(error)) {
 	r.rest(pending{a: r.own(done)}, ruleNone)
 }
 
-// own is what waits for something that the broker appends by itself.
+// internalAppend returns an Append without a batch that reports its outcome to done.
 func (r *Range) own(done func(error)) Append {
 	return Append{Own: true, Began: r.cfg.World.Elapsed(), Done: func(_ Result, err error) { done(err) }}
 }
 
-// answerEarly answers what this store has by itself, in a topic that wants no more. The
-// log goes on bringing it to the others, and may lose it.
+// ackLocallyDurable acknowledges the appends that are durable on the leader's own store, for topics that do not
+// wait for a quorum. Replication continues, and a failover may still lose them.
 func (r *Range) answerEarly() {
 	own := r.log.Own()
 	for i := range r.pending {
@@ -103,7 +102,8 @@ func (r *Range) answerEarly() {
 		}
 		if p.a.Done != nil && !p.a.told {
 			early := *p
-			// The range may need the memory of the append yet, so what rests on that is decided now.
+			// The pending entry may still need the pooled memory, so the completion must not release it.
+			// Compute the error, which depends on that memory, now.
 			early.a.numbered, early.a.Write, early.a.Doubtful = nil, nil, false
 			r.settle(&early, p.a.truly(p.err))
 			p.a.told = true

@@ -12,48 +12,48 @@ import (
 	"github.com/quirelog/quire/internal/producers"
 )
 
-// Segments read the logs of a topic's ranges, as far as they are committed.
+// Segments reads the committed records of a topic's ranges.
 type Segments interface {
-	// End is where what can be read of a segment ends, now or for ever.
+	// End returns the offset up to which a segment can currently be read.
 	End(in *catalog.Range, g *catalog.OpenSegment) ident.Offset
-	// Read goes over the batches that hold the offsets from one up to another, some at a time.
-	// They are good until the next ones.
+	// Read iterates over the batches that cover the offsets [from, to), several at a time. They are valid only
+	// until the next iteration.
 	Read(in *catalog.Range, g *catalog.OpenSegment, from, to ident.Offset) iter.Seq2[[][]byte, error]
 }
 
-// Known is what a leader has to know before it appends. Keys is nil unless the topic is read by
+// RecoveredState is the state that a leader needs before it can append. Keys is nil unless the topic is read by
 // key.
 type Known struct {
 	Producers *producers.State
 	Keys      *KeyIndex
 }
 
-// Recovery reads from the logs of a range and its parents what their leaders knew. It takes time,
-// and needs no lock.
+// Recovery rebuilds a leader's state from the logs of a range and its ancestors. It can be slow, and runs
+// without the range's lock.
 type Recovery struct {
 	Topic *catalog.Topic
 	Range *catalog.Range
 	Log   Segments
-	// Workers replay the index of keys; nil is one.
+	// Workers replays the key index in parallel. If it is nil, the replay is sequential.
 	Workers *Workers
 
 	policy producers.Policy
 	broken rule
 }
 
-// Recovery is one for this range.
+// Recovery returns a Recovery for this range.
 func (r *Range) Recovery(t *catalog.Topic, log Segments, workers *Workers) Recovery {
 	x := Recovery{Topic: t, Log: log, Workers: workers, policy: policyOf(t, r.cfg.World.Level()), broken: r.cfg.broken}
 	var ok bool
 	if x.Range, ok = t.Range(r.cfg.Range); !ok {
-		x.Range = &catalog.Range{ID: r.cfg.Range, KeyRange: r.cfg.KeyRange} // forgotten
+		x.Range = &catalog.Range{ID: r.cfg.Range, KeyRange: r.cfg.KeyRange} // no longer in the catalog
 	}
 	return x
 }
 
-// Producers gives what the range knows of producers. The last segment that has anything has it
-// all: the state before it stands at its head. Only if a crash cut that off, or before a range
-// has anything of its own, it is what came before.
+// Producers rebuilds the range's producer state. Every segment starts with a snapshot of it, so the last
+// non-empty segment is normally enough. Earlier segments are read only if a crash cut that snapshot short, and
+// the parents only if the range has no complete state of its own.
 func (x *Recovery) Producers() (*producers.State, error) { return x.producersOf(x.Range) }
 
 func (x *Recovery) producersOf(cr *catalog.Range) (*producers.State, error) {
@@ -68,7 +68,7 @@ func (x *Recovery) producersOf(cr *catalog.Range) (*producers.State, error) {
 	for _, id := range cr.Parents {
 		parent, ok := x.Topic.Range(id)
 		if !ok || x.broken == ruleInherit {
-			break // forgotten, and its producers with it
+			break // the parent is no longer in the catalog, so its producers are lost
 		}
 		state, err := x.producersOf(parent)
 		if err != nil {
@@ -82,8 +82,8 @@ func (x *Recovery) producersOf(cr *catalog.Range) (*producers.State, error) {
 	return childProducers(parents, cr.ID, cr.KeyRange, last, x.broken)
 }
 
-// producersIn replays a segment, from the last snapshot on that stands in it. It gives none if the
-// segment does not have all of the state.
+// producersIn replays a segment from its last complete snapshot. It returns nil if the segment does not contain
+// the whole state.
 func (x *Recovery) producersIn(cr *catalog.Range, g *catalog.OpenSegment) (*producers.State, error) {
 	// Only the end of a segment can hold a snapshot that a crash cut short. The log before it has the same state.
 	for end := x.Log.End(cr, g); end > g.Base; {
@@ -103,7 +103,7 @@ func (x *Recovery) producersIn(cr *catalog.Range, g *catalog.OpenSegment) (*prod
 	return nil, nil
 }
 
-// replayProducers gives the state of producers that a segment tells of from an offset on.
+// replayProducers returns the producer state that results from replaying the offsets [from, end) of a segment.
 func (x *Recovery) replayProducers(cr *catalog.Range, g *catalog.OpenSegment, from, end ident.Offset) (*producers.State, error) {
 	state := producers.New(cr.ID, cr.KeyRange)
 	state.Policy = x.policy
@@ -121,9 +121,8 @@ func (x *Recovery) replayProducers(cr *catalog.Range, g *catalog.OpenSegment, fr
 	return state, nil
 }
 
-// lastSnapshot finds where the state of producers stands in a segment for the last time,
-// or the segment's beginning. It looks at the end first, then at twice as much before
-// that, and so on.
+// lastSnapshot returns the offset of the last producer snapshot that starts before end, or the segment's base
+// if there is none. It searches backwards in windows of doubling size.
 func (x *Recovery) lastSnapshot(cr *catalog.Range, g *catalog.OpenSegment, end ident.Offset) (ident.Offset, error) {
 	const firstShare = 32
 	base := g.Base
@@ -152,8 +151,8 @@ func (x *Recovery) lastSnapshot(cr *catalog.Range, g *catalog.OpenSegment, end i
 	return base, nil
 }
 
-// childProducers is the state of a range with one or two parents, when the log time of those
-// ended with last.
+// childProducers derives a range's producer state from those of its one or two parents. last is the parents'
+// final log time.
 func childProducers(parents []*producers.State, id ident.RangeID, keyRange keyspace.KeyRange, last ident.Timestamp, broken rule) (*producers.State, error) {
 	if len(parents) == 1 {
 		return parents[0].Child(id, keyRange)

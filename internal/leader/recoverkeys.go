@@ -10,26 +10,25 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Workers replay a log side by side, each for a part of the keys.
+// Workers replays a log in parallel, with each worker handling a subset of the keys.
 type Workers struct {
 	Count int
-	// Each calls work for the numbers of all workers, and returns when they are done.
+	// Each calls work concurrently for workers 0 to count-1, and returns when all calls have.
 	Each func(count int, work func(worker int) error) error
 }
 
-// replayTogether is the least number of records that several workers replay: with fewer
-// there is nothing to win.
+// minParallelReplayRecords is the log size below which a parallel replay gains nothing.
 const replayTogether = 200_000
 
-// stretch is a segment that an index is replayed from.
+// segmentSpan is a segment to replay, with its range and its readable end.
 type stretch struct {
 	in  *catalog.Range
 	g   catalog.OpenSegment
 	end ident.Offset
 }
 
-// Keys replays the index of the range from the log of all that it continues, but for its own open
-// segment, which begins when the range does. It is nil for a topic that is not read by key.
+// Keys rebuilds the key index by replaying the logs of the range and its ancestors. It skips the range's open
+// segment, which is added when the leader starts serving. It returns nil for a topic that is not read by key.
 func (x *Recovery) Keys(maps SegmentMaps) (*KeyIndex, error) {
 	t, cr := x.Topic, x.Range
 	index := NewKeyIndex(t, cr.ID, cr.KeyRange)
@@ -76,7 +75,7 @@ func (x *Recovery) Keys(maps SegmentMaps) (*KeyIndex, error) {
 	return index, nil
 }
 
-// replaying replays a log by several workers, each of which has a part of the keys.
+// parallelReplay replays a log into an index that is partitioned by key, with one worker per partition.
 type replaying struct {
 	workers *Workers
 	parts   []*keytable.Index
@@ -96,8 +95,8 @@ func (x *Recovery) replaying(index *keytable.Index, log []stretch) *replaying {
 	return f
 }
 
-// bounds looks at some batches of a log, and says where its keys are to be parted. If they
-// turn out to lie otherwise, one worker has more to do than another, and that is all.
+// bounds samples the log and returns the keys at which to partition it. A poor sample only unbalances the
+// workers.
 func (x *Recovery) bounds(log []stretch, records ident.Offset, parts int) (bounds [][]byte) {
 	const batches, each = 32, 64
 	var keys [][]byte
@@ -135,7 +134,7 @@ func (f *replaying) begin(e keytable.Extent) error {
 	return nil
 }
 
-// replay replays batches.
+// replay applies the batches to every partition.
 func (f *replaying) replay(list [][]byte) error {
 	work := func(i int) error {
 		for _, b := range list {

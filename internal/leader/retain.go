@@ -5,7 +5,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Before counts the sealed segments of a range that end at an offset or before it.
+// SegmentsBefore returns the number of sealed segments of a range that end at or before offset to.
 func Before(cr *catalog.Range, to ident.Offset) (n int) {
 	for n < len(cr.Segments) && cr.Segments[n].End <= to {
 		n++
@@ -13,14 +13,14 @@ func Before(cr *catalog.Range, to ident.Offset) (n int) {
 	return n
 }
 
-// Keepers are the ranges that have to have a snapshot of producers in their open segment (see
-// HasSnapshot) before the last sealed segment of a range may leave the log: that one may have been
-// the only place of what it knew. A range with sealed segments of its own has it there.
+// SnapshotHolders returns the active ranges that must have a producer snapshot in their open segment (see
+// HasSnapshot) before the last sealed segment of cr is trimmed. That segment may hold the only copy of their
+// producer state. Descendants with sealed segments of their own already have a snapshot there.
 func (r *Range) Keepers(t *catalog.Topic, cr *catalog.Range) (list []*catalog.Range) {
 	if r.breaks(ruleKeepState) {
 		return nil
 	}
-	// What was split and merged again can be reached on many ways.
+	// After a split and a merge, a descendant is reachable by several paths.
 	seen := map[ident.RangeID]bool{}
 	var look func(*catalog.Range)
 	look = func(cr *catalog.Range) {

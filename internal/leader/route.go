@@ -14,16 +14,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Routes say which of a topic's ranges takes an append. They tile the keyspace.
+// Routes maps key positions to the active ranges of a topic, which cover the keyspace without overlap.
 type Routes struct {
 	topic *catalog.Topic
-	// ranges take appends, in the order of their key ranges.
+	// ranges holds the active ranges, sorted by key range.
 	ranges []*catalog.Range
-	// cuts are where they begin, but for the first; a lone 0 if there is one.
+	// cuts holds the first position of every range except the first, or a single 0 if there is only one range.
 	cuts []ident.Position
 }
 
-// RoutesOf are those of a topic.
+// RoutesOf returns the routing table of a topic.
 func RoutesOf(t *catalog.Topic) Routes {
 	s := Routes{topic: t}
 	for _, cr := range t.Ranges {
@@ -41,17 +41,17 @@ func RoutesOf(t *catalog.Topic) Routes {
 	return s
 }
 
-// Cuts are where the ranges of a topic that take appends begin, but for the first; a lone 0 if
-// there is one.
+// Cuts returns the first position of every active range except the first, or a single 0 if there is only one
+// range.
 func Cuts(t *catalog.Topic) []ident.Position {
 	s := RoutesOf(t)
 	return s.cuts
 }
 
-// Ranges are those that take appends, in the order of their key ranges.
+// Ranges returns the active ranges, sorted by key range.
 func (s *Routes) Ranges() []*catalog.Range { return s.ranges }
 
-// Find is the number of the range that takes the appends of a position.
+// Find returns the index in Ranges of the range that contains p.
 func (s *Routes) Find(p ident.Position) int {
 	i, ok := slices.BinarySearchFunc(s.ranges, p, func(r *catalog.Range, p ident.Position) int { return cmp.Compare(r.KeyRange.First, p) })
 	if !ok {
@@ -60,21 +60,22 @@ func (s *Routes) Find(p ident.Position) int {
 	return i
 }
 
-// Part is what one range takes of an append.
+// Part is the portion of an append that goes to one range.
 type Part struct {
-	// To is the number of the range.
+	// To is the range's index in Routes.Ranges.
 	To int
 	Append
 }
 
-// Route finds the range for an append; a batch without keys goes to the one whose turn it is.
-// A batch whose keys are in several ranges is cut into one for each, in the order of its records.
+// Route assigns an append to its ranges. A batch without keys is assigned round-robin, by turn. A batch that
+// spans several ranges is split, preserving record order, unless it is idempotent: then it is rejected and the
+// producer must split it.
 func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 	if len(s.ranges) == 1 {
 		return []Part{{0, *a}}, nil
 	}
 	if !a.Located {
-		// The topic was split since the batch was checked.
+		// The topic was split after the batch was validated, so its key span is not known yet.
 		a.Records, a.messages = 0, a.messages[:0]
 		limits := batch.Limits{MaxValue: int(s.topic.Settings.MaxValueBytes), Span: &a.Span, Each: a.note}
 		if _, err := batch.Validate(a.Batch, limits); err != nil {
@@ -95,8 +96,8 @@ func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 	return s.cut(a)
 }
 
-// Hint says where a client that cuts into so many key ranges is to cut, if that is
-// not as it does.
+// Hint returns the range boundaries for a client that splits its batches into keyRanges ranges, if that number
+// or this batch's span shows that its boundaries are outdated. Otherwise it returns nil.
 func (s *Routes) Hint(keyRanges int, span keyspace.KeyRange) []ident.Position {
 	switch {
 	case keyRanges == 0:
@@ -109,11 +110,11 @@ func (s *Routes) Hint(keyRanges int, span keyspace.KeyRange) []ident.Position {
 	return nil
 }
 
-// KeyedBatchBytes is the largest batch that a topic wants which is read by key: for one
-// value a whole batch is read and checked.
+// KeyedBatchBytes is the preferred maximum batch size of a topic that is read by key. Reading one value reads
+// and verifies its whole batch.
 const KeyedBatchBytes = 64 << 10
 
-// BatchBytes says which size a topic wants batches to have, if one of n bytes is too large.
+// BatchBytes returns the topic's preferred maximum batch size if n exceeds it, and otherwise 0.
 func (s *Routes) BatchBytes(n int) int {
 	if n <= KeyedBatchBytes || !s.topic.ReadByKey() {
 		return 0
@@ -121,8 +122,8 @@ func (s *Routes) BatchBytes(n int) int {
 	return KeyedBatchBytes
 }
 
-// cut makes a batch for each range that has keys of a. Records without a key
-// stay with the one before them.
+// splitBatch builds one batch for each range that has keys of a. A record without a position stays with the
+// preceding record.
 func (s *Routes) cut(a *Append) ([]Part, error) {
 	type target struct {
 		to      int
@@ -166,7 +167,7 @@ func (s *Routes) cut(a *Append) ([]Part, error) {
 	parts := make([]Part, 0, len(targets))
 	for _, x := range targets {
 		if x.a.Records == 0 {
-			all.left-- // only records without a key were to follow it
+			all.left-- // the default target for leading keyless records got none
 			continue
 		}
 		x.a.Batch, x.a.Done = x.builder.Finish(), all.one
@@ -176,13 +177,13 @@ func (s *Routes) cut(a *Append) ([]Part, error) {
 	return parts, nil
 }
 
-// joined answers for a batch that was cut, when all its parts are answered: as
-// the first that failed, else with the latest time. Parts are all or none each.
+// splitCompletion completes a split batch once all of its parts have completed, with the first error or else
+// the latest append time. Each part is atomic, but the batch as a whole is not.
 type joined struct {
 	mu    sync.Mutex
 	left  int
-	made  bool // a part is in the log
-	fresh bool // a part was not there before
+	made  bool // at least one part is in the log
+	fresh bool // at least one part was not a duplicate
 	last  ident.Timestamp
 	short time.Duration
 	first error
@@ -212,15 +213,15 @@ func (j *joined) one(res Result, err error) {
 	j.done(Result{AppendTime: j.last, Repeated: !j.fresh, ShortWindow: j.short}, nil)
 }
 
-// truly is what an append is told that ended with err. After a try without an answer "no
-// effect" is not known any more, whatever refused the last one.
+// markAmbiguous returns the error to report for an append that failed with err. If an earlier attempt got no
+// response, that attempt may be in the log, so an error that implies "no effect" becomes unknown_outcome.
 func (a *Append) truly(err error) error {
 	switch {
 	case err == nil || !a.Doubtful:
 		return err
 	case AsRefusal(err) != nil, status.CodeOf(err) == status.ConditionFailed && a.ifVersion():
-		// Its producer asks again with the same numbers. A version that is over never holds
-		// again, also not for an earlier try that arrives late.
+		// These errors stay accurate. After a Rejection the producer retries with the same sequence numbers. An
+		// outdated version never matches again, not even for an earlier attempt that arrives late.
 		return err
 	}
 	return NotNone("an earlier try had no answer, and then", err)
@@ -230,7 +231,8 @@ func (a *Append) ifVersion() bool {
 	return a.Write != nil && a.Write.IfVersion != "" || a.condition != nil && a.condition.said.IfVersion != ""
 }
 
-// NotNone returns err if its outcome is unknown already, and otherwise wraps it in unknown_outcome.
+// UnknownOutcome wraps an error that implies "no effect" in unknown_outcome, and returns any other error
+// unchanged.
 func NotNone(what string, err error) error {
 	if status.Lookup(status.CodeOf(err)).Outcome != status.No {
 		return err

@@ -5,43 +5,43 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// rule is one of the design's rules, or a part of one, that this package keeps and that a
-// simulation can take away. In a program it is always ruleNone.
+// rule identifies a safety rule from docs/rules.md or docs/guarantees.md, or part of one, that a simulation can
+// disable. Production code always uses ruleNone.
 type rule uint8
 
 const (
 	ruleNone rule = iota
-	// P
-	ruleRetry       // a retry is recognized
-	rulePartial     // a batch of which a part is there is refused
-	ruleOrder       // what comes before is waited for
+	// Producers (P).
+	ruleRetry       // a retry is deduplicated
+	rulePartial     // a partially duplicate batch is rejected
+	ruleOrder       // an out-of-order batch is rejected
 	ruleFenced      // an older session is fenced
-	ruleEarlyAnswer // a duplicate is answered when what it rests on is committed
-	ruleDiscard     // what leaves the log leaves the state
-	ruleSnapshot    // the state stands at the head of a segment
-	ruleInherit     // a split copies the entries
-	ruleMerge       // a merge keeps the entries of both
-	ruleParentOwner // only who ended a range hands its state on
-	ruleKeepState   // what is trimmed is not the only place of the state
-	// K, R9, I9, I12
-	ruleKeyAppended  // a condition sees what is appended
-	ruleKeyCommitted // a get sees what is committed
-	ruleKeyWait      // a refusal is told when what it rests on is committed
-	ruleKeyTick      // an expiry is told when the log has it
-	ruleKeyCurrent   // a get is current
-	ruleKeyRefusal   // a refusal is current
-	ruleKeyDiscard   // what leaves the log leaves the index
-	ruleKeyInherit   // the index of a range has what it continues
-	ruleKeyCopy      // a copy is the truth when it is appended
-	ruleKeySharers   // what goes is needed by no range that continues it
-	ruleKeyOrder     // what ends a value goes after it
-	ruleSumAppended  // an add sees what is appended
+	ruleEarlyAnswer // a duplicate is acknowledged only after the original commits
+	ruleDiscard     // truncation rolls back the derived state
+	ruleSnapshot    // every segment starts with a producer snapshot
+	ruleInherit     // a child range inherits its parent's producers
+	ruleMerge       // a merge keeps the producers of both parents
+	ruleParentOwner // only the leader that ended a range passes on its state
+	ruleKeepState   // trimming never removes the only producer snapshot
+	// Keys (K, R9, I9, I12).
+	ruleKeyAppended  // a condition sees uncommitted appends
+	ruleKeyCommitted // a get sees only committed records
+	ruleKeyWait      // a rejection waits for the records it depends on to commit
+	ruleKeyTick      // an expiry is reported only after log time reaches it
+	ruleKeyCurrent   // a get is linearizable
+	ruleKeyRefusal   // a rejection is linearizable
+	ruleKeyDiscard   // truncation rolls back the key index
+	ruleKeyInherit   // a range's index includes the keys of its ancestors
+	ruleKeyCopy      // a compacted copy is still live when it is appended
+	ruleKeySharers   // a segment is trimmed only if no descendant needs it
+	ruleKeyOrder     // a tombstone is trimmed after the value that it deletes
+	ruleSumAppended  // an add sees uncommitted appends
 )
 
-// breaks says whether a rule is taken away.
+// breaks reports whether a test has disabled the rule.
 func (r *Range) breaks(x rule) bool { return x != ruleNone && r.cfg.broken == x }
 
-// overlooks says whether a verdict is passed over, because its rule is taken away.
+// ignoresDecision reports whether a test has disabled the rule that led to v.
 func (r *Range) overlooks(v *producers.Verdict) bool {
 	switch r.cfg.broken {
 	case ruleRetry:

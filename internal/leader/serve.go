@@ -5,7 +5,7 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// Changed says that the range has become something else for this process.
+// OnStateChange handles a change of this process's leadership state.
 func (r *Range) Changed(s quorum.State, why quorum.Why) {
 	r.open = false
 	r.returned = 0
@@ -23,7 +23,8 @@ func (r *Range) Changed(s quorum.State, why quorum.Why) {
 	r.work.Changed = true
 }
 
-// begin serves an open segment. What the range knows goes on, or is read from the log first.
+// startServing starts appending to a newly opened segment. It keeps the in-memory state if that is still valid,
+// and otherwise requests a recovery first.
 func (r *Range) begin() {
 	r.first = 0
 	if r.inherited != 0 && r.inherited != r.log.Epoch() && !r.breaks(ruleParentOwner) {
@@ -38,10 +39,9 @@ func (r *Range) begin() {
 	r.resume()
 }
 
-// Recovered takes what was read from the log for an epoch, or answers what waits for it. It says
-// whether that is all: else the log is to be read again. To resign would have this process claim
-// the range again at once, each time with an epoch and a segment more, until the other stores take
-// no more of them.
+// Recovered delivers the result of a recovery for an epoch. If the recovery failed, it fails the queued appends
+// and returns false, and the driver must retry. Resigning instead would trigger an immediate new election, each
+// one adding an epoch and a segment, until the other stores accept no more segments.
 func (r *Range) Recovered(epoch ident.Epoch, known Known, err error) bool {
 	switch {
 	case r.log.State() != quorum.Serving || r.log.Epoch() != epoch || r.ended != nil:
@@ -59,7 +59,7 @@ func (r *Range) Recovered(epoch ident.Epoch, known Known, err error) bool {
 	return true
 }
 
-// resume hands the log what waits.
+// resume opens the range for appends and submits the queued ones in order.
 func (r *Range) resume() {
 	r.snapshot, r.end = snapshot{}, r.log.Tail().End
 	if err := r.beginKeys(); err != nil {
@@ -77,15 +77,15 @@ func (r *Range) resume() {
 		r.waiting = append(r.waiting, a)
 	}
 	if r.open && !r.snapshot.written {
-		// What is known shall not depend on the segments before any longer. If that
-		// fails now, the next append tries again.
+		// Write a snapshot, so that recovery no longer needs the earlier segments. If that fails, the next
+		// append tries again.
 		_ = r.writeSnapshot(r.now())
 	}
 	r.CheckDurability()
 }
 
-// readAgain reads what the range knows from its log, when nothing is on its way there. The
-// index of keys is read from sealed segments only, so that one gets a new open segment.
+// reloadState discards the in-memory state and recovers it from the log once no append is pending. A key index
+// is rebuilt from sealed segments only, so a range that has one resigns, which leads to a new segment.
 func (r *Range) readAgain() {
 	keyed := r.keys != nil
 	r.producers, r.keys = nil, nil
@@ -98,7 +98,8 @@ func (r *Range) readAgain() {
 	})
 }
 
-// stepDown is what a leader does that is none any more.
+// stepDown discards the leader's state after it has lost leadership. Pending appends are kept until their
+// outcome is known.
 func (r *Range) stepDown(why quorum.Why) {
 	switch why {
 	case quorum.NoSpace:
@@ -113,18 +114,19 @@ func (r *Range) stepDown(why quorum.Why) {
 	switch {
 	case len(r.waiting) == 0:
 	case why == quorum.HandedOver:
-		r.Find() // the next one is known
+		r.Find() // the new leader is already known
 	default:
-		// Not at once: a view of the catalog that was too old would be that again.
+		// Retry after a delay. If the catalog view was stale, it still is.
 		r.work.Retry = true
 	}
 }
 
-// CutOff: no quorum has answered for long (R1). Who waits is not left waiting for ever.
+// OnQuorumLost handles a long silence of the quorum (R1). It asks for another store to take over, and starts
+// the retry timer so that waiting appends time out.
 func (r *Range) CutOff() { r.work.Leave, r.work.Retry = true, true }
 
-// quiesce has do called when nothing is on its way to the log any more. Until the
-// range becomes something else, appends wait.
+// quiesce stops new appends and calls do once all pending ones have completed. New appends are queued until the
+// range resumes.
 func (r *Range) quiesce(do func()) {
 	r.open = false
 	if len(r.pending) == 0 {
@@ -134,15 +136,15 @@ func (r *Range) quiesce(do func()) {
 	r.whenIdle = do
 }
 
-// Close takes no more appends, and refuses those that wait. What the log has is settled
-// when the store is closed.
+// Close stops accepting appends and fails the queued ones with err. Appends already in the log complete when
+// the store closes.
 func (r *Range) Close(err error) {
 	r.ended, r.open = err, false
 	r.refuseWaiting(err)
 }
 
-// End ends the range: its topic was deleted, the store has failed, or the broker is
-// closed. All that has no answer gets err.
+// End shuts the range down because its topic was deleted, the store failed or the broker closed. All
+// outstanding appends fail with err.
 func (r *Range) End(err error) {
 	r.Close(err)
 	for _, list := range []pendings{r.pending, r.former} {

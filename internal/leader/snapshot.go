@@ -5,15 +5,15 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// snapshot is what the range knows of producers, as it stands in the open segment: at the head,
-// and again now and then, so that a new leader has little to read.
+// snapshot tracks the producer snapshots in the open segment. One is written at the start of the segment and
+// more at intervals, so that a new leader has little to replay.
 type snapshot struct {
-	// written: it stands there, up to end. It is to stand there again when the segment has next
-	// bytes.
+	// written is set if the segment has a snapshot, which ends at offset end. The next one is due when the
+	// segment reaches next bytes.
 	written bool
 	end     ident.Offset
 	next    uint64
-	// bytes is what all snapshots take in the segment, beside what users wrote.
+	// bytes is the total size of the snapshots in the segment.
 	bytes uint64
 	// last is the size of the newest snapshot.
 	last uint64
@@ -29,7 +29,7 @@ const (
 
 func (s *snapshot) due(tail *quorum.Tail) bool { return !s.written || tail.Bytes >= s.next }
 
-// writeSnapshot writes what the range knows of producers into the log, at log time at.
+// writeSnapshot appends a snapshot of the producer state at log time at, and schedules the next one.
 func (r *Range) writeSnapshot(at ident.Timestamp) error {
 	before := r.log.Tail().Bytes
 	r.snapshot.written = false
@@ -69,8 +69,8 @@ func (r *Range) snapshotAllowance() uint64 {
 	return 2 * r.snapshot.last
 }
 
-// HasSnapshot says whether the open segment has all that the range knows of producers, so
-// that nobody needs what is before it for that.
+// HasSnapshot reports whether the open segment has a committed producer snapshot, so that recovering the
+// producers needs no earlier segment.
 func (r *Range) HasSnapshot() bool {
 	_, tail, serving := r.log.Committed()
 	return serving && r.open && r.snapshot.written && tail.End >= r.snapshot.end

@@ -8,20 +8,21 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// Succession says why the next segment is opened.
+// RollReason is the reason for rolling the open segment.
 type Succession uint8
 
 const (
 	_ Succession = iota
-	// Full: the present one is full or old, or another set of stores would keep it better.
+	// Full means that the segment is full or old, or that a better replica set is available.
 	Full
-	// Renew: the next one must have another durability, or followers that have promised an
-	// epoch which nobody has.
+	// Renew means that the next segment needs a new epoch, because the topic's durability changed or a follower
+	// promised an epoch that was never granted.
 	Renew
 )
 
-// Succeed has the next segment opened. While the control plane cannot be reached the
-// segment grows instead (R5); without other nodes it can always.
+// RollSegment asks for the open segment to be sealed and a new one opened. A roll freezes the range, so it
+// first has the driver check that the control plane is reachable; until it is, the segment keeps growing (R5).
+// A single node skips the check.
 func (r *Range) Succeed(why Succession) {
 	r.why = max(r.why, why)
 	switch {
@@ -33,35 +34,35 @@ func (r *Range) Succeed(why Succession) {
 	}
 }
 
-// Reached says whether the control plane could be reached.
+// OnControlPlaneProbe reports whether the control plane was reachable. If so, the roll proceeds.
 func (r *Range) Reached(ok bool) {
 	if r.reaching = false; ok {
 		r.roll()
 	}
 }
 
-// Challenged: a store does not follow any more. A new grant wins it back, unless somebody else
-// has one.
+// OnHigherPromise handles a follower that has promised a higher epoch. A new grant wins it back, unless another
+// process was granted that epoch.
 func (r *Range) Challenged() { r.Succeed(Renew) }
 
-// CheckDurability has the segment succeeded if it was opened before the topic's
-// durability was changed.
+// CheckDurability rolls the open segment if the topic's durability has changed since it was opened.
 func (r *Range) CheckDurability() {
 	if open, _, serving := r.log.Committed(); serving && r.cfg.World.Outdated(open.ID) {
 		r.Succeed(Renew)
 	}
 }
 
-// roll ends the open segment and begins the next. If it cannot now, the next append, or a
-// look at the segment's age, tries again.
+// roll seals the open segment and opens the next. If that is not possible now, the next append or age check
+// tries again.
 func (r *Range) roll() {
 	renew := r.why == Renew
 	if r.log.State() != quorum.Serving || !r.open && !(renew && r.whenIdle != nil) {
 		return
 	}
 	if renew {
-		// What is on its way may need the very store that is won back: it is not waited
-		// for, and comes back if it is not committed. Who waited for it looks again.
+		// Do not wait for pending appends, which may need the very follower that is being won back. Uncommitted
+		// ones are returned and retried. An operation that was waiting for them is abandoned, and its caller
+		// sees the state change.
 		r.why, r.open, r.whenIdle, r.ending = 0, false, nil, nil
 		_ = r.log.Regrant()
 		return
@@ -70,11 +71,11 @@ func (r *Range) roll() {
 	r.quiesce(func() { _ = r.log.Roll() })
 }
 
-// minRollBytes is the least size at which a segment is rolled because of retention.
+// minRollBytes is the smallest segment size that a retention limit can impose.
 const minRollBytes = 64 << 10
 
-// rollBytes is the size at which the open segment is rolled: the topic's segment size, and no
-// more than a quarter of what retention keeps, so that what is kept stays near the limit.
+// rollBytes returns the size at which the open segment is rolled. It is the topic's segment size, capped at a
+// quarter of the retention limit so that the retained bytes stay close to that limit.
 func (r *Range) rollBytes() uint64 {
 	s := &r.cfg.World.Topic().Settings
 	if r.cfg.SegmentBytes > 0 {
@@ -87,7 +88,8 @@ func (r *Range) rollBytes() uint64 {
 	return max(size, r.snapshotAllowance())
 }
 
-// RollAge is likewise the age at which a segment that is not empty is rolled.
+// RollAge returns the age at which a non-empty segment is rolled: the topic's segment age, capped at a quarter
+// of the retention age.
 func RollAge(s *catalog.Settings) time.Duration {
 	if s.RetentionAge == 0 {
 		return s.SegmentAge
@@ -95,8 +97,8 @@ func RollAge(s *catalog.Settings) time.Duration {
 	return min(s.SegmentAge, max(s.RetentionAge/4, time.Second))
 }
 
-// RollIfOld rolls the open segment when it is old, and when all its records are past what
-// retention keeps, so that they can be let go of. It says whether it does.
+// RollIfOld requests a roll if the open segment has reached RollAge, or if all its records are past retention
+// and could be deleted. It reports whether it did.
 func (r *Range) RollIfOld(s *catalog.Settings, now ident.Timestamp) bool {
 	_, tail, serving := r.log.Committed()
 	old := r.first != 0 && now.Sub(r.first) >= RollAge(s)
@@ -107,9 +109,9 @@ func (r *Range) RollIfOld(s *catalog.Settings, now ident.Timestamp) bool {
 	return true
 }
 
-// HandOver has another process lead the range from now on: it is to be alive, and to have the open segment.
-// What comes meanwhile waits, and goes there. It says false if this process does not lead the range, or
-// changes it just now.
+// TransferLeadership makes another process the leader. The target should be alive and a replica of the open
+// segment. Appends that arrive in the meantime are queued and then forwarded. It returns false if this process
+// is not serving the range, or if a roll, split or merge is in progress.
 func (r *Range) HandOver(to catalog.Owner) bool {
 	if r.ended != nil || !r.Serves() || r.ending != nil || r.reaching {
 		return false
@@ -118,15 +120,27 @@ func (r *Range) HandOver(to catalog.Owner) bool {
 	return true
 }
 
-// Freeze stops the range's appends for a split or a merge (R4): they wait, and proposed gets what
-// ends the range at its commit offset. It may never be called: when the range has Changed and is
-// not frozen, or after Thaw.
+// Freeze starts a split or merge of the range. Neither moves any data: the range's log is sealed where it is,
+// and its children start with empty logs. The steps are:
+//
+//  1. Freeze queues new appends and waits for the pending ones. It then freezes
+//     the log and calls proposed with the seal at the commit offset (R4).
+//  2. The driver puts the seal into one catalog command that ends the range and
+//     creates its children. For a merge, one process must lead and freeze both
+//     parents (S1).
+//  3. Once the command is applied, ExportState and Inherit pass the producer
+//     state and key index to the children, and Moved and QueueFromParent pass
+//     on the queued appends in order.
+//
+// The parent stops before any child starts, so the records of a key stay in order (I6, I7). If the driver
+// abandons the command, it must call Thaw. proposed may never be called, for example after Thaw or if the
+// process loses leadership first.
 func (r *Range) Freeze(proposed func(quorum.Proposal)) error {
 	switch {
 	case r.ended != nil:
 		return r.ended
 	case !r.Serves() || r.ending != nil:
-		return ErrMoved // it changes just now
+		return ErrMoved // not serving, or another split or merge is in progress
 	}
 	r.ending = proposed
 	r.quiesce(func() {
@@ -137,17 +151,17 @@ func (r *Range) Freeze(proposed func(quorum.Proposal)) error {
 	return nil
 }
 
-// Ending has the proposal that ends the range.
+// OnEndProposal passes the proposal that ends the range to the caller of Freeze.
 func (r *Range) Ending(p quorum.Proposal) {
 	proposed := r.ending
 	if r.ending = nil; proposed == nil {
-		r.log.Cancel() // whoever wanted it has given up
+		r.log.Cancel() // the caller of Freeze has canceled
 		return
 	}
 	proposed(p)
 }
 
-// Thaw goes on after a Freeze that comes to nothing.
+// Thaw resumes the range after a Freeze whose split or merge was abandoned.
 func (r *Range) Thaw() {
 	r.ending = nil
 	switch {
