@@ -8,10 +8,9 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// Accept takes a batch into the state that was appended with its first record
-// at offset base, in an epoch, at the log time now. Judge must have said so
-// before, or an earlier Judge of the same log: for what it would not have said
-// Accept returns ErrLog and changes nothing.
+// Accept records a batch that was appended at offset base in the given epoch, at log time now. Evaluate must
+// have approved the batch, either just before or when the log was first written. If the batch is invalid,
+// fenced or a duplicate, Accept returns an error wrapping ErrLog and changes nothing.
 func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, base ident.Offset, now ident.Timestamp) error {
 	s.mustBeComplete()
 	if err := s.check(h, records); err != nil {
@@ -32,7 +31,7 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 	switch known := j.lookUp(records); {
 	case known == 0:
 	case now >= crowdedExpiry(h.ID, p.last), p.isUpload():
-		p = nil // whoever appended the batch had forgotten the producer
+		p = nil // the leader that appended the batch had evicted the producer
 	default:
 		return fmt.Errorf("%w: %d records of producer %x from sequence %d are there twice", ErrLog, known, h.ID, h.First)
 	}
@@ -66,15 +65,14 @@ func (s *State) remove(id batch.ProducerID) {
 	delete(s.producers, id)
 }
 
-// take adds the records of a batch at a place that lie in the key range of e.
+// addRecords adds the records that lie in e's key range, from a batch that starts at place.
 func (e *entry) take(records []Record, place Place) {
 	if runs := runsIn(make([]run, 0, 1), e.keyRange, records, place); len(runs) > 0 {
 		e.add(runs)
 	}
 }
 
-// runsIn appends the records of a batch that lie in a key range, if the first record of
-// the batch stands at place.
+// runsIn appends to runs the records that lie in keyRange, from a batch that starts at place.
 func runsIn(runs []run, keyRange keyspace.KeyRange, records []Record, place Place) []run {
 	for n, r := range records {
 		if !keyRange.Contains(r.Position) {
@@ -82,7 +80,7 @@ func runsIn(runs []run, keyRange keyspace.KeyRange, records []Record, place Plac
 		}
 		next := run{r.Sequence, 1, place}
 		next.place.Offset += ident.Offset(n)
-		next.place.Sum += r.Sum // to that of a place that is only measured
+		next.place.Sum += r.Sum // added, not assigned, to keep the large sum of worstCasePlace
 		if n := len(runs); n > 0 && next.follows(&runs[n-1]) {
 			runs[n-1].count++
 		} else {
@@ -92,11 +90,10 @@ func runsIn(runs []run, keyRange keyspace.KeyRange, records []Record, place Plac
 	return runs
 }
 
-// Discard takes out what the range's own log held at offset from and behind it,
-// because it left the log again uncommitted. Sessions, floors and times of last
-// use stay: they are what clients said, and true without the records. A state
-// that is replayed again from the log may lack them, and gives the same verdicts
-// to clients that keep to the rules.
+// Discard removes the records at and after offset from, which were truncated from this range's log before they
+// committed. Sessions, floors and last-use times are kept, because they are facts about the client that hold
+// without the records. A state replayed from the log may lack them, but makes the same decisions for clients
+// that follow the protocol.
 func (s *State) Discard(from ident.Offset) {
 	s.messages.discard(from)
 	for _, p := range s.producers {

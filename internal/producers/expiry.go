@@ -7,34 +7,32 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// How long a producer is remembered after its last use, in log time. A client
-// stops retrying after an hour, so what is forgotten is not sent again.
+// How long a producer is remembered after its last use, in log time. A client stops retrying after an hour, so
+// no retry arrives after the normal lifetimes.
 const (
-	// ChosenLifetime is that of ids that the user chose.
+	// NamedLifetime applies to producers that the user named.
 	ChosenLifetime = 7 * 24 * time.Hour
-	// DrawnLifetime is that of ids that nobody chose: each is of one run of one
-	// producer.
+	// RandomLifetime applies to producers with a random ID, which is used for a single run.
 	DrawnLifetime = 2 * time.Hour
-	// CrowdedLifetime is that of ids that nobody chose, in a range that has more than
-	// ManyProducers. One that sends the same batch again after so long, and had no answer
-	// to it, may write it twice. The alternative is worse: a range that takes no new
-	// producers for hours, since thousands ended without a word.
+	// CrowdedLifetime replaces RandomLifetime in a range with more than ManyProducers. A producer that retries
+	// an unacknowledged batch after this long may write it twice. The alternative is worse: a range that
+	// rejects new producers for hours because thousands exited without closing.
 	CrowdedLifetime = 5 * time.Minute
 )
 
-// drawnBit tells the two kinds of ids apart, since a replay has only the log.
+// randomIDBit distinguishes random IDs from named ones. It is part of the ID because a replay has only the log.
 const drawnBit = 0x80
 
-// Drawn says whether the id was drawn at random, rather than a user chose it.
+// IsRandomID reports whether id was generated randomly and not derived from a name.
 func Drawn(id batch.ProducerID) bool { return id[0]&drawnBit != 0 }
 
-// DrawnID makes of random bytes the id of a producer that nobody has named.
+// RandomID returns the ID of an unnamed producer, made from random bytes.
 func DrawnID(random [16]byte) batch.ProducerID {
 	random[0] |= drawnBit
 	return random
 }
 
-// ChosenID makes of a digest of a user's name for a producer its id.
+// NamedID returns the ID of a named producer, made from the digest of its name.
 func ChosenID(digest [16]byte) batch.ProducerID {
 	digest[0] &^= drawnBit
 	return digest
@@ -42,12 +40,12 @@ func ChosenID(digest [16]byte) batch.ProducerID {
 
 const forever = ident.Timestamp(1<<63 - 1)
 
-// expiry is when a producer that was last used at a time expires.
+// expiry returns when a producer that was last used at last expires.
 func expiry(id batch.ProducerID, last ident.Timestamp) ident.Timestamp {
 	return expiryOf(id, last, DrawnLifetime)
 }
 
-// crowdedExpiry is when it is forgotten if the range has too many.
+// crowdedExpiry returns when a producer may be evicted from a range that has too many.
 func crowdedExpiry(id batch.ProducerID, last ident.Timestamp) ident.Timestamp {
 	return expiryOf(id, last, CrowdedLifetime)
 }
@@ -71,7 +69,7 @@ func (s *State) expiryOf(id batch.ProducerID, p *producer) ident.Timestamp {
 	return expiry(id, p.last)
 }
 
-// gone is when a crowded range may forget a producer.
+// evictableAt returns when a crowded range may evict a producer.
 func (s *State) gone(id batch.ProducerID, p *producer) ident.Timestamp {
 	if s.Patient || p.isUpload() {
 		return s.expiryOf(id, p)
@@ -79,7 +77,7 @@ func (s *State) gone(id batch.ProducerID, p *producer) ident.Timestamp {
 	return crowdedExpiry(id, p.last)
 }
 
-// room says whether one more producer may be remembered.
+// hasCapacity reports whether the range can track one more producer.
 func (s *State) room(now ident.Timestamp) bool {
 	if len(s.producers)-s.uploads < MaxProducers {
 		return true
@@ -96,7 +94,7 @@ func (s *State) room(now ident.Timestamp) bool {
 	return live < MaxProducers
 }
 
-// evict forgets the producers that a crowded range has no room for.
+// evict removes idle producers if the range has at least ManyProducers.
 func (s *State) evict(now ident.Timestamp) {
 	if len(s.producers)-s.uploads < ManyProducers || now < s.soonest {
 		return

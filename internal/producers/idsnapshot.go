@@ -19,7 +19,7 @@ const (
 	MessagesKey = "messages"
 )
 
-// The first byte of their values.
+// The format versions, stored in the first byte of each value.
 const (
 	idsVersion      = 1
 	messagesVersion = 1
@@ -27,9 +27,9 @@ const (
 
 // Checkpoint returns the whole state at log time now as the records of consecutive control batches.
 //
-// The scoped IDs come first, and their last part shares a batch with the first part of the producers.
-// So a replay that has the last part of the producers has everything, and only the first batch
-// satisfies Begins. The caller must not change the state while it iterates.
+// The scoped IDs come first, and their last part shares a batch with the first part of the producers. So a
+// replay that has the last part of the producers has everything, and only the first batch satisfies
+// StartsSnapshot. The caller must not change the state while it iterates.
 func (s *State) Checkpoint(now ident.Timestamp) iter.Seq[[]*batch.Record] {
 	return func(yield func([]*batch.Record) bool) {
 		var next []*batch.Record

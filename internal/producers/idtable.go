@@ -32,8 +32,8 @@ type idTable struct {
 	// the rest are bits of the hash, which spare most probes a cache miss in the ring. If an ID was
 	// written again after it expired, only its newest entry is indexed.
 	index []uint32
-	// own is how many of the newest entries may still be truncated from this range's log. Entries
-	// from a snapshot or a parent range are committed.
+	// uncommitted is how many of the newest entries may still be truncated from this range's log. Entries from
+	// a snapshot or a parent range are committed.
 	own int
 	// droppedUntil is the time of the newest entry that was evicted because the table was full.
 	droppedUntil ident.Timestamp

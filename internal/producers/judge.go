@@ -10,45 +10,44 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Decision is what becomes of a batch.
+// Decision is what the leader must do with a batch.
 type Decision uint8
 
 // The decisions.
 const (
-	// Refuse: the batch is answered with the verdict's error.
+	// Reject means that the batch fails with Evaluation.Err.
 	Refuse Decision = iota
-	// Append: the batch is appended, and Accept told so.
+	// Append means that the leader appends the batch and then calls Accept.
 	Append
-	// Duplicate: all of the batch was appended before; it is answered with the
-	// verdict's results.
+	// Duplicate means that the whole batch was appended before. The leader responds with Evaluation.Results.
 	Duplicate
 )
 
-// Known says what a range knows of a record.
+// RecordStatus is what a range knows about one sequence number.
 type Known uint8
 
-// What can be known.
+// The record statuses.
 const (
-	// NotKnown: the record is not in the log, as far as the range knows.
+	// NotKnown means that the range has no record with this sequence number.
 	NotKnown Known = iota
-	// Appended: the record is in the log at the result's place.
+	// Appended means that the record is in the log at Result.Place.
 	Appended
-	// Settled: the client has settled the record, so its result is forgotten.
+	// BelowFloor means that the client has finished with the record, so the range no longer keeps its result.
 	Settled
 )
 
-// Result is what is known of one record of a batch.
+// Result is the status of one record of a batch.
 type Result struct {
 	Known Known
-	Place Place // if Appended
+	Place Place // valid if Status is Appended
 }
 
-// Verdict is the answer of Judge.
+// Evaluation is the result of State.Evaluate.
 type Verdict struct {
 	Decision Decision
-	// Results has one result a record, of duplicates and partial duplicates.
+	// Results has one element per record, for duplicates and partial duplicates.
 	Results []Result
-	// Err is why the batch is refused, with one of the codes that Judge names.
+	// Err is the reason for a rejection. Evaluate lists the codes.
 	Err *status.Error
 }
 
@@ -56,15 +55,15 @@ func refuse(code status.Code, format string, args ...any) Verdict {
 	return Verdict{Err: status.New(code, format, args...)}
 }
 
-// Judge says what becomes of a batch with the producer fields h and these
-// records, if log time is now. It changes nothing. The codes of its refusals:
+// Evaluate decides whether a batch with producer fields h should be appended at log time now. It does not
+// change the state. A rejection has one of these codes:
 //
-//   - invalid_argument: the fields or the records contradict each other
-//   - producer_fenced: a newer session of the producer has appended
-//   - partial_duplicate: only some records are in the log; the results say which
-//   - window_full: too much above the floor is in the log (MaxWindow), or the
-//     key ranges of the producer's batches differ too much (MaxEntries)
-//   - out_of_order: an earlier record that may still come is not in the log
+//   - invalid_argument: the fields and the records are inconsistent
+//   - producer_fenced: a newer session of the producer has started
+//   - partial_duplicate: only some records are in the log; Results shows which
+//   - window_full: the producer has too many sequence numbers above its floor
+//     (MaxWindow), or too many distinct key ranges (MaxEntries)
+//   - out_of_order: an earlier record that may still arrive is not in the log
 //   - limit_reached: the range has too many other producers (MaxProducers)
 func (s *State) Judge(h *batch.Producer, records []Record, now ident.Timestamp) Verdict {
 	s.mustBeComplete()
@@ -101,8 +100,8 @@ func (s *State) Judge(h *batch.Producer, records []Record, now ident.Timestamp) 
 	return Verdict{Decision: Append}
 }
 
-// continuedBy says whether a batch is the usual one, which needs no judgement: it comes behind all that the one entry of its
-// producer has, and is far from the limit.
+// continuedBy is the fast path. It reports whether the producer has a single entry, the batch follows
+// everything in it in order, and the entry is well below MaxWindow.
 func (p *producer) continuedBy(h *batch.Producer, records []Record) bool {
 	if p == nil || p.session != h.Session || len(p.entries) != 1 {
 		return false
@@ -110,17 +109,17 @@ func (p *producer) continuedBy(h *batch.Producer, records []Record) bool {
 	e := &p.entries[0]
 	return h.KeyRange.Contains(e.keyRange.First) && h.KeyRange.Contains(e.keyRange.Last) &&
 		h.First > e.top && (h.Prev == e.top || h.Prev <= max(e.floor, h.Floor)) &&
-		len(e.set)+2*firstRunBytes+runBytes*(len(records)+1) <= MaxWindow // a higher floor has the first run coded anew
+		len(e.set)+2*firstRunBytes+runBytes*(len(records)+1) <= MaxWindow // raising the floor re-encodes the first run
 }
 
-// judgement holds the decoded entries of a producer.
+// evaluator checks a batch against a producer's entries, which it decodes on demand.
 type judgement struct {
 	entries []entry
-	decoded [][]run // of each entry, once it was needed
+	decoded [][]run // per entry; nil until needed
 	results []Result
 }
 
-// runs are those of entry i.
+// runs returns the decoded runs of entry i.
 func (j *judgement) runs(i int) []run {
 	if j.decoded == nil {
 		j.decoded = make([][]run, len(j.entries))
@@ -131,11 +130,11 @@ func (j *judgement) runs(i int) []run {
 	return j.decoded[i]
 }
 
-// lookUp fills the results and counts what is known. A sequence is judged by
-// its position's entry.
+// lookUp fills j.results and returns the number of records that were seen before. Each record is looked up in
+// the entry that covers its position.
 func (j *judgement) lookUp(records []Record) (known int) {
 	if !slices.ContainsFunc(j.entries, func(e entry) bool { return records[0].Sequence <= e.top }) {
-		return 0 // all of it is behind all that is known
+		return 0 // every record is above the highest known sequence number
 	}
 	j.results = make([]Result, len(records))
 	for i, r := range records {
@@ -151,12 +150,10 @@ func (j *judgement) lookUp(records []Record) (known int) {
 	return known
 }
 
-// continues says whether the batch follows what may come before it. Prev lies in
-// the key range of the batch, its position is not known: so each entry of that key range
-// must have it in its set, or a floor that has passed it. That one set has it
-// would not do: in its key range prev may have been the first to come, while in
-// another one, before a merge, something earlier is missing. The batch's own
-// floor counts: where nothing before it is unsettled, prev is that floor.
+// continues reports whether the batch's predecessor, h.Prev, is accounted for. Its position is somewhere in the
+// batch's key range, so every entry in that key range must contain it or have a floor at or above it. One entry
+// is not enough: before a merge, Prev may have arrived first in its own range while an earlier record is
+// missing from another. The batch's own floor counts too, and equals Prev when nothing earlier is outstanding.
 func (j *judgement) continues(h *batch.Producer) bool {
 	for i := range j.entries {
 		if e := &j.entries[i]; e.inside(h) && h.Prev > e.floor && h.Prev != e.top {
@@ -168,15 +165,15 @@ func (j *judgement) continues(h *batch.Producer) bool {
 	return true
 }
 
-// farAway is a place that differs from all others in every field, and by much.
+// worstCasePlace differs greatly from any real Place in every field, so it has the longest delta encoding.
 var farAway = Place{Range: 1 << 62, Epoch: 1 << 62, Offset: 1 << 62, AppendTime: -1 << 62, Sum: 1 << 62}
 
-// window is at least the size of the largest set once the records are appended,
-// wherever that will be.
+// window returns an upper bound on the encoded size of the largest set after the records are appended, at any
+// location.
 func (j *judgement) window(records []Record) (size int) {
 	for i := range j.entries {
 		e := &j.entries[i]
-		// Most batches are far below the limit, and need not be looked at.
+		// Most batches are far below the limit, so a rough bound is enough.
 		if most := len(e.set) + firstRunBytes + runBytes*len(records); most <= MaxWindow && records[0].Sequence > e.top {
 			size = max(size, most)
 			continue
@@ -188,8 +185,8 @@ func (j *judgement) window(records []Record) (size int) {
 	return size
 }
 
-// What a run of one batch takes in a set at most: two integers and a sum, and the
-// first of them its place as well.
+// runBytes is the maximum encoded size of one run of a batch: two integers and a sum. The first run needs up to
+// firstRunBytes more for its location.
 const (
 	runBytes      = 3 * binary.MaxVarintLen64
 	firstRunBytes = 4 * binary.MaxVarintLen64

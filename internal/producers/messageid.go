@@ -82,7 +82,7 @@ type Message struct {
 	// ID is scoped to the record's key. Unscoped is the digest that feature levels below 4 use. The
 	// two are equal if the record has no key.
 	ID, Unscoped MessageID
-	// again is set if an earlier record of the batch has the same ID.
+	// duplicate is set if an earlier record of the batch has the same ID.
 	again bool
 }
 
@@ -95,7 +95,7 @@ func NewMessage(index int, key []byte, unscoped MessageID) Message {
 	return m
 }
 
-// MarkRepeated marks the messages whose ID occurs earlier in the same batch.
+// MarkDuplicates marks the messages whose ID occurs earlier in the same batch.
 func MarkRepeated(list []Message) {
 	if len(list) < 2 {
 		return

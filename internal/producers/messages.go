@@ -46,8 +46,8 @@ func (s *State) placeOf(e *idEntry) Place {
 	return Place{Range: s.id, Epoch: e.epoch, Offset: e.offset, AppendTime: e.at, Sum: e.sum}
 }
 
-// Repeated returns the indices of the messages that are duplicates of an append within the window, or
-// of an earlier record in their batch, and the place of the last one that is in the log.
+// Duplicates returns the indices of the messages that repeat an append within the window or an earlier record
+// of their batch, and the location of the last such original in the log.
 func (s *State) Repeated(list []Message, now ident.Timestamp) (repeated []int, last Place) {
 	since := windowStart(now, s.Policy.Window)
 	for i := range list {
@@ -93,7 +93,7 @@ func KeyWriteFields(id MessageID) batch.Producer {
 	return batch.Producer{ID: batch.ProducerID(id), Session: keyWriteSession, First: 1, KeyRange: keyspace.Full()}
 }
 
-// RepeatedKeyWrite returns the result of the key write with this ID, if there was one within the window.
+// FindKeyWrite returns the result of the key write with this ID, if there was one within the window.
 func (s *State) RepeatedKeyWrite(id MessageID, now ident.Timestamp) (Place, bool) {
 	e := s.messages.keyWrites.find(id, windowStart(now, s.Policy.keyWriteWindow()))
 	if e == nil {

@@ -1,24 +1,27 @@
-// Package producers recognizes the retries of a producer at a range, by the
-// rules P of the protocol. It is pure: log time comes in with each call.
+// Package producers deduplicates writes to a range, by producer sequence number and by message ID. It
+// implements the rules P in docs/rules.md. The package is deterministic: every call supplies the log time.
 //
-// A State is a replay over the range's log in uncommitted order: every stored
-// batch is given to it once and in order, by Accept while the range runs and by
-// Replay when the log is read again; what leaves the log again is given to
-// Discard. What Judge says rests on that prefix, so no answer but an append may
-// be given before the tail at the time of the judgement is committed (I13).
+// A [State] is derived from the range's log, including its uncommitted end. Each batch is applied once and in
+// order, by Accept on the leader or by Replay during recovery, and Discard undoes truncated batches. A decision
+// of Evaluate can depend on uncommitted records, so the leader must not report a duplicate or a rejection until
+// the log up to that point is committed (I13).
 //
-// Per producer a State has one session and, per key range, a floor F and the set S
-// of the sequences above F that are in the log, with their results. The key ranges
-// of a producer's entries tile the range's key range; there is one entry until a
-// merge brings two together. Sequences at or below F are settled at the
-// client. What always holds: a sequence is in S exactly if its record is in the
-// log and F has not passed it.
+// # Sequence numbers
 //
-// Order rests on prev: a record follows the one before it of those of its key range
-// that may still come. These are more than the client still sends: what it has
-// abandoned above the floor may be on its way, and is new to the range. So a
-// client counts it as unsettled in prev until a floor passes it, and no batch
-// reaches across it (TestAbandonedAboveTheFloorNeedsPrev).
+// A producer numbers its records across the whole topic, so unlike a Kafka partition, a range sees gaps. Each
+// batch therefore carries two more numbers. The floor is the sequence number up to which the client will send
+// nothing more. Prev is the preceding record in the batch's key range that the client has no response for, or
+// the floor if there is none.
+//
+// For each producer, a State keeps the current session and one entry per key range. An entry has the floor and
+// the set of appended sequence numbers above it, with their results. The entries partition the range's keys,
+// and there is only one until a merge. The invariant is that a sequence number is in the set if and only if its
+// record is in the log and it is above the floor.
+//
+// Prev enforces order: a batch is accepted only if its Prev is in the set or covered by the floor. A record
+// that the client abandoned above the floor may still be in flight, and the range would accept it. The client
+// must therefore treat it as outstanding in Prev until the floor passes it, and no batch may span it
+// (TestAbandonedSequenceStaysInPrev).
 package producers
 
 import (
@@ -36,37 +39,34 @@ import (
 
 // The limits of a State.
 const (
-	// ManyProducers is how many producers a range remembers for their whole
-	// lifetime. Beyond them those that nobody has named are forgotten after
-	// CrowdedLifetime: their programs have ended without a word.
+	// ManyProducers is the number of producers that a range keeps for their full lifetime. Beyond it, unnamed
+	// producers are evicted after CrowdedLifetime, on the assumption that they exited without closing.
 	ManyProducers = 10_000
-	// MaxProducers is how many there are at most. Beyond them new ones are
-	// refused; a merge may bring it above.
+	// MaxProducers is the limit beyond which new producers are rejected. A merge may exceed it.
 	MaxProducers = 65_536
-	// MaxWindow bounds the coded set of accepted sequences above the floor, in
-	// bytes per producer and key range. In flight batches take about six bytes each
-	// and a byte or two for every hole in their sequences.
+	// MaxWindow limits the encoded set of sequence numbers above the floor, in bytes per producer and key
+	// range. A batch in flight takes about six bytes, plus one or two for each gap in its sequence numbers.
 	MaxWindow = 64 << 10
-	// MaxEntries is how many entries a producer may have for a batch to cut one.
-	// Merges may bring together more.
+	// MaxEntries limits the entries that a producer can get by sending batches that split an entry. Merges may
+	// exceed it.
 	MaxEntries = 16
 )
 
-// ErrLog is wrapped by errors about a log that cannot have been written by
-// these rules: what was stored was not judged before, or is replayed twice.
+// ErrLog is wrapped by errors about a log that violates the deduplication rules: a batch was appended without
+// being evaluated, or was replayed twice.
 var ErrLog = errors.New("the log breaks the rules of producers")
 
-// State is what a range knows of its producers. It is not safe for concurrent
-// use.
+// State is the deduplication state of one range. It is not safe for concurrent use.
 type State struct {
 	id        ident.RangeID
 	keyRange  keyspace.KeyRange
 	producers map[batch.ProducerID]*producer
-	// soonest is a lower bound of the times at which a crowded range may forget one.
+	// nextEviction is a lower bound on the time at which any producer becomes evictable.
 	soonest ident.Timestamp
-	// pending is the snapshot of which not all has been replayed.
+	// pending is the snapshot that is partly replayed, or nil.
 	pending *snapshotParts
-	// Patient: brokers of level 1 may read the log, which forget nobody early.
+	// NoEarlyEviction disables CrowdedLifetime. Set it while brokers at feature level 1, which never evict
+	// early, may replay the log.
 	Patient bool
 	// Policy must be kept current by the caller, and set before a replay.
 	Policy Policy
@@ -77,45 +77,43 @@ type State struct {
 	uploads, trimAt int
 }
 
-// producer is what a range knows of one. The sets of its entries are replaced and never
-// written to, so that copies may share them.
+// producer is the state of one producer: its current session, the time of its last use, and its entries sorted
+// by key range.
 type producer struct {
 	session uint64
 	last    ident.Timestamp
 	entries []entry
 }
 
-// entry is a producer's state for the positions of a key range. Its set is changed in place, so a copy is made with in.
+// entry is a producer's state for one key range. Its set is modified in place, so use cloneFor to copy it.
 type entry struct {
 	keyRange keyspace.KeyRange
 	floor    uint64
 	set      set
-	// top is the last sequence of the set, or the floor if it is empty, and next
-	// the place behind it: most batches come behind all others, and need to know
-	// no more.
+	// top is the highest sequence number in the set, or the floor if the set is empty, and next is the location
+	// after that record. Most batches follow top, and can be handled without decoding the set.
 	top  uint64
 	next Place
 }
 
-// in gives an entry of its own that says the same of a key range.
+// cloneFor returns a deep copy of e for another key range.
 func (e entry) in(keyRange keyspace.KeyRange) entry {
 	e.keyRange, e.set = keyRange, slices.Clone(e.set)
 	return e
 }
 
-// New is the state of a range without history.
+// New returns an empty State.
 func New(id ident.RangeID, keyRange keyspace.KeyRange) *State {
 	return &State{id: id, keyRange: keyRange, producers: map[batch.ProducerID]*producer{}, soonest: forever}
 }
 
-// Len is the number of producers that take memory; some may have expired.
+// Len returns the number of producers in memory; some may have expired.
 func (s *State) Len() int { return len(s.producers) }
 
-// Complete says whether all of a snapshot has been replayed. A state
-// that is not complete may not be asked.
+// Complete reports whether no snapshot is partly replayed. An incomplete State must not be queried.
 func (s *State) Complete() bool { return s.pending == nil && s.loading == nil }
 
-// live is the producer of that id, unless it has expired.
+// live returns the producer with this ID, or nil if it is unknown or has expired.
 func (s *State) live(id batch.ProducerID, now ident.Timestamp) *producer {
 	p := s.producers[id]
 	if p == nil || now >= s.expiryOf(id, p) {
@@ -127,28 +125,27 @@ func (s *State) live(id batch.ProducerID, now ident.Timestamp) *producer {
 // Knows reports whether the range has a producer that has not expired.
 func (s *State) Knows(id batch.ProducerID, now ident.Timestamp) bool { return s.live(id, now) != nil }
 
-// ids are the producers in the order of their ids.
+// ids returns the producer IDs in sorted order.
 func (s *State) ids() []batch.ProducerID {
 	return slices.SortedFunc(maps.Keys(s.producers), func(a, b batch.ProducerID) int { return bytes.Compare(a[:], b[:]) })
 }
 
-// Close forgets a producer whose id was drawn, at once; a CloseRecord
-// must be in the log for it. Of an older session, of a producer that the user
-// named, and of one that is not known it does nothing.
+// Close removes a producer with a random ID immediately. The log must contain its CloseRecord. It does nothing
+// for an older session, a named producer or an unknown one.
 func (s *State) Close(id batch.ProducerID, session uint64) {
 	if s.Closes(id, session) {
 		s.remove(id)
 	}
 }
 
-// Closes says whether Close would forget anything.
+// CanClose reports whether Close would remove the producer.
 func (s *State) Closes(id batch.ProducerID, session uint64) bool {
 	p := s.producers[id]
 	return p != nil && Drawn(id) && session >= p.session
 }
 
-// session is what p means to batches of a session: a new session, like a new
-// producer, begins with nothing known.
+// session returns the entries that apply to a session of p. A new session, like a new producer, starts with one
+// empty entry.
 func (s *State) session(p *producer, session uint64) []entry {
 	if p == nil || session > p.session {
 		return []entry{{keyRange: s.keyRange}}
@@ -156,7 +153,7 @@ func (s *State) session(p *producer, session uint64) []entry {
 	return p.entries
 }
 
-// find is the index of the entry that has the position.
+// find returns the index of the entry that covers a position.
 func find(entries []entry, at ident.Position) int {
 	i, _ := slices.BinarySearchFunc(entries, at, func(e entry, at ident.Position) int {
 		if e.keyRange.Last < at {
@@ -167,18 +164,17 @@ func find(entries []entry, at ident.Position) int {
 	return i
 }
 
-// cut gives entries of which each lies inside or outside of the key range of h. Only
-// a client that has not taken a merge over into its key ranges needs it: it first
-// settles what is outstanding, by the floors and in the order of the key ranges it
-// knows. A cut is as sound as a split. Without it the set of an entry could have
-// a sequence that does not follow all those before it in the entry's key range, and
-// continues would be wrong.
+// splitEntries splits entries so that each lies entirely inside or outside h's key range. This is needed for a
+// client that still uses the key ranges from before a merge, while it completes its outstanding batches with
+// the floors and order of those ranges. Splitting an entry is safe for the same reason as splitting a range.
+// Without it, a set could contain a sequence number whose predecessors in the entry's key range are missing,
+// and evaluator.continues would be wrong.
 func cut(entries []entry, h *batch.Producer) []entry {
 	pieces := make([]entry, 0, len(entries))
 	for _, e := range entries {
 		part, some := e.keyRange.Intersect(h.KeyRange)
 		if !some {
-			pieces = append(pieces, e) // h changes nothing of it
+			pieces = append(pieces, e) // not affected by h, so no copy is needed
 			continue
 		}
 		if part == e.keyRange {
@@ -194,10 +190,10 @@ func cut(entries []entry, h *batch.Producer) []entry {
 	return pieces
 }
 
-// inside says whether e lies in the key range of h, outside of which e lies else.
+// inside reports whether e lies in h's key range. e must be entirely inside or outside it.
 func (e *entry) inside(h *batch.Producer) bool { return h.KeyRange.Contains(e.keyRange.First) }
 
-// floorAfter is e's floor once h is appended.
+// floorAfter returns e's floor after a batch with fields h is appended.
 func (e *entry) floorAfter(h *batch.Producer) uint64 {
 	if e.inside(h) {
 		return max(e.floor, h.Floor)
@@ -205,7 +201,7 @@ func (e *entry) floorAfter(h *batch.Producer) uint64 {
 	return e.floor
 }
 
-// raise moves the floor of e and prunes its set.
+// raiseFloor raises e's floor and removes the sequence numbers up to it from the set.
 func (e *entry) raise(floor uint64) {
 	switch {
 	case floor >= e.top:
@@ -217,10 +213,10 @@ func (e *entry) raise(floor uint64) {
 	}
 }
 
-// keptSet is the most memory of a set that is used for the next one.
+// maxReusedSetBytes is the largest set buffer that setRuns reuses.
 const keptSet = 64
 
-// put makes runs above the floor the set.
+// setRuns replaces the set with runs, which must be above the floor.
 func (e *entry) put(runs []run) {
 	if cap(e.set) > keptSet {
 		e.set = nil
@@ -229,7 +225,7 @@ func (e *entry) put(runs []run) {
 	e.mark(runs)
 }
 
-// mark notes what comes behind the runs of the set.
+// updateTop sets top and next from the last of runs.
 func (e *entry) mark(runs []run) {
 	if n := len(runs); n > 0 {
 		e.top = runs[n-1].end()
@@ -237,7 +233,7 @@ func (e *entry) mark(runs []run) {
 	}
 }
 
-// add takes runs into the set.
+// add inserts runs into the set.
 func (e *entry) add(runs []run) {
 	if first := &runs[0]; first.first <= e.top || first.first == e.top+1 && first.place == e.next {
 		e.put(union(e.runs(), runs))
@@ -249,11 +245,10 @@ func (e *entry) add(runs []run) {
 
 func (e *entry) runs() []run { return e.set.decode(e.floor) }
 
-// join makes one entry of equal neighbours in the key range of h, in place. This is how the
-// entries of a merge end: a client that speaks for the merged key range has settled
-// all that was outstanding, so its floor empties both sets. Sets that differ
-// stay apart, even above one floor: that of the one says nothing about what came
-// before in the key range of the other.
+// joinEntries merges adjacent equal entries within h's key range, in place. This removes the extra entries
+// after a merge: a client that has switched to the merged key range has nothing outstanding, so its floor
+// empties both sets. Entries with different sets stay separate even if their floors match, because one set
+// implies nothing about earlier records in the other's key range.
 func join(entries []entry, h *batch.Producer) []entry {
 	joined := entries[:0]
 	for _, e := range entries {
@@ -267,8 +262,8 @@ func join(entries []entry, h *batch.Producer) []entry {
 	return joined
 }
 
-// next are the entries for a batch of h: cut at its key range, raised to its floor
-// and joined.
+// next returns the entries to which a batch with fields h is added: split at its key range, raised to its floor
+// and joined again.
 func (s *State) next(p *producer, h *batch.Producer) []entry {
 	entries := cut(s.session(p, h.Session), h)
 	for i := range entries {
@@ -277,7 +272,7 @@ func (s *State) next(p *producer, h *batch.Producer) []entry {
 	return join(entries, h)
 }
 
-// check says what of a batch cannot be judged, or nil.
+// check returns an error if a batch's producer fields and records are inconsistent.
 func (s *State) check(h *batch.Producer, records []Record) error {
 	if len(records) == 0 || records[0].Sequence != h.First {
 		return fmt.Errorf("the records do not begin with sequence %d", h.First)

@@ -12,13 +12,12 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// keylessRun is how many neighbouring sequences without a key share a position.
+// keylessRun is the number of consecutive sequence numbers whose keyless records share a position.
 const keylessRun = 1024
 
-// KeylessPosition is the position of a record without a key, the same on each
-// retry: the xxh3_64 of the producer's id, its session and the sequence divided
-// by 1024, both as eight bytes, little-endian. It is part of the storage format
-// and never changes.
+// KeylessPosition returns the position of a record without a key, which is the same on every retry. It is the
+// xxh3_64 hash of the producer ID, the session and sequence/1024, the last two as 8 little-endian bytes each.
+// It is part of the storage format and must never change.
 func KeylessPosition(id batch.ProducerID, session, sequence uint64) ident.Position {
 	var b [32]byte
 	copy(b[:], id[:])
@@ -27,25 +26,24 @@ func KeylessPosition(id batch.ProducerID, session, sequence uint64) ident.Positi
 	return ident.Position(xxh3.Hash(b[:]))
 }
 
-// Record is what a range must know of a record to recognize it.
+// Record is the part of a record that deduplication needs.
 type Record struct {
 	Sequence uint64
 	Position ident.Position
-	// Sum is what a counter is with the record, if that is a delta.
+	// Sum is the counter's value after this record, if it is a delta.
 	Sum int64
 }
 
-// sumHeader is the header of a delta that has the sum with it: an add that is
-// recognized is answered as it was at first, also when its record has been
-// compacted.
+// sumHeader is the header in which a delta stores the resulting sum. It lets a retried add return its original
+// result, even after the record has been compacted.
 const sumHeader = "sum"
 
-// SumHeader gives the header of a delta with which a counter is sum. Its value is appended to room.
+// SumHeader returns the header that stores a counter's sum in a delta. Its value is appended to room.
 func SumHeader(room []byte, sum int64) record.Header {
 	return record.Header{Key: sumHeader, Value: strconv.AppendInt(room, sum, 10)}
 }
 
-// sumOf reads what SumHeader made.
+// sumOf returns the sum stored by SumHeader, or 0.
 func sumOf(v *batch.View) int64 {
 	for key, value := range v.Headers() {
 		if string(key) == sumHeader {
@@ -56,8 +54,8 @@ func sumOf(v *batch.View) int64 {
 	return 0
 }
 
-// readRecords gives the records of the batch with producer fields that r was Reset to, and
-// reads it to its end. Its error is the reader's.
+// readRecords reads an idempotent batch to its end and returns its records and messages. r must have just been
+// Reset.
 func readRecords(r *batch.Reader) ([]Record, []Message, error) {
 	h, _ := r.Producer()
 	records := make([]Record, 0, r.Header().Count)
@@ -72,12 +70,12 @@ func readRecords(r *batch.Reader) ([]Record, []Message, error) {
 	return records, messages, r.Err()
 }
 
-// RecordOf gives what there is to know of a record of a batch with the producer
-// fields h.
+// RecordOf returns the Record for a record of a batch with producer fields h.
 func RecordOf(h *batch.Producer, v *batch.View) Record {
 	r := Record{Sequence: v.Sequence}
 	if v.Key == nil {
-		// A client of level 1 knows nothing of identities, and cuts its batches otherwise.
+		// A client at feature level 1 does not route by message ID, so the ID's position may be outside its
+		// batch's key range.
 		if id, ok := MessageOf(v); ok && h.KeyRange.Contains(id.Position()) {
 			r.Position = id.Position()
 		} else {

@@ -6,11 +6,10 @@ import (
 	"github.com/quirelog/quire/internal/batch"
 )
 
-// Replay takes a stored batch of the range's log into the state: the batches of
-// producers, and of the broker's control batches what Checkpoint, CloseRecord and
-// FenceRecord made. Others say nothing here. Batches come whole, in the order of the log,
-// and each once, from a segment's head on. Errors wrap those of package batch,
-// ErrCorrupt or ErrLog; the state is of no use then.
+// Replay applies a stored batch to the state. It uses data batches and the control records written by
+// Checkpoint, CloseRecord and FenceRecord, and ignores the rest. Batches must be passed whole, once each and in
+// log order, from the start of a segment or snapshot. An error wraps ErrCorrupt, ErrLog or an error of package
+// batch, and leaves the state unusable.
 func (s *State) Replay(stored []byte) error {
 	var r batch.Reader
 	if err := r.Reset(stored); err != nil {

@@ -9,9 +9,8 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// Split gives the states of the two ranges that a range is split into; at is
-// the first position of the upper one. Both have all entries of the parent, cut
-// to their key ranges. The state itself stays as it is.
+// Split returns the states of the two children of a split, where at is the first position of the upper child.
+// Each gets the parent's entries, restricted to its key range. s is not modified.
 func (s *State) Split(at ident.Position, lower, upper ident.RangeID) (*State, *State, error) {
 	if at <= s.keyRange.First || at > s.keyRange.Last {
 		return nil, nil, fmt.Errorf("split the producers of %s at %016x: outside", s.keyRange, uint64(at))
@@ -24,8 +23,8 @@ func (s *State) Split(at ident.Position, lower, upper ident.RangeID) (*State, *S
 	return l, u, err
 }
 
-// Child gives the state of one of the ranges that a range is split into: all
-// its entries, cut to the child's key range. The state itself stays as it is.
+// Child returns the state of one child of a split: the parent's entries, restricted to keyRange. s is not
+// modified.
 func (s *State) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*State, error) {
 	s.mustBeComplete()
 	if both, some := s.keyRange.Intersect(keyRange); !some || both != keyRange {
@@ -45,11 +44,10 @@ func (s *State) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*State, err
 	return c, nil
 }
 
-// Merge gives the state of the range that two neighbours become at log time
-// now. It keeps the entries of both, each for its key range; of two sessions the
-// higher stays, and to it the other one's key range is new. The number of producers
-// may come to exceed MaxProducers: then new ones are refused until enough have
-// expired. The two states stay as they are.
+// Merge returns the state of the range formed by merging two adjacent ranges at log time now. It keeps the
+// entries of both, each for its own key range. If a producer's sessions differ, the higher one wins and starts
+// empty in the other key range. The result may exceed MaxProducers, in which case new producers are rejected
+// until enough have expired. The inputs are not modified.
 func Merge(lower, upper *State, id ident.RangeID, now ident.Timestamp) (*State, error) {
 	lower.mustBeComplete()
 	upper.mustBeComplete()
@@ -69,7 +67,7 @@ func Merge(lower, upper *State, id ident.RangeID, now ident.Timestamp) (*State, 
 	return m, nil
 }
 
-// merge takes a producer of either side into m, unless it has expired.
+// merge adds a producer's combined state from lower and upper to s, unless it has expired in both.
 func (s *State) merge(id batch.ProducerID, lower, upper *State, now ident.Timestamp) {
 	l, u := lower.live(id, now), upper.live(id, now)
 	var p producer

@@ -8,9 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/varint"
 )
 
-// Place is the result of an appended record: where it stands, when it was
-// appended, and what its counter was with it, if it is a delta. The range is part
-// of it because a child answers for its parents.
+// Place is the result of appending a record: its location, its append time and, for a delta, the resulting sum.
+// It includes the range because a child also deduplicates records that its parents appended.
 type Place struct {
 	Range      ident.RangeID
 	Epoch      ident.Epoch
@@ -19,51 +18,51 @@ type Place struct {
 	Sum        int64
 }
 
-// run is neighbouring sequences with neighbouring offsets of one batch, and with
-// equal sums. A run has at least one.
+// run is a non-empty series of consecutive sequence numbers from one batch, with consecutive offsets and equal
+// sums.
 type run struct {
 	first uint64
 	count uint64
-	place Place // of the first
+	place Place // location of the first record
 }
 
 func (r *run) end() uint64 { return r.first + r.count - 1 }
 
-// at is the place of a sequence of r.
+// at returns the location of a sequence number in r.
 func (r *run) at(sequence uint64) Place {
 	p := r.place
 	p.Offset += ident.Offset(sequence - r.first)
 	return p
 }
 
-// follows says whether r continues l, so that the two are one run.
+// follows reports whether r directly continues l, so that they form one run.
 func (r *run) follows(l *run) bool {
 	return r.first == l.end()+1 && r.place == l.at(r.first)
 }
 
-// from is what is left of r at and above a sequence.
+// from returns the part of r that starts at sequence.
 func (r *run) from(sequence uint64) run {
 	return run{sequence, r.end() - sequence + 1, r.at(sequence)}
 }
 
-// set is a set of sequences with their places, in the coding of FORMAT.md: runs
-// in rising order, none continuing the one before. It is kept coded, because it
-// takes a twentieth of the memory and its limit is one of coded bytes.
+// set is an encoded set of sequence numbers with their locations, as described in FORMAT.md: maximal runs in
+// ascending order. It stays encoded in memory because that takes a twentieth of the space, and because
+// MaxWindow limits the encoded size.
 type set []byte
 
-// What a run says of itself, in the lowest bits of its count.
+// The flags of a run, stored in the low bits of its count.
 const (
 	newHome   = 1 << iota // range and epoch follow
-	newOffset             // the offset does not continue the run before
+	newOffset             // the offset follows; it does not continue the previous run
 	newTime               // the append time follows
 	newSum                // the sum follows
 	runBits   = iota
-	// runBitsV1 is how many there were in version 1, which had no sums.
+	// runBitsV1 is the number of flag bits in version 1, which had no sums.
 	runBitsV1 = runBits - 1
 )
 
-// appendRuns codes runs above a floor, or behind those of a set with this top and
-// this place behind it.
+// appendRuns appends the encoding of runs to b. For a new set, pass its floor and a zero expect. To extend a
+// set, pass its highest sequence number and the location after that record.
 func appendRuns(b []byte, floor uint64, expect Place, runs []run) set {
 	for i := range runs {
 		r := &runs[i]
@@ -100,7 +99,7 @@ func appendRuns(b []byte, floor uint64, expect Place, runs []run) set {
 	return b
 }
 
-// decode gives the runs of a set that this package made or checked.
+// decode returns the runs of a set that is known to be valid. It panics otherwise.
 func (b set) decode(floor uint64) []run {
 	runs, ok := b.parse(floor, runBits)
 	if !ok {
@@ -109,9 +108,10 @@ func (b set) decode(floor uint64) []run {
 	return runs
 }
 
-// parse reads what appendRuns wrote, and nothing else, when it had so many flags.
+// parse decodes a set with the given number of flag bits. It returns false unless the encoding is exactly what
+// appendRuns writes.
 func (b set) parse(floor uint64, bits uint) ([]run, bool) {
-	runs := make([]run, 0, len(b)/2) // no run has less than two bytes
+	runs := make([]run, 0, len(b)/2) // a run takes at least two bytes
 	for w := (walk{in: varint.Scanner{Rest: b}, bits: bits, floor: floor}); ; {
 		more, ok := w.next()
 		if !ok || !more {
@@ -121,8 +121,8 @@ func (b set) parse(floor uint64, bits uint) ([]run, bool) {
 	}
 }
 
-// above is the set above a higher floor, below its last sequence, in the same memory. The coding of
-// all runs but the first stays.
+// above removes the sequence numbers up to higher, in place. higher must be below the last one. Only the first
+// remaining run is re-encoded.
 func (b set) above(floor, higher uint64) set {
 	for w := (walk{in: varint.Scanner{Rest: b}, bits: runBits, floor: floor}); ; {
 		if more, ok := w.next(); !ok || !more {
@@ -139,17 +139,17 @@ func (b set) above(floor, higher uint64) set {
 	}
 }
 
-// walk goes over the runs of a set.
+// runScanner iterates over the runs of an encoded set.
 type walk struct {
 	in     varint.Scanner
-	bits   uint   // of a count that are flags
-	floor  uint64 // what the next run is relative to
+	bits   uint   // number of flag bits in a count
+	floor  uint64 // the sequence number that the next run is relative to
 	behind Place
 	some   bool
 	run    run
 }
 
-// next reads a run. It is not ok if that is none that appendRuns writes.
+// next decodes one run. ok is false if the encoding is malformed or not canonical.
 func (w *walk) next() (more, ok bool) {
 	if len(w.in.Rest) == 0 {
 		return false, true
@@ -181,7 +181,7 @@ func (w *walk) next() (more, ok bool) {
 	return true, true
 }
 
-// canonical says whether the flags of a run name just what differs from expect.
+// canonical reports whether flags marks exactly the fields that differ from expect.
 func (r *run) canonical(flags uint64, expect Place) bool {
 	home := r.place.Range != expect.Range || r.place.Epoch != expect.Epoch
 	return home == (flags&newHome != 0) &&
@@ -190,7 +190,7 @@ func (r *run) canonical(flags uint64, expect Place) bool {
 		(r.place.Sum != expect.Sum) == (flags&newSum != 0)
 }
 
-// union merges two lists of runs. Where they overlap they say the same.
+// union merges two sorted lists of runs, which must agree where they overlap.
 func union(a, b []run) []run {
 	all := make([]run, 0, len(a)+len(b))
 	for len(a) > 0 || len(b) > 0 {
@@ -217,7 +217,7 @@ func union(a, b []run) []run {
 	return all
 }
 
-// search finds the place of a sequence.
+// search returns the location of a sequence number, or false if it is not in runs.
 func search(runs []run, sequence uint64) (Place, bool) {
 	low, high := 0, len(runs)
 	for low < high {

@@ -12,30 +12,28 @@ import (
 	"github.com/quirelog/quire/internal/varint"
 )
 
-// ErrCorrupt is wrapped by errors about bytes that Snapshot or CloseRecord did not
-// write.
+// ErrCorrupt is wrapped by errors about malformed control records.
 var ErrCorrupt = errors.New("corrupt state of producers")
 
-// The keys of the control records of this package. FORMAT.md draws their values.
+// SnapshotKey and CloseKey are the keys of snapshot and close records. FORMAT.md describes their values.
 const (
 	SnapshotKey = "producers"
 	CloseKey    = "producer-close"
 )
 
 const (
-	// version is the first byte of the values. Version 1, which had no sums, is read.
+	// version is the first byte of each value. Version 1, which had no sums, can still be read.
 	version = 2
-	// lastPart is the flag of the last part of a state.
+	// lastPart is the flag that marks the last part of a snapshot.
 	lastPart = 1
-	// partSize is what a part is filled up to. One entry, which is at most a
-	// little over MaxWindow, is never cut.
+	// partSize is the target size of a snapshot part. An entry, which is at most slightly larger than
+	// MaxWindow, is never split across parts.
 	partSize = 1 << 20
 )
 
-// Snapshot gives the state at log time now as control records, which are to stand
-// at the head of a segment in this order, in as many control batches as they
-// need. Without expired producers it has one form. Each value has at most
-// 1 MiB; they are made one by one.
+// Snapshot returns the producers that are live at log time now as control records of up to about 1 MiB each,
+// generated on demand. The caller appends them in order, in as many control batches as needed. The encoding is
+// canonical.
 func (s *State) Snapshot(now ident.Timestamp) iter.Seq[batch.Record] {
 	s.mustBeComplete()
 	return func(yield func(batch.Record) bool) {
@@ -59,8 +57,8 @@ func (s *State) Snapshot(now ident.Timestamp) iter.Seq[batch.Record] {
 	}
 }
 
-// Begins says whether a stored batch has the first part of a snapshot,
-// from which on a replay needs nothing of what comes before.
+// StartsSnapshot reports whether a stored batch contains the first part of a snapshot. A replay that starts
+// there needs no earlier batch.
 func Begins(stored []byte) bool {
 	var r batch.Reader
 	if r.Reset(stored) != nil || r.Header().Kind != batch.Control || !r.Next() {
@@ -78,16 +76,15 @@ func Begins(stored []byte) bool {
 	return in.Uvarint() == 0 && !in.Bad
 }
 
-// partWriter writes the parts of a state.
+// partWriter encodes the parts of a snapshot.
 type partWriter struct {
 	index uint64
-	last  ident.Timestamp // of the producer before
+	last  ident.Timestamp // last-use time of the previous producer
 	items []byte
 	one   []byte
 }
 
-// item codes entry i of a producer. What the entries of a producer have in
-// common stands before the first.
+// item encodes entry i of a producer. The first entry is preceded by the producer's own fields.
 func (w *partWriter) item(id batch.ProducerID, p *producer, i int) []byte {
 	b := w.one[:0]
 	if i == 0 {
@@ -107,7 +104,7 @@ func (w *partWriter) item(id batch.ProducerID, p *producer, i int) []byte {
 	return w.one
 }
 
-// record gives the part so far and begins the next.
+// record returns the current part and starts the next.
 func (w *partWriter) record(flags byte) batch.Record {
 	value := binary.AppendUvarint([]byte{version, flags}, w.index)
 	value = append(value, w.items...)
@@ -116,15 +113,14 @@ func (w *partWriter) record(flags byte) batch.Record {
 	return batch.Record{Key: []byte(SnapshotKey), Value: value}
 }
 
-// snapshotParts are a snapshot as its parts come in.
+// snapshotParts decodes a snapshot part by part.
 type snapshotParts struct {
 	state   *State
-	version byte // of this part
+	version byte // version of the current part
 	parts   uint64
-	// size of the items of the part before, which must have been full.
+	// size is the size of the previous part's items, used to check that it was full.
 	size int
-	// id is the producer before; its entries are not all there while open has
-	// some and left is how many are to come.
+	// id is the producer decoded last. open collects its entries, and left is the number still to come.
 	id   batch.ProducerID
 	last ident.Timestamp
 	some bool
@@ -132,9 +128,8 @@ type snapshotParts struct {
 	left uint64
 }
 
-// replayPart takes a part of a snapshot. The first part begins anew,
-// whatever was begun before: a leader that died in between leaves some parts
-// without the rest, and its successor writes the whole snapshot again.
+// replayPart applies one part of a snapshot. Part 0 discards any incomplete snapshot, because a leader that
+// crashes can leave one unfinished, and its successor then writes the whole snapshot again.
 func (s *State) replayPart(value []byte) error {
 	in := varint.Scanner{Rest: value}
 	head := in.Take(2)
@@ -170,7 +165,7 @@ func (s *State) replayPart(value []byte) error {
 	return nil
 }
 
-// part reads the items of one part.
+// part decodes the items of one part.
 func (c *snapshotParts) part(b []byte) error {
 	in := varint.Scanner{Rest: b}
 	if c.parts > 0 && len(b) == 0 {
@@ -229,7 +224,7 @@ func (c *snapshotParts) item(in *varint.Scanner) error {
 	return nil
 }
 
-// producer reads what the entries of a producer have in common.
+// producer decodes the fields that precede a producer's entries.
 func (c *snapshotParts) producer(in *varint.Scanner) error {
 	id := in.Take(uint64(len(c.id)))
 	session := in.Uvarint()
@@ -243,8 +238,7 @@ func (c *snapshotParts) producer(in *varint.Scanner) error {
 	return nil
 }
 
-// CloseRecord is the control record that closes a producer of a session, see
-// Close.
+// CloseRecord returns the control record that closes a producer's session; see State.Close.
 func CloseRecord(id batch.ProducerID, session uint64) batch.Record {
 	return batch.Record{Key: []byte(CloseKey), Value: sessionValue(id, session)}
 }
