@@ -12,14 +12,14 @@ import (
 	"github.com/quirelog/quire/internal/varint"
 )
 
-// The parts that the frames between stores and the logs of their drivers have in
-// common. FORMAT.md draws them. What does not scan leaves the Scanner bad.
+// This file has the encodings shared by network frames and the drivers' on-disk logs. FORMAT.md describes them.
+// Truncated input sets the Scanner's Bad flag.
 
-// Bounds of what is scanned, so that few bytes do not become much memory.
+// Decoding limits, which keep a small input from allocating a lot of memory.
 const (
-	// maxScannedMembers bounds the members of a Meta.
+	// maxScannedMembers limits the members of a Meta.
 	maxScannedMembers = 1024
-	// maxScannedEntries bounds the entries of one list, and of one frame.
+	// maxScannedEntries limits the entries in one list, and in one frame.
 	maxScannedEntries = 1 << 18
 )
 
@@ -28,7 +28,7 @@ var (
 	errEntries = errors.New("entries are not in order")
 )
 
-// AppendMeta writes a Meta behind b.
+// AppendMeta appends the encoding of m to b.
 func AppendMeta(b []byte, m Meta) []byte {
 	b = binary.AppendUvarint(b, m.Index)
 	b = binary.AppendUvarint(b, m.Term)
@@ -47,7 +47,7 @@ func AppendMeta(b []byte, m Meta) []byte {
 	return b
 }
 
-// ScanMeta takes what AppendMeta wrote.
+// ScanMeta decodes and validates a Meta written by AppendMeta.
 func ScanMeta(s *varint.Scanner) (m Meta, err error) {
 	m.Index, m.Term = s.Uvarint(), s.Uvarint()
 	state := s.Take(s.Uvarint())
@@ -77,8 +77,8 @@ func ScanMeta(s *varint.Scanner) (m Meta, err error) {
 	return m, nil
 }
 
-// valid says whether a membership is one that a group can have: raft relies on
-// it, and one that comes from elsewhere is looked at first.
+// valid reports whether a membership is consistent. Raft assumes that it is, so decoded input must be checked
+// first.
 func (m Membership) valid() bool {
 	c := &m.State
 	known := func(id uint64) bool { _, ok := m.StoreOf(PeerID(id)); return ok }
@@ -106,7 +106,7 @@ func (m Membership) valid() bool {
 		!slices.ContainsFunc(c.LearnersNext, staying) && (len(c.VotersOutgoing) > 0 || !c.AutoLeave)
 }
 
-// AppendEntries writes entries whose indexes follow each other behind b.
+// AppendEntries appends the encoding of es, which must have consecutive indexes, to b.
 func AppendEntries(b []byte, es []raftpb.Entry) []byte {
 	b = binary.AppendUvarint(b, uint64(len(es)))
 	if len(es) == 0 {
@@ -125,8 +125,8 @@ func AppendEntries(b []byte, es []raftpb.Entry) []byte {
 	return b
 }
 
-// ScanEntries takes what AppendEntries wrote, at most limit of them. The entries
-// have memory of their own.
+// ScanEntries decodes entries written by AppendEntries, and fails if there are more than limit. The entries do
+// not alias the input.
 func ScanEntries(s *varint.Scanner, limit int) ([]raftpb.Entry, error) {
 	n := s.Uvarint()
 	if n == 0 {
@@ -155,7 +155,7 @@ func ScanEntries(s *varint.Scanner, limit int) ([]raftpb.Entry, error) {
 			return nil, errEntries
 		}
 	}
-	// One piece of memory for all, so that an entry keeps no more than its list.
+	// Copy all data into one allocation, so that an entry does not keep the whole input alive.
 	own := make([]byte, 0, bytes)
 	for i := range es {
 		e := &es[i]
@@ -170,14 +170,14 @@ func ScanEntries(s *varint.Scanner, limit int) ([]raftpb.Entry, error) {
 	return es, nil
 }
 
-// AppendHardState writes a hard state behind b.
+// AppendHardState appends the encoding of h to b.
 func AppendHardState(b []byte, h raftpb.HardState) []byte {
 	b = binary.AppendUvarint(b, h.Term)
 	b = binary.AppendUvarint(b, h.Vote)
 	return binary.AppendUvarint(b, h.Commit)
 }
 
-// ScanHardState takes what AppendHardState wrote.
+// ScanHardState decodes a hard state written by AppendHardState.
 func ScanHardState(s *varint.Scanner) raftpb.HardState {
 	return raftpb.HardState{Term: s.Uvarint(), Vote: s.Uvarint(), Commit: s.Uvarint()}
 }

@@ -1,33 +1,36 @@
-// Package consensus hosts many Raft groups of one store around the RawNode of
-// go.etcd.io/raft. It is pure: inputs are method calls, the output is Ready. It
-// has no goroutine, clock, file or socket. Time enters as Tick, randomness as
-// Config.Random, and the same inputs in the same order give the same output,
-// whatever the order of a map.
+// Package consensus runs many Raft groups on one store (multi-Raft), each around a RawNode of go.etcd.io/raft.
+// It is a deterministic state machine: inputs are method calls and the output is a [Ready]. It uses no
+// goroutines, clocks, files or sockets. Time enters through Tick and randomness through Config.Random, and the
+// output never depends on map order.
 //
-// A driver owns the disk, the sockets and the state machines. It feeds messages
-// and ticks, calls Ready, and does what Ready says in this order: it persists
-// Ready.Persist with one sync for all groups and then calls Stored; it sends
-// Ready.Messages at once, because the messages that promise something are only
-// handed out after Stored; it installs the snapshots of Ready.Persist and then
-// applies Ready.Committed, and calls Applied.
+// A driver owns the disk, the network and the state machines. It supplies messages and ticks, calls Ready, and
+// then:
 //
-// What always holds: a vote or an acknowledgement of entries leaves only after
-// Stored has said that it is durable; committed entries are handed out once a
-// life, in order and without holes, and only when they are durable here; a change of
-// members is only when it is durable as well that it is committed; each proposal that
-// was accepted gets exactly one Outcome.
+//  1. Writes Ready.Persist, with one sync for all groups, and calls Stored.
+//  2. Sends Ready.Messages. It need not wait for the write, because messages
+//     that depend on it are held back until Stored.
+//  3. Installs the snapshots in Ready.Persist, applies Ready.Committed, and
+//     calls Applied.
 //
-// The log of each group is kept in memory from its last Compact on, as far as
-// it is durable. The copy on disk belongs to the driver, and the host never
-// reads it but through Restore.
+// The host guarantees that:
 //
-// Randomness is injected (C5). etcd's raft draws its election timeout from a
-// source that nothing can seed, but reads it only in its own tick of a follower
-// or candidate. The host never calls that tick: it counts the ticks of an
-// election itself, draws the timeout from Config.Random and campaigns by
-// message. A leader's tick has no randomness and is raft's own.
+//   - A vote or an acknowledgement of entries is sent only after Stored has
+//     reported it durable.
+//   - Committed entries are delivered once per process, in order, without gaps,
+//     and only when they are locally durable.
+//   - A membership change is delivered only when a commit index that covers it
+//     is durable too.
+//   - Every accepted proposal gets exactly one Outcome.
 //
-// A Host belongs to one goroutine, or to a lock of its caller.
+// The durable part of each group's log is kept in memory from the last Compact on. The on-disk copy belongs to
+// the driver, and the host sees it only through Restore.
+//
+// Election timeouts must be reproducible in simulations (C5). etcd's raft draws them from a source that cannot
+// be seeded, but uses them only when it ticks a follower or candidate. The host never calls that tick. It
+// counts election ticks itself, draws the timeout from Config.Random and campaigns explicitly. Leaders use
+// raft's own tick, which involves no randomness.
+//
+// A Host is not safe for concurrent use.
 package consensus
 
 import (
@@ -36,68 +39,61 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// GroupID names a Raft group for ever. Zero is no group.
+// GroupID permanently identifies a Raft group. Zero is not a valid ID.
 type GroupID uint64
 
 func (g GroupID) String() string { return fmt.Sprintf("g%d", uint64(g)) }
 
-// PeerID is the identity of a member within its group, the id that raft speaks
-// of. One PeerID is one store, for ever (C1). A store that leaves a group and
-// comes back is given another, since what it once acknowledged is forgotten.
-// Zero is no peer.
+// PeerID is a member's Raft node ID within its group. It belongs to one store forever (C1). A store that leaves
+// and rejoins gets a new PeerID, because it has forgotten what it acknowledged before. Zero is not a valid ID.
 type PeerID uint64
 
-// Token makes a proposal idempotent (C2). The proposer draws it; the state
-// machine sees it beside the data and refuses what it has applied before.
+// Token is the idempotency key of a proposal (C2). The proposer generates it. The state machine receives it
+// with the data and rejects tokens that it has already applied.
 type Token [16]byte
 
-// Random is the source of all randomness of a Host, such as a *rand.PCG of
-// math/rand/v2 with a seed of the driver.
+// Random is the source of all randomness in a Host, for example a seeded *rand.PCG from math/rand/v2.
 type Random interface{ Uint64() uint64 }
 
-// Config is what a Host is made of. A zero number means its default.
+// Config configures a Host. A zero value selects the default.
 type Config struct {
-	// Store is the identity of this host. Required.
+	// Store identifies this host. Required.
 	Store ident.StoreID
-	// Random is required. Its first draws make the contexts of this host's reads
-	// unique, so two lives of a store must not have the same seed.
+	// Random is required. Its first values make this host's read contexts unique, so a store must use a
+	// different seed after each restart.
 	Random Random
-	// Parent says from which group one is forked, or 0. Default: none is.
+	// Parent returns the group from which a group is forked, or 0. By default no group has a parent.
 	Parent func(GroupID) GroupID
 
-	// HeartbeatTicks are between two heartbeats of a leader. Default 1.
+	// HeartbeatTicks is the number of ticks between a leader's heartbeats. Default 1.
 	HeartbeatTicks int
-	// ElectionTicks without a leader are the least before a campaign; the most
-	// are twice as many. A read that has no answer fails after twice as many as
-	// well. Default 10, more than HeartbeatTicks.
+	// ElectionTicks is the minimum election timeout; the maximum is twice as long. A read also times out after
+	// twice this many ticks. It must exceed HeartbeatTicks. Default 10.
 	ElectionTicks int
 
-	// MaxGroups bounds the groups. Default 16384.
+	// MaxGroups limits the groups on this host. Default 16384.
 	MaxGroups int
-	// MaxMembers bounds the voters and learners of a group. Default 1024, which is the most.
+	// MaxMembers limits the voters and learners of a group. The default and maximum is 1024.
 	MaxMembers int
-	// MaxProposalBytes bounds the data of one proposal. Default 1 MiB.
+	// MaxProposalBytes limits the data of one proposal. Default 1 MiB.
 	MaxProposalBytes int
-	// MaxInflight bounds the proposals of a group that have no outcome yet.
-	// Default 1024.
+	// MaxInflight limits a group's proposals that have no outcome yet. Default 1024.
 	MaxInflight int
-	// MaxInflightBytes bounds their data. Default 8 MiB.
+	// MaxInflightBytes limits the total size of a group's proposals in flight. Default 8 MiB.
 	MaxInflightBytes int
-	// MaxReads bounds the reads of a group that have no answer yet. Default 4096.
+	// MaxReads limits a group's pending reads. Default 4096.
 	MaxReads int
-	// MaxLogBytes bounds the log of a group in memory: beyond it the group takes
-	// no proposal until Compact. Default 64 MiB.
+	// MaxLogBytes limits a group's in-memory log. Beyond it, proposals are rejected until Compact is called.
+	// Default 64 MiB.
 	MaxLogBytes int
-	// MaxMessageBytes is about how large a Message becomes before another one is
-	// begun. One entry or chunk may exceed it by itself. Default 4 MiB.
+	// MaxMessageBytes is the target size of a Message. A single entry or chunk may exceed it. Default 4 MiB.
 	MaxMessageBytes int
-	// MaxChunkBytes bounds the data of a Chunk. Default 256 KiB.
+	// MaxChunkBytes limits the data of a Chunk. Default 256 KiB.
 	MaxChunkBytes int
-	// MaxSnapshotBytes bounds a snapshot, which is held in memory while it is on
-	// its way. Default 256 MiB.
+	// MaxSnapshotBytes limits a snapshot, which is held in memory during its transfer. Default 256 MiB.
 	MaxSnapshotBytes int
-	// MaxTransfers bounds the snapshots that are on their way from this host.
-	// What is over it is tried again later. Default 8.
+	// MaxTransfers limits the snapshots that this host sends concurrently. Further ones are retried later.
+	// Default 8.
 	MaxTransfers int
 }
 
@@ -140,7 +136,7 @@ func (c *Config) fill() error {
 	if c.ElectionTicks <= c.HeartbeatTicks {
 		return fmt.Errorf("consensus: %d election ticks, more than the %d heartbeat ticks", c.ElectionTicks, c.HeartbeatTicks)
 	}
-	const slack = 1 << 20 // heads, members and contexts
+	const slack = 1 << 20 // allowance for headers, members and read contexts
 	if n := c.MaxMessageBytes + max(c.MaxProposalBytes, c.MaxChunkBytes) + slack; n > MaxFrame {
 		return fmt.Errorf("consensus: a message could have %d bytes, and a frame holds %d", n, MaxFrame)
 	}

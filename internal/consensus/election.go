@@ -8,8 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// tick moves the time of the group on. Only a leader uses raft's own tick; see
-// the comment of the package for why.
+// tick advances the group's clock. Only a leader uses raft's own tick; the package comment explains why.
 func (g *group) tick() {
 	g.ageReads()
 	g.ageTransfers()
@@ -20,9 +19,8 @@ func (g *group) tick() {
 		g.handOver()
 		return
 	}
-	// This moves the clock by which a follower tells whether its leader's lease
-	// still holds, and does nothing else. It is deprecated, and the only door to
-	// that clock which does not campaign by an unseeded source.
+	// TickQuiesced only advances the clock with which a follower checks its leader's lease. It is deprecated,
+	// but it is the only way to do that without triggering an election on an unseeded timeout.
 	g.rn.TickQuiesced()
 	g.hurry()
 	if g.elapsed++; g.elapsed >= g.timeout {
@@ -31,21 +29,21 @@ func (g *group) tick() {
 	}
 }
 
-// rest begins to wait for a leader anew, for a time that others will not draw.
+// resetElectionTimer restarts the election timer with a new random timeout.
 func (g *group) rest() {
 	g.elapsed = 0
 	g.timeout = g.h.cfg.ElectionTicks + int(g.h.cfg.Random.Uint64()%uint64(g.h.cfg.ElectionTicks))
 }
 
 func (g *group) campaign() {
-	// Raft asks for pre-votes first, and refuses if this member may not lead.
+	// Raft starts with a pre-vote, and ignores the call if this member cannot lead.
 	_ = g.rn.Campaign()
 	g.observe()
 }
 
-// leaveJoint proposes to leave a joint configuration that raft has forgotten to
-// leave: it tries when an entry is applied, and is refused while a leadership is
-// handed over. If that fails and nobody proposes anything, it never tries again.
+// leaveJoint proposes to leave a joint configuration in which the group is stuck. Raft proposes that itself
+// when an entry is applied, but drops the proposal during a leadership transfer. If the transfer fails and
+// nothing else is proposed, raft never tries again.
 func (g *group) leaveJoint() {
 	if !g.membership().Joint() || g.applied < g.seen.Commit || !g.leading() {
 		g.jointTicks = 0
@@ -60,19 +58,17 @@ func (g *group) leaveJoint() {
 	}
 }
 
-// handOver makes a leader that is no member any more transfer its leadership to the
-// member with the longest log. It was elected while its removal was not committed. It goes on leading until then. If it stepped down,
-// it alone might know that the change is committed, and the others might be too
-// few by the membership before it, with nobody who may lead and has the longest
-// log.
+// transferIfRemoved transfers leadership if this leader is no longer a voter, which happens when it was elected
+// before its removal committed. It keeps leading until the transfer succeeds. If it simply stepped down, it
+// might be the only member that knows the change is committed. The others would still use the old membership,
+// and might be unable to elect a leader without it.
 func (g *group) handOver() {
 	if g.leading() && !g.membership().Voter(g.self) && !g.membership().Joint() {
 		g.yield()
 	}
 }
 
-// yield transfers the leadership to the other voter with the longest log, if one is
-// heard.
+// transferToBestVoter transfers leadership to the recently active voter with the longest log, if there is one.
 func (g *group) yield() {
 	if g.seen.LeadTransferee != 0 {
 		return
@@ -89,8 +85,8 @@ func (g *group) yield() {
 	}
 }
 
-// Campaign makes this host try to lead a group now, if it may vote. It is what
-// a driver does with a group that it has just founded alone.
+// Campaign starts an election at once, if this host is a voter. A driver calls it after bootstrapping a
+// single-member group.
 func (h *Host) Campaign(id GroupID) error {
 	g, err := h.find(id)
 	if err != nil {
@@ -100,9 +96,9 @@ func (h *Host) Campaign(id GroupID) error {
 	return nil
 }
 
-// HandOver makes this host, which leads, let another voter lead: that with the
-// longest log of those that are heard. It is told again until somebody else leads,
-// since there may be none just now, or the message may be lost.
+// TransferToBestVoter transfers leadership from this host to the recently active voter with the longest log.
+// The caller should repeat it until the leader changes, because there may be no such voter yet or the message
+// may be lost.
 func (h *Host) HandOver(id GroupID) error {
 	g, err := h.leadingGroup(id)
 	if err == nil {
@@ -111,8 +107,8 @@ func (h *Host) HandOver(id GroupID) error {
 	return err
 }
 
-// Prefer hands the leadership to a voter, if that has all that is committed: proposals are refused until
-// it leads.
+// TransferIfCaughtUp transfers leadership to a voter if it is recently active and has all committed entries,
+// and otherwise does nothing. Proposals are rejected during the transfer.
 func (h *Host) Prefer(id GroupID, store ident.StoreID) error {
 	g, err := h.leadingGroup(id)
 	if err != nil {
@@ -129,8 +125,8 @@ func (h *Host) Prefer(id GroupID, store ident.StoreID) error {
 	return h.TransferLeader(id, to)
 }
 
-// TransferLeader hands the leadership to another voter. Until that one leads, or
-// ElectionTicks have passed, proposals are refused.
+// TransferLeader transfers leadership to another voter. Proposals are rejected until that voter leads or
+// ElectionTicks have passed.
 func (h *Host) TransferLeader(id GroupID, to PeerID) error {
 	g, err := h.leadingGroup(id)
 	if err != nil {

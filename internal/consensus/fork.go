@@ -5,25 +5,25 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// beginning is the index at which a group begins: its first entry is the one behind it.
+// initialIndex is the index of a new group's initial state. Its first entry has the next index.
 const beginning = 1
 
-// Fork begins a group as an entry of its parent says: each member of the parent does so when it applies
-// that entry, with a state machine that it takes from the parent's. The group has the members that the
-// parent has there. The driver has called Applied for the changes of members before the entry.
+// Fork creates a group from its parent. Every member of the parent calls it when it applies the parent's log
+// entry at index entry, and derives the new state machine from the parent's. The new group has the parent's
+// membership at that entry, so the driver must have called Applied for all earlier membership changes.
 //
-// It says false if the group goes on as it is. An entry is applied again after a restart, and a group
-// that began again would forget its votes (C3).
+// forked is false if the group already exists, or if a snapshot of the parent has superseded the entry. Entries
+// are applied again after a restart, and a group that was recreated would forget its votes (C3).
 //
-// Nothing is written before the group has something to promise, see Persist.Forked: until then the
-// parent's log has all that it takes to fork again.
+// Nothing is written until the group has state of its own to persist; see Persist.Forked. Until then, the
+// parent's log is enough to fork it again.
 func (h *Host) Fork(id GroupID, entry uint64) (s State, forked bool, err error) {
 	parent, err := h.find(h.cfg.Parent(id))
 	if err != nil {
 		return s, false, err
 	}
 	if entry <= parent.snapped.Index {
-		return s, false, nil // a snapshot has overtaken the entry, so that others have the group
+		return s, false, nil // a snapshot has superseded the entry, so the group already exists on other members
 	}
 	s = State{
 		Self: parent.self, Meta: Meta{Index: beginning, Term: 1, Membership: parent.membership()},
@@ -33,7 +33,7 @@ func (h *Host) Fork(id GroupID, entry uint64) (s State, forked bool, err error) 
 		if g.self != s.Self || g.seen.Commit > 0 {
 			return s, false, nil
 		}
-		// It has joined a moment before it would have forked, and has nothing but its vote.
+		// This store joined the group just before forking it, and has only a vote to preserve.
 		s.Hard.Term, s.Hard.Vote = max(g.seen.Term, 1), g.seen.Vote
 		if err := h.Remove(id); err != nil {
 			return s, false, err
@@ -50,8 +50,8 @@ func (h *Host) Fork(id GroupID, entry uint64) (s State, forked bool, err error) 
 	return s, true, nil
 }
 
-// hurry has the parent's leader campaign at each tick in a group that nobody has led yet: the others fork
-// a moment later, and may have missed its first call.
+// campaignAfterFork makes the parent's leader campaign on every tick until the forked group's first election
+// starts. The other members fork slightly later and may have missed its first request.
 func (g *group) hurry() {
 	if g.eager == 0 {
 		return
@@ -61,9 +61,9 @@ func (g *group) hurry() {
 	}
 }
 
-// withholds says that the group gives nobody a snapshot, since a group that was forked from it has not
-// committed anything yet. Whoever takes the snapshot does not fork, and what the new group began with
-// could be left to a minority (C3).
+// withholdsSnapshot reports whether the group must not send snapshots, because a group forked from it has not
+// committed anything yet. A member that installs the snapshot skips the fork, which could leave the child's
+// initial state on only a minority (C3).
 func (g *group) withholds() bool {
 	for _, id := range g.h.order {
 		if g.h.cfg.Parent(id) == g.id && g.h.groups[id].seen.Commit == beginning {

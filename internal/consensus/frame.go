@@ -17,18 +17,17 @@ import (
 const (
 	// FrameVersion is the version of the frames that this code writes.
 	FrameVersion = 1
-	// MaxFrame bounds a frame. It must hold a Message of Config.MaxMessageBytes
-	// and one entry or chunk more.
+	// MaxFrame is the maximum size of a frame. It must fit a Message of Config.MaxMessageBytes plus one more
+	// entry or chunk.
 	MaxFrame = 16 << 20
-	// maxEnvelope bounds the protobuf of one raft message, which is without its
-	// entries.
+	// maxEnvelope limits the protobuf encoding of one raft message, excluding its entries.
 	maxEnvelope = 64 << 10
 
 	frameHead = 1 + 16 + 16
 	frameTail = 8
 )
 
-// EncodeMessage makes the frame of a Message. FORMAT.md draws it.
+// EncodeMessage encodes a Message as a frame. FORMAT.md describes the layout.
 func EncodeMessage(m Message) []byte {
 	b := make([]byte, 0, 512)
 	b = append(b, FrameVersion)
@@ -53,12 +52,12 @@ func EncodeMessage(m Message) []byte {
 	return sealed(b)
 }
 
-// sealed appends the checksum of a frame.
+// appendChecksum appends the checksum of b to b.
 func sealed(b []byte) []byte { return binary.LittleEndian.AppendUint64(b, xxh3.Hash(b)) }
 
-// DecodeMessage reads a frame. Whatever is not one that EncodeMessage wrote is a
-// *status.Error of code protocol_violation, or version_unsupported. Entries and
-// contexts have memory of their own, the data of chunks is that of b.
+// DecodeMessage decodes a frame written by EncodeMessage. For any other input it returns a *status.Error with
+// code protocol_violation, or version_unsupported for a newer version. Entries and contexts are copied, but
+// chunk data aliases b.
 func DecodeMessage(b []byte) (Message, error) {
 	switch {
 	case len(b) > 0 && b[0] > FrameVersion:
@@ -86,7 +85,7 @@ var errFrame = errors.New("it does not end where its parts do")
 
 type frameDecoder struct {
 	varint.Scanner
-	entries int // that may still come
+	entries int // how many more entries the frame may contain
 	err     error
 }
 
@@ -95,8 +94,8 @@ func (d *frameDecoder) store() (s ident.StoreID) {
 	return s
 }
 
-// each calls f for each item of a list, until something is wrong. The items have
-// at least a byte, so a list is no longer than what is left.
+// each reads a list's length and calls f for each item, stopping at the first error. Every item consumes at
+// least one byte, so a forged length cannot make it loop for long.
 func (d *frameDecoder) each(f func()) {
 	for n := d.Uvarint(); n > 0 && !d.Bad && d.err == nil; n-- {
 		f()

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// group is one group on one host.
+// group is this host's member of one Raft group.
 type group struct {
 	h    *Host
 	id   GroupID
@@ -19,44 +19,44 @@ type group struct {
 	log  *entryLog
 
 	dirty, gone bool
-	seen        raft.BasicStatus // after the last input
+	seen        raft.BasicStatus // raft's status after the last input
 	roleChanged bool
-	elapsed     int // ticks without a leader
-	timeout     int // at which a campaign begins
-	eager       int // ticks in which it campaigns without waiting
-	jointTicks  int // as a leader with nothing to do but to leave a joint configuration
+	elapsed     int // ticks since the last contact with a leader
+	timeout     int // value of elapsed at which to campaign
+	eager       int // remaining ticks for campaignAfterFork
+	jointTicks  int // ticks spent as an idle leader in a joint configuration
 
-	// What a forked group began with is yet to be handed to the disk, and to be durable.
+	// unwritten is set until a forked group's initial state has been queued for the disk, and unstored until it
+	// is durable.
 	unwritten, unstored bool
 
-	handed  uint64 // last index in Ready.Committed, or of a snapshot
+	handed  uint64 // last index delivered in Ready.Committed or by a snapshot
 	applied uint64
-	snapped Meta // where the group began here, or its last received snapshot
-	// promised is the hard state that was handed out last.
+	snapped Meta // the state at which the group started here, or its last received snapshot
+	// lastHardState is the hard state most recently queued for the disk.
 	promised raftpb.HardState
-	// firm is up to where it is durable here that entries are committed, at least, and
-	// firming is what is on its way to the disk so that it will be. waiting are
-	// committed entries that are not handed out yet; see commit.
+	// durableCommit is a commit index that is known to be synced, and syncingCommit is one whose sync is in
+	// flight. waiting holds the committed entries that have not been delivered yet; see commit.
 	firm, firming uint64
 	waiting       []raftpb.Message
-	// applying is what was handed out and is not applied.
+	// applying holds the entries that were delivered but are not applied yet.
 	applying []applying
-	// history is the membership from an index on, for each that a Meta may still
-	// be asked for; the last is the present one.
+	// history lists the memberships by starting index, as far back as a Meta can be requested. The last element
+	// is the current membership.
 	history []configAt
-	// guests are members that have written and are not, or not yet, in the
-	// membership: who joins does not know its leader otherwise.
+	// unknownSenders holds peers that sent messages but are not in the membership. A joining member has no
+	// other way to address its leader.
 	guests []Member
 
-	inflight      []proposal // by rising index
+	inflight      []proposal // in index order
 	inflightBytes int
 	tokens        map[Token]bool
-	reads         []read // by rising number
+	reads         []read // in ascending order of number
 	transfers     []*transfer
 	assembly      *assembly
-	received      *Snapshot // what raft is just taking
-	wantedAge     int       // ticks since a snapshot was asked for
-	offerAge      int       // ticks for which nobody has needed the one that is there
+	received      *Snapshot // the snapshot that raft is currently restoring
+	wantedAge     int       // ticks since a snapshot was requested from the driver
+	offerAge      int       // ticks for which the offered snapshot has been unused
 }
 
 type applying struct {
@@ -70,7 +70,7 @@ type configAt struct {
 	membership Membership
 }
 
-// maxGuests bounds group.guests; the oldest goes.
+// maxUnknownSenders limits group.unknownSenders. The oldest is evicted first.
 const maxGuests = 16
 
 func compareGroups(a, b GroupID) int { return cmp.Compare(a, b) }
@@ -79,7 +79,7 @@ func (g *group) membership() Membership { return g.history[len(g.history)-1].mem
 
 func (g *group) leading() bool { return g.seen.RaftState == raft.StateLeader }
 
-// leader is the store that leads, or none.
+// leader returns the leader's store, or zero if it is unknown.
 func (g *group) leader() ident.StoreID {
 	s, _ := g.storeOf(PeerID(g.seen.Lead))
 	return s
@@ -97,7 +97,8 @@ func (g *group) storeOf(id PeerID) (ident.StoreID, bool) {
 	return ident.StoreID{}, false
 }
 
-// correspond says whether a peer may be this store, and remembers it.
+// checkSender reports whether peer id may belong to store. For an unknown peer it records the mapping and
+// returns true.
 func (g *group) correspond(id PeerID, store ident.StoreID) bool {
 	if s, ok := g.storeOf(id); ok {
 		return s == store
@@ -109,16 +110,16 @@ func (g *group) correspond(id PeerID, store ident.StoreID) bool {
 	return true
 }
 
-// step gives raft a message of another member. Only what members say to each
-// other passes: proposals are not forwarded, and snapshots come in chunks.
+// step passes a message from another member to raft. It drops unexpected types: proposals are never forwarded,
+// and snapshots arrive as chunks.
 func (g *group) step(m raftpb.Message) {
 	switch m.Type {
 	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp,
 		raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgTimeoutNow, raftpb.MsgReadIndexResp:
 	case raftpb.MsgReadIndex:
-		// Raft would have a follower pass it on in the name of the one that asks, and
-		// what the leader answers that peer would go to this store, which then took
-		// itself for it and forgot its own votes.
+		// Only a leader may handle this. A follower would forward it under the requester's peer ID, and the
+		// leader would then map that peer to the follower's store. On receiving that peer's messages, the store
+		// would take itself for that peer and forget its own votes.
 		if len(m.Entries) != 1 || !g.leading() || !g.settled() {
 			return
 		}
@@ -131,10 +132,9 @@ func (g *group) step(m raftpb.Message) {
 	g.input(m)
 }
 
-// input gives raft any message and looks at what came of it.
+// input passes a message to raft without filtering it, and handles the resulting state changes.
 func (g *group) input(m raftpb.Message) {
-	// The errors say that raft dropped the message, which the sender finds out
-	// as if the network had.
+	// An error means that raft dropped the message, which the sender handles like network loss.
 	_ = g.rn.Step(m)
 	g.observe()
 	switch m.Type {
@@ -145,7 +145,7 @@ func (g *group) input(m raftpb.Message) {
 	}
 }
 
-// observe compares raft's state with that after the last input.
+// observe reacts to changes in raft's status since the last input.
 func (g *group) observe() {
 	g.h.touch(g)
 	was, is := g.seen, g.rn.BasicStatus()
@@ -164,7 +164,7 @@ func (g *group) observe() {
 	}
 }
 
-// lost ends what only a leader does.
+// clearLeaderState completes the proposals in flight as Unknown and cancels snapshot transfers.
 func (g *group) lost() {
 	for _, p := range g.inflight {
 		g.outcome(p, Unknown, 0)
@@ -176,7 +176,7 @@ func (g *group) lost() {
 	g.log.snapshot, g.log.wanted, g.wantedAge = nil, false, 0
 }
 
-// pump moves what raft has for the outside into the next Ready.
+// drainReady moves raft's pending output into the host's next Ready.
 func (g *group) pump() {
 	next := &g.h.next
 	for g.rn.HasReady() {
@@ -211,7 +211,7 @@ func (g *group) pump() {
 	}
 }
 
-// asks says whether the driver is yet to be told that a snapshot is wanted.
+// needsSnapshotRequest reports whether the driver still has to be asked for a snapshot.
 func (g *group) asks() bool { return g.log.wanted && g.wantedAge == 0 && !g.withholds() }
 
 func (g *group) send(m raftpb.Message) {
@@ -223,7 +223,7 @@ func (g *group) send(m raftpb.Message) {
 	}
 }
 
-// append queues what raft wants to be durable.
+// append queues the storage write that raft requests in m.
 func (g *group) append(m raftpb.Message) {
 	p := Persist{Group: g.id, Self: g.self, Entries: m.Entries}
 	p.Hard = raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
@@ -237,12 +237,12 @@ func (g *group) append(m raftpb.Message) {
 		}
 	}
 	if len(p.Entries) == 0 && raft.IsEmptyHardState(p.Hard) && p.Snapshot == nil && len(g.h.queue) == 0 && len(g.h.writes) == 0 {
-		// Nothing is on its way to the disk that the responses could wait for.
+		// No write is in flight, so the responses have nothing to wait for.
 		g.respond(m.Responses)
 		return
 	}
-	// A term is a promise even if nothing waits for it now: what is said later in
-	// its name, without a write of its own, relies on it.
+	// Sync a new term or vote even if no response waits for it now. Later messages rely on it without a write
+	// of their own.
 	w := write{g: g, persist: p, responses: m.Responses}
 	w.sync = len(m.Responses) > 0 || len(p.Entries) > 0 || p.Snapshot != nil || p.Forked
 	if !raft.IsEmptyHardState(p.Hard) {
@@ -252,13 +252,13 @@ func (g *group) append(m raftpb.Message) {
 	g.h.write(w)
 }
 
-// installed moves the group to a snapshot that raft has taken.
+// installed resets the group's state to a snapshot that raft has accepted.
 func (g *group) installed(m Meta) {
 	g.handed = max(g.handed, m.Index)
 	g.snapped = m
 	g.history = []configAt{{m.Index, m.Membership}}
-	// What was being applied is part of the snapshot. Its changes of members are
-	// not made: raft's configuration is that of the snapshot already.
+	// The snapshot includes the entries that were being applied. Skip their membership changes, because raft
+	// already has the snapshot's configuration.
 	for _, a := range g.applying {
 		g.respond(a.responses)
 	}
@@ -269,9 +269,9 @@ func (g *group) installed(m Meta) {
 	g.applied = max(g.applied, m.Index)
 }
 
-// stored makes a durable write part of raft's log and lets out what waited.
+// stored adds a completed write to the in-memory log and releases the responses that were waiting for it.
 func (g *group) stored(w write) {
-	if s := w.persist.Snapshot; s != nil && s.Meta.Index > g.log.base.Index { // not that of Found, which is there
+	if s := w.persist.Snapshot; s != nil && s.Meta.Index > g.log.base.Index { // the snapshot written by Bootstrap is already installed
 		g.log.restore(s.Meta)
 	}
 	g.unstored = g.unstored && !w.persist.Forked
@@ -296,11 +296,10 @@ func (g *group) respond(ms []raftpb.Message) {
 	}
 }
 
-// commit takes committed entries from raft. A change of members is not handed out
-// before it is durable here that it is committed. A commit index may be lost in a
-// crash otherwise, and then a store whose log says that it votes with others would
-// begin again by the membership before that: one that was alone would lead alone,
-// in a term in which the others have a leader of their own.
+// commit queues committed entries from raft for delivery. A membership change is delivered only after a commit
+// index that covers it is durable. Otherwise a crash could lose the commit index and the store would restart
+// with the previous membership. If it was the only voter then, it would elect itself in a term in which the
+// others have their own leader.
 func (g *group) commit(m raftpb.Message) {
 	g.waiting = append(g.waiting, m)
 	g.handOut()
@@ -322,7 +321,7 @@ func (g *group) handOut() {
 	}
 }
 
-// lastChange is the index of the last change of members among entries, or 0.
+// lastChange returns the index of the last membership change in es, or 0.
 func lastChange(es []raftpb.Entry) uint64 {
 	for _, e := range slices.Backward(es) {
 		if e.Type != raftpb.EntryNormal {
@@ -332,7 +331,7 @@ func lastChange(es []raftpb.Entry) uint64 {
 	return 0
 }
 
-// apply hands out committed entries.
+// apply delivers committed entries in the next Ready.
 func (g *group) apply(m raftpb.Message) {
 	c := Committed{Group: g.id, Entries: make([]Entry, 0, len(m.Entries))}
 	a := applying{responses: m.Responses}
@@ -358,7 +357,7 @@ func (g *group) apply(m raftpb.Message) {
 	g.h.next.Committed = append(g.h.next.Committed, c)
 }
 
-// appliedTo makes the changes of members up to index, and tells raft.
+// appliedTo applies the membership changes up to index, and notifies raft of fully applied batches.
 func (g *group) appliedTo(index uint64) {
 	g.applied = max(g.applied, index)
 	for len(g.applying) > 0 {

@@ -12,31 +12,31 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Host is the member of many groups that one store is.
+// Host runs one store's members of many Raft groups.
 type Host struct {
 	cfg    Config
 	groups map[GroupID]*group
-	order  []GroupID // of groups, rising
-	dirty  []*group  // may have something for Ready
+	order  []GroupID // keys of groups, in ascending order
+	dirty  []*group  // groups that may have output for Ready
 	out    outbox
-	next   Ready // what the next Ready says beside what raft has
+	next   Ready // output collected for the next Ready
 	writes []write
-	batch  uint64  // of the last Ready
+	batch  uint64  // number of the last batch returned by Ready
 	stored uint64  // the last batch that is durable
-	queue  []batch // handed out and not stored
+	queue  []batch // batches returned by Ready and not stored yet
 
 	transfers int
-	nonce     [16]byte // first part of the contexts of reads
-	reads     uint64   // second part
+	nonce     [16]byte // prefix of read contexts
+	reads     uint64   // counter that completes a read context
 }
 
-// batch is what waits for one Stored.
+// batch is the set of writes in one Ready, which one Stored call completes.
 type batch struct {
 	number uint64
 	writes []write
 }
 
-// write is a part of a batch: what becomes durable, and what raft does then.
+// write is one group's part of a batch: the data to persist and the raft responses that wait for it.
 type write struct {
 	g         *group
 	persist   Persist
@@ -44,7 +44,7 @@ type write struct {
 	sync      bool
 }
 
-// New makes a host without groups.
+// New returns a Host without groups.
 func New(cfg Config) (*Host, error) {
 	if err := cfg.fill(); err != nil {
 		return nil, err
@@ -58,9 +58,8 @@ func New(cfg Config) (*Host, error) {
 	return h, nil
 }
 
-// Found begins a group in which these stores vote, this one among them. Every
-// one of them is called with the same stores. A store that has been in the
-// group must not found it again, but Restore it: it would forget its votes.
+// Bootstrap creates a group with the given voters, which must include this store. Every voter must call it with
+// the same set. A store that was already a member must use Restore instead, or it would forget its votes.
 func (h *Host) Found(id GroupID, voters []ident.StoreID) error {
 	if len(voters) > h.cfg.MaxMembers {
 		return status.New(status.LimitReached, "group %s: %d voters, at most %d", id, len(voters), h.cfg.MaxMembers)
@@ -78,9 +77,8 @@ func (h *Host) Found(id GroupID, voters []ident.StoreID) error {
 	return nil
 }
 
-// Founded is the State with which a store founds a group. A driver that makes it
-// durable by itself, with the state machine that the group begins with, gives it
-// to Restore and needs no Found.
+// BootstrapState returns a store's initial State in a new group. A driver can persist it together with the
+// initial state machine and pass it to Restore, instead of calling Bootstrap.
 func Founded(store ident.StoreID, voters []ident.StoreID) (State, error) {
 	if len(voters) == 0 {
 		return State{}, status.New(status.InvalidArgument, "a group is founded without voters")
@@ -95,16 +93,16 @@ func Founded(store ident.StoreID, voters []ident.StoreID) (State, error) {
 	if !ok {
 		return State{}, status.New(status.InvalidArgument, "store %s founds a group and is not one of its voters", store)
 	}
-	// The log begins behind an entry that nobody has, so that a member that
-	// joins later is brought up by a snapshot, which tells it the members.
+	// The log starts after an entry that no member has. A member that joins later must therefore get a
+	// snapshot, from which it learns the membership.
 	return State{
 		Self: self, Meta: Meta{Index: beginning, Term: 1, Membership: m}, Hard: raftpb.HardState{Term: 1, Commit: beginning},
 	}, nil
 }
 
-// Alone is a state whose store goes on as the only member, since most of the others are gone for ever. All that
-// the store has of the log counts as committed. A member that comes back all the same is a stranger: no ID is used
-// twice.
+// ForceSingleMember rewrites s so that store is the only member, to recover from the permanent loss of a
+// majority. All entries in its log are treated as committed. The store gets a new peer ID and no ID is reused,
+// so an old member that returns is not recognized.
 func Alone(s State, store ident.StoreID) State {
 	self := max(s.Meta.Membership.Next, s.Self+1)
 	s.Entries = slices.Clone(s.Entries)
@@ -112,7 +110,7 @@ func Alone(s State, store ident.StoreID) State {
 	for i := range s.Entries {
 		e := &s.Entries[i]
 		if last, term = e.Index, max(term, e.Term); e.Type != raftpb.EntryNormal {
-			e.Type, e.Data = raftpb.EntryNormal, nil // it would bring members back
+			e.Type, e.Data = raftpb.EntryNormal, nil // a membership change could restore lost members
 		}
 	}
 	s.Self = self
@@ -123,7 +121,7 @@ func Alone(s State, store ident.StoreID) State {
 	return s
 }
 
-// CommandOf gives the command of an entry of a State, if it is one.
+// CommandOf returns the command in a raw log entry, or false if the entry has none.
 func CommandOf(e *raftpb.Entry) (data []byte, ok bool) {
 	if e.Type != raftpb.EntryNormal || len(e.Data) == 0 {
 		return nil, false
@@ -132,8 +130,8 @@ func CommandOf(e *raftpb.Entry) (data []byte, ok bool) {
 	return data, err == nil
 }
 
-// Join begins a group as a member that its leader has added as the peer self;
-// see Stranger. All that the group knows comes as a snapshot.
+// Join creates the local member of a group whose leader has added this store as peer self; see UnknownPeer. The
+// member receives the group's state as a snapshot.
 func (h *Host) Join(id GroupID, self PeerID) error {
 	g, err := h.add(id, State{Self: self})
 	if err != nil {
@@ -143,21 +141,19 @@ func (h *Host) Join(id GroupID, self PeerID) error {
 	return nil
 }
 
-// State is what a driver has on disk of a group.
+// State is the persistent state of a group, which the driver stores.
 type State struct {
 	Self PeerID
-	// Meta is where the state machine stands: that of the last snapshot that was
-	// made here or came in Persist.
+	// Meta is the position of the last snapshot, whether it was taken locally or received in a Persist.
 	Meta Meta
 	Hard raftpb.HardState
-	// Entries begin right behind Meta.Index. They are handed out again once they
-	// are known to be committed.
+	// Entries start at Meta.Index+1. They are delivered again once they are known to be committed.
 	Entries []raftpb.Entry
-	// Forked: the group was forked, and is not on disk yet.
+	// Forked is set if the group was forked and is not on disk yet.
 	Forked bool
 }
 
-// Restore begins a group with what is on disk of it.
+// Restore starts a group from its persistent state.
 func (h *Host) Restore(id GroupID, s State) error {
 	last := s.Meta.Index
 	for i := range s.Entries {
@@ -168,7 +164,7 @@ func (h *Host) Restore(id GroupID, s State) error {
 	if s.Hard.Commit > last {
 		return status.New(status.DataCorrupt, "group %s: committed up to %d, but the log ends at %d", id, s.Hard.Commit, last)
 	}
-	// The commit index of a hard state need not have been synced.
+	// The commit index in the hard state may not have been synced.
 	s.Hard.Commit = max(s.Hard.Commit, s.Meta.Index)
 	s.Hard.Term = max(s.Hard.Term, s.Meta.Term)
 	_, err := h.add(id, s)
@@ -196,10 +192,10 @@ func (h *Host) add(id GroupID, s State) (*group, error) {
 		ID: uint64(s.Self), ElectionTick: h.cfg.ElectionTicks, HeartbeatTick: h.cfg.HeartbeatTicks,
 		Storage: g.log, Applied: s.Meta.Index, AsyncStorageWrites: true,
 		MaxSizePerMsg: uint64(h.cfg.MaxMessageBytes) / 4, MaxInflightMsgs: 64,
-		MaxUncommittedEntriesSize: uint64(h.cfg.MaxInflightBytes) * 2, // ours comes first
+		MaxUncommittedEntriesSize: uint64(h.cfg.MaxInflightBytes) * 2, // so that the host's own limit is reached first
 		CheckQuorum:               true, PreVote: true, ReadOnlyOption: raft.ReadOnlySafe,
 		Logger: quiet{}, DisableProposalForwarding: true,
-		// A leader that is removed hands over instead; see handOver.
+		// A removed leader transfers leadership instead; see transferIfRemoved.
 		StepDownOnRemoval: false,
 	})
 	if err != nil {
@@ -215,10 +211,10 @@ func (h *Host) add(id GroupID, s State) (*group, error) {
 	return g, nil
 }
 
-// Remove forgets a group. Its proposals become Unknown and its reads fail. A
-// driver calls it, and deletes what is on disk, when a member that leads says that
-// this store is no member any more. Before that, removing it is losing a disk: the
-// others may still count its vote, and the store may only come back as a new peer.
+// Remove deletes the local member of a group. Its proposals complete as Unknown and its reads fail. The driver
+// calls it, and deletes the data on disk, once a leader confirms that this store is no longer a member.
+// Removing it earlier is equivalent to losing a disk: the others may still count its vote, and the store may
+// return only as a new peer.
 func (h *Host) Remove(id GroupID) error {
 	g, err := h.find(id)
 	if err != nil {
@@ -232,7 +228,7 @@ func (h *Host) Remove(id GroupID) error {
 	return nil
 }
 
-// Groups lists the groups by rising ID.
+// Groups returns the group IDs in ascending order.
 func (h *Host) Groups() []GroupID { return slices.Clone(h.order) }
 
 func (h *Host) find(id GroupID) (*group, error) {
@@ -242,16 +238,15 @@ func (h *Host) find(id GroupID) (*group, error) {
 	return nil, status.New(status.Unavailable, "group %s is not on this store", id)
 }
 
-// Tick moves the time of all groups on by one.
+// Tick advances the clock of every group by one tick.
 func (h *Host) Tick() {
 	for _, id := range h.order {
 		h.groups[id].tick()
 	}
 }
 
-// Step takes a message of another store. Parts of it that fit nothing here are
-// dropped, as the network might have done. The error says that the message as
-// a whole is not for this store.
+// Step processes a message from another store. Parts that match no local member are dropped, which Raft
+// tolerates like any message loss. It returns an error if the message as a whole is misaddressed.
 func (h *Host) Step(m Message) error {
 	if m.To != h.cfg.Store || m.From == m.To || m.From.IsZero() {
 		return status.New(status.ProtocolViolation, "a message from store %s to %s came to %s", m.From, m.To, h.cfg.Store)
@@ -281,8 +276,8 @@ func (h *Host) deliver(from ident.StoreID, id GroupID, m raftpb.Message) {
 	}
 }
 
-// receiver finds the group of a message. It drops what one store says in the
-// name of another's peer.
+// receiver returns the group that should handle a message, or nil to drop it. It reports messages for unknown
+// local peers in Ready, and drops those whose sending peer belongs to a different store.
 func (h *Host) receiver(store ident.StoreID, id GroupID, from, to PeerID) *group {
 	g := h.groups[id]
 	if g == nil || g.self < to {
@@ -298,8 +293,8 @@ func (h *Host) receiver(store ident.StoreID, id GroupID, from, to PeerID) *group
 	return g
 }
 
-// Stored says that the batches up to this one, in the order in which Ready gave
-// them, are written, and on stable storage if any of them said Sync.
+// Stored reports that all batches up to and including this one are written, and are on stable storage if any of
+// them had Ready.Sync set.
 func (h *Host) Stored(batch uint64) error {
 	if batch > h.batch {
 		return fmt.Errorf("consensus: batch %d is stored, but the last was %d", batch, h.batch)
@@ -316,7 +311,7 @@ func (h *Host) Stored(batch uint64) error {
 	return nil
 }
 
-// Applied says that a group's state machine has applied the entries up to index.
+// Applied reports that a group's state machine has applied the entries up to index.
 func (h *Host) Applied(id GroupID, index uint64) error {
 	g, err := h.find(id)
 	if err != nil {
@@ -329,7 +324,7 @@ func (h *Host) Applied(id GroupID, index uint64) error {
 	return nil
 }
 
-// HasReady says whether Ready would say anything.
+// HasReady reports whether Ready has work to return.
 func (h *Host) HasReady() bool {
 	n := &h.next
 	if len(h.writes)+len(h.out.open)+len(n.Committed)+len(n.Reads)+len(n.Outcomes)+len(n.Roles)+
@@ -339,8 +334,8 @@ func (h *Host) HasReady() bool {
 	return slices.ContainsFunc(h.dirty, func(g *group) bool { return !g.gone && (g.rn.HasReady() || g.roleChanged || g.asks()) })
 }
 
-// Ready hands out what has become due. It may be called again before Stored and
-// Applied; a driver bounds its pipeline by not calling it.
+// Ready returns the pending work of all groups. It may be called again before Stored and Applied; a driver
+// applies backpressure by not calling it.
 func (h *Host) Ready() Ready {
 	slices.SortFunc(h.dirty, func(a, b *group) int { return compareGroups(a.id, b.id) })
 	for _, g := range h.dirty {
@@ -372,7 +367,7 @@ func (h *Host) Ready() Ready {
 
 func (h *Host) write(w write) { h.writes = append(h.writes, w) }
 
-// touch makes the next Ready look at a group.
+// markDirty makes the next Ready check g for output.
 func (h *Host) touch(g *group) {
 	if !g.dirty {
 		g.dirty = true

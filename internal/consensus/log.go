@@ -7,19 +7,18 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// entryLog is raft's view of what the driver has made durable: the entries
-// after base, the hard state, and a snapshot while somebody needs one. It has
-// the semantics of raft.MemoryStorage, without its lock, and hands out a
-// snapshot only when it helps the one who asks.
+// entryLog implements raft.Storage over the state that the driver has made durable: the entries after base, the
+// hard state, and a snapshot while a follower needs one. It behaves like raft.MemoryStorage, except that it has
+// no lock and returns a snapshot only if it is recent enough.
 type entryLog struct {
 	hard     raftpb.HardState
 	state    raftpb.ConfState
 	base     raftpb.Entry // index and term before the first entry
 	entries  []raftpb.Entry
 	bytes    int
-	snapshot *Snapshot // what the driver offered last
-	wanted   bool      // raft asked for one that is not there
-	minimum  uint64    // the index of the last change of members that is applied
+	snapshot *Snapshot // the snapshot that the driver offered last
+	wanted   bool      // raft needs a snapshot and there is no usable one
+	minimum  uint64    // index of the last applied membership change
 }
 
 var _ raft.Storage = (*entryLog)(nil)
@@ -62,11 +61,11 @@ func (l *entryLog) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 			break
 		}
 	}
-	return slices.Clip(from), nil // an append of the caller must copy
+	return slices.Clip(from), nil // force a copy if the caller appends
 }
 
-// Snapshot gives the offered snapshot, unless it would leave its receiver with
-// a hole before the first entry or without knowing that it is a member.
+// Snapshot returns the offered snapshot, unless it is older than the start of the log or the last membership
+// change. The receiver would then have a gap, or might not learn that it is a member.
 func (l *entryLog) Snapshot() (raftpb.Snapshot, error) {
 	if s := l.snapshot; s != nil && s.Meta.Index >= max(l.base.Index, l.minimum) {
 		return raftSnapshot(s.Meta), nil
@@ -79,8 +78,7 @@ func raftSnapshot(m Meta) raftpb.Snapshot {
 	return raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: m.Index, Term: m.Term, ConfState: m.Membership.State}}
 }
 
-// append adds durable entries, which replace those of the same index and all
-// after them.
+// append adds durable entries, replacing any existing entries at or after the first one's index.
 func (l *entryLog) append(es []raftpb.Entry) {
 	for len(es) > 0 && es[0].Index <= l.base.Index {
 		es = es[1:]
@@ -96,21 +94,21 @@ func (l *entryLog) append(es []raftpb.Entry) {
 		l.bytes += es[i].Size()
 	}
 	if int(keep) < len(l.entries) {
-		// In memory of their own, because slices that Entries gave away may still be
-		// read. What is behind the last entry nobody has.
+		// Overwriting needs a new array, because slices returned by Entries may still be in use. Appending
+		// after the last entry is safe without one.
 		l.entries = slices.Clip(l.entries[:keep])
 	}
 	l.entries = append(l.entries, es...)
 }
 
-// restore begins the log anew behind a snapshot.
+// restore resets the log to start after a snapshot.
 func (l *entryLog) restore(m Meta) {
 	l.base = raftpb.Entry{Index: m.Index, Term: m.Term}
 	l.entries, l.bytes = nil, 0
 	l.minimum = max(l.minimum, m.Index)
 }
 
-// compact forgets the entries up to an index that is in the log.
+// compact discards the entries up to and including index. It does nothing if index is not in the log.
 func (l *entryLog) compact(index uint64) {
 	term, err := l.Term(index)
 	if err != nil || index == l.base.Index {

@@ -6,8 +6,8 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// quiet is raft's logger: it says nothing, since a core does not write, and
-// what matters is in Ready. A broken invariant of raft stops the program.
+// discardLogger is a raft.Logger that discards its output, because this package does no I/O and reports all
+// relevant events in Ready. It panics if raft detects a violated invariant.
 type quiet struct{}
 
 var _ raft.Logger = quiet{}

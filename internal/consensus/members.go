@@ -11,25 +11,24 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Change is what is to become of a group's members. A store is named once.
+// Change is a membership change. Each store may appear in it only once.
 type Change struct {
-	// Voters become voters, whether they are learners or not in the group.
+	// Voters lists the stores to add as voters, or to promote from learners.
 	Voters []ident.StoreID
-	// Learners are added without a vote.
+	// Learners lists the stores to add as non-voting members.
 	Learners []ident.StoreID
-	// Remove leave the group.
+	// Remove lists the stores to remove.
 	Remove []ident.StoreID
 }
 
-// ChangeMembers proposes a change as one step: with more than one member in it
-// the group goes through a joint configuration, and leaves it by itself. It is
-// refused and answered as Propose; Decided means that the change is committed,
-// and Members shows it once it is applied here. status.ConditionFailed says that
-// another change is not finished, that there is nothing to change, that the voters which would
-// remain are not responding, or that this host,
-// which leads, would leave: then it hands over its leadership, and the next leader is to
-// make the change. A leader that has left cannot be elected again. If it loses touch, and
-// has entries that the others lack, those that still need its vote do not get it.
+// ChangeMembers proposes an atomic membership change. A change of several members goes through a joint
+// configuration, which the group leaves automatically. Errors and outcomes are as for Propose. Decided means
+// that the change is committed, and Members reflects it once it is applied locally.
+//
+// It returns status.ConditionFailed if another change is in progress, if there is nothing to change, if too few
+// of the remaining voters are responding, or if the change removes this leader. In the last case it starts a
+// leadership transfer, and the next leader must make the change. A removed leader cannot be elected again; if
+// it were partitioned with entries that the others lack, it would deny its vote to members that still need it.
 func (h *Host) ChangeMembers(id GroupID, token Token, c Change) error {
 	g, err := h.leadingGroup(id)
 	if err != nil {
@@ -57,9 +56,9 @@ func (h *Host) ChangeMembers(id GroupID, token Token, c Change) error {
 	return g.propose(token, raftpb.Entry{Type: raftpb.EntryConfChangeV2, Data: data})
 }
 
-// keepsQuorum reports whether a majority of the voters after a change have responded to this leader
-// recently. It is true of any change that removes no voter. The caller's idea of which nodes are alive can
-// be old, and removing a live voter while keeping a dead one could stop the group for good.
+// keepsQuorum reports whether a majority of the voters after a change have responded to this leader recently.
+// It is true for any change that removes no voter. The caller's view of which nodes are alive can be stale, and
+// removing a live voter while keeping a dead one could stop the group permanently.
 func (g *group) keepsQuorum(c Change) bool {
 	m := g.membership()
 	before := m.Voters()
@@ -81,8 +80,8 @@ func (g *group) keepsQuorum(c Change) bool {
 	return active > len(after)/2
 }
 
-// plan turns a change into raft's, and gives new members their peers. Raft takes
-// it only if the membership that it was planned on is the last in the log.
+// plan translates a Change into a raft configuration change and assigns peer IDs to new members. Raft accepts
+// the result only if the membership it is based on is the latest in the log.
 func (g *group) plan(c Change) (cc raftpb.ConfChangeV2, added []Member, err error) {
 	m := g.membership()
 	next := m.Next
@@ -141,7 +140,7 @@ func (g *group) plan(c Change) (cc raftpb.ConfChangeV2, added []Member, err erro
 	return cc, added, nil
 }
 
-// change makes a committed change of members.
+// applyConfChange applies a committed membership change.
 func (g *group) change(e raftpb.Entry) {
 	var cc raftpb.ConfChangeV2
 	if err := cc.Unmarshal(e.Data); err != nil {
@@ -159,7 +158,7 @@ func (g *group) change(e raftpb.Entry) {
 	g.observe()
 }
 
-// Members gives the membership that is applied on this host.
+// Members returns the membership as applied on this host.
 func (h *Host) Members(id GroupID) (Membership, error) {
 	g, err := h.find(id)
 	if err != nil {

@@ -11,33 +11,31 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Member is a row of the table that maps peers to stores.
+// Member maps a peer ID to its store.
 type Member struct {
 	ID    PeerID
 	Store ident.StoreID
 }
 
-// Membership is the configuration of a group at one index of its log. It is a
-// value that is never changed in place.
+// Membership is the configuration of a group at one log index. It is immutable.
 type Membership struct {
-	// State is who votes, learns, and leaves, as raft keeps it.
+	// State is raft's record of the voters and learners.
 	State raftpb.ConfState
-	// Members is everyone in State, by rising ID.
+	// Members lists every peer in State, in ascending ID order.
 	Members []Member
-	// Next is the ID that the next member is given. It only rises, so that no ID
-	// is used twice.
+	// Next is the ID for the next new member. It only increases, so no ID is reused.
 	Next PeerID
 }
 
-// Meta is the point of a group's log at which a state machine or a snapshot of
-// it stands. The zero Meta is a member that has nothing yet.
+// Meta is the log position of a state machine or snapshot, with the membership at that position. The zero Meta
+// describes a member that has no state yet.
 type Meta struct {
 	Index, Term uint64
 	Membership  Membership
 }
 
-// founding is the membership of a group that these stores found. All of them
-// compute the same, since it is ordered by the stores' identities.
+// initialMembership returns the membership of a new group. Peer IDs are assigned in store ID order, so all
+// voters compute the same result.
 func founding(voters []ident.StoreID) (m Membership) {
 	sorted := slices.SortedFunc(slices.Values(voters), func(a, b ident.StoreID) int { return slices.Compare(a[:], b[:]) })
 	for i, s := range sorted {
@@ -48,7 +46,7 @@ func founding(voters []ident.StoreID) (m Membership) {
 	return m
 }
 
-// Find gives the peer of a store.
+// Find returns the peer ID of a store.
 func (m Membership) Find(s ident.StoreID) (PeerID, bool) {
 	i := slices.IndexFunc(m.Members, func(r Member) bool { return r.Store == s })
 	if i < 0 {
@@ -57,7 +55,7 @@ func (m Membership) Find(s ident.StoreID) (PeerID, bool) {
 	return m.Members[i].ID, true
 }
 
-// StoreOf gives the store of a peer.
+// StoreOf returns the store of a peer.
 func (m Membership) StoreOf(id PeerID) (ident.StoreID, bool) {
 	i := slices.IndexFunc(m.Members, func(r Member) bool { return r.ID == id })
 	if i < 0 {
@@ -66,10 +64,10 @@ func (m Membership) StoreOf(id PeerID) (ident.StoreID, bool) {
 	return m.Members[i].Store, true
 }
 
-// Voter says whether a peer's vote counts in the configuration to come.
+// Voter reports whether a peer is a voter. In a joint configuration, only the incoming voters count.
 func (m Membership) Voter(id PeerID) bool { return slices.Contains(m.State.Voters, uint64(id)) }
 
-// Voters are the stores of which Voter holds.
+// Voters returns the stores of the peers for which Voter is true.
 func (m Membership) Voters() (stores []ident.StoreID) {
 	for _, r := range m.Members {
 		if m.Voter(r.ID) {
@@ -79,16 +77,16 @@ func (m Membership) Voters() (stores []ident.StoreID) {
 	return stores
 }
 
-// Learner says whether a peer follows without a vote.
+// Learner reports whether a peer is a learner, or becomes one when the joint configuration ends.
 func (m Membership) Learner(id PeerID) bool {
 	return slices.Contains(m.State.Learners, uint64(id)) || slices.Contains(m.State.LearnersNext, uint64(id))
 }
 
-// Joint says whether a change is half done: two majorities are needed.
+// Joint reports whether the group is in a joint configuration, in which decisions need two majorities.
 func (m Membership) Joint() bool { return len(m.State.VotersOutgoing) > 0 }
 
-// after is m with a committed change: raft says what the new state is, added
-// are the rows that the change brought.
+// after returns the membership after a committed change. state is raft's new configuration, and added lists the
+// new members.
 func (m Membership) after(state raftpb.ConfState, added []Member) Membership {
 	next := Membership{State: state, Next: m.Next}
 	for _, r := range slices.Concat(m.Members, added) {
@@ -105,15 +103,14 @@ func (m Membership) after(state raftpb.ConfState, added []Member) Membership {
 }
 
 const (
-	// entryVersion is the first byte of all data that this package puts in a
-	// log entry.
+	// entryVersion is the first byte of every log entry payload that this package writes.
 	entryVersion = 1
 	memberBytes  = 8 + 16
 )
 
 var errEntry = errors.New("consensus: an entry that no version up to 1 wrote")
 
-// encodeEntry is version(1) token(16) data.
+// encodeEntry returns an entry's payload: version (1 byte), token (16 bytes) and data.
 func encodeEntry(t Token, data []byte) []byte {
 	b := make([]byte, 0, 17+len(data))
 	b = append(b, entryVersion)
@@ -129,8 +126,8 @@ func decodeEntry(b []byte) (t Token, data []byte, err error) {
 	return t, b[17:], nil
 }
 
-// encodeRows is the context of a change of members: version(1) token(16), and
-// peer(8, big endian) store(16) for each member that it adds.
+// encodeAddedMembers returns the context of a membership change: version (1 byte) and token (16 bytes), then
+// for each new member its peer ID (8 bytes, big-endian) and store ID (16 bytes).
 func encodeRows(t Token, rows []Member) []byte {
 	b := encodeEntry(t, nil)
 	for _, r := range rows {

@@ -8,9 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Message is all that one store has to say to another at a time, over all
-// groups. It may be lost, repeated, delayed and overtaken. The one who carries
-// it vouches for From.
+// Message is a batch of Raft traffic from one store to another, across all groups. It may be lost, duplicated,
+// delayed or reordered. The transport must authenticate From.
 type Message struct {
 	From, To   ident.StoreID
 	Heartbeats []Heartbeat
@@ -19,8 +18,8 @@ type Message struct {
 	Acks       []ChunkAck
 }
 
-// Heartbeat is a heartbeat of a group's leader or the answer to one, in few
-// bytes, since a host sends one a group, peer and HeartbeatTicks.
+// Heartbeat is a compact form of a Raft heartbeat or its response. Its size matters because a host sends one
+// per group and peer every HeartbeatTicks.
 type Heartbeat struct {
 	Group        GroupID
 	From, To     PeerID
@@ -29,29 +28,26 @@ type Heartbeat struct {
 	Context      []byte
 }
 
-// GroupMessage is any other message of raft.
+// GroupMessage is a Raft message other than a heartbeat, with its group.
 type GroupMessage struct {
 	Group   GroupID
 	Message raftpb.Message
 }
 
-// Chunk is a part of a snapshot on its way to a member that cannot be brought
-// up to date from the log.
+// Chunk is a piece of a snapshot for a member that cannot catch up from the log.
 type Chunk struct {
 	Group    GroupID
 	From, To PeerID
-	// Term is that of the leader that sends.
+	// Term is the sending leader's term.
 	Term uint64
 	Meta Meta
-	// Total is the bytes of the whole snapshot, Sum their xxh3, and Offset where
-	// Data begins in it.
+	// Total is the size of the whole snapshot, Sum is its xxh3 hash, and Offset is the position of Data in it.
 	Total, Offset int
 	Sum           uint64
 	Data          []byte
 }
 
-// ChunkAck says that the bytes before Next of a snapshot have arrived; at the
-// snapshot's total it is complete.
+// ChunkAck acknowledges the first Next bytes of a snapshot. Done is set when the receiver needs no more chunks.
 type ChunkAck struct {
 	Group       GroupID
 	From, To    PeerID
@@ -60,7 +56,7 @@ type ChunkAck struct {
 	Done        bool
 }
 
-// outbox gathers what leaves, by store in the order of identities.
+// outbox batches outgoing traffic by destination store.
 type outbox struct {
 	self  ident.StoreID
 	limit int
@@ -73,7 +69,7 @@ type packing struct {
 	bytes int
 }
 
-// Sizes of what is not raft's, about: the limit is no promise to the byte.
+// Size estimates for heartbeats and chunk headers. The message size limit is approximate.
 const (
 	heartbeatBytes = 64
 	chunkHeadBytes = 256
@@ -117,7 +113,7 @@ func (h Heartbeat) message() raftpb.Message {
 	return m
 }
 
-// take empties the box.
+// take removes and returns all messages, ordered by store ID.
 func (o *outbox) take() (all []Message) {
 	stores := make([]ident.StoreID, 0, len(o.open))
 	for s := range o.open {

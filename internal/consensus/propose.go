@@ -11,17 +11,17 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// proposal waits for its outcome.
+// proposal is a proposal in flight.
 type proposal struct {
 	token       Token
 	index, term uint64
 	bytes       int
 }
 
-// NotLeaderError is the cause of a refusal: somebody else leads, or nobody.
+// NotLeaderError is the cause of a rejection by a host that does not lead the group.
 type NotLeaderError struct {
 	Group GroupID
-	// Leader is zero if none is known.
+	// Leader is the current leader's store, or zero if it is unknown.
 	Leader ident.StoreID
 }
 
@@ -48,11 +48,10 @@ func (h *Host) leadingGroup(id GroupID) (*group, error) {
 	return g, err
 }
 
-// Propose asks for data to become a command of the group's log. An error is a
-// refusal, and the proposal has no effect: the cause may be a *NotLeaderError;
-// status.Overloaded says that a limit of Config is reached. Without an error,
-// exactly one Outcome with the token follows. A token that is in flight already
-// is not proposed again; the one outcome is that of both. Data is copied.
+// Propose proposes a copy of data as a command in the group's log. If it returns an error, the proposal had no
+// effect. The error may wrap a *NotLeaderError, and has code status.Overloaded if a limit in Config is reached.
+// Otherwise exactly one Outcome with the token follows. A token that is already in flight is not proposed
+// again, and both calls share one Outcome.
 func (h *Host) Propose(id GroupID, token Token, data []byte) error {
 	g, err := h.leadingGroup(id)
 	switch {
@@ -76,8 +75,8 @@ func (g *group) propose(token Token, e raftpb.Entry) error {
 	case g.log.bytes > cfg.MaxLogBytes:
 		return status.New(status.Overloaded, "group %s: a log of %d bytes, at most %d; it must be compacted", g.id, g.log.bytes, cfg.MaxLogBytes)
 	}
-	// Raft writes term and index into this slice, and turns a change of members
-	// that it will not take now into an empty entry.
+	// Raft writes the term and index into this slice. It replaces a membership change that it cannot accept now
+	// with an empty entry.
 	es := []raftpb.Entry{e}
 	err := g.rn.Step(raftpb.Message{Type: raftpb.MsgProp, From: uint64(g.self), Entries: es})
 	g.observe()
@@ -95,8 +94,8 @@ func (g *group) propose(token Token, e raftpb.Entry) error {
 	return nil
 }
 
-// decided ends the proposal that a committed entry is, if it is one of this
-// leadership. Entries come in order, so it is the first that waits.
+// completeProposal reports a committed entry as Decided if this leader proposed it. Entries commit in order, so
+// it can only match the oldest proposal in flight.
 func (g *group) decided(e raftpb.Entry) {
 	if len(g.inflight) == 0 || g.inflight[0].index != e.Index {
 		return

@@ -9,7 +9,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// read waits for its index, and then for the index to be handed out.
+// read is a pending ReadIndex request. It waits first for its index, and then for the entries up to that index
+// to be delivered.
 type read struct {
 	number uint64
 	id     uint64
@@ -19,10 +20,9 @@ type read struct {
 	age    int
 }
 
-// ReadIndex asks from which index on the group's state machine may answer a
-// linearizable read; the Read with the same id says it. Any member may ask. The
-// driver chooses the id; raft's context is made here and never used twice, by no
-// store and in no life of one (C5).
+// ReadIndex requests the index that the group's state machine must reach before it serves a linearizable read.
+// The result arrives in Ready.Reads under id, which the driver chooses. Any member may call it. The host
+// generates raft's request context, which is unique across stores and restarts (C5).
 func (h *Host) ReadIndex(group GroupID, id uint64) error {
 	g, err := h.find(group)
 	switch {
@@ -39,11 +39,10 @@ func (h *Host) ReadIndex(group GroupID, id uint64) error {
 	return nil
 }
 
-// settled says whether this leader may answer reads. Raft makes a leader wait
-// until it has committed an entry of its own term, except if it is alone: then it
-// answers at once, with a commit index that may be of before its restart and
-// below what it acknowledged. So we wait. And a leader that was removed and has left one
-// voter takes itself for that one, while that one may lead already.
+// canServeReads reports whether this leader may answer ReadIndex requests. It works around two problems with
+// raft's shortcut for a single voter. First, raft then skips its usual wait for a committed entry of the
+// current term, so after a restart it could return a commit index below acknowledged writes. Second, a removed
+// leader whose group has one voter left takes the shortcut too, although that voter may already be leading.
 func (g *group) settled() bool {
 	m := g.membership()
 	if len(m.State.Voters) != 1 || m.Joint() {
@@ -72,7 +71,7 @@ func (g *group) sendReads() {
 	g.observe()
 }
 
-// readAt takes raft's answer.
+// readAt records the index that raft returned for a read.
 func (g *group) readAt(s raft.ReadState) {
 	n := len(g.h.nonce)
 	if len(s.RequestCtx) != n+8 || !slices.Equal(s.RequestCtx[:n], g.h.nonce[:]) {
@@ -86,7 +85,7 @@ func (g *group) readAt(s raft.ReadState) {
 	}
 }
 
-// answerReads hands out the reads whose entries have been handed out.
+// answerReads completes the reads whose entries have been delivered.
 func (g *group) answerReads() {
 	g.reads = slices.DeleteFunc(g.reads, func(r read) bool {
 		if !r.known || r.index > g.handed {
@@ -97,7 +96,7 @@ func (g *group) answerReads() {
 	})
 }
 
-// ageReads ends the reads that raft has dropped: it says nothing about them.
+// ageReads times out old reads, because raft drops requests silently, and sends any that were held back.
 func (g *group) ageReads() {
 	if len(g.reads) == 0 {
 		return

@@ -6,71 +6,69 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Ready is what has become due since the last Ready, over all groups. Slices
-// are ordered by group, and Messages by store. The driver reads them and does
-// not change them.
+// Ready is the work that has accumulated in all groups since the last Ready. Its slices are ordered by group,
+// and Messages by store. The driver must not modify them.
 type Ready struct {
-	// Batch numbers what is to be persisted; the driver gives it to Stored. Zero
-	// says that Persist is empty.
+	// Batch identifies the writes in Persist, and is passed to Stored. It is zero if Persist is empty.
 	Batch uint64
-	// Sync says that something waits for this batch: Stored must mean that it is
-	// on stable storage. Without it (commit indexes only) it need only be
-	// written in order.
+	// Sync is set if the batch must be on stable storage before Stored is called. Otherwise it holds only
+	// commit indexes, and need only be written in order.
 	Sync    bool
 	Persist []Persist
 	// Messages may be sent at once.
 	Messages []Message
-	// Committed entries are to be applied, after the snapshots of Persist.
+	// Committed holds the entries to apply, after the snapshots in Persist are installed.
 	Committed []Committed
 	Reads     []Read
 	Outcomes  []Outcome
-	// Roles tells of each group whose leader or term has changed.
+	// Roles lists the groups whose leader or term has changed.
 	Roles []Role
-	// SnapshotsWanted asks for Snapshot calls, each at the group's applied index.
+	// SnapshotsWanted lists the groups for which the driver should call OfferSnapshot, at their applied index.
 	SnapshotsWanted []GroupID
-	// Strangers are messages for members that this host is not.
+	// UnknownPeers lists messages addressed to peers that this host does not run.
 	Strangers []Stranger
 }
 
-// Persist is what one group must have on disk before Stored. The parts are
-// written in the order of the fields.
+// Persist is the data that one group must write before Stored. The fields must be written in order.
 type Persist struct {
 	Group GroupID
-	// Self is the peer that this store is in the group.
+	// Self is this store's peer ID in the group.
 	Self PeerID
-	// Forked: the state machine as it is, which is what the group began with, is its first snapshot.
+	// Forked asks the driver to write the current state machine, which is still the forked initial state, as
+	// the group's first snapshot.
 	Forked bool
 	// Snapshot, unless nil, replaces the state machine and the whole log.
 	Snapshot *Snapshot
-	// Entries replace those of the same index and all after them.
+	// Entries replace any stored entries at or after the first one's index.
 	Entries []raftpb.Entry
-	// Hard replaces the last one, unless it is empty.
+	// Hard replaces the stored hard state, unless it is empty.
 	Hard raftpb.HardState
 }
 
-// Snapshot is a state machine at a point of the log. Data is the driver's own
-// bytes; the driver checks them as it does all that it stores.
+// Snapshot is a serialized state machine at a log position. Data is opaque to the host, and the driver is
+// responsible for verifying it on disk.
 type Snapshot struct {
 	Meta Meta
 	Data []byte
 }
 
-// Committed are entries of one group, without a hole after the last ones.
+// Committed holds committed entries of one group, which directly follow those delivered before.
 type Committed struct {
 	Group   GroupID
 	Entries []Entry
 }
 
-// Kind is what an Entry is to the state machine.
+// Kind is the type of an Entry.
 type Kind uint8
 
-// The kinds.
+// The kinds of entries.
 const (
-	// Command is a proposal: Data is to be applied.
+	// Command is a proposal whose Data must be applied.
 	Command Kind = iota
-	// Nothing only moves the index: an entry of raft's own.
+	// Noop is an empty entry from raft. It only advances the applied index.
 	Nothing
-	// MembersChange was applied by the host; the index moves.
+	// MembersChange is a membership change, which the host applies. The state machine only advances its applied
+	// index.
 	MembersChange
 )
 
@@ -82,42 +80,41 @@ type Entry struct {
 	Data        []byte
 }
 
-// Read is the answer to ReadIndex. Without Err, a state machine that has
-// applied all that this Ready and those before it committed has seen all that
-// was acknowledged when the read was asked for.
+// Read is the result of ReadIndex. If Err is nil, a state machine that has applied the entries of this and all
+// earlier Ready values reflects every write that was acknowledged before the request.
 type Read struct {
 	Group GroupID
 	ID    uint64
 	Index uint64
-	// Err is of status.Unavailable: ask again, here or at the leader.
+	// Err, if not nil, has code status.Unavailable. Retry on this host or on the leader.
 	Err error
 }
 
-// Result is what became of a proposal.
+// Result is the final state of a proposal.
 type Result uint8
 
 // The results.
 const (
-	// Decided: the proposal is committed at Outcome.Index.
+	// Decided means that the proposal is committed at Outcome.Index.
 	Decided Result = iota
-	// Refused: it had no effect and will have none.
+	// Rejected means that the proposal had no effect and never will.
 	Refused
-	// Unknown: this host lost the leadership, or the group, before it knew. The
-	// proposal may be committed, now or later.
+	// Unknown means that this host lost leadership, or the group was removed, before the result was known. The
+	// proposal may have been committed, or may be later.
 	Unknown
 )
 
-// Outcome ends a proposal that was accepted.
+// Outcome reports the result of an accepted proposal.
 type Outcome struct {
 	Group  GroupID
 	Token  Token
 	Result Result
 	Index  uint64
-	// Leader is who may know more, if anyone is known.
+	// Leader is the current leader's store, or zero if it is unknown.
 	Leader ident.StoreID
 }
 
-// Role is how a group is led, as this host sees it.
+// Role is this host's view of a group's leadership.
 type Role struct {
 	Group   GroupID
 	Term    uint64
@@ -126,15 +123,14 @@ type Role struct {
 	Leading bool
 }
 
-// Stranger is a message from a member of a group, for a peer that this host is
-// not. If the control plane says that the store belongs to the group, the driver
-// calls Join with Self; if an older peer of the group is still here, it was
-// removed from the group, and goes by Remove first.
+// UnknownPeer reports a message for a peer that this host does not run. If the control plane confirms that the
+// store belongs to the group, the driver calls Join with Self. An older local peer of that group has been
+// removed from it, and the driver must call Remove first.
 type Stranger struct {
 	Group GroupID
 	From  ident.StoreID
 	Self  PeerID
 }
 
-// maxStrangers bounds Ready.Strangers; the rest is dropped, as messages may be.
+// maxUnknownPeers limits Ready.UnknownPeers. Further ones are dropped like lost messages.
 const maxStrangers = 1024

@@ -11,18 +11,18 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// transfer is a snapshot on its way to one member. One chunk is on its way at a
-// time; the answer to it, or silence, sends the next.
+// transfer is an outgoing snapshot for one member. One chunk is in flight at a time. An acknowledgement
+// triggers the next chunk, and a timeout a retransmission.
 type transfer struct {
 	to   PeerID
 	snap *Snapshot
-	sum  uint64 // of the snapshot's data
-	next int    // the receiver has the bytes before it
+	sum  uint64 // checksum of the snapshot's data
+	next int    // number of bytes acknowledged
 	idle int    // ticks since the last chunk was sent
-	age  int    // ticks since the receiver moved on
+	age  int    // ticks since the last progress
 }
 
-// assembly is a snapshot that is arriving.
+// incomingSnapshot is a partly received snapshot.
 type assembly struct {
 	from PeerID
 	term uint64
@@ -30,8 +30,7 @@ type assembly struct {
 	data []byte
 }
 
-// Meta gives the point of a group's log at an index that is applied and not
-// compacted: what a driver stores with the state machine at that index.
+// Meta returns the metadata to store with a snapshot at index, which must be applied and not compacted.
 func (h *Host) Meta(id GroupID, index uint64) (Meta, error) {
 	g, err := h.find(id)
 	if err != nil {
@@ -42,7 +41,7 @@ func (h *Host) Meta(id GroupID, index uint64) (Meta, error) {
 
 func (g *group) meta(index uint64) (Meta, error) {
 	term, err := g.log.Term(index)
-	if index == g.snapped.Index { // it may not be in the log yet
+	if index == g.snapped.Index { // the snapshot may not have reached the log yet
 		term, err = g.snapped.Term, nil
 	}
 	if err != nil || index > g.applied || index < g.history[0].index {
@@ -57,10 +56,9 @@ func (g *group) meta(index uint64) (Meta, error) {
 	return m, nil
 }
 
-// Compact forgets a group's log up to an index that is applied. The driver has
-// stored the state machine at that index, or later, with its Meta before; its
-// own copy of the log goes after that as well. Members that need what is
-// forgotten are sent a snapshot, so a driver leaves some entries for the slow.
+// Compact discards a group's in-memory log up to an applied index. The driver must first have stored a
+// snapshot, with its Meta, at that index or later, and may then truncate its on-disk log too. A member that
+// needs discarded entries is sent a snapshot, so the driver should keep some entries for slow members.
 func (h *Host) Compact(id GroupID, index uint64) error {
 	g, err := h.find(id)
 	if err != nil {
@@ -70,7 +68,7 @@ func (h *Host) Compact(id GroupID, index uint64) error {
 		return err
 	}
 	if index > g.snapped.Index || g.log.base.Index >= g.snapped.Index {
-		g.log.compact(index) // else a snapshot that replaces the log is on its way to the disk
+		g.log.compact(index) // skipped while a snapshot that replaces the log is being written
 	}
 	for len(g.history) > 1 && g.history[1].index <= index {
 		g.history = g.history[1:]
@@ -79,8 +77,7 @@ func (h *Host) Compact(id GroupID, index uint64) error {
 	return nil
 }
 
-// LogSize says what a group's log takes in memory, for a driver to decide when
-// to compact: entries, and bytes.
+// LogSize returns the size of a group's in-memory log, which the driver uses to decide when to compact.
 func (h *Host) LogSize(id GroupID) (entries, bytes int, err error) {
 	g, err := h.find(id)
 	if err != nil {
@@ -89,10 +86,9 @@ func (h *Host) LogSize(id GroupID) (entries, bytes int, err error) {
 	return len(g.log.entries), g.log.bytes, nil
 }
 
-// Behind says whether this host leads a group of which a member is yet to be sent
-// the entry at an index. A member that a snapshot is on its way to needs what comes
-// behind that. A driver keeps those entries for a while: without them a member gets
-// a snapshot, and if that takes longer than the log lasts, another one, for ever.
+// Behind reports whether this host leads the group and some member still needs the entry at index. A member
+// that is receiving a snapshot needs the entries after it. The driver should keep such entries for a while: if
+// they are compacted faster than a snapshot transfers, the member needs one snapshot after another.
 func (h *Host) Behind(id GroupID, index uint64) (behind bool) {
 	g := h.groups[id]
 	if g == nil || !g.leading() {
@@ -104,9 +100,8 @@ func (h *Host) Behind(id GroupID, index uint64) (behind bool) {
 	return behind
 }
 
-// Durable gives what Stored has made durable of a group: its hard state and the
-// entries after an index that is not compacted. The Membership at the index is
-// left out: the driver has it. The entries are not to be changed.
+// Durable returns a group's stored hard state and its stored entries after index, which must not be compacted.
+// Meta.Membership is left empty, because the driver already has it. The caller must not modify the entries.
 func (h *Host) Durable(id GroupID, index uint64) (State, error) {
 	g, err := h.find(id)
 	if err != nil {
@@ -122,8 +117,8 @@ func (h *Host) Durable(id GroupID, index uint64) (State, error) {
 	}, nil
 }
 
-// OfferSnapshot answers Ready.SnapshotsWanted: the state machine of a group at
-// an applied index. The host keeps data until all who need it have it.
+// OfferSnapshot supplies a snapshot requested by Ready.SnapshotsWanted: the group's state machine at an applied
+// index. The host retains data until the transfers have finished.
 func (h *Host) OfferSnapshot(id GroupID, index uint64, data []byte) error {
 	g, err := h.find(id)
 	if err != nil {
@@ -140,14 +135,14 @@ func (h *Host) OfferSnapshot(id GroupID, index uint64, data []byte) error {
 		return nil
 	}
 	if g.withholds() {
-		g.wantedAge = 0 // it asks again
+		g.wantedAge = 0 // request it again later
 		return nil
 	}
 	g.log.snapshot, g.log.wanted, g.wantedAge = &Snapshot{Meta: m, Data: data}, false, 0
 	return nil
 }
 
-// beginTransfer sends in chunks what raft says in one message.
+// beginTransfer starts sending the snapshot of a MsgSnap in chunks.
 func (g *group) beginTransfer(m raftpb.Message) {
 	s := g.log.snapshot
 	if s == nil || s.Meta.Index != m.Snapshot.Metadata.Index || g.h.transfers >= g.h.cfg.MaxTransfers {
@@ -170,7 +165,7 @@ func (g *group) endTransfer(to PeerID) {
 	}
 }
 
-// dropTransfers ends those to peers that are no members any more.
+// dropTransfers cancels the transfers to peers that are no longer members.
 func (g *group) dropTransfers() {
 	for _, t := range slices.Clone(g.transfers) {
 		if _, ok := g.membership().StoreOf(t.to); !ok {
@@ -193,18 +188,19 @@ func (g *group) sendChunk(t *transfer) {
 	})
 }
 
-// ageTransfers sends again what was not answered, and gives up in the end.
+// ageTransfers retransmits unacknowledged chunks, and times out stalled transfers, snapshot requests and unused
+// snapshots.
 func (g *group) ageTransfers() {
 	if g.wantedAge > 0 {
 		if g.wantedAge++; g.wantedAge > 10*g.h.cfg.ElectionTicks {
-			g.wantedAge = 0 // ask again
+			g.wantedAge = 0 // request it again
 			g.h.touch(g)
 		}
 	}
 	if g.log.snapshot == nil || len(g.transfers) > 0 {
 		g.offerAge = 0
 	} else if g.offerAge++; g.offerAge > 10*g.h.cfg.ElectionTicks {
-		g.log.snapshot = nil // who needed it has gone
+		g.log.snapshot = nil // no member needs it any more
 	}
 	for _, t := range slices.Clone(g.transfers) {
 		t.idle++
@@ -220,7 +216,7 @@ func (g *group) ageTransfers() {
 	}
 }
 
-// chunkAck moves a transfer on.
+// chunkAck advances a transfer on an acknowledgement.
 func (g *group) chunkAck(a ChunkAck) {
 	i := slices.IndexFunc(g.transfers, func(t *transfer) bool { return t.to == a.From })
 	if i < 0 || a.Term != g.seen.Term || a.Index != g.transfers[i].snap.Meta.Index {
@@ -237,13 +233,13 @@ func (g *group) chunkAck(a ChunkAck) {
 		t.next, t.age = a.Next, 0
 		g.sendChunk(t)
 	case a.Next < t.next:
-		// The receiver has begun anew, or this came late. The next repetition finds
-		// out; an answer to each would multiply with the network's repetitions.
+		// The receiver has restarted the transfer, or this acknowledgement is late. Leave the resend to the
+		// timer: responding to every acknowledgement would amplify duplicates from the network.
 		t.next = a.Next
 	}
 }
 
-// chunk takes a part of a snapshot.
+// chunk handles one incoming piece of a snapshot.
 func (g *group) chunk(c Chunk) {
 	end := c.Offset + len(c.Data)
 	if c.Term < g.seen.Term || c.Total < 0 || c.Total > g.h.cfg.MaxSnapshotBytes || c.Offset < 0 || end > c.Total {
@@ -267,16 +263,15 @@ func (g *group) chunk(c Chunk) {
 	}
 	g.assembly = nil
 	if xxh3.Hash(a.data) != c.Sum {
-		g.ackChunk(c, 0, false) // from the start again
+		g.ackChunk(c, 0, false) // restart the transfer
 		return
 	}
 	g.receive(c, a)
 	g.ackChunk(c, c.Total, true)
 }
 
-// receive gives raft a whole snapshot. Raft's Ready is taken at once: it has
-// changed its configuration already, and ours has to follow before anything is
-// applied on top of the old one.
+// receive passes a complete snapshot to raft and drains raft's Ready immediately. Raft has already switched to
+// the snapshot's configuration, and the host must do so too before it applies any entry to the old one.
 func (g *group) receive(c Chunk, a *assembly) {
 	s := raftSnapshot(a.meta)
 	g.received = &Snapshot{Meta: a.meta, Data: a.data}

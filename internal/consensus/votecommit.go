@@ -6,14 +6,14 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A removed voter can be the only member that knows that its removal is committed: the leader may crash
-// before its own commit index is durable, and lose the unsynced end of its log too. After its restart the
-// leader still needs the removed voter's vote, which is refused because the removed voter has the longer
-// log. The removed voter cannot campaign, so the group would never have a leader again.
+// A removed voter can be the only member that knows that its removal is committed: the leader may crash before
+// its own commit index is durable, and lose the unsynced end of its log too. After its restart the leader still
+// needs the removed voter's vote, which is denied because the removed voter has the longer log. The removed
+// voter cannot campaign, so the group would never have a leader again.
 //
-// A member that is not a voter therefore attaches its commit index to each vote that it rejects. The
-// candidate commits up to there, applies the change of members and campaigns without that vote. Older
-// versions ignore the two fields.
+// A member that is not a voter therefore attaches its commit index to each vote that it rejects. The candidate
+// commits up to there, applies the membership change and campaigns without that vote. Older versions ignore the
+// two fields.
 
 func isVoteRejection(m *raftpb.Message) bool {
 	return m.Reject && (m.Type == raftpb.MsgPreVoteResp || m.Type == raftpb.MsgVoteResp)
