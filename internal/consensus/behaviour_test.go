@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// alone is a host whose one group has one voter, and leads it.
+// singleVoter returns a host that leads a group with one voter.
 func alone(t *testing.T, cfg Config) *Host {
 	t.Helper()
 	cfg.Store, cfg.Random = ident.StoreID{1}, rand.NewPCG(1, 2)
@@ -32,7 +32,7 @@ func alone(t *testing.T, cfg Config) *Host {
 	return h
 }
 
-// drain does what a host says until it says no more.
+// drain handles a host's Ready values until there are no more, and returns them.
 func drain(t *testing.T, h *Host) (all []Ready) {
 	t.Helper()
 	for h.HasReady() {
@@ -68,8 +68,8 @@ func TestNothingIsDecidedBeforeItIsStored(t *testing.T) {
 	}
 }
 
-// If a crash could take back that a change of members is committed, a store that was
-// alone would begin again as one that is, beside those that it took in.
+// If a crash could lose the commit of a membership change, a former sole voter would restart as the sole voter,
+// independently of the members it had added.
 func TestAChangeOfMembersWaitsUntilItIsDurableThatItIsCommitted(t *testing.T) {
 	h := alone(t, Config{})
 	if err := h.ChangeMembers(1, Token{1}, Change{Learners: []ident.StoreID{{2}}}); err != nil {
@@ -174,8 +174,7 @@ func TestRemoveEndsProposalsAndReads(t *testing.T) {
 	}
 }
 
-// A voter that is alone and has just begun again may know a commit index from
-// before what it acknowledged.
+// After a restart, a sole voter's commit index may be below writes that it acknowledged.
 func TestAReadAfterARestartSeesWhatWasAcknowledged(t *testing.T) {
 	h := alone(t, Config{})
 	if err := h.Propose(1, Token{1}, []byte("a")); err != nil {
@@ -196,7 +195,7 @@ func TestAReadAfterARestartSeesWhatWasAcknowledged(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Self, s.Meta = 1, Meta{Index: acknowledged - 1, Term: full.Term, Membership: full.Membership}
-	s.Hard.Term, s.Hard.Commit = full.Term, acknowledged-1 // the commit was not synced
+	s.Hard.Term, s.Hard.Commit = full.Term, acknowledged-1 // the commit index was not synced
 	again, err := New(Config{Store: ident.StoreID{1}, Random: rand.NewPCG(3, 4)})
 	if err != nil {
 		t.Fatal(err)
@@ -204,7 +203,7 @@ func TestAReadAfterARestartSeesWhatWasAcknowledged(t *testing.T) {
 	if err := errors.Join(again.Restore(1, s), again.Campaign(1)); err != nil {
 		t.Fatal(err)
 	}
-	for again.ReadIndex(1, 1) != nil { // until it leads, and before its own entry is stored
+	for again.ReadIndex(1, 1) != nil { // until it leads, but before its first entry is stored
 		r := again.Ready()
 		if err := again.Stored(r.Batch); err != nil {
 			t.Fatal(err)
@@ -224,9 +223,8 @@ func TestAReadAfterARestartSeesWhatWasAcknowledged(t *testing.T) {
 	t.Fatal("no answer")
 }
 
-// A leader was elected before its removal was committed, which leaves one voter. Until it has
-// handed over it still leads, but the other one can be elected by itself at any time, and
-// decide what the first one does not know.
+// A leader's removal commits and leaves one voter. The removed leader keeps leading until the transfer, but the
+// remaining voter can elect itself at any time and commit entries that the old leader does not see.
 func TestARemovedLeaderAnswersNoRead(t *testing.T) {
 	a, b := pair(t)
 	proposeRemoval(t, a.groups[1], ident.StoreID{1})
@@ -242,7 +240,7 @@ func TestARemovedLeaderAnswersNoRead(t *testing.T) {
 	if err := a.ReadIndex(1, 9); err != nil {
 		return
 	}
-	for _, r := range drain(t, a) { // nobody hears it
+	for _, r := range drain(t, a) { // its messages are not delivered
 		for _, read := range r.Reads {
 			if read.Err == nil {
 				t.Errorf("a leader that was removed answers a read by itself: %+v", read)
@@ -251,8 +249,8 @@ func TestARemovedLeaderAnswersNoRead(t *testing.T) {
 	}
 }
 
-// A leader that has left cannot be elected again, and may be all that knows of its leaving:
-// another member leads first.
+// A removed leader cannot be re-elected, and may be the only member that knows of its removal. So it must
+// transfer leadership first.
 func TestALeaderHandsOverBeforeItLeaves(t *testing.T) {
 	a, b := pair(t)
 	leave := Change{Remove: []ident.StoreID{{1}}}
@@ -269,7 +267,7 @@ func TestALeaderHandsOverBeforeItLeaves(t *testing.T) {
 	}
 }
 
-// pair is a group of two voters, led by the first.
+// pair returns the hosts of a group with two voters, led by a.
 func pair(t *testing.T) (a, b *Host) {
 	t.Helper()
 	a = alone(t, Config{})
@@ -284,7 +282,7 @@ func pair(t *testing.T) (a, b *Host) {
 	return a, b
 }
 
-// exchange carries what two hosts tell each other.
+// exchange ticks a and delivers the messages between two hosts, for a number of rounds.
 func exchange(t *testing.T, a, b *Host, rounds int) {
 	t.Helper()
 	for range rounds {
@@ -311,7 +309,8 @@ func exchange(t *testing.T, a, b *Host, rounds int) {
 	}
 }
 
-// proposeRemoval has a leader propose what an earlier one may have left in its log.
+// proposeRemoval proposes a removal without the checks in ChangeMembers, to simulate an entry left by an
+// earlier leader.
 func proposeRemoval(t *testing.T, g *group, store ident.StoreID) {
 	t.Helper()
 	cc, rows, err := g.plan(Change{Remove: []ident.StoreID{store}})
@@ -358,7 +357,7 @@ func TestLogEntriesAreReadAsTheyWereWritten(t *testing.T) {
 	}
 }
 
-// follower is the first of three founders, with nothing left to do.
+// follower returns the first of three initial voters, with no pending work.
 func follower(t *testing.T, seed uint64) *Host {
 	t.Helper()
 	h, err := New(Config{Store: ident.StoreID{1}, Random: rand.NewPCG(seed, 2)})
@@ -372,7 +371,7 @@ func follower(t *testing.T, seed uint64) *Host {
 	return h
 }
 
-// Later answers in the name of this term have no write of their own.
+// Later responses in this term rely on it being durable, without a write of their own.
 func TestANewTermIsSynced(t *testing.T) {
 	h := follower(t, 1)
 	m := Message{From: ident.StoreID{2}, To: ident.StoreID{1}, Heartbeats: []Heartbeat{{Group: 1, From: 2, To: 1, Term: 5}}}
@@ -402,7 +401,7 @@ func TestMessagesForAnotherPeerAreNotTaken(t *testing.T) {
 			t.Errorf("for %d: %+v", to, r)
 		}
 	}
-	// Nor is what one store says as the peer of another.
+	// A message from one store under another store's peer ID is dropped too.
 	f := follower(t, 1)
 	m := Message{From: ident.StoreID{3}, To: ident.StoreID{1}, Heartbeats: []Heartbeat{{Group: 1, From: 2, To: 1, Term: 5}}}
 	if err := f.Step(m); err != nil || f.HasReady() {
@@ -410,7 +409,7 @@ func TestMessagesForAnotherPeerAreNotTaken(t *testing.T) {
 	}
 }
 
-// Whoever was removed may still ask for reads where its last leader was.
+// A removed member may still send reads to its last known leader.
 func TestAFollowerPassesNoReadsOn(t *testing.T) {
 	h := follower(t, 3)
 	say := func(from byte, m raftpb.Message) []Ready {
@@ -457,7 +456,7 @@ func TestContextsOfReadsAreNeverUsedTwice(t *testing.T) {
 	}
 }
 
-// Until the snapshot is stored, the log still has entries of another term there.
+// Until the snapshot is stored, the log still has an entry of another term at that index.
 func TestASnapshotOnItsWayToTheDiskIsWhatTheHostSpeaksOf(t *testing.T) {
 	h := follower(t, 1)
 	app := raftpb.Message{Type: raftpb.MsgApp, From: 2, To: 1, Term: 2, Index: 1, LogTerm: 1, Entries: []raftpb.Entry{
@@ -477,8 +476,7 @@ func TestASnapshotOnItsWayToTheDiskIsWhatTheHostSpeaksOf(t *testing.T) {
 	if err := h.Step(m); err != nil {
 		t.Fatal(err)
 	}
-	// The checksum of nothing is not 0: what does not fit its checksum is asked for
-	// again from its start.
+	// The checksum of empty data is not 0. A snapshot with a wrong checksum is requested again from the start.
 	r := h.Ready()
 	if len(r.Persist) != 0 || len(r.Messages) != 1 || r.Messages[0].Acks[0].Done || r.Messages[0].Acks[0].Next != 0 {
 		t.Fatalf("a snapshot with another checksum: %+v", r)
@@ -504,7 +502,7 @@ func TestASnapshotOnItsWayToTheDiskIsWhatTheHostSpeaksOf(t *testing.T) {
 	}
 }
 
-// A snapshot from before its receiver was a member would be thrown away there.
+// A receiver would discard a snapshot from before it became a member.
 func TestASnapshotFromBeforeAChangeOfMembersIsNotSent(t *testing.T) {
 	l := &entryLog{minimum: 7, snapshot: &Snapshot{Meta: Meta{Index: 6, Term: 1}}}
 	if _, err := l.Snapshot(); err == nil || !l.wanted {

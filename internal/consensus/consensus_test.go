@@ -9,16 +9,16 @@ import (
 	"testing"
 )
 
-// seedVariable names the one seed to run, with the stack of what went wrong.
+// seedVariable is the environment variable that selects a single seed, and prints a stack trace on failure.
 const seedVariable = "QUIRE_CONSENSUS_SEED"
 
-// seeds and steps of the default run.
+// The number of seeds, and of steps per seed, in a default run.
 const (
 	seeds = 120
 	steps = 8000
 )
 
-// run is one life of a cluster: faults, then calm. A broken promise is an error.
+// run simulates a period of faults followed by recovery, and returns an error if an invariant is violated.
 func run(seed uint64, steps int) (c counts, err error) {
 	defer func() {
 		if r := recover(); r != nil {

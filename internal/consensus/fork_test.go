@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/varint"
 )
 
-// fork has a host fork group 2 from group 1.
+// fork forks group 2 from group 1 on h.
 func fork(t *testing.T, h *Host) (State, bool) {
 	t.Helper()
 	h.cfg.Parent = func(id GroupID) GroupID { return id - 1 }
@@ -47,7 +47,7 @@ func TestNoSnapshotPassesOverAForkThatAMinorityHas(t *testing.T) {
 	fork(t, a)
 	offered := func() bool {
 		parent := a.groups[1]
-		parent.log.wanted, parent.log.snapshot = true, nil // as for a member that is far behind
+		parent.log.wanted, parent.log.snapshot = true, nil // simulate a member that needs a snapshot
 		if err := a.OfferSnapshot(1, parent.applied, nil); err != nil {
 			t.Fatal(err)
 		}

@@ -18,7 +18,7 @@ import (
 
 var update = flag.Bool("update", false, "write the golden file of the present version anew")
 
-// messages are one of each kind, by name.
+// messages returns one message of each kind, with their names.
 func messages() (names []string, all []Message) {
 	from, to, other := ident.StoreID{1, 15: 1}, ident.StoreID{2, 15: 1}, ident.StoreID{3, 15: 1}
 	add := func(name string, m Message) {
@@ -57,8 +57,7 @@ func messages() (names []string, all []Message) {
 	return names, all
 }
 
-// The frames of a version are never written otherwise again: as long as it is
-// read, the file holds what reading it means.
+// The encoding of a released frame version must never change. The golden file also pins how it is decoded.
 func TestGoldenFrames(t *testing.T) {
 	path := fmt.Sprintf("testdata/frames-v%d.txt", FrameVersion)
 	names, all := messages()
@@ -87,7 +86,7 @@ func TestGoldenFrames(t *testing.T) {
 	}
 }
 
-// A frame that was changed anywhere, or cut, is refused with a code.
+// A frame that is modified or truncated at any byte is rejected with a status code.
 func TestADamagedFrameIsRefused(t *testing.T) {
 	names, all := messages()
 	for i, m := range all {
@@ -106,7 +105,7 @@ func TestADamagedFrameIsRefused(t *testing.T) {
 	}
 }
 
-// Members that raft would panic over are refused before they get there.
+// Memberships that would make raft panic are rejected during decoding.
 func TestMembersThatNoGroupHasAreRefused(t *testing.T) {
 	a, b, c := Member{1, ident.StoreID{1}}, Member{2, ident.StoreID{2}}, Member{3, ident.StoreID{3}}
 	voters := func(ids ...uint64) raftpb.ConfState { return raftpb.ConfState{Voters: ids} }
@@ -136,9 +135,8 @@ func TestMembersThatNoGroupHasAreRefused(t *testing.T) {
 	}
 }
 
-// FuzzDecodeMessage: any bytes, with the checksum that belongs behind them, are
-// refused with a code of the table, or are exactly what their message is encoded
-// as.
+// FuzzDecodeMessage checks that any input with a valid checksum is either rejected with a known code or is the
+// canonical encoding of its message.
 func FuzzDecodeMessage(f *testing.F) {
 	_, all := messages()
 	for _, m := range all {

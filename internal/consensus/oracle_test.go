@@ -7,20 +7,21 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// oracle sees all nodes at once and stops the run when two disagree.
+// oracle observes all nodes of a simulation and panics when two disagree.
 type oracle struct {
 	sim    *sim
 	groups map[GroupID]*truth
 }
 
-// truth is what is known of a group: whoever says something first decides it.
+// groupModel is the agreed history of a group. The first node to report a value sets it, and all others must
+// match.
 type truth struct {
 	leaders map[uint64]ident.StoreID // by term
 	entries map[uint64]Entry         // committed, by index
-	sums    map[uint64]uint64        // of the state machine, by index
+	sums    map[uint64]uint64        // state machine checksums, by index
 	configs []configAt
 	last    uint64
-	floor   uint64 // what was acknowledged or read: the next read sees it
+	floor   uint64 // highest index acknowledged or read; later reads must see it
 }
 
 func (o *oracle) found(id GroupID, m Membership) {
@@ -104,12 +105,12 @@ func (o *oracle) installed(n *node, id GroupID, s *Snapshot, m *machine) {
 	}
 }
 
-// membersAt learns and compares the membership from an index on.
+// membersAt records the membership that starts at index, or checks it against the recorded one.
 func (o *oracle) membersAt(n *node, id GroupID, index uint64) {
 	t := o.groups[id]
 	g := n.host.groups[id]
 	if g == nil || g.history[len(g.history)-1].index != index {
-		return // overtaken by a snapshot
+		return // superseded by a snapshot
 	}
 	m := g.membership()
 	for _, c := range t.configs {
@@ -134,7 +135,7 @@ func (o *oracle) served(n *node, r reading, m *machine) {
 	o.sim.counts.Reads++
 }
 
-// meta compares what a host says of an index that is applied.
+// meta checks a host's Meta for an applied index against the model.
 func (o *oracle) meta(n *node, id GroupID, m Meta) {
 	t := o.groups[id]
 	if e, ok := t.entries[m.Index]; m.Index > 1 && (!ok || e.Term != m.Term) {

@@ -8,28 +8,28 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// sim is a cluster in one goroutine: all that happens is drawn from one seed.
+// sim is a single-threaded simulation of a cluster. One seed determines the whole run.
 type sim struct {
 	rng    *rand.Rand
 	nodes  []*node
 	net    []packet
 	block  map[[2]ident.StoreID]bool // from, to
-	calm   bool                      // the faults are over
+	calm   bool                      // no more faults are injected
 	groups []GroupID
 	oracle oracle
 	token  uint64
-	// waiting are proposals without an outcome, by token, and where they are.
+	// waiting maps each proposal without an outcome to the node that accepted it.
 	waiting map[Token]*node
 	readID  uint64
 	counts  counts
 }
 
-// counts show that a run met what it is for.
+// counts records how often each scenario occurred, to show that the runs cover them all.
 type counts struct {
 	Elections, Decided, Unknown, Refused, Reads, FailedReads, Crashes, LostDisks, Installs, Changes, Moves, Joins, Compactions int
 }
 
-// packet is a frame on its way.
+// packet is a frame in flight.
 type packet struct {
 	from, to ident.StoreID
 	frame    []byte
@@ -51,7 +51,7 @@ func newSim(seed uint64) *sim {
 		s.rng.Shuffle(len(voters), func(i, j int) { voters[i], voters[j] = voters[j], voters[i] })
 		switch s.rng.IntN(4) {
 		case 0:
-			voters = voters[:1] // the others come by changes of members
+			voters = voters[:1] // the others join through membership changes
 		case 1, 2:
 			voters = voters[:3]
 		}
@@ -62,7 +62,7 @@ func newSim(seed uint64) *sim {
 	}
 	for _, n := range s.nodes {
 		n.process()
-		n.sync() // who loses its founding alone would have to be told again
+		n.sync() // a node that lost its initial state would have to be bootstrapped again
 	}
 	return s
 }
@@ -90,7 +90,7 @@ func (s *sim) node(id ident.StoreID) *node {
 	panic("no such store")
 }
 
-// pick draws a node for which ok holds, or nil.
+// pick returns a random node that satisfies ok, or nil.
 func (s *sim) pick(ok func(*node) bool) *node {
 	var all []*node
 	for _, n := range s.nodes {
@@ -106,7 +106,7 @@ func (s *sim) pick(ok func(*node) bool) *node {
 
 func up(n *node) bool { return n.host != nil }
 
-// send puts messages on the network, which may lose and repeat them.
+// send puts messages on the network, which may drop or duplicate them.
 func (s *sim) send(ms []Message) {
 	for _, m := range ms {
 		copies := 1
@@ -127,7 +127,7 @@ func (s *sim) send(ms []Message) {
 	}
 }
 
-// deliver takes a packet out of the network, any of them while there are faults.
+// deliver delivers one packet, possibly out of order while faults are enabled.
 func (s *sim) deliver() {
 	if len(s.net) == 0 {
 		return
@@ -149,7 +149,7 @@ func (s *sim) deliver() {
 	}
 }
 
-// step lets one thing happen.
+// step performs one random action.
 func (s *sim) step() {
 	switch r := s.rng.IntN(1000); {
 	case r < 120:
@@ -203,7 +203,7 @@ func (s *sim) step() {
 	}
 }
 
-// partition cuts some of the ways between stores, in one direction or both.
+// partition blocks some links between stores, in one or both directions.
 func (s *sim) partition() {
 	clear(s.block)
 	side := map[ident.StoreID]bool{}
@@ -226,7 +226,7 @@ func (s *sim) newToken() (t Token) {
 	return t
 }
 
-// propose asks a leader, if there is one, and otherwise anybody.
+// propose submits a proposal, usually to a leader and otherwise to a random node.
 func (s *sim) propose() {
 	id := s.groups[s.rng.IntN(len(s.groups))]
 	n := s.leader(id)
@@ -246,7 +246,7 @@ func (s *sim) propose() {
 	}
 	s.waiting[t] = n
 	if s.rng.IntN(4) == 0 {
-		s.must(n.host.Propose(id, t, data)) // the same once more
+		s.must(n.host.Propose(id, t, data)) // a duplicate proposal
 	}
 	n.process()
 }
@@ -264,7 +264,7 @@ func (s *sim) read() {
 	n.process()
 }
 
-// leader is a node that believes to lead; there may be several.
+// leader returns a node that considers itself the leader, or nil. There may be several.
 func (s *sim) leader(id GroupID) *node {
 	return s.pick(func(n *node) bool {
 		return up(n) && n.host.groups[id] != nil && n.host.groups[id].leading()
@@ -277,12 +277,12 @@ func (s *sim) transfer() {
 		m, err := n.host.Members(id)
 		s.must(err)
 		to := m.Members[s.rng.IntN(len(m.Members))].ID
-		_ = n.host.TransferLeader(id, to) // a learner is refused
+		_ = n.host.TransferLeader(id, to) // fails if the target is a learner
 		n.process()
 	}
 }
 
-// loseDisk destroys a store for ever, if no group has lost one already.
+// loseDisk destroys a store permanently, if every group can tolerate that.
 func (s *sim) loseDisk() {
 	for _, id := range s.groups {
 		if !s.whole(id) {
@@ -293,8 +293,8 @@ func (s *sim) loseDisk() {
 		return up(n) && !slices.ContainsFunc(s.groups, func(id GroupID) bool {
 			m := s.oracle.groups[id].members()
 			_, in := m.Find(n.store)
-			// One that a change has named and that is not a member may become one
-			// any time, and the group may lose another meanwhile.
+			// A store named in a pending change may become a member at any time, and the group may lose another
+			// store in the meantime.
 			return in && len(m.State.Voters) < 3 || !in && n.named[id]
 		})
 	}
@@ -306,9 +306,9 @@ func (s *sim) loseDisk() {
 	}
 }
 
-// whole says that every member of a group is alive and knows, for good, the
-// membership that it is in. Before that, a group of three does not survive the
-// loss of a disk: the members that are left may count by the membership before.
+// fullyReplicated reports whether every member of a group still has its disk and has durably stored the current
+// membership. Until then, a group of three cannot survive losing a disk, because the remaining members may
+// still use the previous membership.
 func (s *sim) whole(id GroupID) bool {
 	t := s.oracle.groups[id]
 	m, since := t.members(), t.configs[len(t.configs)-1].index
@@ -343,7 +343,7 @@ func (s *sim) heal() {
 	}
 }
 
-// tidy removes groups from stores that a leader does not count any more.
+// tidy removes groups from stores that are no longer members, according to the leader.
 func (s *sim) tidy() {
 	for _, id := range s.groups {
 		l := s.leader(id)
@@ -361,7 +361,7 @@ func (s *sim) tidy() {
 	}
 }
 
-// move draws a change of members that nothing calls for.
+// move proposes a random membership change.
 func (s *sim) move() {
 	id := s.groups[s.rng.IntN(len(s.groups))]
 	n := s.leader(id)
@@ -400,7 +400,7 @@ func (s *sim) change(n *node, id GroupID, c Change) {
 	n.process()
 }
 
-// settle ends the faults and waits, within a bound, until nothing is open.
+// settle ends all faults and waits, for a bounded time, until all groups have converged.
 func (s *sim) settle() error {
 	s.calm = true
 	clear(s.block)

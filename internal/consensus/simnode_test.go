@@ -11,23 +11,22 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// node is a driver: a host with a disk that loses what is not synced, and with
-// the state machines.
+// node is a simulated driver: a host, its state machines, and a disk that loses unsynced writes in a crash.
 type node struct {
 	sim      *sim
 	number   int
 	store    ident.StoreID
 	host     *Host            // nil while it is down
-	lost     bool             // the disk is gone for ever
-	named    map[GroupID]bool // some change would make it a member
+	lost     bool             // the disk is permanently lost
+	named    map[GroupID]bool // groups in which a proposed change adds this store
 	disk     map[GroupID]*state
 	unsynced []unsynced
 	machines map[GroupID]*machine
-	queue    []work // what is to be applied
+	queue    []work // snapshots and entries to apply
 	reads    []reading
 }
 
-// state is what is on disk of a group.
+// state is a group's state on disk.
 type state struct {
 	State
 	Data []byte
@@ -48,11 +47,11 @@ type work struct {
 type reading struct {
 	group GroupID
 	id    uint64
-	floor uint64 // what the answer must have seen
-	index uint64 // from which on it may be answered, or zero
+	floor uint64 // lowest index that the read must see
+	index uint64 // index at which the read may be served, or zero if not known yet
 }
 
-// machine is a register that remembers who wrote it: the sum chains all entries.
+// machine is a state machine that keeps a running checksum of all applied entries.
 type machine struct {
 	index, sum uint64
 }
@@ -65,7 +64,7 @@ func (m *machine) apply(e Entry) {
 	}
 }
 
-// encode pads, so that a snapshot takes several chunks.
+// encode serializes the machine, with padding so that a snapshot takes several chunks.
 func (m *machine) encode() []byte {
 	b := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, m.index), m.sum)
 	return append(b, make([]byte, 10+m.index%150)...)
@@ -78,7 +77,7 @@ func decodeMachine(b []byte) *machine {
 	return &machine{index: binary.BigEndian.Uint64(b), sum: binary.BigEndian.Uint64(b[8:])}
 }
 
-// start begins a life with what is on disk.
+// start starts a new process from the state on disk.
 func (n *node) start() {
 	h, err := New(Config{
 		Store: n.store, Random: rand.NewPCG(n.sim.rng.Uint64(), 1),
@@ -98,7 +97,7 @@ func (n *node) start() {
 	}
 }
 
-// crash loses what is not synced, but for what the disk has written by chance.
+// crash stops the process. Only a random prefix of the unsynced writes survives.
 func (n *node) crash() {
 	n.sim.counts.Crashes++
 	for range n.sim.rng.IntN(len(n.unsynced) + 1) {
@@ -106,13 +105,13 @@ func (n *node) crash() {
 	}
 	for t, where := range n.sim.waiting {
 		if where == n {
-			delete(n.sim.waiting, t) // nobody is there to hear of it
+			delete(n.sim.waiting, t) // no outcome will be reported
 		}
 	}
 	n.host, n.unsynced, n.queue, n.reads, n.machines = nil, nil, nil, nil, nil
 }
 
-// write puts the first of what is not synced on the disk.
+// write makes the oldest unsynced batch, u, durable.
 func (n *node) write(u unsynced) {
 	for _, p := range u.persist {
 		d := n.disk[p.Group]
@@ -136,7 +135,7 @@ func (n *node) write(u unsynced) {
 	n.unsynced = n.unsynced[1:]
 }
 
-// sync makes durable what is there and says so.
+// sync makes all batches durable and reports that to the host.
 func (n *node) sync() {
 	if len(n.unsynced) == 0 {
 		return
@@ -149,8 +148,7 @@ func (n *node) sync() {
 	n.process()
 }
 
-// process does what Ready says, but for the disk and the state machines, which
-// take their time.
+// process handles the host's Ready values. Disk writes and entries to apply are queued for later steps.
 func (n *node) process() {
 	for n.host.HasReady() {
 		r := n.host.Ready()
@@ -183,8 +181,7 @@ func (n *node) process() {
 			n.apply(1 << 20)
 			n.offer(id)
 		}
-		// A batch without Sync may be said to be stored when it is only written; it
-		// stays among what a crash may lose.
+		// A batch without Sync may be reported as stored once it is written. A crash can still lose it.
 		if all := n.unsynced; r.Batch > 0 && !slices.ContainsFunc(all, func(u unsynced) bool { return u.sync }) {
 			n.sim.must(n.host.Stored(r.Batch))
 		}
@@ -197,7 +194,7 @@ func (n *node) offer(id GroupID) {
 	}
 }
 
-// stranger asks the truth whether this store belongs to the group.
+// handleUnknownPeer joins the group if the model confirms that this store is a member.
 func (n *node) stranger(s Stranger) {
 	m := n.sim.oracle.groups[s.Group].members()
 	if id, ok := m.Find(n.store); !ok || id != s.Self {
@@ -209,7 +206,7 @@ func (n *node) stranger(s Stranger) {
 	n.machines[s.Group] = &machine{}
 }
 
-// forget removes a group in which this store is no more.
+// forget removes a group that this store has left.
 func (n *node) forget(id GroupID) {
 	if n.host.groups[id] == nil {
 		return
@@ -223,7 +220,7 @@ func (n *node) forget(id GroupID) {
 	}
 }
 
-// apply does some of the queued work.
+// apply applies up to some items of the queued work.
 func (n *node) apply(some int) {
 	for ; some > 0 && len(n.queue) > 0; some-- {
 		w := n.queue[0]
@@ -248,7 +245,7 @@ func (n *node) apply(some int) {
 	n.process()
 }
 
-// serve answers the reads whose index is applied.
+// serve completes the reads whose index has been applied.
 func (n *node) serve() {
 	n.reads = slices.DeleteFunc(n.reads, func(r reading) bool {
 		m := n.machines[r.group]
@@ -277,7 +274,7 @@ func (n *node) answer(a Read) {
 	n.serve()
 }
 
-// compact stores a state machine and cuts the log, often not to the end.
+// compact stores a snapshot and compacts the log, often keeping a few entries.
 func (n *node) compact(id GroupID) {
 	early := n.sim.rng.IntN(2) == 0
 	if !early {
@@ -286,7 +283,7 @@ func (n *node) compact(id GroupID) {
 	n.apply(1 << 20)
 	m := n.machines[id]
 	if early && m != nil && n.host.groups[id] != nil {
-		// What the disk has not finished does not make the host say another truth.
+		// Meta must be correct even while disk writes are in flight.
 		if meta, err := n.host.Meta(id, m.index-min(m.index, uint64(n.sim.rng.IntN(6)))); err == nil {
 			n.sim.oracle.meta(n, id, meta)
 			_ = n.host.Compact(id, meta.Index)
@@ -302,6 +299,6 @@ func (n *node) compact(id GroupID) {
 	d := n.disk[id]
 	d.Entries = slices.Clone(d.Entries[meta.Index-d.Meta.Index:])
 	d.Meta, d.Data = meta, m.encode()
-	_ = n.host.Compact(id, m.index-uint64(n.sim.rng.IntN(6))) // what is gone already is refused
+	_ = n.host.Compact(id, m.index-uint64(n.sim.rng.IntN(6))) // fails if the index is already compacted
 	n.sim.counts.Compactions++
 }

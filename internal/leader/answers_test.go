@@ -13,8 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// What the broker appends by itself is not sent again when the log does not have it: whoever
-// waits for it hears so, whatever has become of it.
+// An internal append that does not commit is not retried. Its caller gets an error, whatever the outcome was.
 func TestTheBrokersOwnRecordsAreNotSentAgain(t *testing.T) {
 	for _, fate := range []quorum.Fate{quorum.Returned, quorum.Dropped, quorum.Lost} {
 		r, w := serve(t, catalog.Cache)
@@ -31,8 +30,8 @@ func TestTheBrokersOwnRecordsAreNotSentAgain(t *testing.T) {
 	}
 }
 
-// A message was left out of a batch, since one before it in the log has it. If the log gives
-// both back, that one may never come again: the batch is judged anew with all that it had.
+// A record was removed from a batch as a duplicate of an uncommitted one. If the log returns both batches, the
+// original may never be appended again, so the retry must include the removed record.
 func TestWhatWasLeftOutComesBackWithTheBatch(t *testing.T) {
 	b := batch.NewBuilder(batch.Options{})
 	for _, id := range []string{"known", "new"} {
@@ -51,8 +50,7 @@ func TestWhatWasLeftOutComesBackWithTheBatch(t *testing.T) {
 	}
 }
 
-// Whoever is told that a write had no effect makes it again: so that is said only of what is
-// known to be nowhere.
+// A client retries a write that "had no effect", so that may be reported only if no attempt can be in the log.
 func TestNoEffectIsSaidOnlyOfWhatHadNone(t *testing.T) {
 	moved := &Refusal{Err: status.New(status.RangeMoved, "the keys have moved")}
 	unmet := status.New(status.ConditionFailed, "no")
@@ -97,8 +95,8 @@ func TestABatchOfWhichAPartIsInTheLogHadAnEffect(t *testing.T) {
 	}
 }
 
-// A leader without a lease may not be one any more. That a condition does not hold it says when a
-// record of its own is committed, which only the leader can have done.
+// A leader without a lease may have been replaced. It reports a failed condition only after committing a
+// record, which proves that it is still the leader.
 func TestARefusalWithoutALeaseWaitsForACommit(t *testing.T) {
 	for _, alone := range []bool{false, true} {
 		r, w := serve(t, catalog.Cache)
@@ -126,7 +124,8 @@ func TestARefusalWithoutALeaseWaitsForACommit(t *testing.T) {
 	}
 }
 
-// What the only store had no room for is not in the log: a condition does not see it either.
+// A write that the only replica rejected for lack of space is not in the log, so a later condition must not see
+// it.
 func TestWhatTheDiskRefusedIsNoValueOfItsKey(t *testing.T) {
 	r, w := serve(t, catalog.Cache)
 	for _, fate := range []quorum.Fate{quorum.Refused, quorum.Committed} {
@@ -138,14 +137,15 @@ func TestWhatTheDiskRefusedIsNoValueOfItsKey(t *testing.T) {
 		if len(answers) != 1 {
 			t.Fatalf("fate %v: the answers are %+v", fate, answers)
 		}
-		w.tail = quorum.Tail{} // of the refused one, which was the first
+		w.tail = quorum.Tail{} // remove the rejected write, which was the first
 		if code := status.CodeOf(answers[0].Err); fate == quorum.Refused && code != status.DiskFull || fate == quorum.Committed && code != "" {
 			t.Errorf("fate %v: %v", fate, answers[0].Err)
 		}
 	}
 }
 
-// The memory of a change is used again: that of its caller at once, its own when the log is done with it.
+// The caller may reuse its KeyWrite at once, and the leader recycles its copy after the commit. An early
+// acknowledgement must not depend on either.
 func TestAnEarlyAnswerOutlivesItsChange(t *testing.T) {
 	r, w := serve(t, catalog.Cache)
 	w.topic.Settings.Ack = catalog.AckPrimary

@@ -12,20 +12,20 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// world is the surroundings of one range in which everything goes right, and its log. What is
-// appended is committed when the test says so.
+// fakeEnv is a fault-free environment and log for one range. Appends stay pending until the test completes
+// them.
 type world struct {
 	topic   *catalog.Topic
 	day     ident.Timestamp
 	tail    quorum.Tail
 	batches [][]byte
-	handed  []quorum.Result // without their fates
-	alone   bool            // no lease says that the leader is one
+	handed  []quorum.Result // pending appends; Outcome is not set yet
+	alone   bool            // the leader holds no lease
 }
 
 var self = catalog.Owner{Store: ident.StoreID{1}, Process: ident.Incarnation{1}}
 
-// serve begins to lead the only range of a new topic.
+// serve returns a serving leader for the only range of a new topic.
 func serve(t *testing.T, typ catalog.TopicType) (*Range, *world) {
 	t.Helper()
 	cr := &catalog.Range{ID: 1, KeyRange: keyspace.Full(), Epoch: 1, Owner: self, Open: &catalog.OpenSegment{ID: 1, Epoch: 1}}
@@ -48,7 +48,7 @@ func serve(t *testing.T, typ catalog.TopicType) (*Range, *world) {
 	return r, w
 }
 
-// settle has the log say what became of all that it was handed.
+// settle completes all pending appends with one outcome and returns the leader's completions.
 func (w *world) settle(r *Range, fate quorum.Fate) []Answer {
 	handed := w.handed
 	w.handed = nil
@@ -117,7 +117,7 @@ func (s segments) Read(_ *catalog.Range, _ *catalog.OpenSegment, from, to ident.
 	}
 }
 
-// produce appends a batch with one record of a producer.
+// produce appends an idempotent batch with one record.
 func produce(t *testing.T, r *Range, w *world, n uint64, key []byte) {
 	t.Helper()
 	h := batch.Producer{ID: producers.DrawnID([16]byte{}), Session: 1, First: n, Prev: n - 1, Floor: n - 1, KeyRange: keyspace.Full()}

@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// appendIDs appends records with the message IDs from up to to, and returns the result of the last batch.
+// appendIDs appends records with the message IDs in [from, to), and returns the result of the last batch.
 func appendIDs(t *testing.T, r *Range, w *world, from, to int) (last Result) {
 	t.Helper()
 	for from < to {
@@ -36,7 +36,7 @@ func appendIDs(t *testing.T, r *Range, w *world, from, to int) (last Result) {
 }
 
 func TestRecoverySkipsInterruptedSnapshots(t *testing.T) {
-	const ids = 120_000 // three parts
+	const ids = 120_000 // enough for three snapshot parts
 	r, w := serve(t, catalog.Log)
 	produce(t, r, w, 1, []byte("key"))
 	w.settle(r, quorum.Committed)

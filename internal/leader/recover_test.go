@@ -11,8 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// A recovery begins where the state of producers stands in a segment for the last
-// time, which is never far from its end.
+// Recovery starts at the last producer snapshot, which is always close to the end of the segment.
 func TestTheLastSnapshotIsFound(t *testing.T) {
 	r, w := serve(t, catalog.Log)
 	key := []byte(strings.Repeat("k", 1000))

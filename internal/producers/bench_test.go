@@ -8,9 +8,9 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// What a batch of 1,000 records costs its range beside the append, with four
-// batches of its producer in flight: of a topic with one range, where the
-// sequences follow each other, and with 64, where each range has one in 64.
+// BenchmarkBatch measures deduplicating a batch of 1,000 records with four batches in flight. "dense" is a
+// topic with one range, where sequence numbers are consecutive. "sparse" has 64 ranges, so each sees every
+// 64th.
 func BenchmarkBatch(b *testing.B) {
 	for _, c := range []struct {
 		name string

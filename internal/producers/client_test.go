@@ -11,17 +11,17 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// client is a producer that keeps to the rules.
+// client is a model producer that follows the protocol.
 type client struct {
 	id      batch.ProducerID
 	session uint64
-	next    uint64 // the last sequence given
+	next    uint64 // the last sequence number assigned
 	sent    []*sent
-	// view is which key ranges the client believes in. They tile the keyspace.
+	// view is the client's possibly stale list of key ranges. They cover the keyspace.
 	view []keyspace.KeyRange
 }
 
-// sent is a record of the running session.
+// sent is a record of the current session.
 type sent struct {
 	Record
 	key              []byte
@@ -30,7 +30,7 @@ type sent struct {
 
 func (s *sent) settled() bool { return s.acked || s.abandoned }
 
-// produce makes a record: of one of a few keys, or without one.
+// produce creates a record with one of a few keys, or with none.
 func (c *client) produce(t *rapid.T) {
 	c.next += rapid.SampledFrom([]uint64{1, 1, 1, 2, 700}).Draw(t, "step")
 	r := &sent{Record: Record{Sequence: c.next}}
@@ -44,7 +44,7 @@ func (c *client) produce(t *rapid.T) {
 	c.sent = append(c.sent, r)
 }
 
-// acked takes an answer.
+// acked marks records as acknowledged.
 func (c *client) acked(session uint64, records []Record) {
 	for _, r := range records {
 		for _, s := range c.sent {
@@ -67,7 +67,7 @@ func (c *client) hasSettled(session, sequence uint64) bool {
 	return false
 }
 
-// open are the records of a key range that are not settled.
+// open returns the outstanding records in a key range.
 func (c *client) open(keyRange keyspace.KeyRange) (open []*sent) {
 	for _, s := range c.sent {
 		if keyRange.Contains(s.Position) && !s.settled() {
@@ -77,7 +77,7 @@ func (c *client) open(keyRange keyspace.KeyRange) (open []*sent) {
 	return open
 }
 
-// floor is the highest sequence at or below which all of the key range is settled.
+// floor returns the highest sequence number up to which no record in the key range is outstanding.
 func (c *client) floor(keyRange keyspace.KeyRange) uint64 {
 	if open := c.open(keyRange); len(open) > 0 {
 		return open[0].Sequence - 1
@@ -85,7 +85,8 @@ func (c *client) floor(keyRange keyspace.KeyRange) uint64 {
 	return c.next
 }
 
-// prev counts what was abandoned above the floor as unsettled.
+// prev returns the Prev field for a batch that starts at first. Records abandoned above the floor count as
+// outstanding.
 func (c *client) prev(keyRange keyspace.KeyRange, first uint64) uint64 {
 	prev := c.floor(keyRange)
 	for _, s := range c.sent {
@@ -96,8 +97,8 @@ func (c *client) prev(keyRange keyspace.KeyRange, first uint64) uint64 {
 	return prev
 }
 
-// refresh learns the ranges there are. Where ranges were merged the client
-// keeps to the former key ranges until what is outstanding there is settled.
+// refresh updates the client's view of the ranges. After a merge it keeps the old key ranges until they have no
+// outstanding records.
 func (c *client) refresh(w *world) {
 	var view []keyspace.KeyRange
 	for _, l := range w.activeRanges {
@@ -114,8 +115,8 @@ func (c *client) refresh(w *world) {
 	c.view = view
 }
 
-// send encodes at most n open records of a key range, from the i-th on. A batch does
-// not reach across a sequence that was abandoned above the floor.
+// send encodes up to n outstanding records of a key range, starting with the i-th. The batch ends before any
+// sequence number that was abandoned above the floor.
 func (c *client) send(t *rapid.T, keyRange keyspace.KeyRange, i, n int) packet {
 	open := c.open(keyRange)
 	open = open[i:min(i+n, len(open))]
@@ -143,7 +144,7 @@ func (c *client) send(t *rapid.T, keyRange keyspace.KeyRange, i, n int) packet {
 	return p
 }
 
-// renew begins a new session, whose sequences may continue or begin anew.
+// renew starts a new session, whose sequence numbers either continue or restart.
 func (c *client) renew(continued bool) {
 	c.session++
 	c.sent = nil
@@ -152,14 +153,14 @@ func (c *client) renew(continued bool) {
 	}
 }
 
-// giveUp abandons what is open.
+// giveUp abandons all outstanding records.
 func (c *client) giveUp() {
 	for _, s := range c.sent {
 		s.abandoned = s.abandoned || !s.acked
 	}
 }
 
-// cuts are where ranges are split: between the positions of the keys.
+// cuts returns the possible split points, which are the positions of the test's keys.
 func cuts() (cuts []ident.Position) {
 	for k := range 8 {
 		cuts = append(cuts, keyspace.PositionOf(fmt.Appendf(nil, "key %d", k)))

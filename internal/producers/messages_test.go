@@ -204,8 +204,8 @@ func TestSplitDividesIDsAndMergeRejoinsThem(t *testing.T) {
 	}
 }
 
-// A client of the first release knows nothing of identities, and cuts its batches by its own
-// numbers: what it copies with all headers belongs where it says.
+// A client of the first release does not know about message IDs and routes keyless records by sequence number.
+// A record that it copies with a message ID header must keep that position.
 func TestAnOldClientSaysWhereItsMessagesBelong(t *testing.T) {
 	id, _ := MessageIn([]record.Header{record.MessageID("m")})
 	for sequence := uint64(1); sequence < 100_000; sequence += keylessRun {

@@ -11,14 +11,13 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// TestEachSequenceOnceAndInOrder lets clients that keep to the rules produce
-// over a network that loses, doubles and reorders, to ranges that split, merge,
-// lose their uncommitted tail, restart and roll. In the end all that was not
-// given up is there.
+// TestEachSequenceOnceAndInOrder runs well-behaved clients over a network that drops, duplicates and reorders,
+// against ranges that split, merge, lose their uncommitted tail, restart and roll. At the end, every record
+// that was not abandoned must be in the log.
 func TestEachSequenceOnceAndInOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
-		// Most of the time clients talk, so that there is something to disturb.
+		// Weight the actions towards sending, so that faults have traffic to affect.
 		t.Repeat(map[string]func(*rapid.T){
 			"talk": w.talk, "talk more": w.talk, "talk on": w.talk, "talk again": w.talk,
 			"drop": w.drop, "commit": w.commit, "discard": w.discard,
@@ -35,7 +34,7 @@ func (w *world) anyActiveRange() *activeRange {
 	return rapid.SampledFrom(w.activeRanges).Draw(w.t, "leaf")
 }
 
-// talk lets a client send a few times, with deliveries in between.
+// talk makes a client send a few batches, with deliveries in between.
 func (w *world) talk(t *rapid.T) {
 	c := w.anyClient()
 	for range rapid.IntRange(1, 6).Draw(t, "talk") {
@@ -46,7 +45,7 @@ func (w *world) talk(t *rapid.T) {
 	}
 }
 
-// send sends new records and some that were sent before.
+// send sends a batch that may mix new records and retries.
 func (w *world) send(t *rapid.T, c *client) {
 	for range rapid.IntRange(0, 3).Draw(t, "new") {
 		c.produce(t)
@@ -60,7 +59,7 @@ func (w *world) send(t *rapid.T, c *client) {
 	w.packets = append(w.packets, c.send(t, keyRange, i, rapid.IntRange(1, 4).Draw(t, "records")))
 }
 
-// deliverOne delivers any packet, which may stay on its way besides.
+// deliverOne delivers a random packet, and sometimes keeps it for a duplicate delivery.
 func (w *world) deliverOne(t *rapid.T) {
 	if len(w.packets) == 0 {
 		return
@@ -134,8 +133,7 @@ func (w *world) merge(t *rapid.T) {
 
 func (w *world) restartOne(*rapid.T) { w.restart(w.anyActiveRange()) }
 
-// rollOne begins a new segment, perhaps under a leader that has just replayed the
-// one before.
+// rollOne starts a new segment, sometimes just after replaying the previous one.
 func (w *world) rollOne(t *rapid.T) {
 	l := w.anyActiveRange()
 	w.settleTail(l)
@@ -156,7 +154,7 @@ func (w *world) abandon(t *rapid.T) {
 	}
 }
 
-// beginAnew is what a client or a day does now and then.
+// beginAnew occasionally starts a new session, closes a producer or advances time.
 func (w *world) beginAnew(t *rapid.T) {
 	switch rapid.IntRange(0, 8).Draw(t, "what") {
 	case 0, 1, 2:
@@ -170,8 +168,8 @@ func (w *world) beginAnew(t *rapid.T) {
 
 func (w *world) newSession(t *rapid.T) { w.anyClient().renew(rapid.Bool().Draw(t, "continued")) }
 
-// close closes the issued producer everywhere. Its client begins another
-// session if it goes on, and nothing of it is on its way.
+// close closes the producer with a random ID in every range. It drops that client's packets in flight and
+// starts a new session for it.
 func (w *world) close(t *rapid.T) {
 	i := slices.IndexFunc(w.clients, func(c *client) bool { return Drawn(c.id) })
 	c := w.clients[i]
@@ -194,8 +192,8 @@ func (w *world) close(t *rapid.T) {
 	c.renew(true)
 }
 
-// wait lets producers expire. Clients retry for at most an hour, so nothing that
-// is older is on its way.
+// wait advances time so that producers may expire. Clients retry for at most an hour, so older packets are
+// dropped.
 func (w *world) wait(t *rapid.T) {
 	d := rapid.SampledFrom([]time.Duration{30 * time.Minute, 3 * time.Hour, 8 * 24 * time.Hour}).Draw(t, "wait")
 	if w.waited += d; w.waited > time.Hour {
@@ -211,7 +209,7 @@ func (w *world) wait(t *rapid.T) {
 	w.now += ident.Timestamp(d.Microseconds())
 }
 
-// check holds what is true of every state at all times.
+// check verifies the invariants of every state.
 func (w *world) check(t *rapid.T) {
 	for _, l := range w.activeRanges {
 		for id, p := range l.state.producers {
@@ -232,7 +230,7 @@ func (w *world) check(t *rapid.T) {
 	}
 }
 
-// quiesce lets clients retry, in order and without loss, until all is settled.
+// quiesce makes the clients retry, in order and without loss, until nothing is outstanding.
 func (w *world) quiesce() {
 	w.packets = nil
 	for range 4 {
@@ -261,7 +259,7 @@ func (w *world) quiesce() {
 	}
 }
 
-// deliverSurely delivers a packet and its answer.
+// deliverSurely delivers a packet and its response without loss.
 func (w *world) deliverSurely(p packet) {
 	w.deliver(p)
 	l := w.activeRangeOf(p.records[0].Position)

@@ -42,16 +42,15 @@ func TestMergeJudgesASequenceByItsPosition(t *testing.T) {
 	a, b := l.split()
 	a.want("append", in(low, header(5, 4, 4)), lows(5))
 	m := merged(a, b)
-	// 3 is settled for the lower key range, and new for the upper.
+	// Sequence 3 is below the floor of the lower key range, but new to the upper one.
 	m.want("duplicate [settled]", in(low, header(3, 1, 1)), lows(3))
 	m.want("append", in(high, header(3, 1, 1)), highs(3))
 	m.want("duplicate [r9/0]", in(high, header(3, 1, 1)), highs(3))
 	m.want("duplicate [r2/0]", in(low, header(5, 4, 4)), lows(5))
 }
 
-// TestPrevOfOneBandSaysNothingOfAnother: 2 came to the upper key range alone, while
-// 1, which the lower key range lacks, is on its way. A late batch from before the
-// split names 2 as the one before it.
+// Sequence 2 reached the upper key range while 1, for the lower one, is still in flight. A late batch from
+// before the split has Prev 2, and must not overtake 1.
 func TestPrevOfOneBandSaysNothingOfAnother(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	a, b := l.split()
@@ -78,8 +77,7 @@ func TestFloorOfTheMergedBandEndsItsEntries(t *testing.T) {
 	m.want("append", header(5, 2, 4), lows(5))
 }
 
-// TestSetsThatDifferStayApart: a batch from before the split speaks for both
-// key ranges, and its floor passes nothing.
+// A batch from before the split covers both key ranges, but its floor is too low to empty their sets.
 func TestSetsThatDifferStayApart(t *testing.T) {
 	a, b := newLog(t, New(1, keyspace.Full())).split()
 	a.want("append", in(low, header(1, 0, 0)), lows(1))
@@ -91,9 +89,8 @@ func TestSetsThatDifferStayApart(t *testing.T) {
 	m.want("out_of_order", header(4, 0, 2), lows(4))
 }
 
-// TestClientThatKeepsToTheFormerBandsGoesOn: what it abandoned is passed by the
-// floor of a key range that is no range's any more, and in a range that has not
-// heard of the producer.
+// After a merge, a client may skip abandoned records by raising the floor of an old key range, even if the
+// merged range has never seen the producer.
 func TestClientThatKeepsToTheFormerBandsGoesOn(t *testing.T) {
 	m := merged(newLog(t, New(1, keyspace.Full())).split())
 	m.want("append", in(low, header(4, 3, 3)), lows(4))

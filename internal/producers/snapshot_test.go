@@ -12,12 +12,12 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// addGolden writes the golden file if there is none, and touches no other.
+// addGolden writes missing golden files. It never overwrites one.
 var addGolden = flag.Bool("add-golden", false, "write the golden file if it does not exist")
 
 const (
 	goldenFile = "testdata/v2-state.bin"
-	// goldenV1 is the same state without the sum, by the version that knew none.
+	// goldenV1 holds the same state in version 1, which has no sums.
 	goldenV1 = "testdata/v1-state.bin"
 )
 
@@ -28,7 +28,7 @@ func parts(s *State, now ident.Timestamp) (values [][]byte) {
 	return values
 }
 
-// replayValues has the values replayed as one control batch each.
+// replayValues replays each value as a snapshot part in its own control batch.
 func replayValues(s *State, values ...[]byte) error {
 	b := batch.NewBuilder(batch.Options{Kind: batch.Control})
 	for _, v := range values {
@@ -42,8 +42,8 @@ func replayValues(s *State, values ...[]byte) error {
 	return nil
 }
 
-// goldenState has what a state can have: two producers, entries of a merge that
-// differ, runs with and without holes, of a parent and of an own batch, and a sum.
+// goldenState returns a state that uses every feature of the encoding: two producers, differing entries after a
+// merge, runs with and without gaps, inherited and local records, and a sum.
 func goldenState(t *testing.T) *State {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(1, 0, 0), lows(1, 2, 5))
@@ -97,7 +97,7 @@ func TestVersion1IsRead(t *testing.T) {
 	checkGolden(t, old, 0)
 }
 
-// checkGolden replays the golden state, and asks what it knows.
+// checkGolden replays a golden snapshot and checks the resulting state.
 func checkGolden(t *testing.T, value []byte, sum int64) {
 	t.Helper()
 	s := New(4, keyspace.Full())
@@ -129,8 +129,7 @@ func TestEveryFlippedBitOfTheGoldenFileIsSeenOrMeansSomethingElse(t *testing.T) 
 	}
 }
 
-// roundTrip replays a part; if that makes a whole state, the state is carried by
-// just these bytes, unless they are of the version before.
+// roundTrip checks that if b is a complete snapshot of the current version, encoding its state yields b again.
 func roundTrip(t *testing.T, b []byte) {
 	s := New(4, keyspace.Full())
 	if err := s.replayPart(b); err != nil || !s.Complete() || b[0] != version {
@@ -141,7 +140,7 @@ func roundTrip(t *testing.T, b []byte) {
 	}
 }
 
-// FuzzPart: no bytes make it panic, and a state has one form.
+// FuzzPart checks that no input causes a panic, and that the encoding is canonical.
 func FuzzPart(f *testing.F) {
 	golden, err := os.ReadFile(goldenFile)
 	if err != nil {
@@ -171,7 +170,7 @@ func TestLargeStateIsCarriedInParts(t *testing.T) {
 		}
 	}
 	s := New(1, keyspace.Full())
-	// A leader that died after two parts is followed by one that carries all.
+	// One leader crashes after two parts, and the next writes the whole snapshot.
 	if err := replayValues(s, values[:2]...); err != nil || s.Complete() {
 		t.Fatal("two parts:", err)
 	}

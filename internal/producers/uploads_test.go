@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// sendLine judges one line of an upload and accepts it if it is new.
+// sendLine evaluates one line of an upload and accepts it if it is new.
 func sendLine(t *testing.T, s *State, key string, line uint64, now ident.Timestamp) Decision {
 	h := &batch.Producer{ID: UploadID(key), Session: UploadSession, First: line, Floor: line - 1, Prev: line - 1, KeyRange: keyspace.Full()}
 	records := []Record{{Sequence: line}}

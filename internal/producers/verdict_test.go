@@ -25,18 +25,18 @@ var (
 	high   = keyspace.KeyRange{First: middle, Last: ^ident.Position(0)}
 )
 
-// header says of a batch of producer chosen, session 1, what most tests vary.
+// header returns the producer fields for session 1 of the producer chosen.
 func header(first, floor, prev uint64) *batch.Producer {
 	return &batch.Producer{ID: chosen, Session: 1, First: first, Floor: floor, Prev: prev, KeyRange: keyspace.Full()}
 }
 
-// in gives h for another key range.
+// in sets h's key range and returns h.
 func in(keyRange keyspace.KeyRange, h *batch.Producer) *batch.Producer {
 	h.KeyRange = keyRange
 	return h
 }
 
-// lows and highs are records at the lowest and at the highest position.
+// lows and highs return records at the lowest and the highest position.
 func lows(sequences ...uint64) []Record  { return recordsAt(0, sequences) }
 func highs(sequences ...uint64) []Record { return recordsAt(^ident.Position(0), sequences) }
 
@@ -48,7 +48,7 @@ func recordsAt(at ident.Position, sequences []uint64) []Record {
 	return records
 }
 
-// log is a range that appends what its state lets it.
+// log is a minimal range that appends the batches that its State approves.
 type log struct {
 	t *testing.T
 	*State
@@ -61,8 +61,7 @@ func newLog(t *testing.T, s *State) *log {
 	return &log{t: t, State: s, epoch: ident.Epoch(s.id), now: t0}
 }
 
-// produce judges a batch, appends it if the verdict is so, and says the verdict
-// in a word.
+// produce evaluates a batch, appends it if it is approved, and returns the decision as text.
 func (l *log) produce(h *batch.Producer, records []Record) string {
 	l.t.Helper()
 	v := l.Judge(h, records, l.now)
@@ -87,7 +86,7 @@ func (v *Verdict) word() string {
 	return "duplicate " + places(v.Results)
 }
 
-// places names results: the range and offset, settled, or a dash.
+// places formats each result as range/offset, "settled" or "-".
 func places(results []Result) string {
 	var words []string
 	for _, r := range results {
@@ -152,8 +151,7 @@ func TestNewerSessionBeginsAtItsFloor(t *testing.T) {
 	l.want("duplicate [settled]", late, lows(9))
 }
 
-// TestPrevAtTheFloorContinues: what the client abandoned never comes, and the
-// batch that says so is the first to know.
+// An abandoned record never arrives. The batch whose floor passes it must itself be accepted.
 func TestPrevAtTheFloorContinues(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(1, 0, 0), lows(1))
@@ -170,9 +168,8 @@ func TestFloorThatGoesBackIsPassedOver(t *testing.T) {
 	l.want("duplicate [settled]", header(2, 1, 1), lows(2))
 }
 
-// TestAbandonedAboveTheFloorNeedsPrev: 3 is abandoned while 2 waits for its
-// answer. A client that leaves 3 out of prev gets 4 appended and then, if 3 was
-// only late, 3 behind it. So it may not.
+// Sequence 3 is abandoned while 2 is unacknowledged. If the client left 3 out of Prev, then 4 would be appended
+// and a late 3 could follow it, out of order.
 func TestAbandonedAboveTheFloorNeedsPrev(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(2, 1, 1), lows(2))
@@ -322,7 +319,7 @@ func numbered(i int, issue bool) *batch.Producer {
 	return h
 }
 
-// Programs that end without a word do not keep new ones out.
+// Producers that exit without closing must not lock out new ones.
 func TestACrowdedRangeForgetsWhoIsSilentAndNobodyNamed(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	for i := range ManyProducers {
@@ -331,7 +328,7 @@ func TestACrowdedRangeForgetsWhoIsSilentAndNobodyNamed(t *testing.T) {
 	l.want("append", header(1, 0, 0), lows(1))
 	l.want("duplicate [r1/15]", numbered(15, true), lows(1))
 	l.now += ident.Timestamp(CrowdedLifetime.Microseconds())
-	l.want("duplicate [r1/15]", numbered(15, true), lows(1)) // nobody new, nobody goes
+	l.want("duplicate [r1/15]", numbered(15, true), lows(1)) // eviction happens only when a new producer arrives
 	l.want("append", numbered(ManyProducers, true), lows(1))
 	if l.Len() != 10+2 {
 		t.Fatal(l.Len(), "producers")
@@ -339,8 +336,8 @@ func TestACrowdedRangeForgetsWhoIsSilentAndNobodyNamed(t *testing.T) {
 	l.want("duplicate [r1/5]", numbered(5, false), lows(1))
 }
 
-// A leader that had forgotten a producer has appended its batch again. Who reads the log, and has
-// forgotten nobody, goes on as that.
+// A leader that had evicted a producer appended its batch a second time. A replay that has not evicted the
+// producer must accept that log.
 func TestABatchAfterItsProducerWasForgottenIsFolded(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", numbered(1, true), lows(1))

@@ -14,21 +14,21 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// world is a topic with its clients, and with a plain list of everything that
-// was ever appended. What states say is held against that list.
+// world models a topic and its clients. It keeps a plain list of all appended records, against which the
+// states' decisions are checked.
 type world struct {
 	t            *rapid.T
-	activeRanges []*activeRange // in the order of their key ranges
+	activeRanges []*activeRange // sorted by key range
 	next         ident.RangeID
 	now          ident.Timestamp
 	facts        []fact
 	clients      []*client
 	packets      []packet
-	// waited is for how long at most what is on its way has been there.
+	// waited is the maximum age of a packet in flight.
 	waited time.Duration
 }
 
-// fact is a record in the log.
+// loggedRecord is a record in the log.
 type fact struct {
 	id       batch.ProducerID
 	session  uint64
@@ -37,20 +37,20 @@ type fact struct {
 	place    Place
 }
 
-// activeRange takes records. Its log begins with a snapshot.
+// activeRange is a range that accepts records. Its log starts with a snapshot.
 type activeRange struct {
 	id       ident.RangeID
 	keyRange keyspace.KeyRange
 	state    *State
 	log      [][]byte
-	bases    []ident.Offset // of the batches in log
+	bases    []ident.Offset // first offset of each batch in log
 	end      ident.Offset
 	commit   ident.Offset
 	head     ident.Offset // end of the snapshot
 	waiting  []answer
 }
 
-// answer is what a client is told once the log is committed up to an offset.
+// answer is an acknowledgement that is sent once the log is committed up to offset at.
 type answer struct {
 	at      ident.Offset
 	id      batch.ProducerID
@@ -58,7 +58,7 @@ type answer struct {
 	records []Record
 }
 
-// packet is a batch on its way.
+// packet is a batch in flight.
 type packet struct {
 	h       batch.Producer
 	records []Record
@@ -74,7 +74,7 @@ func newWorld(t *rapid.T) *world {
 	return w
 }
 
-// add makes an active range of a state, with the state at the head of its log.
+// add creates an active range whose log starts with a snapshot of s.
 func (w *world) add(s *State) {
 	w.t.Logf("%v has %v", w.next, s.keyRange)
 	w.next++
@@ -98,7 +98,7 @@ func (w *world) activeRangeOf(at ident.Position) *activeRange {
 	return w.activeRanges[i]
 }
 
-// store stamps a batch at the end of an active range's log.
+// store stamps a batch and appends it to a range's log.
 func (w *world) store(l *activeRange, b []byte) {
 	b = bytes.Clone(b)
 	batch.Stamp{Epoch: ident.Epoch(l.id), Base: l.end, AppendTime: w.now}.Apply(b)
@@ -110,7 +110,7 @@ func (w *world) store(l *activeRange, b []byte) {
 	l.end += ident.Offset(h.Count)
 }
 
-// roll begins an active range's log anew, with a snapshot.
+// roll replaces a range's log with a new one that starts with a snapshot.
 func (w *world) roll(l *activeRange) {
 	l.log, l.bases = nil, nil
 	b := batch.NewBuilder(batch.Options{Kind: batch.Control})
@@ -124,7 +124,7 @@ func (w *world) roll(l *activeRange) {
 	l.head = l.end
 }
 
-// restart replays an active range's state from its log.
+// restart rebuilds a range's state from its log.
 func (w *world) restart(l *activeRange) {
 	w.t.Logf("%v is folded", l.id)
 	s := New(l.id, l.keyRange)
@@ -139,7 +139,8 @@ func (w *world) restart(l *activeRange) {
 	l.state = s
 }
 
-// commitTo commits an active range's log and gives the answers that waited for it.
+// commitTo commits a range's log up to an offset and sends the acknowledgements that waited for it, losing
+// some.
 func (w *world) commitTo(l *activeRange, at ident.Offset) {
 	l.commit = at
 	l.waiting = slices.DeleteFunc(l.waiting, func(a answer) bool {
@@ -153,7 +154,7 @@ func (w *world) commitTo(l *activeRange, at ident.Offset) {
 	})
 }
 
-// cut takes uncommitted batches out of an active range's log.
+// truncate removes the uncommitted batches from index at on.
 func (w *world) cut(l *activeRange, at int) {
 	from := l.bases[at]
 	w.t.Logf("%v loses what is at %d and behind", l.id, from)
@@ -163,8 +164,7 @@ func (w *world) cut(l *activeRange, at int) {
 	w.facts = slices.DeleteFunc(w.facts, func(f fact) bool { return f.place.Range == l.id && f.place.Offset >= from })
 }
 
-// settleTail commits an active range's log or cuts what is uncommitted of it, as a seal
-// does.
+// settleTail simulates a seal: it may truncate some uncommitted batches, and commits the rest.
 func (w *world) settleTail(l *activeRange) {
 	for i, base := range l.bases {
 		if base >= l.commit && rapid.Bool().Draw(w.t, "lost") {
@@ -180,7 +180,7 @@ func (w *world) client(id batch.ProducerID) *client {
 	return w.clients[i]
 }
 
-// deliver brings a packet to its range and checks what is said of it.
+// deliver passes a packet to its range and checks the decision.
 func (w *world) deliver(p packet) {
 	c := w.client(p.h.ID)
 	l := w.activeRangeOf(p.records[0].Position)
@@ -222,7 +222,7 @@ func errorOf(v *Verdict) error {
 	return v.Err
 }
 
-// acknowledge tells the client of the records that are in the log.
+// acknowledge queues an acknowledgement of the packet's records that are in the log.
 func (w *world) acknowledge(l *activeRange, p *packet, results []Result) {
 	var known []Record
 	for i, r := range results {
@@ -234,7 +234,7 @@ func (w *world) acknowledge(l *activeRange, p *packet, results []Result) {
 	w.commitTo(l, l.commit)
 }
 
-// fact finds a record in the list.
+// findLogged returns a record from the list of appended records, or nil.
 func (w *world) fact(id batch.ProducerID, session, sequence uint64) *fact {
 	for i := range w.facts {
 		if f := &w.facts[i]; f.id == id && f.session == session && f.sequence == sequence {
@@ -244,7 +244,7 @@ func (w *world) fact(id batch.ProducerID, session, sequence uint64) *fact {
 	return nil
 }
 
-// checkResults holds what a verdict says of records against the list.
+// checkResults checks an evaluation's results against the list of appended records.
 func (w *world) checkResults(p *packet, v *Verdict) {
 	for i, r := range v.Results {
 		q := p.records[i].Sequence
@@ -260,8 +260,7 @@ func (w *world) checkResults(p *packet, v *Verdict) {
 	}
 }
 
-// append appends a packet: each sequence is new, and per position it is the
-// highest so far.
+// append appends a packet, checking that each sequence number is new and is the highest so far at its position.
 func (w *world) append(l *activeRange, p *packet) {
 	for i, r := range p.records {
 		for _, f := range w.facts {

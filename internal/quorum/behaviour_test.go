@@ -121,8 +121,8 @@ func TestARollReturnsWhatIsNotCommittedInItsOrder(t *testing.T) {
 	_ = p
 }
 
-// A proposal that is lost, and looks that are answered at once: were the time of the last
-// look taken for that of the proposal, nothing would ever be proposed again.
+// The proposal is lost, and catalog reads return at once. If each read reset the proposal's retry timer, it
+// would never be retried.
 func TestALostProposalIsMadeAgain(t *testing.T) {
 	tr := newTrio(t, nil)
 	tr.serve()
@@ -160,7 +160,7 @@ func TestAnUnknownOutcomeStaysFrozenUntilItIsLookedUp(t *testing.T) {
 		t.Error("leased while it is frozen")
 	}
 	tr.pass(time.Second)
-	r.Looked(tr.now, tr.view) // it was not applied yet, and still may be
+	r.Looked(tr.now, tr.view) // not applied yet, but it still may be
 	tr.settle()
 	if r.State() != Frozen || r.proposal.Proposal.Seal != first.Seal || r.proposal.Version != first.Version {
 		t.Fatalf("after a look that found nothing: %v, %+v", r.State(), r.proposal.Proposal)
@@ -189,7 +189,7 @@ func TestAnEndThatIsCancelledGoesOnBehindARoll(t *testing.T) {
 	if r.State() != Frozen || p.Kind != ProposeRoll || p.Version != end.Version {
 		t.Fatalf("after the cancel: %v, %+v", r.State(), p)
 	}
-	// The end comes late and first.
+	// The canceled end is applied after all, before the roll.
 	r.Looked(tr.now, tr.applied(end, tr.owner(0)))
 	tr.settle()
 	if r.State() != Ended {
@@ -221,10 +221,10 @@ func TestAClaimTakesTheLongestTailAndTellsWhatBecameOfTheRest(t *testing.T) {
 	tr.cut[2] = true
 	tr.must(tr.append(2))
 	tr.cut[1] = true
-	tr.must(tr.append(3)) // is on one disk
+	tr.must(tr.append(3)) // reaches only one disk
 	tr.cut = [3]bool{true, false, false}
 	tr.must(tr.ranges[2].Claim(tr.now, tr.view))
-	tr.pass(3 * time.Second) // a lease of the holder may have been granted before
+	tr.pass(3 * time.Second) // wait out any lease of the old leader
 	p := tr.ranges[2].proposal.Proposal
 	if tr.ranges[2].State() != Frozen || p.Seal.End != 2 {
 		t.Fatalf("%v, %+v", tr.ranges[2].State(), p)
@@ -249,8 +249,8 @@ func TestAClaimTakesTheLongestTailAndTellsWhatBecameOfTheRest(t *testing.T) {
 	}
 }
 
-// The store with the longest tail answers a fence and can't be read afterwards. A claim
-// that begins again does without it.
+// The store with the longest tail responds to the fence and then cannot be read. A second election succeeds
+// without it.
 func TestARepairWithoutItsSourceBeginsAgain(t *testing.T) {
 	tr := newTrio(t, nil)
 	tr.serve()
@@ -293,8 +293,8 @@ func TestARangeThatHasRolledComesToRest(t *testing.T) {
 	}
 }
 
-// A segment without records is retired when another leader follows. Nobody seals it, and
-// the stores that have forgotten it are all that its leader hears of.
+// An empty segment is deleted, not sealed, when a new leader takes over. The old leader learns of that only
+// from the stores' rejections.
 func TestAPrimaryOfARetiredSegmentStepsDown(t *testing.T) {
 	tr := newTrio(t, nil)
 	tr.serve()
@@ -324,9 +324,8 @@ func TestASegmentThatIsDeletedIsBroughtToNobody(t *testing.T) {
 	}
 }
 
-// The catalog takes a command that is repeated for the first one. A process that has
-// served under a grant, stepped down, and claims with a view from before it, proposes that
-// again.
+// The catalog reports a duplicate command as applied. A process that served under a grant, stepped down and
+// campaigns with an older view sends such a duplicate, and must not reuse the grant.
 func TestAGrantIsUsedOnce(t *testing.T) {
 	tr := newTrio(t, nil)
 	tr.view.Range.Owner = tr.owner(1)
@@ -478,7 +477,7 @@ func TestAPrimaryThatIsCutOffSaysSo(t *testing.T) {
 		}
 		tr.last[0].CutOff = false
 	}
-	if said != 3 { // whoever it was told could do nothing about it the first time
+	if said != 3 { // repeated, because the driver may be unable to act on the first report
 		t.Errorf("sixteen seconds without a quorum, and it was said %d times", said)
 	}
 }
@@ -526,7 +525,7 @@ func TestTheHolderOfALeaseStopsBeforeTheGrantor(t *testing.T) {
 	if got, want := grantor.fence(fenced, x, tr.owner(2), tr.owner(0)), sent.Add(1040*time.Millisecond); got != want {
 		t.Errorf("the fence waits until %d, not %d", got, want)
 	}
-	// A renewal after the fence prolongs nothing of it, and names the range.
+	// A renewal after the fence excludes the range and does not delay the fence response.
 	again := sent.Add(300 * time.Millisecond)
 	g, _ = grantor.Grant(again, holder.Renewal(again, ident.StoreID{2}))
 	holder.Granted(again, g)
@@ -536,7 +535,7 @@ func TestTheHolderOfALeaseStopsBeforeTheGrantor(t *testing.T) {
 	if got, want := grantor.fence(again, x, tr.owner(2), tr.owner(0)), sent.Add(1040*time.Millisecond); got != want {
 		t.Errorf("the same fence later waits until %d, not %d", got, want)
 	}
-	// While the holder serves in the old epoch the exception stays; then it goes.
+	// The exception stays while the holder serves in the old epoch, and is dropped afterwards.
 	if r := holder.Renewal(again, ident.StoreID{2}); len(r.Dropped) != 0 {
 		t.Errorf("dropped %v while it serves", r.Dropped)
 	}
@@ -552,11 +551,11 @@ func TestHowASegmentEndedIsReadInTheCatalog(t *testing.T) {
 	r := tr.ranges[0]
 	tr.must(tr.append(1))
 	tr.cut[1], tr.cut[2] = true, true
-	tr.must(tr.append(2)) // is on one disk
+	tr.must(tr.append(2)) // reaches only one disk
 	tr.must(r.Regrant(tr.now))
 	tr.settle()
 	first := r.proposal.Proposal
-	// It hears nothing of that, gives up, wants the range again, and finds more.
+	// The leader gets no outcome, resigns, campaigns again and recovers a longer tail.
 	r.Resign(tr.now)
 	tr.cut = [3]bool{}
 	tr.settle()
@@ -578,8 +577,8 @@ func TestHowASegmentEndedIsReadInTheCatalog(t *testing.T) {
 	}
 }
 
-// TestARestoredCopyLearnsItsWriter restarts a follower whose disk does not say who
-// writes the segment. It follows that process and no other.
+// A restarted follower does not know the segment's writer. It learns it from the first request and rejects
+// other processes.
 func TestARestoredCopyLearnsItsWriter(t *testing.T) {
 	for _, first := range []Kind{Append, Fence} {
 		t.Run(first.String(), func(t *testing.T) {
@@ -618,8 +617,8 @@ func TestARestoredCopyLearnsItsWriter(t *testing.T) {
 	}
 }
 
-// TestLeasesAreSharedByRangesOfManyLocks: the race detector sees it, and mostly the
-// runtime does as well.
+// This test is meant for the race detector, but the runtime's check for concurrent map access usually catches a
+// bug too.
 func TestLeasesAreSharedByRangesOfManyLocks(t *testing.T) {
 	tr := newTrio(t, nil)
 	tr.serve()
@@ -670,8 +669,8 @@ func TestAGrantCountsOnlyOfAProcessThatFollows(t *testing.T) {
 	if !primary.Leased(tr.now) {
 		t.Fatal("not leased by two of three")
 	}
-	// Another process of the second store knows no exceptions. Its promise may be of
-	// the time before.
+	// After a restart, the second store has no exceptions in memory, although it may have promised a higher
+	// epoch earlier.
 	c := tr.ranges[1].copies[1]
 	for _, promise := range []ident.Epoch{2, 1} {
 		self := tr.owner(1)

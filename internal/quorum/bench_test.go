@@ -6,8 +6,8 @@ import (
 	"github.com/quirelog/quire/internal/batch"
 )
 
-// BenchmarkAppend is a batch of 64 records of 256 bytes on its way through a
-// leader and two followers, without a disk, a network or a copy of its bytes.
+// BenchmarkAppend replicates a batch of 64 records of 256 bytes from a leader to two followers, without disk,
+// network or copying.
 func BenchmarkAppend(b *testing.B) {
 	builder := batch.NewBuilder(batch.Options{})
 	for range 64 {
@@ -18,7 +18,7 @@ func BenchmarkAppend(b *testing.B) {
 	payload := builder.Finish()
 	t := newTrio(b, nil)
 	t.serve()
-	// The batches that are on their way at one time need memory of their own.
+	// Batches that are in flight together need separate buffers.
 	const depth = 1024
 	ring := make([][]byte, depth)
 	for i := range ring {

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// A store that has missed the ends of many segments follows the range all the same.
+// A store that has missed the seals of many segments can still follow the range.
 func TestCopiesWithoutAnEndGiveWay(t *testing.T) {
 	tr := newTrio(t, func(c *Config) { c.MaxCopies = 3 })
 	tr.cut[2] = true
@@ -22,9 +22,9 @@ func TestCopiesWithoutAnEndGiveWay(t *testing.T) {
 	tr.ranges[1], err = New(tr.now, tr.ranges[1].cfg, d)
 	tr.must(err)
 	tr.view.Range.Open.ID, tr.view.Range.Open.Epoch = 4, 2
-	tr.view.Range.Epoch, tr.view.Range.Owner = 2, tr.owner(2) // which is dead
+	tr.view.Range.Epoch, tr.view.Range.Owner = 2, tr.owner(2) // the owner is down
 	tr.serve()
-	tr.pass(3 * time.Second) // a lease of the holder may have been granted before
+	tr.pass(3 * time.Second) // wait out any lease of the old leader
 	p := tr.ranges[0].proposal.Proposal
 	tr.ranges[0].Outcome(tr.now, Outcome{p.Serial, Yes, tr.applied(p, tr.owner(0))})
 	tr.settle()
@@ -32,7 +32,7 @@ func TestCopiesWithoutAnEndGiveWay(t *testing.T) {
 	if got := tr.fates(Committed); !slices.Equal(got, []uint64{1}) {
 		t.Errorf("committed are %v, and the range is %v", got, tr.ranges[0].State())
 	}
-	// What gave way is not made again, and not said to be there.
+	// The evicted replica is neither recreated nor reported as sealed.
 	late := Message{
 		Kind: Seal, From: ident.StoreID{3}, To: ident.StoreID{2}, Range: 7, Epoch: 2, Owner: tr.owner(2),
 		Segment: d.Copies[0].Segment, Seal: catalog.Seal{End: 9, Users: 9},

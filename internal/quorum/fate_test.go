@@ -7,8 +7,8 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// What has become of appends whose leader stepped down is read from the catalog as soon as
-// that can say it, also when it has forgotten their segment.
+// After a leader steps down, the outcomes of its appends are resolved as soon as the catalog shows them, even
+// if the catalog no longer lists their segment.
 func TestFatesOfASegmentThatIsOpenNoMore(t *testing.T) {
 	sealed := func(id ident.SegmentID, end ident.Offset) catalog.SealedSegment {
 		return catalog.SealedSegment{OpenSegment: catalog.OpenSegment{ID: id, Base: 10}, Seal: catalog.Seal{End: end}}
@@ -16,7 +16,7 @@ func TestFatesOfASegmentThatIsOpenNoMore(t *testing.T) {
 	open := func(id ident.SegmentID) *catalog.OpenSegment { return &catalog.OpenSegment{ID: id} }
 	for name, c := range map[string]struct {
 		now  catalog.Range
-		want []Fate // of the appends at 10 to 12 and at 12 to 15
+		want []Fate // for the appends at [10, 12) and [12, 15)
 	}{
 		"it is open still":                {catalog.Range{Open: open(3)}, nil},
 		"an older view":                   {catalog.Range{Open: open(2)}, nil},

@@ -17,8 +17,7 @@ import (
 
 var update = flag.Bool("update", false, "write the golden file of the present version anew")
 
-// frameMessages are one of each kind, as three replicas would send them, and one
-// that has everything.
+// frameMessages returns a typical message of each kind, followed by one with every field set.
 func frameMessages() (names []string, all []Message) {
 	a, b, c := ident.StoreID{1, 15: 1}, ident.StoreID{2, 15: 1}, ident.StoreID{3, 15: 1}
 	writer := catalog.Owner{Store: a, Process: ident.Incarnation{1, 15: 9}}
@@ -67,7 +66,7 @@ func frameMessages() (names []string, all []Message) {
 	return names, all
 }
 
-// The messages of a version are never written otherwise again.
+// The encoding of a released frame version must never change.
 func TestGoldenMessages(t *testing.T) {
 	path := fmt.Sprintf("testdata/messages-v%d.txt", FrameVersion)
 	names, all := frameMessages()
@@ -96,7 +95,7 @@ func TestGoldenMessages(t *testing.T) {
 	}
 }
 
-// Whoever adds a field must give it a place in the code: the last message has all.
+// The last golden message must set every field, so that a new field cannot be left out of the encoding.
 func TestNoFieldOfAMessageIsLeftOut(t *testing.T) {
 	_, all := frameMessages()
 	var check func(name string, v reflect.Value)
@@ -105,7 +104,7 @@ func TestNoFieldOfAMessageIsLeftOut(t *testing.T) {
 			for i := range v.NumField() {
 				check(name+"."+v.Type().Field(i).Name, v.Field(i))
 			}
-		} else if v.IsZero() && name != "Message.Segment.OpenSegment.Store" { // Replicas say it
+		} else if v.IsZero() && name != "Message.Segment.OpenSegment.Store" { // superseded by Replicas
 			t.Errorf("%s is not tried", name)
 		}
 	}
@@ -142,8 +141,8 @@ func TestOtherMessagesAreRefused(t *testing.T) {
 	}
 }
 
-// FuzzDecodeMessage: any bytes are refused with a code of the table, or are exactly
-// what their message is encoded as.
+// FuzzDecodeMessage checks that any input is either rejected with a known code or is the canonical encoding of
+// its message.
 func FuzzDecodeMessage(f *testing.F) {
 	_, all := frameMessages()
 	for _, m := range all {

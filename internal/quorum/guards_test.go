@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// guards are the rules that the simulation needs, each with a name as it stands
-// in docs/rules.md and the first seed that catches a range without it.
+// guards lists the rules whose removal the simulation detects, each with its name in docs/rules.md and the
+// first seed that detects it.
 var guards = []guard{
 	{ruleIncarnation, "R1 a grant is one process's", 2},
 	{rulePromise, "R2 what is below the promise is refused", 1},
@@ -40,15 +40,14 @@ var guards = []guard{
 	{ruleSealed, "I4 a sealed segment takes nothing", 141},
 }
 
-// searchVariable has the seeds of all guards looked for again.
+// searchVariable is the environment variable that triggers a new search for every guard's seed.
 const searchVariable = "QUIRE_QUORUM_SEARCH"
 
-// searched is how many seeds may pass before a rule that is not kept is noticed.
+// maxSearchSeeds is the number of seeds to try for each disabled rule.
 const searched = 1000
 
-// TestTheSimulationNoticesEachRuleThatIsNotKept takes one rule away at a time. A
-// simulation that has changed may need other seeds: the failure says how to find
-// them.
+// The test disables one rule at a time. A change to the simulation may require new seeds; the failure message
+// explains how to find them.
 func TestTheSimulationNoticesEachRuleThatIsNotKept(t *testing.T) {
 	evidence, err := os.ReadFile("../../docs/rules.md")
 	if err != nil {

@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// A leader that hands over has stopped before the other one begins: that needs no fence, and no lease has to
-// run out.
+// The old leader stops before the new one starts, so a transfer needs no fence and no lease has to expire.
 func TestAHandOverNeedsNoFence(t *testing.T) {
 	tr := newTrio(t, nil)
 	tr.serve()

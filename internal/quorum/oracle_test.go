@@ -10,28 +10,27 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// oracle sees everything at once, and stops the run when a promise is broken.
+// oracle observes all nodes of a simulation and panics when an invariant is violated.
 type oracle struct {
 	sim *sim
-	// offers is the chain behind each batch that was ever offered, by where it
-	// begins (I2, I3).
+	// offers records the end and chain digest of every batch ever written or sent, by start offset (I2, I3).
 	offers map[place]offer
-	// ends are the chains at the ends of batches.
+	// ends records the chain digest at each batch end.
 	ends map[place]uint64
-	// visible is how far a segment was read or acknowledged (I4, I5).
+	// visible is the offset up to which each segment was read or acknowledged (I4, I5).
 	visible map[ident.SegmentID]ident.Offset
-	// names are the committed batches by epoch and offset (I16).
+	// names records the chain digests of committed batches by epoch and offset (I16).
 	names map[name]uint64
-	// writers are who committed in an epoch of a range.
+	// writers records the process that committed in each epoch of a range.
 	writers map[name]catalog.Owner
 	// acks are the acknowledged requests.
 	acks map[uint64]ack
-	// never are the requests that were answered with no and not tried again.
+	// never holds the requests that were rejected and not retried.
 	never map[uint64]bool
-	// tops is how far a range was acknowledged or currently read.
+	// tops is the offset up to which each range was acknowledged or read linearizably.
 	tops map[ident.RangeID]ident.Offset
 
-	goal        uint64 // a request after this one is fresh
+	goal        uint64 // the last request ID before the faults ended
 	fresh, read bool
 }
 
@@ -80,7 +79,7 @@ func (o *oracle) offered(n *node, w *Write) {
 	}
 }
 
-// offeredBatch: an offset that was offered once is never given to another batch.
+// offeredBatch checks that an offset is never assigned to two different batches.
 func (o *oracle) offeredBatch(n *node, id ident.SegmentID, b []byte) {
 	h, err := batch.Check(b)
 	o.sim.must(err)
@@ -92,7 +91,7 @@ func (o *oracle) offeredBatch(n *node, id ident.SegmentID, b []byte) {
 	o.ends[place{id, h.End()}] = f.chain
 }
 
-// written: what becomes durable continues the segment, which is not sealed.
+// written checks that a durable batch continues its segment, and that the segment is not sealed.
 func (o *oracle) written(n *node, g *simSegment, b []byte) {
 	h, err := batch.Check(b)
 	o.sim.must(err)
@@ -104,8 +103,8 @@ func (o *oracle) written(n *node, g *simSegment, b []byte) {
 	}
 }
 
-// onDisk counts the slots whose stores have a segment up to an offset. A store
-// that was lost since counts.
+// onDisk counts the stores that have a segment up to an offset, including those that were lost or damaged
+// later.
 func (o *oracle) onDisk(id ident.SegmentID, end ident.Offset) int {
 	n := 0
 	for _, st := range o.sim.cat.slots(id) {
@@ -131,7 +130,7 @@ func (o *oracle) accepted(n *node, q *request) {
 
 func (o *oracle) refused(q *request) { o.never[q.id] = true }
 
-// forgotten: nobody hears any more what becomes of a process's requests.
+// forgotten records that the requests queued in a crashed process must never reach the log.
 func (o *oracle) forgotten(n *node) {
 	for _, list := range [][]*request{n.redo, n.held} {
 		for _, q := range list {
@@ -140,7 +139,7 @@ func (o *oracle) forgotten(n *node) {
 	}
 }
 
-// acknowledged: it is on a majority, and in no segment that ended before it.
+// acknowledged checks that an acknowledged batch is on a majority and within its segment's seal.
 func (o *oracle) acknowledged(n *node, r *Range, q *request, res Result) {
 	h, err := batch.ParseHeader(q.batch)
 	o.sim.must(err)
@@ -166,11 +165,10 @@ func (o *oracle) acknowledged(n *node, r *Range, q *request, res Result) {
 	}
 }
 
-// segmentOf finds the segment into which a batch was offered.
+// segmentOf returns the segment to which a batch was appended.
 func (o *oracle) segmentOf(n *node, r *Range, e ident.Epoch, base ident.Offset, chain uint64) ident.SegmentID {
 	cr, _ := o.sim.cat.topic().Range(r.cfg.Range)
-	// What was returned may be appended again at the same place of the next
-	// segment, to the byte.
+	// A returned batch may be appended again, with identical bytes and offset, in the next segment.
 	for i := range cr.Segments {
 		if g := &cr.Segments[i]; g.Epoch == e && base >= g.Base && base < g.End {
 			return g.ID
@@ -183,7 +181,7 @@ func (o *oracle) segmentOf(n *node, r *Range, e ident.Epoch, base ident.Offset, 
 	return 0
 }
 
-// see: what was seen up to an offset stays.
+// see records that a segment was visible up to an offset, and checks that against its seal.
 func (o *oracle) see(n *node, id ident.SegmentID, end ident.Offset, how string) {
 	if seal, ok := o.sealOf(id); ok && end > seal.End {
 		o.fail(n, "I4: %v is %s up to %d, and was sealed at %d", id, how, end, seal.End)
@@ -200,7 +198,7 @@ func (o *oracle) sealOf(id ident.SegmentID) (catalog.Seal, bool) {
 	return catalog.Seal{}, false
 }
 
-// look checks what a node shows after each of its steps.
+// checkNode checks a node's committed and readable offsets after each step.
 func (o *oracle) look(n *node, r *Range) {
 	if s := r.out; s != nil && (r.state == Serving || r.state == Frozen && s.seg.Writer == r.cfg.Self && s.commit.End > s.seg.Base) && s.seg.Writer == r.cfg.Self {
 		who := name{rng: r.cfg.Range, epoch: r.epoch}
@@ -230,7 +228,7 @@ func (o *oracle) look(n *node, r *Range) {
 	}
 }
 
-// sealed: a segment ends once, at or past all that was seen, on a majority.
+// sealed checks that a seal covers everything that was visible, and that a majority has it.
 func (o *oracle) sealed(before *catalog.Range, seal catalog.Seal) {
 	id := before.Open.ID
 	o.sim.counts.Sealed++
@@ -248,11 +246,10 @@ func (o *oracle) sealed(before *catalog.Range, seal catalog.Seal) {
 	}
 }
 
-// floor is what a read that begins now has to see of a range.
+// floor returns the offset that a read starting now must reach.
 func (o *oracle) floor(id ident.RangeID) ident.Offset { return o.tops[id] }
 
-// current: a read that is current sees what was acknowledged, or read, before it
-// began, and a range that has ended is not read there.
+// current checks that a linearizable read sees everything that was acknowledged or read before it started.
 func (o *oracle) current(n *node, r *Range, at, floor ident.Offset) {
 	if at < floor {
 		o.fail(n, "R9: a current read sees %v up to %d, and %d was acknowledged before it began", r.cfg.Range, at, floor)
@@ -263,9 +260,8 @@ func (o *oracle) current(n *node, r *Range, at, floor ident.Offset) {
 	}
 }
 
-// history reads the log as the catalog and the disks have it: each acknowledged
-// request is there, where it was said to be, none is there twice, none that was
-// refused, and all in the order of the client's calls (I7).
+// history checks the final log. Every acknowledged request must be at its reported offset, no request may
+// appear twice, rejected ones must be absent, and all must be in submission order (I7).
 func (o *oracle) history() error {
 	seen := map[uint64]bool{}
 	last := uint64(0)
@@ -308,7 +304,7 @@ func (o *oracle) history() error {
 	return nil
 }
 
-// readSegment reads from a store that is left and has all.
+// readSegment reads a segment up to end from a surviving store that has all of it.
 func (o *oracle) readSegment(id ident.SegmentID, end ident.Offset) ([][]byte, error) {
 	for _, st := range o.sim.cat.slots(id) {
 		if st.IsZero() || o.sim.nodeOf(st).lost {
@@ -328,7 +324,7 @@ func (o *oracle) readSegment(id ident.SegmentID, end ident.Offset) ([][]byte, er
 	return nil, fmt.Errorf("I1: no store that is left has %v up to %d", id, end)
 }
 
-// idOf reads the number of a request out of its first record.
+// idOf returns the request ID stored in a batch's first record.
 func idOf(b []byte) uint64 {
 	var r batch.Reader
 	if err := r.Reset(b); err != nil {

@@ -11,18 +11,18 @@ import (
 	"time"
 )
 
-// seedVariable names the one seed to run, with its trace if a promise is broken.
+// seedVariable is the environment variable that selects a single seed, and prints its trace on failure.
 const seedVariable = "QUIRE_QUORUM_SEED"
 
-// countVariable is how many seeds to run, instead of the default.
+// countVariable is the environment variable that overrides the number of seeds.
 const countVariable = "QUIRE_QUORUM_SEEDS"
 
 const (
 	seeds  = 300
-	faulty = 10 * time.Second // of simulated time, before the faults end
+	faulty = 10 * time.Second // simulated time during which faults are injected
 )
 
-// run is one life of a range: faults, then calm. A broken promise is an error.
+// run simulates a period of faults followed by recovery, and returns an error if an invariant is violated.
 func run(seed uint64, broken rule, tracing bool) (c counts, err error) {
 	var s *sim
 	defer func() {

@@ -11,11 +11,11 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// sim is one range on some stores, and what continues it after splits, in one
-// goroutine. All that happens is drawn from one seed.
+// sim is a single-threaded simulation of one range, and its descendants after splits, on several stores. One
+// seed determines the whole run.
 type sim struct {
 	rng    *rand.Rand
-	now    Instant // the true time, which nobody in here can read
+	now    Instant // global time, which nodes cannot read
 	queue  events
 	number uint64
 	broken rule
@@ -23,7 +23,7 @@ type sim struct {
 	nodes   []*node
 	block   map[[2]int]bool // from, to
 	calm    bool
-	gentle  bool // most of the time there are rivals and no other faults
+	gentle  bool // mostly rival candidates, and few other faults
 	cat     *simCatalog
 	client  client
 	oracle  oracle
@@ -33,7 +33,7 @@ type sim struct {
 	tracing bool
 }
 
-// counts show that a run met what it is for.
+// counts records how often each scenario occurred, to show that the runs cover them all.
 type counts struct {
 	Committed, Returned, Dropped, Lost, Refused int
 	Claims, Takes, Rolls, Ends                  int
@@ -44,7 +44,7 @@ type counts struct {
 	Sealed, Incomplete, Rivals, Stale           int
 }
 
-// occasion is something that happens at a time.
+// simEvent is an action scheduled for a simulated time.
 type occasion struct {
 	at     Instant
 	number uint64
@@ -66,13 +66,13 @@ func (e *events) Pop() any {
 	return x
 }
 
-// after has something happen.
+// after schedules do to run after d.
 func (s *sim) after(d time.Duration, do func()) {
 	s.number++
 	heap.Push(&s.queue, occasion{s.now.Add(d), s.number, do})
 }
 
-// every has something happen again and again.
+// every runs do repeatedly, at random intervals between least and most.
 func (s *sim) every(least, most time.Duration, do func()) {
 	s.after(s.between(least, most), func() {
 		do()
@@ -84,7 +84,7 @@ func (s *sim) between(least, most time.Duration) time.Duration {
 	return least + time.Duration(s.rng.Int64N(int64(most-least)+1))
 }
 
-// chance says yes once in n times.
+// chance returns true with probability 1/n.
 func (s *sim) chance(n int) bool { return s.rng.IntN(n) == 0 }
 
 func (s *sim) logf(format string, args ...any) {
@@ -121,7 +121,7 @@ func newSim(seed uint64, broken rule) *sim {
 	return s
 }
 
-// run lets the time pass.
+// run processes events up to the given time.
 func (s *sim) run(until Instant) {
 	for len(s.queue) > 0 && s.queue[0].at <= until {
 		e := heap.Pop(&s.queue).(occasion)
@@ -131,7 +131,7 @@ func (s *sim) run(until Instant) {
 	s.now = until
 }
 
-// send puts a message on the network, which delays, loses and repeats it.
+// send delivers a message over a network that delays, drops and duplicates messages.
 func (s *sim) send(from, to *node, what string, deliver func()) {
 	copies := 1
 	if !s.calm {
@@ -155,7 +155,7 @@ func (s *sim) send(from, to *node, what string, deliver func()) {
 	}
 }
 
-// fault lets one bad thing happen, or one end.
+// fault injects or heals one random fault.
 func (s *sim) fault() {
 	if s.calm || s.now < s.client.until && !s.chance(8) {
 		return
@@ -203,7 +203,7 @@ func (s *sim) fault() {
 	}
 }
 
-// act has the leader do one of the things that end a segment.
+// act makes a node, usually the leader, roll, split, resign or cancel a split.
 func (s *sim) act() {
 	if s.now < s.client.until {
 		return
@@ -230,8 +230,8 @@ func (s *sim) act() {
 	}
 }
 
-// rivalry has a node claim the range of a healthy leader that it can't reach, while
-// nobody appends there: nothing but its leases tells the leader.
+// rivalry makes a node campaign against a healthy, idle leader that it cannot reach. Only the leases can then
+// stop the old leader from serving reads.
 func (s *sim) rivalry() {
 	p := s.primary()
 	n := s.nodes[s.rng.IntN(len(s.nodes))]
@@ -260,8 +260,7 @@ func (s *sim) rivalry() {
 	s.after(s.between(100*time.Millisecond, 300*time.Millisecond), n.claim)
 }
 
-// partition cuts some of the ways between nodes, in one direction or both. Node
-// -1 is the catalog.
+// partition blocks some links between nodes, in one or both directions. Node -1 is the catalog.
 func (s *sim) partition() {
 	clear(s.block)
 	if s.chance(2) {
@@ -283,8 +282,7 @@ func (s *sim) partition() {
 	s.logf("partition %v both=%v", side, both)
 }
 
-// cut takes some of the links, so that two nodes may reach a third one and not each
-// other.
+// cut blocks random links, so that two nodes may both reach a third but not each other.
 func (s *sim) cut() {
 	one := s.chance(3)
 	for a := -1; a < len(s.nodes); a++ {
@@ -298,7 +296,7 @@ func (s *sim) cut() {
 	s.logf("cut %v", s.block)
 }
 
-// isolated says whether a node can't reach a majority of the others and back.
+// isolated reports whether a node lacks two-way connectivity to a majority.
 func (s *sim) isolated(n *node) bool {
 	far := 0
 	for _, o := range s.nodes {
@@ -309,7 +307,7 @@ func (s *sim) isolated(n *node) bool {
 	return far*2 >= len(s.nodes)
 }
 
-// leader is a node that serves under the newest grant.
+// primary returns the node that serves under the newest grant, or nil.
 func (s *sim) primary() *node {
 	for _, n := range s.nodes {
 		if r := n.current(); n.up && r != nil && r.state == Serving && s.cat.activeRange().Owner == n.owner() {
@@ -319,7 +317,7 @@ func (s *sim) primary() *node {
 	return nil
 }
 
-// reconcile has somebody claim the range when nobody serves it.
+// reconcile starts an election on a random node if the range has no working leader.
 func (s *sim) reconcile() {
 	p := s.primary()
 	if s.now < s.client.until && !s.calm {
@@ -334,8 +332,7 @@ func (s *sim) reconcile() {
 	}
 }
 
-// settle ends the faults and waits, within a bound, until appends are committed
-// and read again, and all segments are on all of the stores that are left.
+// settle ends all faults, waits for a new append to commit and be read, and checks the final log.
 func (s *sim) settle() error {
 	s.calm, s.client.rival = true, nil
 	clear(s.block)

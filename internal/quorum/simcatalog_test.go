@@ -9,13 +9,13 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// simCatalog is the catalog, which never fails.
+// simCatalog is a catalog that never fails.
 type simCatalog struct {
 	sim   *sim
 	state *catalog.State
 	id    ident.TopicID
-	count int                      // slots of a segment
-	gone  map[ident.SegmentID]bool // retired
+	count int                      // slots per segment
+	gone  map[ident.SegmentID]bool // deleted segments
 }
 
 func newSimCatalog(s *sim, slots int) *simCatalog {
@@ -23,7 +23,7 @@ func newSimCatalog(s *sim, slots int) *simCatalog {
 		sim: s, state: catalog.New(), id: ident.TopicID{1}, count: slots, gone: map[ident.SegmentID]bool{},
 	}
 	n := s.nodes[0]
-	n.life = 1 << 30 // the process to which the range is granted first has ended
+	n.life = 1 << 30 // the range's first owner is a process that has exited
 	_, err := c.state.Apply(catalog.CreateTopic{
 		ID: c.id, Name: catalog.Name{Tenant: catalog.DefaultTenant, Namespace: catalog.DefaultNamespace, Topic: "t"},
 		Type: catalog.Log, Settings: catalog.DefaultSettings(), Created: 1, Owner: n.owner(),
@@ -38,10 +38,10 @@ func (c *simCatalog) topic() *catalog.Topic {
 	return t
 }
 
-// activeRange is the range that takes the appends: always that with the lowest key range.
+// activeRange returns the range that receives the appends, which is always the one with the lowest keys.
 func (c *simCatalog) activeRange() *catalog.Range { return c.topic().Route(0) }
 
-// lineage is the active range and the ranges that it continues, oldest first.
+// lineage returns the active range and its ancestors, oldest first.
 func (c *simCatalog) lineage() []ident.RangeID {
 	out := []ident.RangeID{c.activeRange().ID}
 	for {
@@ -53,7 +53,7 @@ func (c *simCatalog) lineage() []ident.RangeID {
 	}
 }
 
-// slots are those of a segment that is not retired.
+// slots returns the replicas of a segment, or nil if it was deleted.
 func (c *simCatalog) slots(id ident.SegmentID) []ident.StoreID {
 	for _, r := range c.topic().Ranges {
 		if r.Open != nil && r.Open.ID == id {
@@ -69,7 +69,7 @@ func (c *simCatalog) slots(id ident.SegmentID) []ident.StoreID {
 	return nil
 }
 
-// allSlots are those of all segments that are not retired.
+// allSlots iterates over the replica sets of all existing segments.
 func (c *simCatalog) allSlots() iter.Seq[[]ident.StoreID] {
 	return func(yield func([]ident.StoreID) bool) {
 		for _, r := range c.topic().Ranges {
@@ -89,8 +89,7 @@ func (c *simCatalog) open(id ident.SegmentID) bool { return c.activeRange().Open
 
 func (c *simCatalog) retired(id ident.SegmentID) bool { return c.gone[id] }
 
-// place draws the slots of a new segment, its writer's store among them. Some are
-// vacant.
+// place picks random replicas for a new segment, including the writer's store. Some slots may be vacant.
 func (c *simCatalog) place(writer ident.StoreID) []ident.StoreID {
 	slots := []ident.StoreID{writer}
 	var others []*node
@@ -116,8 +115,8 @@ func (c *simCatalog) place(writer ident.StoreID) []ident.StoreID {
 	for len(slots) < c.count {
 		slots = append(slots, ident.StoreID{})
 	}
-	// A late command may have made a store the writer's that is lost by now. Then
-	// all that the segment can spare is gone already.
+	// A late command may name a writer whose store has been lost since. The segment then cannot afford a vacant
+	// slot as well.
 	if w := c.sim.nodeOf(writer); !w.lost && !w.bad && c.sim.chance(8) {
 		slots[len(slots)-1] = ident.StoreID{}
 	}
@@ -130,7 +129,7 @@ func (c *simCatalog) view(id ident.RangeID) View {
 	return View{Range: r}
 }
 
-// apply makes the command of a proposal and says whether it was applied.
+// apply submits a proposal's command to the catalog and reports whether it was applied.
 func (c *simCatalog) apply(owner catalog.Owner, id ident.RangeID, p Proposal) bool {
 	before, _ := c.topic().Range(id)
 	var cmd catalog.Command
@@ -155,7 +154,7 @@ func (c *simCatalog) apply(owner catalog.Owner, id ident.RangeID, p Proposal) bo
 			Ending: catalog.Ending{Range: id, Epoch: p.Epoch, Version: p.Version, Open: p.Open, Seal: p.Seal},
 		}
 		if c.sim.chance(3) {
-			return false // refused, for a reason of the driver's
+			return false // the driver rejects the split
 		}
 	}
 	res, err := c.state.Apply(cmd)

@@ -9,20 +9,19 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// client appends batches that are numbered in the order of its calls, and reads.
+// client issues reads, and appends batches numbered in submission order.
 type client struct {
 	sim     *sim
 	id      uint64
 	builder *batch.Builder
-	// rival, until a time, is the only node that is appended to, and old, for a
-	// while behind that.
+	// During a rivalry, appends go to rival before the time until, and to the previous leader, old, for a short
+	// while after it.
 	rival, old *node
-	zombie     bool // old is appended to as soon as rival has a quorum
+	zombie     bool // also append to old as soon as rival has a quorum
 	until      Instant
 }
 
-// request is one batch on its way. It is sent once: what came of it may stay
-// unknown, but it is in the log once at the most.
+// request is one batch in flight. The client never resends it, so it must be in the log at most once.
 type request struct {
 	id    uint64
 	batch []byte
@@ -32,7 +31,7 @@ func (c *client) append() {
 	s := c.sim
 	n := s.primary()
 	if n == nil || s.chance(5) {
-		n = s.nodes[s.rng.IntN(len(s.nodes))] // it may believe that it is the leader
+		n = s.nodes[s.rng.IntN(len(s.nodes))] // it may be a stale leader
 	}
 	switch {
 	case c.rival == nil:
@@ -49,7 +48,7 @@ func (c *client) append() {
 	if !n.up {
 		return
 	}
-	// It is numbered when it arrives: a process that pauses lets it wait.
+	// Assign the ID on arrival, because a paused process delays the request.
 	n.input("append", func() {
 		c.id++
 		n.appendNow(&request{id: c.id, batch: c.build(c.id)}, true)
@@ -68,7 +67,8 @@ func (c *client) build(id uint64) []byte {
 	return c.builder.Finish()
 }
 
-// appendNow hands a request in. What came before it goes first.
+// appendNow submits a request, or holds it if earlier ones are waiting. It returns false if a retried request
+// must keep waiting.
 func (n *node) appendNow(q *request, fresh bool) bool {
 	s := n.sim
 	r := n.current()
@@ -105,15 +105,15 @@ func (n *node) hold(q *request) {
 	n.held = append(n.held, q)
 }
 
-// flush hands in what was returned and then what was held, if there is a range
-// that takes it, or refuses it.
+// flush submits the returned requests and then the held ones, unless the range is frozen. It reports whether it
+// submitted any.
 func (n *node) flush() (any bool) {
 	r := n.current()
 	if len(n.redo)+len(n.held) == 0 || r != nil && r.state == Frozen || n.between(r) {
 		return false
 	}
 	if r == nil || r.state == Idle && n.sim.cat.activeRange().Owner == n.owner() && r.taken < n.sim.cat.activeRange().Epoch {
-		n.claim() // what continues the range that has ended
+		n.claim() // start leading the child of the range that ended
 		return false
 	}
 	for _, list := range []*[]*request{&n.redo, &n.held} {
@@ -129,8 +129,8 @@ func (n *node) flush() (any bool) {
 	return any
 }
 
-// between says that this process does not know yet that it has ended the range
-// before: what that returns comes first.
+// between reports whether this process is still waiting for the outcome of ending a parent of r. The parent's
+// returned appends must go first.
 func (n *node) between(r *Range) bool {
 	for _, id := range n.sim.cat.lineage() {
 		if before := n.ranges[id]; before != nil && before != r && before.state == Frozen && before.epoch == before.taken {
@@ -164,7 +164,7 @@ func (n *node) result(r *Range, res Result) {
 	}
 }
 
-// read reads up to the commit offset, under the lease or by a quorum.
+// read makes a linearizable read, using either the lease or a quorum.
 func (c *client) read() {
 	s := c.sim
 	n := s.primary()
@@ -195,7 +195,7 @@ func (c *client) read() {
 			return
 		}
 		if at < floor {
-			s.counts.Stale++ // it believes to be the leader and is not
+			s.counts.Stale++ // a stale leader
 		}
 		check := func() {
 			if r.Leased(n.clock()) {

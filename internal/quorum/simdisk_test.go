@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// disk is what a store has on stable storage, and what is on its way there.
+// disk is a simulated disk, with its durable state and its writes in flight.
 type disk struct {
 	node     *node
 	promises map[ident.RangeID]ident.Epoch
@@ -21,8 +21,8 @@ type disk struct {
 	hangUntil Instant
 	full      bool
 	failing   bool
-	// refused: appends to a segment up to a place in the order are refused, since
-	// one before them was.
+	// refused maps a segment to the order number up to which its appends fail, because an earlier one was
+	// rejected.
 	refused map[ident.SegmentID]uint64
 	order   uint64
 }
@@ -51,7 +51,7 @@ func newDisk(n *node) *disk {
 
 func (d *disk) hang(t time.Duration) { d.hangUntil = d.node.sim.now.Add(t) }
 
-// submit takes a write; it becomes durable later, in its order.
+// submit queues a write, which completes later and in order.
 func (d *disk) submit(rng ident.RangeID, w Write) {
 	s := d.node.sim
 	d.order++
@@ -84,7 +84,7 @@ func (d *disk) finish() {
 		}
 	})
 	if done == Failed {
-		d.node.crash("its disk failed") // the process ends (D5)
+		d.node.crash("its disk failed") // a failed store stops the process (D5)
 	}
 }
 
@@ -115,7 +115,7 @@ func (d *disk) perform(w diskWrite) Done {
 		h, err := batch.ParseHeader(w.Batch)
 		d.node.sim.must(err)
 		if d.refused[w.Segment.ID] > 0 && h.Base > g.tail.End {
-			return NoRoom // handed in before the process knew of the first refusal
+			return NoRoom // submitted before the process learned of the first rejection
 		}
 		o.written(d.node, g, w.Batch)
 		g.batches = append(g.batches, w.Batch)
@@ -153,7 +153,7 @@ func (d *disk) perform(w diskWrite) Done {
 	return Durable
 }
 
-// lose is what a crash does: some of what is on its way gets there.
+// lose simulates a crash, which only a random prefix of the writes in flight survives.
 func (d *disk) lose() {
 	for range d.node.sim.rng.IntN(len(d.waiting) + 1) {
 		if w := d.waiting[0]; !d.failing {
@@ -166,7 +166,7 @@ func (d *disk) lose() {
 	d.failing = false
 }
 
-// of is what the store knows of a range when it starts.
+// of returns a range's persistent state, as loaded at startup.
 func (d *disk) of(rng ident.RangeID) Disk {
 	out := Disk{Promise: d.promises[rng]}
 	for _, id := range slices.Sorted(maps.Keys(d.segments)) {
@@ -175,7 +175,7 @@ func (d *disk) of(rng ident.RangeID) Disk {
 		case g.sealed != nil:
 			out.Closed = append(out.Closed, id)
 		default:
-			seg := g.seg // without what a disk does not keep
+			seg := g.seg // without the fields that are not stored on disk
 			seg.Writer, seg.Replicas = catalog.Owner{}, nil
 			out.Copies = append(out.Copies, Copy{Segment: seg, Tail: g.tail, Damaged: g.damaged})
 		}
@@ -183,7 +183,7 @@ func (d *disk) of(rng ident.RangeID) Disk {
 	return out
 }
 
-// damage loses the end of a copy that is not sealed, in a way that is noticed.
+// damage drops the end of an unsealed replica and marks it as damaged. It reports whether it found one.
 func (d *disk) damage() bool {
 	for _, id := range slices.Sorted(maps.Keys(d.segments)) {
 		g := d.segments[id]
@@ -202,7 +202,7 @@ func (d *disk) damage() bool {
 	return false
 }
 
-// load reads batches.
+// load executes a Load and delivers the batches after a delay.
 func (d *disk) load(rng ident.RangeID, l Load) {
 	var out [][]byte
 	if g := d.segments[l.Segment]; g != nil && !g.damaged {

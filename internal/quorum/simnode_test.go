@@ -11,16 +11,16 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// node is a store and the process that drives it.
+// node is a simulated store and the process that drives it.
 type node struct {
 	sim    *sim
 	number int
 	store  ident.StoreID
 	disk   *disk
-	lost   bool // the disk is gone for ever
-	bad    bool // a copy of it is damaged
+	lost   bool // the disk is permanently lost
+	bad    bool // one of its replicas is damaged
 
-	// The process, while it is up.
+	// Process state, which is reset by a restart.
 	up      bool
 	life    int
 	paused  bool
@@ -31,8 +31,8 @@ type node struct {
 	rate    float64
 	wall    ident.Timestamp
 	cutOff  bool
-	// appends by token, until they have their result; what is to be appended again
-	// before anything else; what came while the range was frozen.
+	// pending holds the appends without a result, by token. redo holds returned appends, which are retried
+	// first, and held those that arrived while the range was frozen.
 	pending map[uint64]*request
 	redo    []*request
 	held    []*request
@@ -54,7 +54,7 @@ func (n *node) owner() catalog.Owner {
 	return catalog.Owner{Store: n.store, Process: p}
 }
 
-// clock is what the process reads: it began anywhere and does not go quite right.
+// clock returns the process's local time, which has a random origin and drifts.
 func (n *node) clock() Instant { return n.offset + Instant(float64(n.sim.now)*n.rate) }
 
 func (n *node) start() {
@@ -95,7 +95,7 @@ func (n *node) start() {
 	n.process()
 }
 
-// again does something of this life regularly.
+// again runs do periodically until the process exits.
 func (n *node) again(every time.Duration, do func()) {
 	n.later(n.sim.between(every*9/10, every*11/10), func() {
 		n.input("", do)
@@ -103,7 +103,7 @@ func (n *node) again(every time.Duration, do func()) {
 	})
 }
 
-// later has something happen if the process still lives then.
+// later runs do after d, unless the process has exited by then.
 func (n *node) later(d time.Duration, do func()) {
 	life := n.life
 	n.sim.after(d, func() {
@@ -113,7 +113,7 @@ func (n *node) later(d time.Duration, do func()) {
 	})
 }
 
-// input gives the process something, when it runs.
+// input runs do in the process. It is queued if the process is paused, and dropped if it is down.
 func (n *node) input(what string, do func()) {
 	switch {
 	case !n.up:
@@ -127,7 +127,7 @@ func (n *node) input(what string, do func()) {
 	}
 }
 
-// act does something with the present range.
+// act calls do with the node's active range.
 func (n *node) act(what string, do func(*Range)) {
 	n.input(what, func() {
 		if r := n.current(); r != nil {
@@ -151,7 +151,7 @@ func (n *node) rangeOf(id ident.RangeID) *Range {
 	return r
 }
 
-// current is this node's part in the range that takes appends now.
+// current returns this node's state machine for the active range, or nil.
 func (n *node) current() *Range { return n.ranges[n.sim.cat.activeRange().ID] }
 
 func (n *node) crash(why string) {
@@ -195,7 +195,7 @@ func (n *node) resume() {
 	}
 }
 
-// loseDisk takes a store away for ever, and another one comes in its place.
+// loseDisk destroys a store permanently and adds a replacement.
 func (n *node) loseDisk() {
 	s := n.sim
 	if n.lost || len(s.nodes) > 11 || !s.expendable(n) {
@@ -207,8 +207,8 @@ func (n *node) loseDisk() {
 	s.newNode().start()
 }
 
-// expendable says whether every segment can do without a store: the promises
-// hold as long as a majority of its slots keeps its disks.
+// expendable reports whether every segment keeps a majority of intact replicas without n. The guarantees hold
+// only under that condition.
 func (s *sim) expendable(n *node) bool {
 	for slots := range s.cat.allSlots() {
 		gone := 0
@@ -238,7 +238,7 @@ func (n *node) tick() {
 	}
 }
 
-// renew asks all other processes for leases.
+// renew requests leases from all other processes.
 func (n *node) renew() {
 	for _, to := range n.sim.nodes {
 		if to == n || !to.up {
@@ -256,7 +256,7 @@ func (n *node) renew() {
 	}
 }
 
-// late is how much later than others some grants go out.
+// late returns a random extra delay for a lease grant.
 func (s *sim) late() time.Duration {
 	if s.calm || !s.chance(4) {
 		return 0
@@ -264,7 +264,7 @@ func (s *sim) late() time.Duration {
 	return s.between(0, 290*time.Millisecond)
 }
 
-// watch tells the store what the catalog has sealed and retired.
+// watch passes the catalog's seals and deletions to the store.
 func (n *node) watch() {
 	s := n.sim
 	if s.block[[2]int{-1, n.number}] {
@@ -285,7 +285,7 @@ func (n *node) watch() {
 	}
 }
 
-// claim has the node want the range, by a view that is not quite new.
+// claim starts an election on the node, with a slightly stale view.
 func (n *node) claim() {
 	if !n.up {
 		return
@@ -307,7 +307,7 @@ func (n *node) claim() {
 	})
 }
 
-// process does what the ranges say.
+// process handles the Ready values of all ranges until there is no more work.
 func (n *node) process() {
 	for again := true; again && n.up; {
 		again = false
@@ -331,7 +331,7 @@ func (n *node) do(r *Range, id ident.RangeID, ready *Ready) {
 		n.cutOff = false
 	}
 	if ready.Changed && ready.State == Ended && ready.Why == Deposed {
-		for _, q := range n.held { // others have appended since
+		for _, q := range n.held { // other leaders have appended since
 			s.oracle.refused(q)
 		}
 		n.held = nil
@@ -394,18 +394,18 @@ func describe(m *Message) string {
 	return d
 }
 
-// trouble checks what is sent.
+// checkMessage checks the batches of an outgoing message, and sometimes crashes the sender.
 func (s *sim) trouble(n *node, m *Message) {
 	for _, b := range m.Batches {
 		s.oracle.offeredBatch(n, m.Segment.ID, b)
 	}
-	// What a store has promised is worth what it remembers of it.
+	// Crash just after a promise, to check that the promise was durable.
 	if m.Kind == Fenced && m.Refusal == OK && !s.calm && (s.chance(12) || s.now < s.client.until && s.chance(3)) {
 		n.later(s.between(0, 3*time.Millisecond), func() { n.crash("after a promise") })
 	}
 }
 
-// propose takes a command to the catalog and its outcome back, if they arrive.
+// propose sends a command to the catalog and returns the outcome. Either may be lost.
 func (n *node) propose(id ident.RangeID, p Proposal) {
 	s := n.sim
 	owner := n.owner()
@@ -444,7 +444,7 @@ func (n *node) propose(id ident.RangeID, p Proposal) {
 		s.after(s.between(time.Millisecond, 10*time.Millisecond), arrive)
 	}
 	if !s.calm && s.chance(5) {
-		s.after(s.between(0, 2*time.Second), arrive) // late, or once more
+		s.after(s.between(0, 2*time.Second), arrive) // delayed or duplicated
 	}
 	n.later(60*time.Millisecond, func() {
 		if !answered {
@@ -454,7 +454,7 @@ func (n *node) propose(id ident.RangeID, p Proposal) {
 	})
 }
 
-// look reads the catalog, if it can be reached.
+// look reads the catalog, if it is reachable.
 func (n *node) look(id ident.RangeID) {
 	s := n.sim
 	n.later(s.between(time.Millisecond, 8*time.Millisecond), func() {

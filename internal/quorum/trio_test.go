@@ -9,21 +9,21 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// trio is three stores of one range without faults: what is written is durable
-// when it says so, and what is sent arrives.
+// trio is a test fixture with three stores of one range. By default, writes complete and messages arrive
+// immediately.
 type trio struct {
 	t       testing.TB
 	now     Instant
 	ranges  [3]*Range
 	view    View
-	cut     [3]bool // its messages are lost, both ways
-	slow    [3]bool // its writes wait
+	cut     [3]bool // drop the store's messages in both directions
+	slow    [3]bool // hold the store's writes until catchUp
 	writes  [3][]Write
 	disk    [3][][]byte // the batches of all segments
 	seals   [3][]ident.Offset
 	results []Result
 	reads   []Read
-	last    [3]Ready // what else the newest Ready said
+	last    [3]Ready // each store's most recent Ready
 	sent    int
 }
 
@@ -58,7 +58,7 @@ func (t *trio) must(err error) {
 	}
 }
 
-// settle does what the ranges say until they say nothing.
+// settle handles the Ready values of all stores until there is no more work.
 func (t *trio) settle() {
 	for busy := true; busy; {
 		busy = false
@@ -110,7 +110,7 @@ func (t *trio) load(i int, l Load) {
 	t.ranges[i].Loaded(t.now, l.ID, out)
 }
 
-// catchUp answers the writes that wait.
+// catchUp completes store i's held writes with the given outcome.
 func (t *trio) catchUp(i int, done Done) {
 	t.slow[i] = false
 	for _, w := range t.writes[i] {
@@ -120,7 +120,7 @@ func (t *trio) catchUp(i int, done Done) {
 	t.settle()
 }
 
-// applied is the view after a proposal was applied.
+// applied applies a proposal to the fixture's catalog view and returns the new view.
 func (t *trio) applied(p Proposal, owner catalog.Owner) View {
 	next := *t.view.Range
 	open := *next.Open
@@ -142,7 +142,7 @@ func (t *trio) applied(p Proposal, owner catalog.Owner) View {
 	return t.view
 }
 
-// pass lets time pass.
+// advance moves the clock forward by d, ticking all stores.
 func (t *trio) pass(d time.Duration) {
 	for end := t.now.Add(d); t.now < end; {
 		t.now = t.now.Add(10 * time.Millisecond)
@@ -164,7 +164,7 @@ func (t *trio) append(token uint64) error {
 	return err
 }
 
-// committed are the tokens with that fate, in the order of the results.
+// tokensWith returns the tokens of the appends with outcome f, in result order.
 func (t *trio) fates(f Fate) (tokens []uint64) {
 	for _, r := range t.results {
 		if r.Fate == f {
@@ -182,7 +182,7 @@ func oneRecord(tb testing.TB, size int) []byte {
 	return b.Finish()
 }
 
-// forget lets go of what was noted, so that a benchmark does not grow.
+// forget clears the recorded results and batches, so that a benchmark's memory does not grow.
 func (t *trio) forget() {
 	t.results, t.reads = t.results[:0], t.reads[:0]
 	for i := range t.disk {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A machine sleeps for an hour: the time of day has jumped by as much, and the watch has gone
-// on. When somebody sets the time of day, it goes on as before.
+// When the machine is suspended for an hour, the wall clock jumps and the stopwatch advances by the same
+// amount. Setting the wall clock does not affect it.
 func TestAStopwatchGoesOnWhileTheMachineSleeps(t *testing.T) {
 	asleep, asked := 5*time.Hour, 0
 	w := newStopwatch(func() time.Duration {
