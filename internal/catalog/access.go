@@ -11,31 +11,32 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Limits of who may do what.
+// Limits on access-control entries.
 const (
-	// MaxAccess is the most entries that a catalog has.
+	// MaxAccess is the maximum number of access entries in a catalog.
 	MaxAccess = 20_000
-	// MaxAccessValue bounds the value of one, and MaxAccessBytes those of all together.
+	// MaxAccessValue limits the size of one entry's value, and MaxAccessBytes the total size of all values.
 	MaxAccessValue = 32 << 10
 	MaxAccessBytes = 64 << 20
 )
 
-// Access is an entry of who may do what. The catalog keeps it for package access, which knows what is in it. It
-// is immutable as Topic is.
+// Access is an access-control entry. Its value is opaque to the catalog; package access encodes and decodes it.
+// Like Topic, it is immutable.
 type Access struct {
 	Name  string
 	Value []byte
 }
 
-// PutAccess changes an entry, or takes it away if it has no value. It compares Before, the token of the last change
-// of any entry: whether somebody may lose a right can depend on who else has it. Its token is Token.
+// PutAccess creates or replaces an access entry, or deletes it if the value is empty. Before must equal the
+// token of the last change to any entry, because whether one identity may lose a permission can depend on which
+// others hold it. Token is the idempotency token.
 type PutAccess struct {
 	Entry         Access
 	Before, Token ident.Incarnation
 }
 
-// Access lists the entries in the order of their names, with the token of their last change. They are not to be
-// changed.
+// Access returns the access entries sorted by name, and the token of the last change. The caller must not
+// modify them.
 func (s *State) Access() ([]*Access, ident.Incarnation) { return s.access, s.accessToken }
 
 func (c PutAccess) apply(s *State) (Result, error) {
@@ -57,7 +58,7 @@ func (c PutAccess) apply(s *State) (Result, error) {
 	case !remove && s.accessBytes()+len(c.Entry.Value) > MaxAccessBytes:
 		return Result{}, status.New(status.LimitReached, "all rights together have %d MiB, which is the most", MaxAccessBytes>>20)
 	}
-	// Snapshots that are still walked keep their array.
+	// Copy on write: a snapshot in progress may still be reading the old slice.
 	next := slices.Clone(s.access)
 	switch {
 	case remove && found:
@@ -86,7 +87,7 @@ func (a *Access) check() error {
 	return nil
 }
 
-// checkAccess: the entries are in order, each name once, and each can be there.
+// checkAccess verifies that the access entries are valid, sorted and unique by name.
 func (s *State) checkAccess() error {
 	if len(s.access) > MaxAccess || len(s.access) > 0 && s.accessToken.IsZero() {
 		return fmt.Errorf("%d entries of access, at most %d, with the token %v", len(s.access), MaxAccess, s.accessToken)

@@ -8,12 +8,13 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Loss is what a vnode has to know of a node that is lost.
+// Loss describes a permanently lost node to a vnode.
 type Loss struct {
 	Store   ident.StoreID
 	Process ident.Incarnation
-	// Accepted: ranges that have no majority without it go on with what is left (R13). Those of which
-	// nothing is left go on at Heir, unless that is zero.
+	// Accepted means that the operator accepted data loss: ranges that have no majority without this node
+	// continue with their surviving replicas (R13). Ranges with no surviving replica move to the store Heir,
+	// unless Heir is zero.
 	Accepted bool
 	Heir     ident.StoreID
 }
@@ -31,7 +32,7 @@ func (c NoteLoss) apply(s *State) (Result, error) {
 	return Result{}, nil
 }
 
-// lose has the root give a node up.
+// markLost marks a node as permanently lost in the root vnode and applies the loss to the root's topics.
 func (s *State) lose(n *Node, accepted bool) {
 	next := *n
 	next.Lost, next.Draining, next.Written = true, false, 0
@@ -43,7 +44,8 @@ func (s *State) lose(n *Node, accepted bool) {
 	s.note(loss)
 }
 
-// note has the topics do without a node. Nobody waits any more for what its store was to delete.
+// applyLoss records the loss of a node and drops the segment deletions that its store will never confirm. If
+// data loss was accepted, it also restores the ranges that lost their majority.
 func (s *State) note(l Loss) {
 	if s.sharded() {
 		s.losses = append(s.losses, l)
@@ -54,7 +56,7 @@ func (s *State) note(l Loss) {
 	}
 }
 
-// lost says whether this vnode knows that the node of a store is lost.
+// lost reports whether this vnode knows the store's node to be lost.
 func (s *State) lost(store ident.StoreID) bool {
 	if n, known := s.Node(store); known {
 		return n.Lost
@@ -62,8 +64,9 @@ func (s *State) lost(store ident.StoreID) bool {
 	return slices.ContainsFunc(s.losses, func(l Loss) bool { return l.Store == store })
 }
 
-// goOnWithout has the ranges go on of which a lost node leaves no majority (R13): from then on that is of the
-// replicas which are left. What only lost ones had is lost, acknowledged or not.
+// forceQuorum restores the ranges whose open segment has no majority without the lost node (R13). It shrinks
+// the replica set to the survivors, or opens a new segment on gone.Heir if there are none. Records held only by
+// lost nodes are gone, even if they were acknowledged.
 func (s *State) goOnWithout(gone Loss) {
 	for _, t := range slices.Clone(s.ordered) {
 		for _, r := range t.Ranges {
@@ -80,7 +83,8 @@ func (s *State) goOnWithout(gone Loss) {
 			if len(left) > 0 {
 				open := *r.Open
 				open.Replicas = left
-				// No process has this grant, so that the next leader asks what is left before it appends.
+				// No live process matches this owner, so the next leader must fence the surviving replicas
+				// before it appends.
 				next.Open, next.Owner = &open, Owner{Store: left[0], Process: gone.Process}
 				next.Version++
 				t = t.with(&next)

@@ -77,14 +77,14 @@ func (c Roll) apply(s *State) (Result, error) {
 	return s.succeed(t, &next, c.Seal, slots), nil
 }
 
-// succeed seals the open segment of next, a copy of a range of t, unless it is
-// empty, and opens its successor under next's grant on the slots.
+// rollSegment seals the open segment of next, unless it is empty, and opens a new one on slots under next's
+// epoch. next must be a private copy of one of t's ranges.
 func (s *State) succeed(t *Topic, next *Range, seal Seal, slots []ident.StoreID) Result {
 	open := next.Open
 	if seal.End != open.Base {
-		// The array behind may be shared with older values of the range. They
-		// end before the new element and are never appended to, so they do not
-		// see it, and a roll costs the same however many segments there are.
+		// Older versions of the range may share the backing array. That is safe because their slices end before
+		// the new element and are never appended to, and it keeps the cost of a roll independent of the number
+		// of segments.
 		next.Segments = append(next.Segments, SealedSegment{*open, seal})
 		next.LastTime = seal.LastTime
 	}
@@ -130,7 +130,7 @@ func (c Trim) apply(s *State) (Result, error) {
 	last := &r.Segments[i]
 	next := *r
 	next.Start, next.UserBefore = last.End, last.UserBefore+last.Users
-	// A copy lets go of the array in which the trimmed ones are.
+	// Copy the slice so that the trimmed segments can be garbage collected.
 	next.Segments = append([]SealedSegment(nil), r.Segments[i+1:]...)
 	t = t.with(&next)
 	s.put(t)
@@ -147,8 +147,8 @@ func (c ConfirmRetired) apply(s *State) (Result, error) {
 		if isRetired && topic != r.Topic {
 			return Result{}, fmt.Errorf("%w: retired %v is of topic %v, not of %v", ErrConflict, r.Segment, topic, r.Topic)
 		}
-		// Passed over now, it would be forgotten by the same command once it
-		// is retired, and its file would stay for ever.
+		// Reject a confirmation that comes before the segment is retired. If it were ignored, a duplicate of
+		// this command could later remove the retired entry, and the file would never be deleted.
 		if t, ok := s.byID[r.Topic]; r.Segment >= s.nextSegment || ok && !isRetired && t.has(r.Segment) {
 			return Result{}, fmt.Errorf("%w: %v of topic %v is not retired", ErrConflict, r.Segment, r.Topic)
 		}
@@ -160,7 +160,7 @@ func (c ConfirmRetired) apply(s *State) (Result, error) {
 	return Result{Repeated: len(s.retired) == before}, nil
 }
 
-// findOpen gives a range that takes appends.
+// findOpen returns a range and its topic, or an error if the range is missing or sealed.
 func (s *State) findOpen(topic ident.TopicID, id ident.RangeID) (*Topic, *Range, error) {
 	t, err := s.find(topic)
 	if err != nil {
@@ -176,7 +176,8 @@ func (s *State) findOpen(topic ident.TopicID, id ident.RangeID) (*Topic, *Range,
 	return t, r, nil
 }
 
-// compare is the compare of Grant and Roll (R4).
+// compare returns an error wrapping ErrConflict unless the range still has the epoch, version and open segment
+// that the proposer read (R4).
 func (r *Range) compare(epoch ident.Epoch, version uint64, open ident.SegmentID) error {
 	switch {
 	case r.Epoch != epoch:
@@ -189,7 +190,7 @@ func (r *Range) compare(epoch ident.Epoch, version uint64, open ident.SegmentID)
 	return nil
 }
 
-// checkSeal says whether the open segment can have ended like this.
+// checkSeal returns an error wrapping ErrMalformed if seal is not a possible end of the open segment.
 func (r *Range) checkSeal(seal Seal) error {
 	malformed := func(format string, args ...any) error {
 		return fmt.Errorf("%w: seal of %v: %s", ErrMalformed, r.Open.ID, fmt.Sprintf(format, args...))
@@ -209,7 +210,7 @@ func (r *Range) checkSeal(seal Seal) error {
 	return nil
 }
 
-// openedAfter gives the successor of a segment that has been sealed just so.
+// openedAfter returns the segment that follows segment id, provided that id was sealed with exactly this seal.
 func (r *Range) openedAfter(id ident.SegmentID, seal Seal) (OpenSegment, bool) {
 	for i := len(r.Segments) - 1; i >= 0 && r.Segments[i].ID >= id; i-- {
 		switch g := &r.Segments[i]; {
@@ -223,8 +224,8 @@ func (r *Range) openedAfter(id ident.SegmentID, seal Seal) (OpenSegment, bool) {
 	return OpenSegment{}, false
 }
 
-// firstKept is the id of the oldest segment. A range's ids rise, so all that
-// are lower have gone.
+// firstKept returns the ID of the range's oldest segment, or 0 if it has none. Segment IDs increase within a
+// range, so all lower ones have been removed.
 func (r *Range) firstKept() ident.SegmentID {
 	switch {
 	case len(r.Segments) > 0:
@@ -252,8 +253,8 @@ func (s *State) roomToRetire(n int) error {
 	return nil
 }
 
-// appendRetired adds the copies of a segment to a list, but those of lost nodes:
-// nobody would ever confirm them.
+// appendRetired appends an entry to list for each replica of g. It skips lost nodes, which would never confirm
+// the deletion.
 func (s *State) appendRetired(list []Retired, topic ident.TopicID, g *OpenSegment) []Retired {
 	for _, store := range g.Replicas {
 		if store.IsZero() || s.lost(store) {

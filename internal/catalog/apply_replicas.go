@@ -38,7 +38,8 @@ func (c AssignReplicas) apply(s *State) (Result, error) {
 		}
 	}
 	if len(retired) > 0 {
-		// Those that take their places have had it before, and have all of it.
+		// When a live store gives up its replica, every remaining store must already be a replica, so that it
+		// has had the chance to copy the whole segment.
 		for _, store := range c.After {
 			if !slices.Contains(c.Before, store) {
 				return Result{}, fmt.Errorf("%w: store %v gets %v, while others that are not lost give it up", ErrMalformed, store, c.Segment)

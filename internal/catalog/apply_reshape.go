@@ -53,7 +53,7 @@ func (c Split) apply(s *State) (Result, error) {
 	return s.reshaped(next, retired), nil
 }
 
-// RoomToSplit is why the topic may not have one more range, or nil.
+// CheckCanSplit returns an error if the topic has reached its max-ranges setting.
 func (t *Topic) RoomToSplit() error {
 	if n := t.ActiveRanges(); n >= int(t.Settings.MaxRanges) {
 		return status.NewPermanent(status.LimitReached, "topic %s has %d ranges, and max-ranges=%d", t.Name.Short(), n, t.Settings.MaxRanges)
@@ -103,8 +103,8 @@ func (c Merge) apply(s *State) (Result, error) {
 	return s.reshaped(next, retired), nil
 }
 
-// ending finds the range that e is of. One that is sealed already may have been
-// by the same command; one that is open is compared.
+// rangeToEnd returns the range that e refers to, after validating e against it. A sealed range is returned
+// unchecked, because the command may be a duplicate of the one that sealed it.
 func (t *Topic) ending(e Ending) (*Range, error) {
 	r, ok := t.Range(e.Range)
 	switch {
@@ -119,13 +119,13 @@ func (t *Topic) ending(e Ending) (*Range, error) {
 	return r, r.checkSeal(e.Seal)
 }
 
-// ended says whether it was e that sealed the range for ever.
+// ended reports whether the sealed range r was sealed by e.
 func (e *Ending) ended(r *Range) bool {
 	return r.Epoch == e.Epoch && r.Version == e.Version+1 && r.End() == e.Seal.End
 }
 
-// endable says whether there is room to end the ranges, and which segments are
-// retired because they are empty.
+// checkCanEnd returns an error if sealing the ranges would exceed a limit. Otherwise it returns the replicas of
+// their empty open segments, which must be retired.
 func (s *State) endable(t *Topic, ends ...Ending) ([]Retired, error) {
 	var retired []Retired
 	for _, e := range ends {
@@ -139,11 +139,11 @@ func (s *State) endable(t *Topic, ends ...Ending) ([]Retired, error) {
 	return retired, s.roomToRetire(len(retired))
 }
 
-// end is a copy of the range that takes no more appends.
+// end returns a permanently sealed copy of the range.
 func (r *Range) end(e Ending) *Range {
 	next := *r
 	if e.Seal.End != r.Open.Base {
-		// See succeed for the array behind.
+		// See rollSegment for why sharing the backing array is safe.
 		next.Segments = append(next.Segments, SealedSegment{*r.Open, e.Seal})
 		next.LastTime = e.Seal.LastTime
 	}
@@ -152,10 +152,10 @@ func (r *Range) end(e Ending) *Range {
 	return &next
 }
 
-// addChild gives t a range that continues its parents: both are copies that
-// nobody has seen. The child comes with its key range, its owner, and an epoch above
-// its parents', so that versions grow along the lineage (K1). Its clock goes on
-// where theirs ended.
+// addChild adds a child of the given parents to t and opens its first segment. t and the parents must be
+// private copies. The caller sets the child's key range, owner and epoch; the epoch must exceed the parents' so
+// that key versions keep increasing across splits and merges (K1). The child's log clock starts at the latest
+// of its parents'.
 func (s *State) addChild(t *Topic, child Range, slots []ident.StoreID, parents ...*Range) {
 	child.ID, child.Version = s.nextRange, 1
 	child.Open = &OpenSegment{ID: s.nextSegment, Epoch: child.Epoch, Replicas: slots}
@@ -170,7 +170,7 @@ func (s *State) addChild(t *Topic, child Range, slots []ident.StoreID, parents .
 	t.Ranges = append(t.Ranges, &child)
 }
 
-// reshaped puts a topic with other ranges in its place.
+// finishSplitOrMerge stores the updated topic, prunes its oldest sealed ranges and retires the given replicas.
 func (s *State) reshaped(t *Topic, retired []Retired) Result {
 	s.prune(t)
 	s.retire(retired)
@@ -178,9 +178,9 @@ func (s *State) reshaped(t *Topic, retired []Retired) Result {
 	return Result{Topic: t, Retired: retired}
 }
 
-// prune forgets the oldest sealed ranges over MaxStubs whose records, and whose
-// parents, are gone. A cursor into one of them continues with a gap of which
-// nobody knows the count (S2). t is a copy that nobody has seen.
+// prune drops the oldest sealed ranges while there are more than MaxStubs. It drops only ranges that have no
+// records and no remembered parents. A cursor into a dropped range resumes with a gap of unknown size (S2). t
+// must be a private copy.
 func (s *State) prune(t *Topic) {
 	over := len(t.Ranges) - t.ActiveRanges() - MaxStubs
 	for i := 0; i < len(t.Ranges) && over > 0; {

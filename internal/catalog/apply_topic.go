@@ -67,8 +67,8 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 		Open: &OpenSegment{ID: s.nextSegment, Epoch: epoch, Replicas: slots},
 	}
 	t := &Topic{
-		// The scope's own strings are shared by its topics, and the clone does
-		// not keep alive whatever the name was cut from.
+		// Share the namespace's strings among its topics, and clone the topic name so that it does not pin a
+		// larger string.
 		ID: c.ID, Name: Name{scope.Tenant, scope.Namespace, strings.Clone(c.Name.Topic)},
 		Type: c.Type, Settings: c.Settings, Version: 1, Created: c.Created, Ranges: []*Range{r},
 	}
@@ -79,8 +79,8 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 	return Result{Topic: t, Opened: *r.Open}, nil
 }
 
-// firstEpoch is that of a topic with epochs of its own, whose first range has an id: ids are
-// never used again, and 65,536 grants lie between two of them.
+// firstEpoch returns the initial epoch of a topic created with OwnEpochs, derived from the ID of its first
+// range. Range IDs are never reused, and consecutive IDs are 65,536 epochs apart.
 func firstEpoch(id ident.RangeID) ident.Epoch { return ident.Epoch(id)<<16 | 1 }
 
 func (c CreateTopic) check() error {
@@ -98,7 +98,7 @@ func (c CreateTopic) check() error {
 	return checkSettings(c.Type, c.Settings)
 }
 
-// checkSettings says whether settings are in bounds and fit the type.
+// checkSettings returns an error if a setting is out of bounds or invalid for the topic type.
 func checkSettings(t TopicType, settings Settings) error {
 	if err := settings.Check(); err != nil {
 		return err
@@ -132,8 +132,9 @@ func (c AlterTopic) checkSpread(s *State, t *Topic) error {
 	return s.checkSpread(c.Settings, func(*Node) bool { return true })
 }
 
-// checkSpread refuses a demand that some nodes cannot meet: those that have the segment, or
-// all. Later on the demand is kept by leaving out copies. Only the root knows the nodes, see Catalog.Admit.
+// checkSpread returns an error if the nodes selected by counts span too few zones for a hard spread-min. After
+// this initial check, placement enforces the setting by leaving replica slots vacant. Only the root knows the
+// nodes, so other vnodes rely on Catalog.Admit.
 func (s *State) checkSpread(settings Settings, counts func(*Node) bool) error {
 	zones := Zones(s.nodes, settings.Spread, counts)
 	if s.vnode != Root || settings.SpreadSoft || zones >= int(settings.SpreadMin) {
@@ -212,7 +213,7 @@ func (c DeleteTopic) apply(s *State) (Result, error) {
 	return Result{Retired: retired}, nil
 }
 
-// find gives the topic of an incarnation, or the error that there is none.
+// find returns the topic with the given ID, or a status.TopicNotFound error.
 func (s *State) find(id ident.TopicID) (*Topic, error) {
 	if t, ok := s.byID[id]; ok {
 		return t, nil

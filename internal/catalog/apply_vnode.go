@@ -42,9 +42,10 @@ func (c SplitVnode) apply(s *State) (Result, error) {
 	return Result{Child: s.halve()}, nil
 }
 
-// halve takes the state of the next child out of s. Both remember all deleted topics, so that a command which
-// was decided before the split is judged as it would have been. The files of those are left to s.
-// It writes to no map or slice that s had, see Catalog.Draft.
+// splitOffChild moves half of the name space from s into a new child state and returns the child. Both keep all
+// tombstones, so that a command prepared before the split gets the same result after it. Retired segments of
+// deleted topics stay with s. It does not write to any existing map or slice of s; Catalog.Draft depends on
+// that.
 func (s *State) halve() *State {
 	child := empty()
 	child.vnode = s.child()
@@ -67,7 +68,8 @@ func (s *State) halve() *State {
 	return child
 }
 
-// takeOwn gives the vnode new indexes, of its half of these topics, which has about so many ranges.
+// rebuildIndexes replaces the vnode's indexes with new ones holding those of the given topics that it owns.
+// ranges is a capacity hint.
 func (s *State) takeOwn(topics []*Topic, ranges int) {
 	n := len(topics) / 2
 	s.ordered, s.byID, s.byName = make([]*Topic, 0, n), make(map[ident.TopicID]*Topic, n), make(map[Name]*Topic, n)
@@ -84,7 +86,7 @@ func (s *State) takeOwn(topics []*Topic, ranges int) {
 	}
 }
 
-// ownID is the first id from one on that a vnode may give out.
+// ownID returns the smallest ID, not less than from, that the vnode may allocate.
 func ownID[ID ident.RangeID | ident.SegmentID](s *State, from ID) ID {
 	return from + (ID(s.vnode)-from)%ID(s.Parts())
 }

@@ -1,54 +1,49 @@
-// Package catalog is what the cluster knows about its topics (names, settings,
-// ranges, segments, and who may write them) and about its nodes. It is a pure, deterministic state
-// machine: the same commands in the same order give the same State, byte for
-// byte, on every node. It has no clock, no randomness, no goroutine and no
-// file; times and random identities come inside the commands.
+// Package catalog holds the cluster's metadata: topics with their settings, ranges, segments and leaders, and
+// the nodes. It is a pure, deterministic state machine: the same commands in the same order produce a
+// byte-identical State on every node. It uses no clock, randomness, goroutines or files; timestamps and random
+// IDs are carried in the commands.
 //
-// The catalog is sharded by the names of topics. A State is one shard, a Vnode, and a Catalog is all of them.
+// The catalog is sharded by topic name. A shard is called a Vnode, a State holds one shard, and a Catalog holds
+// all of them.
 //
-// A State is changed only by Apply. Every Command is a compare-and-set on what
-// its proposer read, so that one which comes late or twice does no harm (C2,
-// I18), and a command that is refused changes nothing. Nothing is ever deleted
-// by absence (I17): a segment that goes leaves a Retired entry for each store
-// that holds it, until that confirms that the file is gone (D7).
+// Replicated state changes only through Apply. Every Command is a compare-and-set against the state that its
+// proposer read, so a late or duplicate command is harmless (C2, I18), and a rejected command changes nothing.
+// A file is never deleted merely because the catalog does not list it (I17). Instead, removing a segment leaves
+// a Retired entry for each store that holds it, until that store confirms the deletion (D7).
 //
-// A State belongs to one goroutine, or to a lock of its caller. The values that
-// it hands out (Topic, Range, Node and what they hold) are immutable: a change makes
-// a new Topic and leaves the old one as it was, so readers keep pointers for as
-// long as they like without a lock.
+// A State is not safe for concurrent use. The values that it returns (Topic, Range, Node and their contents)
+// are immutable: a change creates a new Topic and leaves the old one intact, so readers may keep pointers
+// indefinitely without a lock.
 //
-// FORMAT.md has the bytes of commands and snapshots.
+// FORMAT.md specifies the encoding of commands and snapshots.
 package catalog
 
-// MaxTopics bounds the topics of all vnodes together. Whoever proposes one looks at it.
+// MaxTopics limits the number of topics across all vnodes. The proposer of a CreateTopic enforces it.
 const MaxTopics = 1_000_000
 
 // Limits of one State.
 const (
-	// MaxVnodeTopics is the number of topics from which none is created. An Excerpt may have more.
+	// MaxVnodeTopics is the topic count at which a vnode rejects CreateTopic. An Excerpt may exceed it.
 	MaxVnodeTopics = 100_000
-	// MaxTombstones bounds the deleted topics that are remembered, the oldest
-	// are forgotten first.
+	// MaxTombstones limits the number of remembered deleted topics. The oldest are dropped first.
 	MaxTombstones = 10_000
-	// MaxRetired bounds the copies of segments that wait for their store to
-	// confirm the deletion. At the limit, commands that would retire more are refused.
+	// MaxRetired limits the number of segment replicas whose deletion is not yet confirmed. Commands that would
+	// exceed it are rejected.
 	MaxRetired = 1 << 20
-	// MaxSegments bounds the sealed segments of a range. At the limit a range
-	// is not rolled any more and its open segment grows.
+	// MaxSegments limits the sealed segments of a range. At the limit the range stops rolling and its open
+	// segment keeps growing.
 	MaxSegments = 65_536
-	// grantReserve is how many more segments grants may seal, so that a range
-	// at its limit still survives restarts.
+	// grantReserve is the number of segments beyond MaxSegments that grants, splits and merges may seal, so
+	// that a range at its limit can still change leaders.
 	grantReserve = 8_192
-	// MaxRanges bounds the ranges of a topic that take appends, whatever its
-	// setting.
+	// MaxRanges is the upper limit of the max-ranges setting, which caps the active ranges of a topic.
 	MaxRanges = 65_536
-	// MaxStubs is how many sealed ranges of a topic are remembered when their
-	// records are gone.
+	// MaxStubs is the number of sealed ranges that a topic remembers after their records have been removed.
 	MaxStubs = 4_096
-	// MaxConfirm bounds the segments that one ConfirmRetired names.
+	// MaxConfirm limits the number of entries in one ConfirmRetired.
 	MaxConfirm = 1_000
-	// MaxNodes bounds the nodes, lost ones included.
+	// MaxNodes limits the number of nodes, including lost ones.
 	MaxNodes = 1_000
-	// MaxAttributes bounds the attributes of a node.
+	// MaxAttributes limits the number of attributes of a node.
 	MaxAttributes = 16
 )

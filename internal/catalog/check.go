@@ -10,13 +10,12 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// counterBound is above every counter that a catalog can reach, and far enough
-// below the end of the numbers that no sum of two wraps.
+// counterBound is larger than any counter that a catalog can reach, yet small enough that the sum of two
+// counters cannot overflow.
 const counterBound = 1 << 62
 
-// Check verifies every invariant of the state. An error is a fault of this
-// package, or of the bytes that the state was loaded from. It walks the whole
-// state.
+// Check walks the whole state and verifies every invariant. An error indicates a bug in this package or a
+// corrupt snapshot.
 func (s *State) Check() error {
 	if s.nextRange < 1 || s.nextSegment < 1 || s.nextRange > counterBound || s.nextSegment > counterBound ||
 		s.deletions > counterBound {
@@ -47,7 +46,7 @@ func (s *State) Check() error {
 
 func (s *State) checkNamespaces() error {
 	for i, n := range s.namespaces {
-		// The namespace's own parts, with a topic part that is right.
+		// Validate the tenant and namespace by pairing them with a valid topic name.
 		if err := (Name{n.Tenant, n.Namespace, "t"}).check(); err != nil {
 			return err
 		}
@@ -131,8 +130,8 @@ func (t *Topic) check() error {
 	return t.checkTiling()
 }
 
-// checkLineage holds when parents and children name each other, children came
-// later, and together cover what they continue.
+// checkLineage verifies that parent and child ranges refer to each other, that children are newer than their
+// parents, and that they cover their parents' keys.
 func (t *Topic) checkLineage() error {
 	for _, r := range t.Ranges {
 		next := r.KeyRange.First
@@ -164,8 +163,7 @@ func (t *Topic) checkLineage() error {
 	return nil
 }
 
-// checkTiling holds when the key ranges of the ranges that take appends cover each
-// position exactly once.
+// checkTiling verifies that the active ranges cover every key position exactly once.
 func (t *Topic) checkTiling() error {
 	var keyRanges []keyspace.KeyRange
 	for _, r := range t.Ranges {
@@ -185,7 +183,7 @@ func (t *Topic) checkTiling() error {
 	return nil
 }
 
-// usedIDs are the ids met so far: each names one thing for ever.
+// usedIDs records the range and segment IDs seen so far, to detect reuse.
 type usedIDs struct {
 	ranges   map[ident.RangeID]bool
 	segments map[ident.SegmentID]bool
@@ -242,7 +240,7 @@ func (s *State) checkRetired(used *usedIDs) error {
 			return fmt.Errorf("retired segment %v waits for the lost store %v", r.Segment, r.Store)
 		}
 		_, gone := s.gone[r.Topic]
-		// A topic that is neither has been forgotten.
+		// A topic that is neither live nor tombstoned is valid only if tombstones have been dropped.
 		forgotten := s.deletions > uint64(len(s.tombstones))
 		if r.Topic.IsZero() || r.Store.IsZero() || !live && !gone && !forgotten {
 			return fmt.Errorf("retired segment %v of topic %v on store %v", r.Segment, r.Topic, r.Store)

@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// check verifies what holds of a range by itself: its segments follow one
-// another without a hole in offsets, counts and chain, under epochs that rise.
+// check verifies the invariants of a single range: its segments are contiguous in offsets, record counts and
+// checksum chain, and their epochs never decrease.
 func (r *Range) check() error {
 	switch {
 	case !r.KeyRange.Valid():
@@ -61,8 +61,9 @@ func (r *Range) check() error {
 	return nil
 }
 
-// follows says whether the segment continues what is due: at least the id and
-// epoch, exactly the place, and the chain unless what came before was trimmed.
+// follows verifies that s continues from the expected values in due: an ID and epoch at least as high, the same
+// offset and record count, and the same checksum chain. anyChain skips the last check, for a segment whose
+// predecessor was trimmed.
 func (s *OpenSegment) follows(due OpenSegment, anyChain bool) error {
 	switch {
 	case s.ID < due.ID || s.Epoch < due.Epoch || s.Epoch < 1:

@@ -10,21 +10,21 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// CommandVersion is the newest version of commands that this code knows.
+// CommandVersion is the newest command format version that this build can read.
 const CommandVersion = 7
 
-// releasedVersion is what all nodes know, whatever their level. What it can say is written
-// in it, so that nodes of two levels understand each other.
+// releasedVersion is the format version that all nodes can read, whatever their feature level. Anything that it
+// can represent is encoded in it, so that mixed-version clusters interoperate.
 const releasedVersion = 5
 
-// MaxCommand bounds an encoded command.
+// MaxCommand is the maximum size of an encoded command in bytes.
 const MaxCommand = 64 << 10
 
-// errUnknownFields: bytes decode, but not to all that they say.
+// errUnknownFields means that a message decodes, but has unknown fields or a non-canonical encoding.
 var errUnknownFields = errors.New("it has parts that this version does not know, or not in the canonical form")
 
-// MarshalCommand encodes a command. The same command gives the same bytes. It
-// refuses, wrapping ErrMalformed, what the bytes could not say.
+// MarshalCommand encodes a command deterministically. It returns an error wrapping ErrMalformed if the format
+// cannot represent the command.
 func MarshalCommand(c Command) ([]byte, error) {
 	return marshalCommand(c, max(since(c), releasedVersion))
 }
@@ -48,10 +48,9 @@ func marshalCommand(c Command, version uint32) ([]byte, error) {
 	return b, nil
 }
 
-// UnmarshalCommand decodes what MarshalCommand encoded, in this or an earlier
-// version, and nothing else: the
-// error is a *status.Error of code data_newer for an unknown version, and of
-// code data_corrupt for all other bytes. It keeps nothing of b.
+// UnmarshalCommand decodes the output of MarshalCommand from this or an earlier version. It returns a
+// *status.Error with code status.DataNewer for an unknown version, and status.DataCorrupt for any other input.
+// It does not retain b.
 func UnmarshalCommand(b []byte) (Command, error) {
 	if len(b) > MaxCommand {
 		return nil, status.New(status.DataCorrupt, "catalog command of %d bytes, at most %d", len(b), MaxCommand)
@@ -87,7 +86,7 @@ func checkVersion(what string, got, known uint32) error {
 	return nil
 }
 
-// since is the first version that can say a command.
+// minCommandVersion returns the oldest format version that can represent c.
 func since(c Command) uint32 {
 	first, slots := uint32(1), 0
 	switch c := c.(type) {
@@ -125,7 +124,7 @@ func since(c Command) uint32 {
 	return first
 }
 
-// sinceSettings is the first version that can say settings.
+// minSettingsVersion returns the oldest format version that can represent s.
 func sinceSettings(s Settings) uint32 {
 	if s.SplitBytes != defaultSplitBytes {
 		return 7

@@ -6,44 +6,42 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// ErrConflict: the state is not what the command's proposer read, so that the
-// command is refused and has changed nothing. It is wrapped with what differs.
-// The proposer reads the state and decides again.
+// ErrConflict means that the state has changed since the proposer read it. The command had no effect; the
+// proposer should reread the state and decide again. The wrapping error describes the difference.
 var ErrConflict = errors.New("the catalog has changed")
 
-// ErrMalformed: the command contradicts itself or the rules, whatever the
-// state. It is a fault of its proposer.
+// ErrMalformed means that a command is invalid regardless of the state. It indicates a bug in the proposer.
 var ErrMalformed = errors.New("malformed catalog command")
 
-// Command is one change of a State: one of the types of this file, by value.
-// They are plain data, and each compares what its proposer read. A command that
-// has been applied and comes again is recognized, each by its own token: it
-// changes nothing, and its Result says Repeated, or it is a conflict when the
-// state has moved on since.
+// Command is a change to a State. Commands are plain structs, passed by value, and each is a compare-and-set
+// against the state that its proposer read.
+//
+// Each command has an idempotency token, named in its documentation, by which a duplicate is detected. A
+// duplicate changes nothing: it returns a Result with Repeated set, or ErrConflict if the state has changed
+// further in the meantime.
 type Command interface {
-	// apply checks everything before it changes anything.
+	// apply must finish all validation before it modifies s.
 	apply(s *State) (Result, error)
 }
 
-// Result is what a command did.
+// Result is the outcome of a successful command.
 type Result struct {
-	// Repeated: the command had been applied before and changed nothing now.
+	// Repeated is set if the command was a duplicate and changed nothing.
 	Repeated bool
-	// Topic is the topic after the command, nil when that deleted it.
+	// Topic is the topic after the command, or nil if the command deleted it.
 	Topic *Topic
-	// Opened is the segment that a CreateTopic, Grant or Roll opened; of a
-	// repeated CreateTopic or Grant, the one that is open now in its first
-	// range or its range.
+	// Opened is the segment that a CreateTopic, Grant or Roll opened. For a duplicate CreateTopic it is the
+	// current open segment of the topic's first range, and for a duplicate Grant the current open segment of
+	// the granted range.
 	Opened OpenSegment
-	// Retired are the segments that the command retired.
+	// Retired lists the segment replicas that the command retired.
 	Retired []Retired
-	// Child is the state of the vnode that a SplitVnode has made.
+	// Child is the state of the vnode that a SplitVnode created.
 	Child *State
 }
 
-// CreateTopic creates a topic with one range over the whole keyspace, granted
-// to Owner, and its first segment. Its token is ID: one incarnation
-// is created once.
+// CreateTopic creates a topic with one range that covers the whole keyspace and is granted to Owner, and opens
+// its first segment. ID is the idempotency token.
 type CreateTopic struct {
 	ID       ident.TopicID
 	Name     Name
@@ -51,26 +49,24 @@ type CreateTopic struct {
 	Settings Settings
 	Created  ident.Timestamp
 	Owner    Owner
-	// Deletions is State.Deletions when the proposer saw that the name was
-	// free. A command from before the memory of deleted topics begins is a
-	// conflict: its topic may have been created and deleted since.
+	// Deletions is the value of State.Deletions when the proposer saw that the name was free. The command
+	// conflicts if tombstones newer than that have been dropped, because its topic may have been created and
+	// deleted in the meantime.
 	Deletions uint64
-	// Replicas are the slots of the segment that it opens, the owner's store
-	// among them. None stands for that store alone, here and in the commands
-	// below. They are no part of a token: a command that is repeated with other
-	// slots is answered with those of the first one.
+	// Replicas lists the replica slots of the new segment and must include the owner's store. Here and in other
+	// commands, an empty list means the owner's store only. Replicas is not part of the idempotency token: a
+	// duplicate with different slots returns the original ones.
 	Replicas []ident.StoreID
-	// OwnEpochs: no other topic has its epochs, deleted ones included, so that what
-	// somebody keeps of another topic, a version of a key, means nothing in this one.
-	// Otherwise they begin with 1.
+	// OwnEpochs gives the topic epochs that no other topic, live or deleted, has used, so that a key version
+	// from another topic is not valid in this one. Otherwise epochs start at 1.
 	OwnEpochs bool
-	// AnyNamespace: the name may have any tenant and namespace, not only the default ones. The
-	// catalog does not know tenants: the proposer checks that this one exists.
+	// AnyNamespace allows a tenant and namespace other than the defaults. The catalog does not track tenants,
+	// so the proposer must check that the tenant exists.
 	AnyNamespace bool
 }
 
-// AlterTopic gives a topic other settings, all of them. It compares Version.
-// Its token is Token, drawn at random by the proposer.
+// AlterTopic replaces all settings of a topic if its version is still Version. Token, chosen at random by the
+// proposer, is the idempotency token.
 type AlterTopic struct {
 	Topic    ident.TopicID
 	Version  uint64
@@ -78,18 +74,15 @@ type AlterTopic struct {
 	Settings Settings
 }
 
-// DeleteTopic deletes one incarnation of a topic, which is its token, and
-// retires its segments.
+// DeleteTopic deletes a topic and retires its segments. The topic ID is the idempotency token.
 type DeleteTopic struct {
 	Topic   ident.TopicID
 	Deleted ident.Timestamp
 }
 
-// Grant gives a range to a new owner under the next epoch. It compares Epoch,
-// Version and Open, which the proposer read, seals the open segment and opens
-// the next one. An open segment without records (its EmptySeal) is replaced
-// under a new id instead, and retired. Its token is (Epoch, Owner): of the
-// grants that follow an epoch one is applied.
+// Grant makes Owner the leader of a range under the next epoch, if Epoch, Version and Open still match. It
+// seals the open segment and opens a new one. An empty open segment (see EmptySeal) is retired instead of
+// sealed. The idempotency token is (Epoch, Owner), since only one grant can follow each epoch.
 type Grant struct {
 	Topic   ident.TopicID
 	Range   ident.RangeID
@@ -98,13 +91,13 @@ type Grant struct {
 	Open    ident.SegmentID
 	Seal    Seal
 	Owner   Owner
-	// Replicas are the slots of the segment that it opens, see CreateTopic.
+	// Replicas lists the replica slots of the new segment; see CreateTopic.
 	Replicas []ident.StoreID
 }
 
-// Roll seals the open segment and opens the next one under the same grant. It
-// compares Epoch, Version and Open, which is its token: a segment is sealed
-// once. A segment without records is not rolled (R5).
+// Roll seals the open segment and opens a new one under the same leader and epoch, if Epoch, Version and Open
+// still match. Open is the idempotency token, since a segment is sealed only once. An empty segment cannot be
+// rolled (R5).
 type Roll struct {
 	Topic   ident.TopicID
 	Range   ident.RangeID
@@ -112,12 +105,12 @@ type Roll struct {
 	Version uint64
 	Open    ident.SegmentID
 	Seal    Seal
-	// Replicas are the slots of the segment that it opens, see CreateTopic.
+	// Replicas lists the replica slots of the new segment; see CreateTopic.
 	Replicas []ident.StoreID
 }
 
-// Ending seals a range for ever. It compares Epoch, Version and Open, and seals
-// the open segment; one without records (its EmptySeal) is retired instead.
+// Ending is the part of a Split or Merge that permanently seals one range, if Epoch, Version and Open still
+// match. The open segment is sealed, or retired if it is empty (see EmptySeal).
 type Ending struct {
 	Range   ident.RangeID
 	Epoch   ident.Epoch
@@ -126,39 +119,38 @@ type Ending struct {
 	Seal    Seal
 }
 
-// Split ends a range and has two others, under the same owner and the next
-// epoch, continue it: one below the position At and one from At on. Its token
-// is the Ending: a range ends once.
+// Split seals a range and creates two child ranges with the same owner and the next epoch: one for the
+// positions below At and one for the rest. Ending is the idempotency token, since a range is sealed only once.
 type Split struct {
 	Topic  ident.TopicID
 	Ending Ending
 	At     ident.Position
-	// Below and Above are the slots of the segments that it opens, see
-	// CreateTopic.
+	// Below and Above list the replica slots of the children's first segments; see CreateTopic.
 	Below, Above []ident.StoreID
-	// ByLoad: a broker splits it because much is written there, see Range.ByLoad.
+	// ByLoad marks an automatic split caused by write load; see Range.ByLoad.
 	ByLoad bool
 }
 
-// Merge ends two neighbours under one owner and has one range, under the epoch
-// after the higher of theirs, continue both. Its token is the two Endings.
+// Merge seals two adjacent ranges with the same owner and creates one child range, whose epoch is one above the
+// higher of theirs. The two Endings are the idempotency token.
 type Merge struct {
 	Topic       ident.TopicID
 	Left, Right Ending
-	// Replicas are the slots of the segment that it opens, see CreateTopic.
+	// Replicas lists the replica slots of the new segment; see CreateTopic.
 	Replicas []ident.StoreID
 }
 
-// OpenSession gives out the next session of a topic's producers: the Sessions of
-// the topic after it. It compares Sessions, which is its token: a session is
-// given out once.
+// OpenSession allocates the next producer session number of a topic, if the topic's counter still equals
+// Sessions. The new number is Result.Topic.Sessions. A duplicate is a conflict, so no number is allocated
+// twice.
 type OpenSession struct {
 	Topic    ident.TopicID
 	Sessions uint64
 }
 
-// AssignReplicas has other stores hold a sealed segment, in the place of lost ones or beside those that
-// have it; or takes some of them away, which is for those who know that the others have all of it. It compares Before. Its token is After.
+// AssignReplicas changes the replica set of a sealed segment from Before to After. It can add replicas, replace
+// lost ones, or remove live ones. Before removing a live replica, the proposer must verify that the remaining
+// ones are complete. After is the idempotency token.
 type AssignReplicas struct {
 	Topic         ident.TopicID
 	Range         ident.RangeID
@@ -166,42 +158,43 @@ type AssignReplicas struct {
 	Before, After []ident.StoreID
 }
 
-// RemoveNode gives up a node that will not come back. It compares Process; its token is Store.
+// RemoveNode marks a node as permanently lost, if Process is still its registered process. Store is the
+// idempotency token.
 type RemoveNode struct {
 	Store   ident.StoreID
 	Process ident.Incarnation
-	// AcceptLoss: ranges that have no majority without it go on with what is left (R13).
+	// AcceptLoss lets ranges that have no majority without the node continue with their surviving replicas,
+	// which may lose acknowledged records (R13).
 	AcceptLoss bool
 }
 
-// DrainNode has a node give away what it leads and holds, before it is removed, or ends that. It is its own
-// token.
+// DrainNode starts or stops draining a node. A draining node gives up its leaderships and replicas in
+// preparation for removal. The command is idempotent.
 type DrainNode struct {
 	Store ident.StoreID
 	Drain bool
 }
 
-// Rebalance has the sealed segments below one moved to where new ones would be, or with 0 ends that. It is its
-// own token.
+// Rebalance requests that sealed segments with IDs below Before move to the stores that placement would choose
+// today. Zero ends the rebalance. The command is idempotent.
 type Rebalance struct {
 	Before ident.SegmentID
 }
 
-// NoteWritten notes how far stores have written, so that a directory which is older is recognised. The highest
-// counts. It is its own token.
+// NoteWritten records the write progress of stores, so that a data directory that was rolled back to an older
+// copy can be detected. The highest value wins, which makes the command idempotent.
 type NoteWritten struct {
 	Stores []Written
 }
 
-// Written is how many rounds the journal of a store has had.
+// Written is the number of group commits that a store's journal has completed.
 type Written struct {
 	Store  ident.StoreID
 	Rounds uint64
 }
 
-// Trim retires the sealed segments of a range up to Through, and Through. It
-// compares TopicVersion, since the settings decide what may go: a trim that
-// was decided under shorter retention is refused. It is its own token.
+// Trim retires the sealed segments of a range up to and including Through. TopicVersion must still match, so
+// that a trim decided under outdated retention settings is rejected. The command is idempotent.
 type Trim struct {
 	Topic        ident.TopicID
 	TopicVersion uint64
@@ -209,47 +202,44 @@ type Trim struct {
 	Through      ident.SegmentID
 }
 
-// ConfirmRetired says that stores have deleted retired segments, so that they
-// can be forgotten. It is its own token: those that have been forgotten are
-// passed over. A segment that a topic still has cannot have been deleted, and
-// a command that says so is a conflict.
+// ConfirmRetired reports that stores have deleted retired segments, and removes their entries. Entries that are
+// already removed are ignored, which makes the command idempotent. Confirming a segment that a topic still uses
+// is a conflict.
 type ConfirmRetired struct {
-	// Retired are at most MaxConfirm, as RetiredOn gave them.
+	// Retired holds at most MaxConfirm entries, as returned by RetiredOn.
 	Retired []Retired
 }
 
-// FoundCluster gives the cluster its identity, which is its token: the first
-// one stays.
+// FoundCluster sets the cluster ID, which can be set only once. ID is the idempotency token.
 type FoundCluster struct {
 	ID ident.Incarnation
 }
 
-// PutNode registers a process of a node. It compares Before, the process that
-// is registered for the store, zero for a new node. Its token is Node.Process: a
-// process is registered once.
+// PutNode registers a new process for a node. Before must be the process currently registered for the store, or
+// zero for a new node. Node.Process is the idempotency token.
 type PutNode struct {
-	// Node is not lost. Of a node that is known, Joined stays as it was.
+	// Node must not be marked lost. An existing node keeps its Joined, Draining and Written values.
 	Node   Node
 	Before ident.Incarnation
-	// Replaces is the store of a node that is gone for ever and whose name this
-	// one takes over. That node becomes lost.
+	// Replaces is the store of a permanently failed node whose name this node takes over. That node is marked
+	// lost.
 	Replaces ident.StoreID
 }
 
-// AddVnodes enters vnodes into the root's table: their parents are to be split. It compares that each comes
-// of the next split of its parent. It is its own token.
+// AddVnodes adds vnodes to the root's table, which schedules the splits of their parents. Each must be the
+// result of its parent's next split. The command is idempotent.
 type AddVnodes struct {
 	Vnodes []Vnode
 }
 
-// SplitVnode has a vnode give half of its names to a child that the table has. It compares that this is its
-// next child, which is its token.
+// SplitVnode moves half of a vnode's name space to Child, which must be in the vnode table and must be the
+// vnode's next child. Child is the idempotency token.
 type SplitVnode struct {
 	Child Vnode
 }
 
-// NoteLoss tells a vnode of a node that the root has given up. It compares Before, the number of losses that the
-// vnode knows of, which is its token.
+// NoteLoss informs a vnode of a node that the root has marked lost. Before must equal the number of losses that
+// the vnode already knows, and is the idempotency token.
 type NoteLoss struct {
 	Vnode  Vnode
 	Before uint32

@@ -11,14 +11,13 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// Each type of the state has a pair of functions here, to its message and back.
-// What a message can say and the type cannot is caught by whoever decodes: it
-// encodes again and compares the bytes.
+// This file converts the state's types to and from protobuf messages. The conversions do not detect values that
+// the Go types cannot represent. Callers detect those by re-encoding the result and comparing the bytes.
 
-// decoder keeps the first error of a message that is being decoded.
+// decoder records the first error that occurs while converting a message.
 type decoder struct{ err error }
 
-// id reads an identity. None is the zero identity.
+// id decodes an ID. An empty slice yields the zero ID.
 func (d *decoder) id(b []byte) (id ident.Incarnation) {
 	if len(b) != 0 && len(b) != len(id) && d.err == nil {
 		d.err = fmt.Errorf("an identity of %d bytes", len(b))
@@ -217,7 +216,7 @@ func (d *decoder) open(m *pb.OpenSegment) OpenSegment {
 	return s
 }
 
-// storesToPB has a vacant slot as an empty element.
+// storesToPB encodes replica slots. A vacant slot becomes an empty element.
 func storesToPB(stores []ident.StoreID) (list [][]byte) {
 	for _, s := range stores {
 		list = append(list, idBytes(s))
@@ -290,7 +289,7 @@ func (d *decoder) loss(m *pb.Loss) Loss {
 	return Loss{Store: d.id(m.GetStore()), Process: d.id(m.GetProcess()), Accepted: m.GetAccepted(), Heir: d.id(m.GetHeir())}
 }
 
-// numbers gives a list of numbers another type.
+// numbers converts a slice from one uint32 type to another.
 func numbers[To, From ~uint32](from []From) (to []To) {
 	for _, n := range from {
 		to = append(to, To(n))
@@ -298,7 +297,8 @@ func numbers[To, From ~uint32](from []From) (to []To) {
 	return to
 }
 
-// sizeToPB writes a size that older versions lack: its default as 0, and none as -1.
+// sizeToPB encodes a size setting that older format versions lack. The default becomes 0, so that the field is
+// omitted, and 0 (disabled) becomes -1.
 func sizeToPB(size, standard uint64) int64 {
 	switch size {
 	case standard:

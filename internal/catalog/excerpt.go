@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Excerpt is all vnodes as one state with these topics, see State.Excerpt.
+// Excerpt flattens all vnodes into one unsharded state that holds the given topics; see State.Excerpt.
 func (c *Catalog) Excerpt(topics []*Topic) *State {
 	whole := *c.Root()
 	whole.depth, whole.table, whole.losses = 0, nil, nil
@@ -23,10 +23,12 @@ func (c *Catalog) Excerpt(topics []*Topic) *State {
 	return whole.Excerpt(topics)
 }
 
-// Excerpt is the catalog with these topics in the place of its own, without what is retired, and without who may
-// do what: it leaves the cluster, and with that would the key of its authority. Topics
-// that it knows as deleted are left out. They may be as they were at another time: its counters
-// are above all that they have.
+// Excerpt returns a copy of the state that holds the given topics instead of its own, skipping any that are
+// known to be deleted. The topics may be from a different point in time; the ID counters are raised above all
+// IDs that they use.
+//
+// The copy omits retired segments and access entries. Excerpts leave the cluster, and the access entries
+// contain the private key of its certificate authority.
 func (s *State) Excerpt(topics []*Topic) *State {
 	e := *s
 	e.byID, e.byName, e.homes = map[ident.TopicID]*Topic{}, map[Name]*Topic{}, map[ident.RangeID]ident.TopicID{}
@@ -49,8 +51,8 @@ func (s *State) Excerpt(topics []*Topic) *State {
 	return &e
 }
 
-// End ends the open segment of a range, and opens the next one under the same grant. It is for an Excerpt:
-// what was committed there is sealed. One without records stays.
+// End seals the open segment of a range in an Excerpt at the committed position described by seal, and opens a
+// new segment under the same epoch. An empty segment stays open.
 func (s *State) End(topic ident.TopicID, in ident.RangeID, seal Seal) error {
 	t, r, err := s.findOpen(topic, in)
 	if err != nil {
@@ -60,13 +62,14 @@ func (s *State) End(topic ident.TopicID, in ident.RangeID, seal Seal) error {
 		return err
 	}
 	next := *r
-	// The state that this is an excerpt of has the array as well.
+	// The backing array is shared with the original state, so copy it before appending.
 	next.Segments = slices.Clone(r.Segments)
 	s.succeed(t, &next, seal, r.Open.Replicas)
 	return nil
 }
 
-// Leave lets go of the first sealed segments of a range, up to one, as retention does.
+// TrimThrough removes the oldest sealed segments of a range, up to and including through, as retention would.
+// It is meant for an Excerpt and leaves no retired entries.
 func (s *State) Leave(topic ident.TopicID, in ident.RangeID, through ident.SegmentID) error {
 	t, err := s.find(topic)
 	if err != nil {
@@ -77,14 +80,13 @@ func (s *State) Leave(topic ident.TopicID, in ident.RangeID, through ident.Segme
 	return err
 }
 
-// movedRanges is how many ids a catalog that is moved leaves free. In the cluster that it comes from
-// ranges, and with them epochs, go on to be given out. A cursor or a version of there must not name
-// something else here.
+// movedRanges is the number of range IDs that Moved skips. The source cluster keeps allocating range IDs and
+// epochs, and its cursors and key versions must not match different data in the new cluster.
 const movedRanges = 1 << 24
 
-// Moved is the catalog of a new cluster, on the store of the owner, that has the topics of this one. Topics,
-// ranges and segments keep their identities, and a range goes on in an epoch that the old cluster will not
-// reach. The segments that were open have to be without records, see End.
+// Moved returns the catalog of a new cluster that holds this state's topics on owner's store. Topics, ranges
+// and segments keep their IDs, and active ranges continue at an epoch that the source cluster will not reach.
+// All open segments must be empty; see End.
 func (s *State) Moved(owner Owner) *State {
 	slots := []ident.StoreID{owner.Store}
 	var topics []*Topic

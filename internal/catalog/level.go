@@ -6,17 +6,18 @@ import (
 	"time"
 )
 
-// Level is the newest set of formats and requests that this code knows. Level 1 is that of
-// the first release. Each node says its level in an attribute, which a node of level 1 takes
-// like any other. What a lower level cannot read, or would pass over, is neither stored nor
-// sent before all nodes have said that they know it.
+// Level is the feature level of this build: the newest set of formats and requests that it supports. The first
+// release is level 1. Each node advertises its level in an attribute, which level 1 nodes treat as an ordinary
+// attribute. Data that a lower level would reject or ignore is neither stored nor sent until all nodes
+// advertise support for it.
 const Level = 4
 
-// levelAttribute begins with what users' names may not begin with.
+// levelAttribute is the node attribute that holds the feature level. It has the reserved prefix, so it cannot
+// collide with a user's attribute.
 const levelAttribute = reserved + ".level"
 
-// WithLevel gives the attributes of a node with the level of this code. Where there is no
-// room for one more it is left out, and the cluster stays at level 1.
+// WithLevel returns attrs plus this build's feature level, without modifying attrs. If attrs is already at
+// MaxAttributes, the level is omitted and the cluster stays at level 1.
 func WithLevel(attrs map[string]string) map[string]string {
 	if len(attrs) >= MaxAttributes {
 		return attrs
@@ -29,25 +30,26 @@ func WithLevel(attrs map[string]string) map[string]string {
 	return all
 }
 
-// exposedAttribute says that a node is open to the network.
+// exposedAttribute marks a node that is reachable over the network without TLS or authentication.
 const exposedAttribute = reserved + ".exposed"
 
-// WithExposed gives the attributes of a node that others reach without TLS and without a login.
+// WithExposed returns a copy of attrs that marks the node as reachable without TLS or authentication, if there
+// is space for the attribute.
 func WithExposed(attrs map[string]string) map[string]string {
 	all := maps.Clone(attrs)
 	if all == nil {
 		all = map[string]string{}
 	}
-	if len(all) < MaxAttributes-1 { // the level is worth more
+	if len(all) < MaxAttributes-1 { // keep one slot for the feature level
 		all[exposedAttribute] = "yes"
 	}
 	return all
 }
 
-// Exposed says whether others reach the node without TLS and without a login.
+// Exposed reports whether the node is reachable over the network without TLS or authentication.
 func (n *Node) Exposed() bool { return n.Attrs[exposedAttribute] != "" }
 
-// Level is what the node's last process has said.
+// Level returns the feature level that the node's latest process advertised, or 1 if it advertised none.
 func (n *Node) Level() int {
 	level, err := strconv.Atoi(n.Attrs[levelAttribute])
 	if err != nil || level < 1 {
@@ -56,7 +58,7 @@ func (n *Node) Level() int {
 	return level
 }
 
-// Described are the attributes that people gave the node.
+// UserAttrs returns a copy of the node's attributes without the internal ones.
 func (n *Node) Described() map[string]string {
 	attrs := maps.Clone(n.Attrs)
 	delete(attrs, levelAttribute)
@@ -64,7 +66,7 @@ func (n *Node) Described() map[string]string {
 	return attrs
 }
 
-// Level is the one that all nodes have which may come back.
+// Level returns the cluster's feature level: the minimum over this build and all nodes that are not lost.
 func (s *State) Level() int {
 	level := Level
 	for _, n := range s.nodes {
@@ -75,7 +77,7 @@ func (s *State) Level() int {
 	return level
 }
 
-// Level is the one that all nodes must have before a topic has these settings.
+// Level returns the cluster feature level that these settings require.
 func (s Settings) Level() int {
 	if s.DuplicateWindow > time.Hour { // the maximum below level 4
 		return 4

@@ -12,26 +12,25 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Loader makes a State of the chunks of a snapshot, which it takes one by one
-// in their order. It refuses, with a *status.Error of code data_newer, a
-// version that it does not know, and with data_corrupt whatever is not exactly
-// a snapshot: damaged, incomplete, reordered, or in breach of an invariant.
-// After an error the loader is of no more use.
+// Loader rebuilds a State from the chunks of a snapshot, which must be added in order. It returns a
+// *status.Error with code status.DataNewer for an unknown version, and status.DataCorrupt for a snapshot that
+// is damaged, incomplete, reordered or violates an invariant. A Loader must not be used after an error.
 type Loader struct {
 	state *State
-	// version is that of the snapshot.
+	// version is the snapshot's format version.
 	version uint32
-	next    uint64 // the chunk that is due
+	next    uint64 // index of the next expected chunk
 	stage   stage
 	items   uint64
 	digest  xxh3.Hasher
-	// What the next item belongs to, or comes after.
+	// topic, rng and retired are the most recently loaded items of their kinds. The next item belongs to them
+	// or must sort after them.
 	topic   *Topic
 	rng     *Range
 	retired Retired
 }
 
-// stage is how far a snapshot has come; it only grows.
+// stage is the section of the snapshot being loaded. It only moves forward.
 type stage uint8
 
 const (
@@ -47,10 +46,10 @@ const (
 
 var errOrder = errors.New("it is out of order")
 
-// NewLoader begins a snapshot.
+// NewLoader returns a Loader that expects the first chunk of a snapshot.
 func NewLoader() *Loader { return &Loader{state: empty()} }
 
-// Add takes the next chunk. It keeps nothing of b.
+// Add loads the next chunk. It does not retain b.
 func (l *Loader) Add(b []byte) error {
 	if len(b) > MaxChunk {
 		return status.New(status.DataCorrupt, "catalog snapshot: a chunk of %d bytes, at most %d", len(b), MaxChunk)
@@ -60,8 +59,7 @@ func (l *Loader) Add(b []byte) error {
 		return status.New(status.DataCorrupt, "catalog snapshot, chunk %d: %w", l.next, err)
 	}
 	if l.stage == atHeader && len(chunk.Items) > 0 {
-		// A newer version comes before all else: its other differences
-		// would only look like damage.
+		// Check the version first, or a newer format would be misreported as corruption.
 		if h := chunk.Items[0].GetHeader(); h != nil {
 			if err := checkVersion("snapshot", h.Version, SnapshotVersion); err != nil {
 				return err
@@ -72,11 +70,11 @@ func (l *Loader) Add(b []byte) error {
 		return status.New(status.DataCorrupt, "catalog snapshot, chunk %d: %w", l.next, err)
 	}
 	l.next++
-	_, _ = l.digest.Write(b) // a hash takes everything
+	_, _ = l.digest.Write(b) // hash writes never fail
 	return nil
 }
 
-// State ends the snapshot and gives what it holds, checked.
+// State returns the loaded state, after verifying that the snapshot is complete and satisfies all invariants.
 func (l *Loader) State() (*State, error) {
 	if l.stage != atEnd {
 		return nil, status.New(status.DataCorrupt, "catalog snapshot: it ends after %d chunks without a footer", l.next)
@@ -118,7 +116,7 @@ func (l *Loader) addChunk(chunk *pb.SnapshotChunk, b []byte) error {
 	return nil
 }
 
-// addItem takes an item and gives what it would be encoded as.
+// addItem loads one item and returns its canonical encoding, which the caller compares with the input.
 func (l *Loader) addItem(item *pb.SnapshotItem) (*pb.SnapshotItem, error) {
 	var d decoder
 	var err error
@@ -177,7 +175,7 @@ func (l *Loader) addItem(item *pb.SnapshotItem) (*pb.SnapshotItem, error) {
 	return again, err
 }
 
-// advance enters the stage that an item belongs to.
+// advance moves to the given stage, or returns errOrder if that violates the order of the sections.
 func (l *Loader) advance(to stage) error {
 	if l.stage == atHeader || to < l.stage {
 		return errOrder
@@ -201,7 +199,7 @@ func (l *Loader) addHeader(h *pb.SnapshotHeader) error {
 	return nil
 }
 
-// addNode relies on Check for the order.
+// addNode appends a node. Check verifies the order later.
 func (l *Loader) addNode(n *Node) error {
 	if l.version < 4 {
 		return errUnknownFields
@@ -210,7 +208,7 @@ func (l *Loader) addNode(n *Node) error {
 	return l.advance(atNodes)
 }
 
-// addAccess relies on Check for the order.
+// addAccess appends an access entry. Check verifies the order later.
 func (l *Loader) addAccess(a *Access) error {
 	if l.version < 6 {
 		return errUnknownFields
@@ -219,8 +217,8 @@ func (l *Loader) addAccess(a *Access) error {
 	return l.advance(atAccess)
 }
 
-// addTopic relies on Check for the order of the names and for repeated names
-// and ids, which leave fewer entries in a map than in the order.
+// addTopic appends a topic. Check later verifies the order, and detects duplicate names and IDs because they
+// leave a map shorter than the sorted list.
 func (l *Loader) addTopic(t *Topic) error {
 	if err := l.advance(atTopics); err != nil {
 		return err
@@ -269,7 +267,7 @@ func (l *Loader) addSegment(g SealedSegment) error {
 	return l.checkSlots(&g.OpenSegment)
 }
 
-// checkSlots: a segment had one slot before version 4.
+// checkSlots rejects a segment with several replicas in a snapshot older than version 4.
 func (l *Loader) checkSlots(s *OpenSegment) error {
 	if l.version < 4 && len(s.Replicas) > 1 {
 		return fmt.Errorf("segment %v has %d slots, which version %d has not", s.ID, len(s.Replicas), l.version)

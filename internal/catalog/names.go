@@ -9,12 +9,12 @@ import (
 
 // Limits and fixed names.
 const (
-	// MaxNamePart is the most bytes that a part of a name may have.
+	// MaxNamePart is the maximum length in bytes of a tenant, namespace or topic name.
 	MaxNamePart = 249
 	// DefaultTenant and DefaultNamespace are the scope of a short name.
 	DefaultTenant    = "default"
 	DefaultNamespace = "default"
-	// reserved begins the names of the broker's own topics.
+	// reserved is the name prefix of internal topics.
 	reserved = "_quire"
 )
 
@@ -23,9 +23,9 @@ type Name struct {
 	Tenant, Namespace, Topic string
 }
 
-// ParseName reads the name of a user's topic: "orders", short for
-// "default/default/orders", or the long form. An error is a *status.Error of
-// code invalid_name that says which part is wrong and why.
+// ParseName parses the name of a user topic, either in full ("default/default/orders") or in short form
+// ("orders"). An error is a *status.Error with code status.InvalidName that identifies the invalid part and the
+// reason.
 func ParseName(s string) (Name, error) {
 	n, err := ParseInternalName(s)
 	if err != nil {
@@ -40,8 +40,7 @@ func ParseName(s string) (Name, error) {
 	return n, nil
 }
 
-// ParseInternalName is ParseName for the broker itself, which may also use the
-// reserved names that begin with _quire.
+// ParseInternalName is like ParseName but also accepts the reserved prefix _quire.
 func ParseInternalName(s string) (Name, error) {
 	if s == "" {
 		return Name{}, status.New(status.InvalidName, "the topic name is empty")
@@ -62,11 +61,10 @@ func ParseInternalName(s string) (Name, error) {
 	return n, nil
 }
 
-// String is the canonical long form, tenant/namespace/topic.
+// String returns the full name, tenant/namespace/topic.
 func (n Name) String() string { return n.Tenant + "/" + n.Namespace + "/" + n.Topic }
 
-// Short is the name as people write it: without tenant and namespace if both
-// are the default.
+// Short returns the name for display, omitting the tenant and namespace if both are the default.
 func (n Name) Short() string {
 	if n.InDefault() {
 		return n.Topic
@@ -74,10 +72,10 @@ func (n Name) Short() string {
 	return n.String()
 }
 
-// InDefault says whether both the tenant and the namespace are the default.
+// InDefault reports whether both the tenant and the namespace are the default.
 func (n Name) InDefault() bool { return n.Tenant == DefaultTenant && n.Namespace == DefaultNamespace }
 
-// IsInternal says whether the name is one of the broker's own.
+// IsInternal reports whether any part of the name has the prefix reserved for internal topics.
 func (n Name) IsInternal() bool {
 	for _, p := range n.parts() {
 		if strings.HasPrefix(p.text, reserved) {
@@ -87,7 +85,7 @@ func (n Name) IsInternal() bool {
 	return false
 }
 
-// Compare orders names by tenant, namespace and topic, each by its bytes.
+// Compare orders names bytewise by tenant, then namespace, then topic.
 func (n Name) Compare(m Name) int {
 	return cmp.Or(
 		strings.Compare(n.Tenant, m.Tenant),

@@ -10,39 +10,39 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Node is a store and the process that has it. It is immutable as Topic is.
+// Node is a cluster member: a store and the process currently registered for it. Like Topic, it is immutable.
 type Node struct {
 	Store   ident.StoreID
 	Process ident.Incarnation
-	// Name is what people call it, unique among the nodes that are not lost.
+	// Name is the human-readable name, unique among nodes that are not lost.
 	Name string
-	// Peer, Listen and HTTP are where other nodes and clients reach it, as
-	// HOST:PORT; empty is nowhere.
+	// Peer, Listen and HTTP are the HOST:PORT addresses for other nodes, native clients and HTTP clients. An
+	// empty address means that there is no such listener.
 	Peer, Listen, HTTP string
-	// Attrs say where it stands, such as its zone.
+	// Attrs holds the node's labels, such as its zone.
 	Attrs map[string]string
 	// Joined is when its first process was registered.
 	Joined ident.Timestamp
-	// Lost: another node has taken its place, for ever.
+	// Lost is set once the node has been permanently removed or replaced.
 	Lost bool
-	// Draining: it is to give away what it leads and holds.
+	// Draining is set while the node is giving up its leaderships and replicas.
 	Draining bool
-	// Written is how many rounds the journal of its store had when that was noted last.
+	// Written is the last recorded number of group commits in the store's journal; see NoteWritten.
 	Written uint64
 }
 
-// LostError is why the node is refused if it is lost.
+// LostError returns the error with which a lost node is rejected.
 func (n *Node) LostError() error {
 	return status.New(status.NodeLost, "node %s, store %v, was removed, or replaced by another one", n.Name, n.Store)
 }
 
-// Cluster is the identity of the cluster, zero before it is founded.
+// Cluster returns the cluster ID, or zero before the cluster is bootstrapped.
 func (s *State) Cluster() ident.Incarnation { return s.cluster }
 
-// Nodes lists the nodes in the order of their stores, lost ones included.
+// Nodes returns all nodes, including lost ones, sorted by store ID.
 func (s *State) Nodes() []*Node { return slices.Clone(s.nodes) }
 
-// Node finds the node that has a store, or had it when it was lost.
+// Node returns the node with the given store, even if it is lost.
 func (s *State) Node(store ident.StoreID) (*Node, bool) {
 	i, ok := s.searchNode(store)
 	if !ok {
@@ -51,13 +51,14 @@ func (s *State) Node(store ident.StoreID) (*Node, bool) {
 	return s.nodes[i], true
 }
 
-// Rebalancing is the segment below which sealed ones are to be where new ones would be; 0 is none.
+// Rebalancing returns the segment ID below which sealed segments are being rebalanced, or 0 if no rebalance is
+// in progress.
 func (s *State) Rebalancing() ident.SegmentID { return s.rebalance }
 
-// Zones counts the values that an attribute has among those nodes which count. A lost node
-// does not, nor one without the attribute: nobody knows where that stands.
+// Zones returns the number of distinct values of attribute among the nodes selected by counts, up to MaxSlots.
+// It ignores lost nodes, and nodes without the attribute, whose zone is unknown.
 func Zones(nodes []*Node, attribute string, counts func(*Node) bool) int {
-	var seen [MaxSlots]string // more are never asked for
+	var seen [MaxSlots]string // no topic can require more zones
 	zones := seen[:0]
 	for _, n := range nodes {
 		value := n.Attrs[attribute]
@@ -74,7 +75,7 @@ func (s *State) searchNode(store ident.StoreID) (int, bool) {
 	})
 }
 
-// named finds the node that has a name now.
+// named returns the node with the given name, ignoring lost nodes.
 func (s *State) named(name string) (*Node, bool) {
 	i := slices.IndexFunc(s.nodes, func(n *Node) bool { return !n.Lost && n.Name == name })
 	if i < 0 {
@@ -83,8 +84,8 @@ func (s *State) named(name string) (*Node, bool) {
 	return s.nodes[i], true
 }
 
-// putNode puts n in its place. The array of the nodes is never changed, so that
-// snapshots that are still walked keep theirs.
+// putNode inserts or replaces n. It copies the slice, because a snapshot in progress may still be reading the
+// old one.
 func (s *State) putNode(n *Node) {
 	i, found := s.searchNode(n.Store)
 	next := slices.Clone(s.nodes)
@@ -96,7 +97,7 @@ func (s *State) putNode(n *Node) {
 	s.nodes = next
 }
 
-// check says whether a node may be called and reached like this.
+// check validates the node's name, addresses and attributes.
 func (n *Node) check() error {
 	if err := (namePart{"node", n.Name}).check(); err != nil {
 		return err
@@ -121,7 +122,7 @@ func (n *Node) check() error {
 	return nil
 }
 
-// isAddress says whether text is a host, one with colons in brackets, and a port.
+// isAddress reports whether text has the form HOST:PORT. A host that contains colons must be in brackets.
 func isAddress(text string) bool {
 	i := strings.LastIndexByte(text, ':')
 	if i < 1 || !isWord(text) {

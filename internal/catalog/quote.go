@@ -2,10 +2,10 @@ package catalog
 
 import "strconv"
 
-// maxQuoted bounds how much of a user's text an error repeats.
+// maxQuoted limits how many bytes of user input an error message includes.
 const maxQuoted = 64
 
-// quote repeats a user's text in an error: quoted, and cut when it is long.
+// quote quotes user input for an error message, truncating it to maxQuoted bytes.
 func quote(s string) string {
 	if len(s) <= maxQuoted {
 		return strconv.Quote(s)

@@ -6,8 +6,8 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Route says which vnode is to apply a command. A vnode that has been split meanwhile refuses what is not its
-// own any more; once that is applied here, Route names the child.
+// Route returns the vnode that must apply cmd. If that vnode has split in the meantime and no longer owns the
+// topic, it rejects the command. Once the split is applied locally, Route returns the child.
 func (c *Catalog) Route(cmd Command) Vnode {
 	switch cmd := cmd.(type) {
 	case CreateTopic:
@@ -44,7 +44,8 @@ func (c *Catalog) Route(cmd Command) Vnode {
 	return Root
 }
 
-// home is the vnode that has a topic, or remembers it. Of others the root says that they are not there.
+// vnodeOfTopic returns the vnode that holds a topic or its tombstone. For an unknown topic it returns the root,
+// which will report that the topic does not exist.
 func (c *Catalog) home(id ident.TopicID) Vnode {
 	if t, ok := c.Topic(id); ok {
 		return c.Of(t.Name).vnode
@@ -55,8 +56,8 @@ func (c *Catalog) home(id ident.TopicID) Vnode {
 	return Root
 }
 
-// Admit refuses a command for what only the root knows, before another vnode is given it: that the nodes are in
-// too few zones.
+// Admit checks a command for a non-root vnode against the node list, which only the root has. It returns an
+// error if the nodes span too few zones for the topic's settings. Call it before proposing the command.
 func (c *Catalog) Admit(cmd Command) error {
 	switch cmd := cmd.(type) {
 	case CreateTopic:
@@ -71,8 +72,8 @@ func (c *Catalog) Admit(cmd Command) error {
 	return nil
 }
 
-// Due is the next command by which a vnode follows what the root has decided, or nil: that a node is lost (C4),
-// and that the vnode is to be split (C3). Anybody may propose it, any number of times.
+// Due returns the next command that v needs in order to catch up with the root's decisions, or nil: first any
+// node losses (C4), then a scheduled split (C3). Any node may propose the command, any number of times.
 func (c *Catalog) Due(v Vnode) Command {
 	s, losses := c.State(v), c.Root().losses
 	switch {

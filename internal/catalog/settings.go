@@ -9,49 +9,49 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Settings are what a topic's owner decides about it. They are a plain value,
-// comparable with ==. The zero value is not valid: begin with DefaultSettings.
+// Settings is the configuration of a topic. It is a plain value, comparable with ==. The zero value is invalid;
+// start from DefaultSettings.
 type Settings struct {
-	// Ack says which stores must have a batch before it is acknowledged.
+	// Ack selects which replicas must have a batch before it is acknowledged.
 	Ack Ack
-	// Fsync says when a batch is forced to stable storage.
+	// Fsync selects when a batch is synced to stable storage.
 	Fsync Fsync
-	// Replicas is how many stores hold a segment; 0 is auto.
+	// Replicas is the replication factor; 0 means auto.
 	Replicas uint8
-	// Spread is the attribute of nodes whose values fail together, in short their zones.
+	// Spread names the node attribute that defines failure domains (zones).
 	Spread string
-	// SpreadMin is in how many zones a segment is to be; 0 asks for none. Unless
-	// SpreadSoft is set that is a demand.
+	// SpreadMin is the minimum number of zones that a segment's replicas must span; 0 means no minimum.
+	// SpreadSoft makes it a preference instead of a requirement.
 	SpreadMin  uint8
 	SpreadSoft bool
-	// SegmentBytes and SegmentAge are when an open segment is rolled.
+	// SegmentBytes and SegmentAge are the size and age at which an open segment is rolled.
 	SegmentBytes uint64
 	SegmentAge   time.Duration
-	// RetentionBytes and RetentionAge are when the oldest segments go; 0 is
-	// never.
+	// RetentionBytes and RetentionAge are the size and age beyond which the oldest segments are deleted; 0
+	// means no limit.
 	RetentionBytes uint64
 	RetentionAge   time.Duration
-	// RetentionHoldBytes is up to how much is kept beyond that for groups and queues that need
-	// it still.
+	// RetentionHoldBytes is the topic size up to which segments past retention are kept for groups and queues
+	// that still need them.
 	RetentionHoldBytes uint64
-	// MaxValueBytes bounds a record's value.
+	// MaxValueBytes limits the size of a record's value.
 	MaxValueBytes uint64
-	// MaxRanges bounds the ranges that take appends.
+	// MaxRanges limits the number of active ranges.
 	MaxRanges uint32
-	// SplitRate is how many bytes a second are written to a range before it is split; 0 is never.
+	// SplitRate is the write rate, in bytes per second, at which a range is split; 0 means never.
 	SplitRate uint64
-	// SplitBytes is how much the sealed segments of a range have before it is split; 0 is never.
+	// SplitBytes is the total size of sealed segments at which a range is split; 0 means never.
 	SplitBytes uint64
-	// DuplicateWindow is for how long a message is recognized by its identity; 0 is never.
+	// DuplicateWindow is how long records are deduplicated by message ID; 0 disables that.
 	DuplicateWindow time.Duration
-	// KeyIndex has a log find its keys. It is fixed when the topic is created.
+	// KeyIndex enables lookups by key in a log topic. It cannot be changed after the topic is created.
 	KeyIndex bool
 }
 
-// Ack says which stores must have a batch before it is acknowledged.
+// Ack selects which replicas must have a batch before it is acknowledged.
 type Ack uint8
 
-// The ways to acknowledge. The numbers are part of the format.
+// Acknowledgement modes. The numeric values are persisted.
 const (
 	// AckQuorum waits for a majority of the segment's stores.
 	AckQuorum Ack = 1
@@ -70,8 +70,8 @@ func (a Ack) String() string {
 	}
 }
 
-// Fsync says when a batch is forced to stable storage: always (before it is
-// acknowledged), never (left to the system), or else each such interval.
+// Fsync selects when a batch is synced to stable storage: before it is acknowledged (FsyncAlways), whenever the
+// operating system decides (FsyncNever), or periodically at the given positive interval.
 type Fsync time.Duration
 
 // The values of Fsync that are not an interval.
@@ -80,7 +80,7 @@ const (
 	FsyncNever  Fsync = -1
 )
 
-// Interval is the interval of a periodic sync, and whether there is one.
+// Interval returns the sync interval and reports whether syncing is periodic.
 func (f Fsync) Interval() (time.Duration, bool) { return time.Duration(f), f > 0 }
 
 func (f Fsync) String() string {
@@ -94,7 +94,7 @@ func (f Fsync) String() string {
 	}
 }
 
-// DefaultSettings are the settings of a topic for which nothing was said.
+// DefaultSettings returns the settings of a topic created without options.
 func DefaultSettings() Settings { return defaultSettings }
 
 var defaultSettings = func() Settings {
@@ -108,14 +108,13 @@ var defaultSettings = func() Settings {
 	return s
 }()
 
-// ParseSettings is DefaultSettings with the changes that values name.
+// ParseSettings returns DefaultSettings overridden by the given values.
 func ParseSettings(values map[string]string) (Settings, error) {
 	return DefaultSettings().With(values)
 }
 
-// With is s with some settings changed, all of them or, with an error, none.
-// The error is a *status.Error of code invalid_argument that names the
-// setting, the value and what is allowed.
+// With returns a copy of s with the given settings changed. If any change is invalid, it returns a
+// *status.Error with code status.InvalidArgument that names the setting, the value and the allowed values.
 func (s Settings) With(changes map[string]string) (Settings, error) {
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
 		row, err := lookupSetting(name)
@@ -130,8 +129,8 @@ func (s Settings) With(changes map[string]string) (Settings, error) {
 	return s, nil
 }
 
-// Values gives all settings by their names, in the canonical text that With
-// reads: sizes in bytes, durations without empty units.
+// Values returns all settings by name, in the canonical text form that With accepts: sizes in bytes, and
+// durations without trailing zero units.
 func (s Settings) Values() map[string]string {
 	values := make(map[string]string, len(settingsTable))
 	for i := range settingsTable {
@@ -141,18 +140,18 @@ func (s Settings) Values() map[string]string {
 	return values
 }
 
-// Weak says whether a tail that was acknowledged may be lost (R11): by a
-// crash, or with the leader's store.
+// Weak reports whether acknowledged records at the end of the log can be lost in a crash or with the leader's
+// disk (R11).
 func (s Settings) Weak() bool { return s.Ack != AckQuorum || s.Fsync != FsyncAlways }
 
-// spreadsAs says whether two topics ask for the same zones.
+// spreadsAs reports whether s and t have the same zone requirements.
 func (s Settings) spreadsAs(t Settings) bool {
 	return s.Spread == t.Spread && s.SpreadMin == t.SpreadMin && s.SpreadSoft == t.SpreadSoft
 }
 
-// Check says whether every setting is within its bounds.
+// Check returns an error if any setting is out of bounds.
 func (s Settings) Check() error {
-	if s == DefaultSettings() { // as those of most topics are, which a start checks
+	if s == DefaultSettings() { // fast path: startup checks every topic, and most use the defaults
 		return nil
 	}
 	for i := range settingsTable {
@@ -166,7 +165,7 @@ func (s Settings) Check() error {
 	return nil
 }
 
-// lookupSetting finds a setting that can be changed.
+// lookupSetting returns the table row of a setting, or an error if no changeable setting has that name.
 func lookupSetting(name string) (*Setting, error) {
 	switch name {
 	case "type", "name":

@@ -10,34 +10,34 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Setting is one row of the table that everything about settings comes from:
-// reading, writing, bounds and documentation.
+// Setting describes one topic setting. Parsing, formatting, validation and documentation are all derived from
+// the table of Settings.
 type Setting struct {
 	Name string
 	// Default is the canonical text of the default.
 	Default string
-	// Allowed says which values are.
+	// Allowed describes the valid values.
 	Allowed string
-	// Meaning is one sentence without its full stop.
+	// Meaning is a one-sentence description without a final period.
 	Meaning string
 
 	get func(*Settings) string
-	// set reads text into its field. Its error says what is wrong with the
-	// text and leaves name, text and what is allowed to the caller.
+	// set parses text into the setting's field. Its error gives only the reason; the caller adds the name, the
+	// text and the allowed values.
 	set func(s *Settings, text string) error
 }
 
-// SettingsTable lists the settings, in the order in which documents do.
+// SettingsTable returns all settings in documentation order.
 func SettingsTable() []Setting { return slices.Clone(settingsTable) }
 
-// MaxReplicas is the most stores that may hold a segment, AutoReplicas the most if nobody
-// says how many.
+// MaxReplicas is the maximum replication factor, and AutoReplicas the maximum when the replicas setting is
+// auto.
 const (
 	MaxReplicas  = 7
 	AutoReplicas = 3
 )
 
-// defaultSpread is also what topics have that were made before there was the setting.
+// defaultSpread also applies to topics created before the setting existed.
 const defaultSpread = "zone"
 
 const day = 24 * time.Hour
@@ -122,21 +122,19 @@ var settingsTable = []Setting{
 	},
 }
 
-// defaultMaxRanges is also what topics have that were made before there was the
-// setting.
+// defaultMaxRanges also applies to topics created before the setting existed.
 const defaultMaxRanges = 512
 
-// These are also what topics have that were made before there were the settings.
+// defaultSplitRate and defaultSplitBytes also apply to topics created before these settings existed.
 const (
 	defaultSplitRate  = 32 << 20
 	defaultSplitBytes = 64 << 30
 )
 
-// defaultDuplicateWindow is also what topics have that were made before there was the
-// setting.
+// defaultDuplicateWindow also applies to topics created before the setting existed.
 const defaultDuplicateWindow = 2 * time.Minute
 
-// size is the row of a number of bytes. With orZero, 0 is allowed as well.
+// sizeSetting returns the table row for a byte size between low and high. If orZero is set, 0 is also valid.
 func size(name, def string, low, high uint64, orZero bool, meaning string, field func(*Settings) *uint64) Setting {
 	def, zero := canonicalSize(def), ""
 	if orZero {
@@ -160,7 +158,7 @@ func size(name, def string, low, high uint64, orZero bool, meaning string, field
 	}
 }
 
-// span is the row of a duration. With orZero, 0 is allowed as well.
+// durationSetting returns the table row for a duration between low and high. If orZero is set, 0 is also valid.
 func span(name, def string, low, high time.Duration, orZero bool, meaning string,
 	field func(*Settings) *time.Duration,
 ) Setting {
@@ -294,7 +292,7 @@ func setKeyIndex(s *Settings, text string) error {
 	return nil
 }
 
-// count reads a number from 1 to most.
+// parseCount parses an integer between 1 and limit.
 func count(text string, most uint64) (uint64, error) {
 	n, err := strconv.ParseUint(text, 10, 64)
 	switch {

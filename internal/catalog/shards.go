@@ -8,21 +8,21 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Catalog is the states of all vnodes as one node has them. Each follows a log of its own, so that one may be
-// ahead of another. Whatever the order in which they arrive, a name is of exactly one vnode (I21), and what is
-// seen of a topic never goes back:
+// Catalog is one node's view of the states of all vnodes. Each vnode follows its own Raft log, so one may be
+// ahead of another. Two rules ensure that, in any order of arrival, each name belongs to exactly one vnode and
+// the view of a topic never moves backwards (I21):
 //
-//   - A vnode is seen once its parent has been split here.
-//   - A snapshot of a vnode that has been split lacks the topics of its children. They are seen as they
-//     were, until the children's own snapshots come.
+//   - A vnode becomes visible only once its parent's split is applied locally.
+//   - A snapshot taken after a split lacks the children's topics. They keep their
+//     last known state until the children's own snapshots arrive.
 //
-// It belongs to one goroutine or a lock, as a State does.
+// Like State, a Catalog is not safe for concurrent use.
 type Catalog struct {
 	states [MaxVnodes]*State
-	seen   []*State // by rising number
+	seen   []*State // in ascending vnode order
 }
 
-// NewCatalog is the catalog that has one state so far.
+// NewCatalog returns a catalog initialized from the state of one vnode.
 func NewCatalog(s *State) *Catalog {
 	c := &Catalog{}
 	c.states[Root] = New()
@@ -30,8 +30,9 @@ func NewCatalog(s *State) *Catalog {
 	return c
 }
 
-// Draft is a copy that takes a Restore or a SplitVnode, which walk a whole vnode, while others still read c. It
-// shares all else with c, and is to take its place.
+// Draft returns a shallow copy to which a Restore or SplitVnode can be applied while readers still use c. Both
+// operations walk a whole vnode and are therefore slow. The copy shares all other data with c and must replace
+// c afterwards.
 func (c *Catalog) Draft() *Catalog {
 	draft := &Catalog{}
 	for v, s := range c.states {
@@ -43,7 +44,7 @@ func (c *Catalog) Draft() *Catalog {
 	return draft
 }
 
-// Restore replaces the state of a vnode by that of a snapshot.
+// Restore replaces a vnode's state with one loaded from a snapshot.
 func (c *Catalog) Restore(s *State) {
 	before := c.states[s.vnode]
 	c.states[s.vnode] = s
@@ -53,7 +54,7 @@ func (c *Catalog) Restore(s *State) {
 	c.look()
 }
 
-// Apply carries out a command of a vnode's log, see State.Apply.
+// Apply applies a command from the log of vnode v; see State.Apply.
 func (c *Catalog) Apply(v Vnode, cmd Command) (Result, error) {
 	s := c.State(v)
 	if s == nil {
@@ -67,7 +68,8 @@ func (c *Catalog) Apply(v Vnode, cmd Command) (Result, error) {
 	return res, err
 }
 
-// fill takes from an earlier state of a vnode what nothing newer is here of.
+// fill installs an older state of a vnode wherever no newer one is present. If the vnode has split since, fill
+// splits the older state in the same way to seed the missing children.
 func (c *Catalog) fill(earlier *State) {
 	if c.states[earlier.vnode] == nil {
 		c.states[earlier.vnode] = earlier
@@ -77,7 +79,7 @@ func (c *Catalog) fill(earlier *State) {
 	}
 }
 
-// look finds the vnodes that are seen.
+// refreshVisible recomputes the list of visible vnodes.
 func (c *Catalog) look() {
 	c.seen = []*State{c.Root()}
 	for v := Root + 1; v < MaxVnodes; v++ {
@@ -87,7 +89,7 @@ func (c *Catalog) look() {
 	}
 }
 
-// State is that of a vnode, whether it is seen or not; nil if there is none.
+// State returns the state of v, even if v is not yet visible, or nil if there is none.
 func (c *Catalog) State(v Vnode) *State {
 	if v >= MaxVnodes {
 		return nil
@@ -95,16 +97,16 @@ func (c *Catalog) State(v Vnode) *State {
 	return c.states[v]
 }
 
-// Root has all that is of no topic.
+// Root returns the state of the root vnode, which also holds the cluster-wide metadata.
 func (c *Catalog) Root() *State { return c.states[Root] }
 
-// Vnodes are the states that are seen, by rising number. The list is not to be changed.
+// Vnodes returns the states of the visible vnodes in ascending order. The caller must not modify the slice.
 func (c *Catalog) Vnodes() []*State { return c.seen }
 
-// Table lists the vnodes that there are to be.
+// Table returns the vnode table, which includes vnodes that are not yet split off.
 func (c *Catalog) Table() Table { return c.Root().table }
 
-// Of is the vnode that has a name.
+// Of returns the state of the vnode that owns the name.
 func (c *Catalog) Of(n Name) *State {
 	if len(c.seen) == 1 {
 		return c.Root()
@@ -118,7 +120,7 @@ func (c *Catalog) Of(n Name) *State {
 	return s
 }
 
-// first asks the vnodes until one has something.
+// first calls find on each visible vnode and returns the first match.
 func first[K, V any](c *Catalog, find func(*State, K) (V, bool), key K) (v V, ok bool) {
 	for _, s := range c.seen {
 		if v, ok = find(s, key); ok {
@@ -128,19 +130,19 @@ func first[K, V any](c *Catalog, find func(*State, K) (V, bool), key K) (v V, ok
 	return v, ok
 }
 
-// Lookup finds the topic that has the name now.
+// Lookup returns the live topic with the given name.
 func (c *Catalog) Lookup(n Name) (*Topic, bool) { return c.Of(n).Lookup(n) }
 
-// Topic finds a topic by its incarnation.
+// Topic returns the live topic with the given ID.
 func (c *Catalog) Topic(id ident.TopicID) (*Topic, bool) { return first(c, (*State).Topic, id) }
 
-// TopicOf finds the topic that a range is of.
+// TopicOf returns the topic that a range belongs to.
 func (c *Catalog) TopicOf(id ident.RangeID) (*Topic, bool) { return first(c, (*State).TopicOf, id) }
 
-// Deleted finds what is remembered of a deleted topic.
+// Deleted returns the tombstone of a deleted topic, if it is still remembered.
 func (c *Catalog) Deleted(id ident.TopicID) (Tombstone, bool) { return first(c, (*State).Deleted, id) }
 
-// Len counts the topics.
+// Len returns the number of topics.
 func (c *Catalog) Len() (n int) {
 	for _, s := range c.seen {
 		n += s.Len()
@@ -148,7 +150,7 @@ func (c *Catalog) Len() (n int) {
 	return n
 }
 
-// Deletions grows with each topic that is deleted. A split of a vnode may raise it too.
+// Deletions returns a counter that increases with each topic deletion. A vnode split may increase it too.
 func (c *Catalog) Deletions() (n uint64) {
 	for _, s := range c.seen {
 		n += s.deletions
@@ -156,12 +158,12 @@ func (c *Catalog) Deletions() (n uint64) {
 	return n
 }
 
-// Forgetful says whether there are deleted topics that are not remembered.
+// HasDroppedTombstones reports whether some deleted topics are no longer remembered.
 func (c *Catalog) Forgetful() bool {
 	return slices.ContainsFunc(c.seen, func(s *State) bool { return s.deletions > MaxTombstones })
 }
 
-// NextSegment is above the ids of all segments.
+// NextSegment returns an ID greater than all allocated segment IDs.
 func (c *Catalog) NextSegment() (id ident.SegmentID) {
 	for _, s := range c.seen {
 		id = max(id, s.nextSegment)
@@ -169,7 +171,7 @@ func (c *Catalog) NextSegment() (id ident.SegmentID) {
 	return id
 }
 
-// Topics lists all of them, vnode by vnode.
+// Topics returns all topics, grouped by vnode.
 func (c *Catalog) Topics() []*Topic {
 	list := make([]*Topic, 0, c.Len())
 	for _, s := range c.seen {
@@ -178,11 +180,11 @@ func (c *Catalog) Topics() []*Topic {
 	return list
 }
 
-// After lists the topics whose names come after n, in name order; the zero Name begins. The catalog must not be
-// changed while it is listed.
+// After iterates in name order over the topics whose names sort after n. Pass the zero Name to start at the
+// beginning. The catalog must not change during the iteration.
 func (c *Catalog) After(n Name) iter.Seq[*Topic] {
 	return func(yield func(*Topic) bool) {
-		var rests [][]*Topic // in the order of their first names
+		var rests [][]*Topic // remaining topics of each vnode, sorted by first name
 		insert := func(rest []*Topic) {
 			if len(rest) > 0 {
 				at, _ := slices.BinarySearchFunc(rests, rest, func(a, b []*Topic) int { return a[0].Name.Compare(b[0].Name) })

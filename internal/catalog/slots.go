@@ -7,23 +7,22 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// MaxSlots is the most slots that a segment may have.
+// MaxSlots is the maximum number of replica slots of a segment.
 const MaxSlots = 15
 
-// On says whether a store is to hold the segment.
+// On reports whether store is one of the segment's replicas.
 func (s *OpenSegment) On(store ident.StoreID) bool {
 	return !store.IsZero() && slices.Contains(s.Replicas, store)
 }
 
-// OnlyOn says that a store is the only one that is to hold the segment: what is durable there is committed,
-// whoever leads the range.
+// OnlyOn reports whether store is the segment's only replica. In that case, whatever is durable on the store is
+// committed, regardless of the range's leader.
 func (s *OpenSegment) OnlyOn(store ident.StoreID) bool {
 	return len(s.Replicas) == 1 && s.Replicas[0] == store
 }
 
-// slotsFor are the slots of a segment that is opened for a writer: those that
-// the command chose, or the writer's store alone. Segments with the same slots
-// share them, which is why the present ones come along.
+// slotsFor validates and returns the replica slots of a new segment: chosen, or only the writer's store if
+// chosen is empty. To save memory, it reuses present, the previous segment's slots, if they are equal.
 func slotsFor(writer ident.StoreID, chosen, present []ident.StoreID) ([]ident.StoreID, error) {
 	if len(chosen) == 0 {
 		chosen = []ident.StoreID{writer}
@@ -37,8 +36,7 @@ func slotsFor(writer ident.StoreID, chosen, present []ident.StoreID) ([]ident.St
 	return sharedSlots(chosen, present), nil
 }
 
-// sharedSlots gives the present slots if the chosen ones are the same, and a
-// copy of the chosen ones otherwise.
+// sharedSlots returns present if it equals chosen, and a copy of chosen otherwise.
 func sharedSlots(chosen, present []ident.StoreID) []ident.StoreID {
 	if slices.Equal(chosen, present) {
 		return present
@@ -46,8 +44,7 @@ func sharedSlots(chosen, present []ident.StoreID) []ident.StoreID {
 	return slices.Clone(chosen)
 }
 
-// checkSlots holds for one store or more, each there once, and any vacant slots
-// beside them.
+// checkSlots verifies that slots holds at least one store and no store twice. Vacant slots are allowed.
 func checkSlots(slots []ident.StoreID) error {
 	if len(slots) > MaxSlots {
 		return fmt.Errorf("a segment with %d slots, at most %d", len(slots), MaxSlots)

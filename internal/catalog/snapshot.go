@@ -9,20 +9,18 @@ import (
 	pb "github.com/quirelog/quire/internal/catalog/catalogpb"
 )
 
-// SnapshotVersion is the newest version of snapshots that this code knows.
+// SnapshotVersion is the newest snapshot format version that this build can read.
 const SnapshotVersion = 7
 
-// MaxChunk bounds a chunk of a snapshot.
+// MaxChunk is the maximum size of a snapshot chunk in bytes.
 const MaxChunk = 256 << 10
 
-// Snapshot gives the state as a sequence of chunks of at most MaxChunk bytes
-// each, which a Loader reads. Equal states give equal chunks. The state is
-// taken at the call: the sequence may be walked later, and by another
-// goroutine, while more commands are applied. A chunk belongs to whoever
-// receives it.
+// Snapshot encodes the state as a sequence of chunks of at most MaxChunk bytes, for a Loader to read. Equal
+// states produce equal chunks. The state is captured at the time of the call, so another goroutine may consume
+// the sequence while further commands are applied. The consumer owns each chunk.
 func (s *State) Snapshot() iter.Seq[[]byte] { return s.snapshot(s.since()) }
 
-// since is the first version that can say the state, and at least the released one.
+// minVersion returns the oldest format version that can represent the state, but at least releasedVersion.
 func (s *State) since() uint32 {
 	if s.sharded() {
 		return 7
@@ -44,8 +42,8 @@ func (s *State) since() uint32 {
 }
 
 func (s *State) snapshot(version uint32) iter.Seq[[]byte] {
-	// The topics, the nodes and the entries of access are immutable, and the slices that are not copied are
-	// only appended to or cut at the front.
+	// A shallow copy is enough: topics, nodes and access entries are immutable, and the shared slices are only
+	// appended to or resliced from the front.
 	view := &State{
 		vnode: s.vnode, depth: s.depth, table: s.table, losses: s.losses,
 		cluster: s.cluster, nodes: s.nodes, access: s.access, accessToken: s.accessToken, rebalance: s.rebalance, namespaces: s.namespaces, ordered: slices.Clone(s.ordered), tombstones: s.tombstones,
@@ -65,7 +63,7 @@ func (s *State) snapshot(version uint32) iter.Seq[[]byte] {
 	}
 }
 
-// items are what a snapshot consists of, in their order, but for the footer.
+// items iterates over the snapshot's items in order, excluding the footer.
 func (s *State) items(version uint32, retired []Retired) iter.Seq[*pb.SnapshotItem] {
 	return func(yield func(*pb.SnapshotItem) bool) {
 		if !yield(s.headerItem(version)) {
@@ -173,8 +171,7 @@ func footerItem(items, digest uint64) *pb.SnapshotItem {
 	return &pb.SnapshotItem{Item: &pb.SnapshotItem_Footer{Footer: &pb.SnapshotFooter{Items: items, Digest: digest}}}
 }
 
-// chunkWriter gathers items into chunks. Its methods say whether more is
-// wanted.
+// chunkWriter packs snapshot items into chunks. add and flush return false once the consumer has stopped.
 type chunkWriter struct {
 	yield  func([]byte) bool
 	chunk  pb.SnapshotChunk
@@ -183,8 +180,7 @@ type chunkWriter struct {
 	digest xxh3.Hasher
 }
 
-// itemFrame is at least what a chunk adds to the bytes of an item, and
-// chunkFrame what it adds to those of all.
+// itemFrame and chunkFrame are upper bounds on the encoding overhead in bytes per item and per chunk.
 const (
 	itemFrame  = 8
 	chunkFrame = 16
@@ -209,7 +205,7 @@ func (w *chunkWriter) flush() bool {
 	clear(w.chunk.Items)
 	w.chunk.Items, w.size = w.chunk.Items[:0], 0
 	w.chunk.Index++
-	_, _ = w.digest.Write(b) // a hash takes everything
+	_, _ = w.digest.Write(b) // hash writes never fail
 	return w.yield(b)
 }
 

@@ -9,45 +9,47 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// State is the catalog of one vnode. See the package comment for who may touch it.
+// State is the catalog shard of one vnode. It is not safe for concurrent use.
 type State struct {
 	vnode Vnode
 	depth int
-	// losses are the nodes that are lost, in the order in which the root has said so. A root that has
-	// no other vnode keeps none.
+	// losses lists the lost nodes in the order in which the root recorded them. It is empty while the catalog
+	// is unsharded.
 	losses []Loss
 
-	// Only the root has the table, the identity of the cluster, the nodes, the rebalance and the access.
+	// table, cluster, nodes, rebalance and access are set only in the root vnode.
 	table      Table
 	cluster    ident.Incarnation
-	namespaces []Namespace // in order
-	nodes      []*Node     // by store
+	namespaces []Namespace // sorted
+	nodes      []*Node     // sorted by store ID
 	rebalance  ident.SegmentID
-	// access is who may do what, by name, and accessToken that of its last change.
+	// access holds the access-control entries sorted by name, and accessToken is the token of their last
+	// change.
 	access      []*Access
 	accessToken ident.Incarnation
 
-	// The topics by id, by name, and in name order.
+	// byID, byName and ordered index the live topics; ordered is sorted by name.
 	byID    map[ident.TopicID]*Topic
 	byName  map[Name]*Topic
 	ordered []*Topic
-	// The topics of all ranges.
+	// rangeTopics maps each range to its topic.
 	homes map[ident.RangeID]ident.TopicID
 
-	// The topics that the retired copies were of.
+	// retired maps each replica awaiting deletion to the topic that it belonged to.
 	retired map[retiredCopy]ident.TopicID
 
-	// The deleted topics that are remembered, oldest first, and by id.
+	// tombstones lists the remembered deleted topics, oldest first, and tombstonesByID indexes them. deletions
+	// counts all deletions ever.
 	tombstones []Tombstone
 	gone       map[ident.TopicID]Tombstone
 	deletions  uint64
 
-	// The next ids to give out.
+	// nextRange and nextSegment are the next IDs to allocate.
 	nextRange   ident.RangeID
 	nextSegment ident.SegmentID
 }
 
-// New is the catalog of an empty cluster: one namespace and no topic.
+// New returns the state of an empty cluster, with the default namespace and no topics.
 func New() *State {
 	s := empty()
 	s.namespaces = []Namespace{{DefaultTenant, DefaultNamespace}}
@@ -66,26 +68,26 @@ func empty() *State {
 	}
 }
 
-// Apply carries out a command. After an error, which is a *status.Error, or
-// wraps ErrConflict or ErrMalformed, the state is what it was.
+// Apply applies a command. An error is a *status.Error or wraps ErrConflict or ErrMalformed, and leaves the
+// state unchanged.
 func (s *State) Apply(c Command) (Result, error) { return c.apply(s) }
 
-// Len counts the topics.
+// Len returns the number of topics.
 func (s *State) Len() int { return len(s.ordered) }
 
-// Lookup finds the topic that has the name now.
+// Lookup returns the live topic with the given name.
 func (s *State) Lookup(n Name) (*Topic, bool) {
 	t, ok := s.byName[n]
 	return t, ok
 }
 
-// Topic finds a topic by its incarnation.
+// Topic returns the live topic with the given ID.
 func (s *State) Topic(id ident.TopicID) (*Topic, bool) {
 	t, ok := s.byID[id]
 	return t, ok
 }
 
-// TopicOf finds the topic that a range is of.
+// TopicOf returns the topic that a range belongs to.
 func (s *State) TopicOf(id ident.RangeID) (*Topic, bool) {
 	if topic, ok := s.homes[id]; ok {
 		return s.Topic(topic)
@@ -93,8 +95,8 @@ func (s *State) TopicOf(id ident.RangeID) (*Topic, bool) {
 	return nil, false
 }
 
-// After lists the topics whose names come after n, in name order; the zero
-// Name begins. The state must not be changed while it is listed.
+// After iterates in name order over the topics whose names sort after n. Pass the zero Name to start at the
+// beginning. The state must not change during the iteration.
 func (s *State) After(n Name) iter.Seq[*Topic] { return slices.Values(s.after(n)) }
 
 func (s *State) after(n Name) []*Topic {
@@ -105,17 +107,16 @@ func (s *State) after(n Name) []*Topic {
 	return s.ordered[i:]
 }
 
-// Deleted finds what is remembered of a deleted topic.
+// Deleted returns the tombstone of a deleted topic, if it is still remembered.
 func (s *State) Deleted(id ident.TopicID) (Tombstone, bool) {
 	t, ok := s.gone[id]
 	return t, ok
 }
 
-// Deletions counts the topics that were ever deleted; CreateTopic carries it.
+// Deletions returns the number of topics ever deleted, for use in CreateTopic.Deletions.
 func (s *State) Deletions() uint64 { return s.deletions }
 
-// RetiredOn lists, in the order of their ids, the segments that a store is to
-// delete and to confirm.
+// RetiredOn returns the segments that a store must delete and then confirm, sorted by ID.
 func (s *State) RetiredOn(store ident.StoreID) []Retired {
 	var list []Retired
 	for r, topic := range s.retired {
@@ -127,7 +128,7 @@ func (s *State) RetiredOn(store ident.StoreID) []Retired {
 	return list
 }
 
-// Namespaces lists the namespaces in order.
+// Namespaces returns the namespaces in sorted order.
 func (s *State) Namespaces() []Namespace { return slices.Clone(s.namespaces) }
 
 // namespace finds the namespace of a topic name.
@@ -143,7 +144,7 @@ func (n Namespace) compare(m Namespace) int {
 	return cmp.Or(strings.Compare(n.Tenant, m.Tenant), strings.Compare(n.Namespace, m.Namespace))
 }
 
-// retiredCopy names the copy of a segment that a store has.
+// retiredCopy identifies one store's replica of a segment.
 type retiredCopy struct {
 	segment ident.SegmentID
 	store   ident.StoreID
@@ -157,7 +158,7 @@ func (s *State) search(n Name) (int, bool) {
 	return slices.BinarySearchFunc(s.ordered, n, func(t *Topic, n Name) int { return t.Name.Compare(n) })
 }
 
-// put makes t the topic of its name and id in all three indexes.
+// put inserts or replaces t in all three topic indexes.
 func (s *State) put(t *Topic) {
 	if i, found := s.search(t.Name); found {
 		s.ordered[i] = t
@@ -167,7 +168,7 @@ func (s *State) put(t *Topic) {
 	s.byID[t.ID], s.byName[t.Name] = t, t
 }
 
-// remove takes t and its ranges out of all indexes.
+// remove deletes t and its ranges from all indexes.
 func (s *State) remove(t *Topic) {
 	if i, found := s.search(t.Name); found {
 		s.ordered = slices.Delete(s.ordered, i, i+1)
@@ -185,7 +186,7 @@ func (s *State) retire(list []Retired) {
 	}
 }
 
-// bury remembers a deleted topic and forgets the oldest beyond the limit.
+// addTombstone records a deleted topic and drops the oldest tombstones beyond MaxTombstones.
 func (s *State) bury(t Tombstone) {
 	s.deletions++
 	s.tombstones = append(s.tombstones, t)
@@ -198,7 +199,7 @@ func (s *State) bury(t Tombstone) {
 	}
 }
 
-// retiredInOrder is all that is retired, in the order of the ids.
+// retiredInOrder returns all retired replicas, sorted by segment and store ID.
 func (s *State) retiredInOrder() []Retired {
 	list := make([]Retired, 0, len(s.retired))
 	for r, topic := range s.retired {

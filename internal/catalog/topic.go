@@ -9,27 +9,25 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// Topic is one incarnation of a topic. It is immutable: a command makes a new
-// one and leaves this one as it was.
+// Topic is the metadata of a topic. A topic that is deleted and recreated gets a new ID. Topic is immutable:
+// commands replace it with a modified copy.
 type Topic struct {
 	ID       ident.TopicID
 	Name     Name
 	Type     TopicType
 	Settings Settings
-	// Version counts the changes of the settings, from 1.
+	// Version starts at 1 and increases with each change of settings.
 	Version uint64
-	// Token is that of the AlterTopic that made this version, zero in the
-	// first.
+	// Token is the idempotency token of the AlterTopic that produced this version, or zero in version 1.
 	Token   ident.Incarnation
 	Created ident.Timestamp
-	// Sessions counts the sessions of producers that were opened.
+	// Sessions is the number of producer sessions opened so far.
 	Sessions uint64
-	// Ranges are in the order of their ids. The key ranges of those that are not
-	// sealed tile the keyspace.
+	// Ranges is sorted by ID. The ranges that are not sealed cover the keyspace without overlap.
 	Ranges []*Range
 }
 
-// Range finds a range of the topic.
+// Range returns the topic's range with the given ID.
 func (t *Topic) Range(id ident.RangeID) (*Range, bool) {
 	i, ok := t.find(id)
 	if !ok {
@@ -44,7 +42,7 @@ func (t *Topic) find(id ident.RangeID) (int, bool) {
 	})
 }
 
-// must finds a range that an invariant says is there.
+// must returns a range that is known to exist, and panics if it does not.
 func (t *Topic) must(id ident.RangeID) *Range {
 	r, ok := t.Range(id)
 	if !ok {
@@ -53,7 +51,7 @@ func (t *Topic) must(id ident.RangeID) *Range {
 	return r
 }
 
-// ActiveRanges counts the ranges that take appends.
+// ActiveRanges returns the number of ranges that accept appends.
 func (t *Topic) ActiveRanges() int {
 	n := 0
 	for _, r := range t.Ranges {
@@ -64,10 +62,10 @@ func (t *Topic) ActiveRanges() int {
 	return n
 }
 
-// has says whether a segment is one of the topic's.
+// has reports whether the segment belongs to the topic.
 func (t *Topic) has(id ident.SegmentID) bool { return t.segment(id) != nil }
 
-// holds says whether the topic has a segment, and a store is to hold it.
+// holds reports whether the segment belongs to the topic and has a replica on store.
 func (t *Topic) holds(id ident.SegmentID, store ident.StoreID) bool {
 	g := t.segment(id)
 	return g != nil && g.On(store)
@@ -88,18 +86,17 @@ func (t *Topic) segment(id ident.SegmentID) *OpenSegment {
 	return nil
 }
 
-// Route finds the range that takes the appends of a position.
+// Route returns the active range that covers the key position p.
 func (t *Topic) Route(p ident.Position) *Range {
 	for _, r := range t.Ranges {
 		if !r.Sealed() && r.KeyRange.Contains(p) {
 			return r
 		}
 	}
-	return nil // not of a topic that a State handed out: its key ranges tile the keyspace
+	return nil // unreachable for a valid topic, whose active ranges cover the keyspace
 }
 
-// Lineage is a range with all that it continues, as far as the topic remembers it, oldest
-// first.
+// Lineage returns r and all its remembered ancestors, oldest first.
 func (t *Topic) Lineage(r *Range) []*Range {
 	list := []*Range{r}
 	for i := 0; i < len(list); i++ {
@@ -113,15 +110,14 @@ func (t *Topic) Lineage(r *Range) []*Range {
 	return list
 }
 
-// ReadByKey says whether the ranges of the topic have an index of their keys.
+// ReadByKey reports whether the topic's ranges maintain a key index.
 func (t *Topic) ReadByKey() bool { return t.Type != Log || t.Settings.KeyIndex }
 
-// Compacts says whether logs of a type are compacted: what is not needed of the oldest segments
-// leaves them.
+// Compacts reports whether topics of this type are compacted, which removes obsolete records from their oldest
+// segments.
 func (t TopicType) Compacts() bool { return t == Cache || t == Counter }
 
-// with is a copy of t that has each of the ranges in the place of the one with
-// its id.
+// with returns a copy of t in which the given ranges replace the ranges with the same IDs.
 func (t *Topic) with(ranges ...*Range) *Topic {
 	next := *t
 	next.Ranges = slices.Clone(t.Ranges)
@@ -132,55 +128,50 @@ func (t *Topic) with(ranges ...*Range) *Topic {
 	return &next
 }
 
-// Owner is who may append to a range: a process, by the store that it writes
-// to and by its own identity. A process that starts again is another one.
+// Owner identifies the process that may append to a range, by its store and its process ID. A restarted process
+// is a different owner.
 type Owner struct {
 	Store   ident.StoreID
 	Process ident.Incarnation
 }
 
-// IsZero says whether o is nobody.
+// IsZero reports whether o is unset.
 func (o Owner) IsZero() bool { return o == Owner{} }
 
-// Range is a key range of a topic's keyspace and the segments that hold its
-// records. It is immutable as Topic is.
+// Range is a contiguous part of a topic's keyspace, with the segments that hold its records. Like Topic, it is
+// immutable.
 type Range struct {
 	ID       ident.RangeID
 	KeyRange keyspace.KeyRange
-	// Epoch is that of the last grant, and Owner is whom it went to.
+	// Epoch and Owner are the leader epoch and the leader set by the latest grant.
 	Epoch ident.Epoch
 	Owner Owner
-	// Version counts the grants, the rolls and the end, from 1.
+	// Version starts at 1 and increases with each grant, each roll and the final seal.
 	Version uint64
-	// Parents are the ranges that this one continues, as far as they are
-	// remembered: one after a split, two after a merge. Children are those that
-	// continue it, in the order of their key ranges; only a sealed range has any.
+	// Parents lists the remembered ranges that this one was created from: one for a split, two for a merge.
+	// Children lists the ranges created from this one, in key order; only a sealed range has children.
 	Parents, Children []ident.RangeID
-	// Start is the trim point, the first offset that is kept, and UserBefore
-	// counts the user records before it.
+	// Start is the first retained offset, and UserBefore is the number of user records before it.
 	Start      ident.Offset
 	UserBefore uint64
-	// LastTime is the append time of the last batch that was sealed, trimmed
-	// or not: the range's log clock begins there after a restart, so that it
-	// never runs back.
+	// LastTime is the append time of the last sealed batch, even if that has been trimmed. After a restart the
+	// range's log clock resumes from it, so that the clock never moves backwards.
 	LastTime ident.Timestamp
-	// Segments are the sealed segments from Start on, oldest first, each
-	// beginning where the one before it ends. None is empty.
+	// Segments lists the sealed segments from Start on, oldest first. They are contiguous and non-empty.
 	Segments []SealedSegment
-	// Open is the segment that takes appends, beginning where the last of
-	// Segments ends. It is nil in a range that is sealed for ever: a stub, which
-	// keeps its place in the lineage also when its records are gone.
+	// Open is the segment that accepts appends; it starts where Segments ends. It is nil once the range is
+	// sealed by a split or merge. A sealed range stays in the lineage even after its records are removed.
 	Open *OpenSegment
-	// ByLoad: the topic was split where the range begins because much was written there. Once that is over, the
-	// range is merged with the one before it.
+	// ByLoad is set if the range's lower boundary was created by a split for write load. When the load
+	// subsides, the range is merged with its lower neighbour.
 	ByLoad bool
 }
 
-// Sealed says whether the range takes no more appends.
+// Sealed reports whether the range has permanently stopped accepting appends.
 func (r *Range) Sealed() bool { return r.Open == nil }
 
-// End is the offset after the last record of a sealed range; of one that is
-// open, where its open segment begins.
+// End returns the offset after the last sealed record. For an active range, this is the base offset of the open
+// segment.
 func (r *Range) End() ident.Offset {
 	switch n := len(r.Segments); {
 	case r.Open != nil:
@@ -192,7 +183,7 @@ func (r *Range) End() ident.Offset {
 	}
 }
 
-// All lists the segments of the range, oldest first, the open one among them.
+// All returns the range's segments, oldest first, including the open one.
 func (r *Range) All() []OpenSegment {
 	list := make([]OpenSegment, 0, len(r.Segments)+1)
 	for i := range r.Segments {
@@ -204,7 +195,7 @@ func (r *Range) All() []OpenSegment {
 	return list
 }
 
-// EpochAt is the epoch of the segment that holds an offset.
+// EpochAt returns the epoch of the segment that contains o, or the range's epoch if no segment does.
 func (r *Range) EpochAt(o ident.Offset) ident.Epoch {
 	if open, ok := r.Find(o); ok {
 		return open.Epoch
@@ -212,8 +203,8 @@ func (r *Range) EpochAt(o ident.Offset) ident.Epoch {
 	return r.Epoch
 }
 
-// Find gives the segment that has, or in the open one would have, the record
-// at an offset.
+// Find returns the segment that contains an offset. Any offset beyond the sealed segments maps to the open
+// segment.
 func (r *Range) Find(at ident.Offset) (OpenSegment, bool) {
 	if at < r.Start {
 		return OpenSegment{}, false
@@ -229,21 +220,21 @@ func (r *Range) Find(at ident.Offset) (OpenSegment, bool) {
 	}
 }
 
-// OpenSegment is what is known of a segment from its opening on.
+// OpenSegment is the metadata that a segment has from the moment it is opened.
 type OpenSegment struct {
 	ID ident.SegmentID
-	// Epoch is that of the grant that writes it.
+	// Epoch is the epoch of the leader that writes the segment.
 	Epoch ident.Epoch
-	// Base is the offset of its first record, UserBefore counts the user
-	// records of the range before it.
+	// Base is the offset of the first record, and UserBefore is the number of user records in the range before
+	// it.
 	Base       ident.Offset
 	UserBefore uint64
-	// Chain is the digest of the chain of batches before it: what the segment
-	// before was sealed with, 0 in a range's first.
+	// Chain is the running checksum of all earlier batches: the previous segment's Digest, or 0 for a range's
+	// first segment.
 	Chain uint64
-	// Replicas are its slots: 1 to MaxSlots stores that are to hold it, the
-	// writer's among them, none of them twice. A vacant slot is zero and counts
-	// in the majority (R3). They are never changed in place.
+	// Replicas lists the segment's 1 to MaxSlots replica slots. The stores are distinct and include the
+	// writer's. A vacant slot is zero and still counts towards the total from which the majority is computed
+	// (R3). The slice is never modified in place.
 	Replicas []ident.StoreID
 }
 
@@ -253,11 +244,11 @@ type SealedSegment struct {
 	Seal
 }
 
-// Seal is how a segment ended.
+// Seal describes the final contents of a segment.
 type Seal struct {
 	// End is the offset after the last record.
 	End ident.Offset
-	// Digest is that of the chain through the last batch.
+	// Digest is the running checksum up to and including the last batch.
 	Digest uint64
 	// Users counts the user records.
 	Users uint64
@@ -266,18 +257,18 @@ type Seal struct {
 	LastTime ident.Timestamp
 }
 
-// EmptySeal seals a segment that has no record.
+// EmptySeal returns the seal for a segment without records.
 func EmptySeal(s OpenSegment) Seal { return Seal{End: s.Base, Digest: s.Chain} }
 
-// Retired is the copy of a segment that no topic has any more, and that its
-// store has not yet confirmed as deleted (D7).
+// Retired is a segment replica that is no longer needed and whose deletion its store has not yet confirmed
+// (D7).
 type Retired struct {
 	Segment ident.SegmentID
 	Topic   ident.TopicID
 	Store   ident.StoreID
 }
 
-// Tombstone remembers a deleted topic, so that a cursor of it is told so.
+// Tombstone records a deleted topic, so that a reader with an old cursor learns of the deletion.
 type Tombstone struct {
 	ID      ident.TopicID
 	Name    Name

@@ -2,18 +2,18 @@ package catalog
 
 import "github.com/quirelog/quire/status"
 
-// TopicType says what compaction may drop of a topic: of a log nothing, of a
-// cache the older values of a key, of a counter the deltas that were applied.
+// TopicType determines what compaction may drop: nothing from a log, superseded values from a cache, and
+// already summed deltas from a counter.
 type TopicType uint8
 
-// The types. The numbers are part of the format.
+// Topic types. The numeric values are persisted.
 const (
 	Log     TopicType = 1
 	Cache   TopicType = 2
 	Counter TopicType = 3
 )
 
-// ParseTopicType reads what String wrote.
+// ParseTopicType is the inverse of TopicType.String.
 func ParseTopicType(s string) (TopicType, error) {
 	for t := Log; t <= Counter; t++ {
 		if t.String() == s {
@@ -23,7 +23,7 @@ func ParseTopicType(s string) (TopicType, error) {
 	return 0, status.New(status.InvalidArgument, "topic type %s is not allowed, allowed are log, cache, counter", quote(s))
 }
 
-// Valid says whether t is one of the types.
+// Valid reports whether t is a known topic type.
 func (t TopicType) Valid() bool { return Log <= t && t <= Counter }
 
 func (t TopicType) String() string {

@@ -19,8 +19,7 @@ var (
 	errMillis   = errors.New("a duration is a whole number of milliseconds")
 )
 
-// ParseSize reads a number of bytes, plain or with the suffix KiB, MiB, GiB or
-// TiB.
+// ParseSize parses a byte count with an optional suffix KiB, MiB, GiB or TiB.
 func ParseSize(text string) (uint64, error) {
 	digits, shift := text, uint(0)
 	for _, u := range sizeUnits {
@@ -36,8 +35,8 @@ func ParseSize(text string) (uint64, error) {
 	return n << shift, nil
 }
 
-// FormatSize writes a number of bytes with the largest suffix that leaves it
-// whole. ParseSize reads it.
+// FormatSize formats a byte count with the largest unit that divides it exactly. It is the inverse of
+// ParseSize.
 func FormatSize(n uint64) string {
 	for _, u := range sizeUnits {
 		if n != 0 && n%(1<<u.shift) == 0 {
@@ -47,7 +46,7 @@ func FormatSize(n uint64) string {
 	return strconv.FormatUint(n, 10)
 }
 
-// canonicalSize turns the text of the table into bytes.
+// canonicalSize converts a size from the settings table to a plain byte count. It panics on invalid input.
 func canonicalSize(text string) string {
 	n, err := ParseSize(text)
 	if err != nil {
@@ -56,9 +55,9 @@ func canonicalSize(text string) string {
 	return strconv.FormatUint(n, 10)
 }
 
-// ParseDuration reads a duration in Go's syntax, where whole days may come
-// first: 7d, 1d12h. It is not negative and has whole milliseconds, which is
-// what the format keeps.
+// ParseDuration parses a duration in Go syntax, optionally preceded by whole days, as in 7d or 1d12h. The
+// duration must not be negative and must be a whole number of milliseconds, the resolution at which it is
+// stored.
 func ParseDuration(text string) (time.Duration, error) {
 	var days time.Duration
 	rest := text
@@ -82,8 +81,8 @@ func ParseDuration(text string) (time.Duration, error) {
 	return days + d, nil
 }
 
-// formatDuration is the canonical text: whole days as days, anything else as
-// Go writes it, without units that are zero at its end.
+// formatDuration returns the canonical text of d: a number of days if it is a whole number of days, and
+// otherwise Go's format without trailing zero units.
 func formatDuration(d time.Duration) string {
 	if d == 0 {
 		return "0"

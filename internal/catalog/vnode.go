@@ -8,26 +8,26 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Vnode is the number of a shard of the catalog. A vnode of depth d has the topics whose hash, modulo 2^d,
-// is its number. It gives out the ids of ranges and segments of which the same holds, so that no two
-// vnodes give out the same. A split raises the depth by one, and vnode number + 2^d takes the other half.
+// Vnode identifies a shard of the catalog. Vnode v at depth d owns the topics whose name hash modulo 2^d equals
+// v. It allocates only range and segment IDs that satisfy the same condition, so no two vnodes allocate the
+// same ID. A split increases the depth by one and moves half of the name space to vnode v + 2^d.
 type Vnode uint32
 
-// Root is the vnode that is there first. It also has the nodes, the access entries and the vnode table.
+// Root is the initial vnode. Besides its topics, it holds the nodes, the access entries and the vnode table.
 const Root Vnode = 0
 
 const (
 	maxDepth = 6
-	// MaxVnodes bounds the vnodes.
+	// MaxVnodes is the maximum number of vnodes.
 	MaxVnodes = 1 << maxDepth
-	// VnodeLevel is the level that all nodes have before there is a second vnode.
+	// VnodeLevel is the cluster feature level required to create a second vnode.
 	VnodeLevel = 3
 )
 
-// firstDepth is the depth with which the vnode begins.
+// firstDepth returns the depth at which v is created.
 func (v Vnode) firstDepth() int { return bits.Len32(uint32(v)) }
 
-// Parent is the vnode from which v is split. That of the root is the root.
+// Parent returns the vnode that v is split from. The root is its own parent.
 func (v Vnode) Parent() Vnode {
 	if v == Root {
 		return Root
@@ -35,7 +35,8 @@ func (v Vnode) Parent() Vnode {
 	return v &^ (1 << (v.firstDepth() - 1))
 }
 
-// hash decides which vnode has a name. It is part of the format.
+// hash returns the hash that assigns a name to a vnode. It is part of the persistent format and must not
+// change.
 func (n Name) hash() uint64 {
 	var room [128]byte
 	b := append(append(room[:0], n.Tenant...), '/')
@@ -43,17 +44,17 @@ func (n Name) hash() uint64 {
 	return xxh3.Hash(append(b, n.Topic...))
 }
 
-// Table lists the vnodes beside the root in rising order: those that there are, and those that are yet to be
-// split from their parents. It is never changed in place.
+// Table lists the non-root vnodes in ascending order, including those not yet split from their parents. It is
+// never modified in place.
 type Table []Vnode
 
-// Has says whether there is to be such a vnode.
+// Has reports whether v is the root or is in the table.
 func (t Table) Has(v Vnode) bool { return v == Root || slices.Contains(t, v) }
 
-// Len counts the vnodes, the root among them.
+// Len returns the number of vnodes, including the root.
 func (t Table) Len() int { return len(t) + 1 }
 
-// Child is the vnode that a further split of v makes. It says false if v is as small as a vnode can be.
+// Child returns the vnode that the next split of v would create, or false if v is at the maximum depth.
 func (t Table) Child(v Vnode) (Vnode, bool) {
 	for depth := v.firstDepth(); depth < maxDepth; depth++ {
 		if child := v | 1<<depth; !t.Has(child) {
@@ -63,7 +64,8 @@ func (t Table) Child(v Vnode) (Vnode, bool) {
 	return 0, false
 }
 
-// Lacking lists the vnodes with which there would be n. The largest ones are split first.
+// Lacking returns the vnodes to add in order to reach a total of n. The vnodes with the largest share of the
+// name space are split first.
 func (t Table) Lacking(n int) (list []Vnode) {
 	for v := Root; v < MaxVnodes && t.Len()+len(list) < n; v++ {
 		if !t.Has(v) {
@@ -73,7 +75,8 @@ func (t Table) Lacking(n int) (list []Vnode) {
 	return list
 }
 
-// with is the table with further vnodes, each of which is there or comes of the next split of its parent.
+// with returns a copy of the table with vnodes added. Each must be present already or be the result of its
+// parent's next split.
 func (t Table) with(vnodes []Vnode) (Table, error) {
 	next := slices.Clone(t)
 	for _, v := range vnodes {
@@ -89,25 +92,26 @@ func (t Table) with(vnodes []Vnode) (Table, error) {
 	return next, nil
 }
 
-// Vnode says whose state this is.
+// Vnode returns the vnode that this state belongs to.
 func (s *State) Vnode() Vnode { return s.vnode }
 
-// Parts says how much of all names the vnode has: one of so many equal parts.
+// Parts returns n such that the vnode owns 1/n of the name space.
 func (s *State) Parts() int { return 1 << s.depth }
 
-// Ranges counts those of its topics, ended ones included.
+// Ranges returns the number of ranges in the vnode, including sealed ones.
 func (s *State) Ranges() int { return len(s.homes) }
 
-// child is the vnode that the next split of this one makes.
+// child returns the vnode that the next split of this one creates.
 func (s *State) child() Vnode { return s.vnode | 1<<s.depth }
 
-// owns says whether the hash of a name, or an id, is this vnode's.
+// owns reports whether a name hash or an ID belongs to this vnode.
 func (s *State) owns(n uint64) bool { return n%uint64(s.Parts()) == uint64(s.vnode) }
 
-// sharded says whether there are other vnodes, or are to be.
+// sharded reports whether other vnodes exist or are scheduled.
 func (s *State) sharded() bool { return s.depth > 0 || len(s.table) > 0 }
 
-// checkVnode: the vnode can be there, gives out its own ids, and has only what is its own.
+// checkVnode verifies that the vnode's depth and table are valid, and that it holds and allocates only names
+// and IDs that it owns.
 func (s *State) checkVnode() error {
 	switch table, err := Table(nil).with(s.table); {
 	case s.depth > maxDepth || s.depth < s.vnode.firstDepth():
