@@ -7,15 +7,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// look is one linearizable look at a group, shared by all who asked for one while
-// the look before it was under way.
+// readBatch is one ReadIndex request, shared by all Barrier calls that arrived while the previous request for
+// the group was in flight.
 type look struct {
 	number uint64
 	err    error
 	done   chan struct{}
 }
 
-// end lets go of those who wait; nil is nobody.
+// end wakes the batch's waiters with err. It is a no-op on a nil batch.
 func (l *look) end(err error) {
 	if l != nil {
 		l.err = err
@@ -23,9 +23,9 @@ func (l *look) end(err error) {
 	}
 }
 
-// Barrier returns nil when the state machine here has applied all that any member
-// had acknowledged before the call. A store that is alone knows that without
-// asking. The error is of status.Unavailable if no leader answers before ctx ends.
+// Barrier waits until the local state machine has applied everything that any member acknowledged before the
+// call, so that a subsequent local read is linearizable. A store that is the only member returns immediately.
+// If no leader responds before ctx is done, the error has code status.Unavailable.
 func (d *Driver) Barrier(ctx context.Context, id consensus.GroupID) error {
 	l, first := d.board.join(id)
 	if l == nil {
@@ -42,8 +42,8 @@ func (d *Driver) Barrier(ctx context.Context, id consensus.GroupID) error {
 	}
 }
 
-// join finds the look that has not begun yet, or makes one. It gives none if this
-// store is alone.
+// joinRead returns the group's pending read batch, creating it if necessary; first reports whether it did. It
+// returns nil if this store is the only member and needs no ReadIndex.
 func (b *board) join(id consensus.GroupID) (l *look, first bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -57,7 +57,7 @@ func (b *board) join(id consensus.GroupID) (l *look, first bool) {
 	return l, first
 }
 
-// take gives the look that has not begun yet, which nobody joins any more, or nil.
+// takePendingRead removes and returns the group's pending read batch, or nil. Later callers join a new batch.
 func (b *board) take(id consensus.GroupID) *look {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -66,8 +66,8 @@ func (b *board) take(id consensus.GroupID) *look {
 	return l
 }
 
-// look begins the next look at a group, unless one is under way. Those who ask in a
-// store that is no member yet wait until it is.
+// startRead starts the group's pending read batch, unless another is in flight. If this store is not yet a
+// member of the group, the batch stays pending until it is.
 func (d *Driver) look(id consensus.GroupID) {
 	p := d.replicas[id]
 	switch {
@@ -82,31 +82,31 @@ func (d *Driver) look(id consensus.GroupID) {
 	}
 }
 
-// ask asks the leader from which index on the look is one. It may be asked again
-// and again: each answer was found after the look began.
+// sendReadIndex requests the read index for the batch in flight. Repeating the request is safe, because any
+// response was computed after the batch started.
 func (d *Driver) ask(p *replica) {
 	if p.look != nil {
-		// An error says that no leader is known. The next tick asks again, as it does
-		// when a question or its answer was lost.
+		// An error means that no leader is known. The next tick retries, as it does for a lost request or
+		// response.
 		_ = d.host.ReadIndex(p.id, p.look.number)
 	}
 }
 
-// looked ends a look that is answered, and begins the next.
+// onReadIndex completes the read batch that r responds to and starts the next one.
 func (d *Driver) looked(r consensus.Read) {
 	p := d.replicas[r.Group]
 	if p == nil || p.look == nil || r.Err != nil || r.ID != p.look.number {
 		return
 	}
 	if p.meta.Index < r.Index {
-		return // what it rests on is a snapshot on its way to the disk; the next tick asks again
+		return // a snapshot covering the index is still being written; the next tick retries
 	}
 	p.look.end(nil)
 	p.look = nil
 	d.look(p.id)
 }
 
-// endLooks ends all looks.
+// failReads fails all in-flight and pending read batches with err.
 func (d *Driver) endLooks(err error) {
 	for _, p := range d.replicas {
 		p.look.end(err)

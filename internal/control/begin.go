@@ -10,8 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// Begin gives a store that has no catalog yet the one that it is to begin with, and returns when that is
-// durable.
+// Bootstrap writes state as the initial catalog of a store that has none, and returns once it is durable.
 func Begin(store *segment.Store, clock func() time.Time, state *catalog.State) error {
 	if len(logSegments(store)) > 0 {
 		return errors.New("the store has a catalog")

@@ -7,24 +7,23 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// standing is how a store stands in a group.
+// groupStatus is the part of a group's state that other goroutines may read.
 type standing struct {
-	// leader is zero if none is known, and for a member that has nothing yet: what it
-	// had the leader do would reach it within its first snapshot, without an answer.
+	// leader is zero if no leader is known. It is also zero until this member has received its first snapshot,
+	// because a command forwarded before then would arrive inside that snapshot, without its result.
 	leader ident.StoreID
-	// alone: this store leads, has no other member beside it, and has applied all
-	// that was ever acknowledged.
+	// alone is set if this store is the leader and only member, and has applied every acknowledged entry.
 	alone   bool
 	members consensus.Membership
 }
 
-// board shows the standings to other goroutines, and gathers those who ask for a
-// barrier, so that neither waits for the driver's goroutine.
+// statusBoard publishes the status of each group and collects pending Barrier calls, so that neither requires a
+// round trip to the driver goroutine.
 type board struct {
 	mu        sync.Mutex
 	standings map[consensus.GroupID]standing
 	next      map[consensus.GroupID]*look
-	// changed is closed, and another takes its place, when a standing changes.
+	// changed is closed and replaced whenever a status changes.
 	changed chan struct{}
 }
 
@@ -35,7 +34,7 @@ func newBoard() board {
 	}
 }
 
-// see gives the standing in a group, and what is closed once another one holds.
+// load returns a group's status and a channel that is closed when any status changes.
 func (b *board) see(id consensus.GroupID) (standing, <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -50,11 +49,11 @@ func (b *board) show(id consensus.GroupID, s standing) {
 	b.changed = make(chan struct{})
 }
 
-// announce shows how the store stands in a group, if that is new.
+// publishStatus publishes the group's status if it has changed.
 func (d *Driver) announce(p *replica) {
 	s := standing{
 		leader: p.leader, members: p.meta.Membership,
-		// The first entry of a leadership has all before it that was acknowledged.
+		// Once an entry of the current term is applied, so are all acknowledged entries.
 		alone: p.leading && p.alone() && p.meta.Term == p.term,
 	}
 	if p.meta.Index == 0 {

@@ -5,20 +5,21 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Change says what a command has changed, for those who keep something of their own
-// beside the catalog. Whoever hears it looks at the state.
+// Change describes which part of the catalog a command changed. It carries no data: a subscriber reads the new
+// state from the catalog.
 type Change struct {
-	// Topic was created, altered or deleted, or its ranges were; or zero.
+	// Topic is the topic that was created, altered or deleted, or whose ranges changed. It is zero if there is
+	// none.
 	Topic ident.TopicID
-	// Retired: there are more segments to delete.
+	// Retired is set if there are new segments to delete.
 	Retired bool
-	// Nodes: something that belongs to no topic is another.
+	// Nodes is set if cluster-wide metadata, such as the nodes or access entries, changed.
 	Nodes bool
-	// All: anything may be another, as after a snapshot.
+	// All is set if anything may have changed, for example after a snapshot was installed.
 	All bool
 }
 
-// changeBy says what a command has changed.
+// changeBy returns the Change caused by a command with the given result.
 func changeBy(cmd catalog.Command, r catalog.Result) Change {
 	c := Change{Retired: len(r.Retired) > 0}
 	switch cmd := cmd.(type) {
@@ -26,7 +27,7 @@ func changeBy(cmd catalog.Command, r catalog.Result) Change {
 		c.Topic = cmd.Topic
 	case catalog.ConfirmRetired, catalog.AddVnodes:
 	case catalog.SplitVnode:
-		c.Retired = true // some are the child's now
+		c.Retired = true // some retired segments moved to the child
 	case catalog.RemoveNode:
 		c.Nodes, c.All = true, cmd.AcceptLoss
 	case catalog.NoteLoss:

@@ -12,14 +12,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Propose makes a command durable on a majority and applies it, whichever member
-// leads. The answer is that of the catalog here, which is the same everywhere, and
-// View has the change.
+// Propose commits a command through the leader of its vnode and waits until it is applied locally, so that View
+// reflects it. The result is the same on every member.
 //
-// Without a leader, or when one is lost on the way, it is tried again until ctx
-// ends. Then, and when this store has failed, the error says whether the command
-// may have been applied, or may yet be: status.Unavailable is no, and
-// status.Unknown and status.StoreFailed are perhaps.
+// If there is no leader, or the leader changes, Propose retries until ctx is done. On a timeout or a local
+// store failure, the error code gives the outcome: status.Unavailable means that the command was not and will
+// not be applied, while status.Unknown and status.StoreFailed mean that it may be.
 func (c *Control) Propose(ctx context.Context, cmd catalog.Command) (catalog.Result, error) {
 	b, err := catalog.MarshalCommand(cmd)
 	if err != nil {
@@ -35,7 +33,7 @@ func (c *Control) Propose(ctx context.Context, cmd catalog.Command) (catalog.Res
 			return catalog.Result{}, err
 		}
 		a, asked := answer.(applied), v
-		if a.err != nil { // perhaps by a vnode that was split a moment before
+		if a.err != nil { // the vnode may just have split, so route again
 			c.View(func(all *catalog.Catalog) { v = all.Route(cmd) })
 		}
 		if v == asked {
@@ -44,12 +42,11 @@ func (c *Control) Propose(ctx context.Context, cmd catalog.Command) (catalog.Res
 	}
 }
 
-// Forwarded proposes what another member's Config.Forward has brought. Only a
-// leader takes it. Nil says that the command is committed; what the catalog
-// answered, the other one finds out by itself. The command is not to be changed
-// any more.
+// Forwarded proposes a command that another member sent through Config.Forward. It succeeds only on the leader.
+// A nil error means that the command is committed; the sender obtains the result when it applies the command
+// itself. The caller must not modify command afterwards.
 func (v Vnode) Forwarded(ctx context.Context, token consensus.Token, command []byte) error {
-	// What cannot be read must not get into the log: it would stop every member.
+	// An undecodable command must never enter the log, because it would stop every member.
 	if _, err := catalog.UnmarshalCommand(command); err != nil {
 		return status.New(status.InvalidArgument, "a forwarded command: %w", err)
 	}
@@ -60,8 +57,8 @@ func (v Vnode) Forwarded(ctx context.Context, token consensus.Token, command []b
 	return err
 }
 
-// bounded gives a context without a deadline one, unless nobody else is to be
-// waited for.
+// withDefaultTimeout adds Config.Timeout to a context that has no deadline, unless this store is the group's
+// only member.
 func (v Vnode) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	s, _ := v.c.driver.board.see(v.group())
 	if _, ok := ctx.Deadline(); ok || s.alone {
@@ -70,8 +67,9 @@ func (v Vnode) bounded(ctx context.Context) (context.Context, context.CancelFunc
 	return context.WithTimeout(ctx, v.c.driver.cfg.Patience)
 }
 
-// command has a command applied. All tries have one token, so that it is applied
-// once, and one watch, which hears of the first of them that was.
+// command proposes an encoded command, retrying until it is applied locally or ctx is done. All attempts use
+// the same token, so the command is applied at most once, and share one watch, which receives the result of
+// whichever attempt is applied first.
 func (v Vnode) command(ctx context.Context, token consensus.Token, b []byte) (any, error) {
 	ctx, cancel := v.bounded(ctx)
 	defer cancel()
@@ -80,7 +78,7 @@ func (v Vnode) command(ctx context.Context, token consensus.Token, b []byte) (an
 		return nil, errClosed
 	}
 	defer v.c.driver.unwatch(w)
-	var last, doubt error // doubt is of a try that may have had its effect
+	var last, doubt error // ambiguous is from an attempt that may have taken effect
 	for ctx.Err() == nil {
 		s, changed := v.c.driver.board.see(v.group())
 		last = v.try(ctx, w, s.leader, b)
@@ -106,11 +104,11 @@ func (v Vnode) command(ctx context.Context, token consensus.Token, b []byte) (an
 	return nil, status.New(status.Unavailable, "nobody took the command in time: %w", cmp.Or(last, ctx.Err()))
 }
 
-// perhaps says whether what ended with an error may have had its effect.
+// isAmbiguous reports whether an operation that failed with err may still have taken effect.
 func perhaps(err error) bool { return status.Lookup(status.CodeOf(err)).Outcome == status.Maybe }
 
-// try proposes a command once: at the leader if that is another store, or else
-// here, where a group that has no leader refuses it.
+// try makes one attempt to propose a command. It forwards the command if another store is the leader, and
+// otherwise proposes it locally, which fails if the group has no leader.
 func (v Vnode) try(ctx context.Context, w *watch, leader ident.StoreID, b []byte) error {
 	if v.c.forward == nil || leader.IsZero() || leader == v.c.driver.cfg.Host.Store {
 		_, err := v.c.driver.propose(ctx, v.group(), &proposal{token: w.token, data: b})
@@ -123,13 +121,13 @@ func (v Vnode) try(ctx context.Context, w *watch, leader ident.StoreID, b []byte
 	for {
 		s, changed := v.c.driver.board.see(v.group())
 		if s.leader != leader {
-			cancel() // it may hang for ever
+			cancel() // the old leader may never respond
 			return <-answer
 		}
 		select {
 		case err := <-answer:
 			return err
-		case <-w.done: // often before the leader's answer is here
+		case <-w.done: // often happens before the leader's response arrives
 			cancel()
 			return <-answer
 		case <-changed:

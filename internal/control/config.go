@@ -14,71 +14,64 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// Config says what a Driver drives.
+// Config configures a Driver.
 type Config struct {
-	// Clock gives the append times of the log's records. Required.
+	// Clock supplies the append times of log records. Required.
 	Clock func() time.Time
-	// Machine makes the state machine of a group. Required.
+	// Machine creates the state machine of a group. Required.
 	Machine func(consensus.GroupID) Machine
-	// Groups are founded, with Voters as their members, when the store has no log
-	// yet. Without Voters nothing is: the store waits to be added to groups.
+	// Groups are bootstrapped, with Voters as their members, if the store has no log yet. If Voters is empty,
+	// the store instead waits to be added to existing groups.
 	Groups []consensus.GroupID
 	Voters []ident.StoreID
 	// FoundLater ignores Voters if the store has no catalog at all. The caller decides later whether to call
 	// Control.Found.
 	FoundLater bool
-	// Alone has the store go on as the only member of its groups, whoever else was one.
+	// Alone forces this store to become the only member of its groups, dropping all other members.
 	Alone bool
-	// Admit says whether the store becomes the member of a group that another
-	// store takes it for. Nil is never.
+	// Admit reports whether this store should join a group whose messages address it as a member. If Admit is
+	// nil, the store never joins.
 	Admit func(consensus.Stranger) bool
-	// Transport carries frames to other stores. Nil drops them.
+	// Transport sends frames to other stores. If it is nil, frames are dropped.
 	Transport Transport
-	// Forward carries a command to the leader of a vnode, which gives it to
-	// Control.Forwarded, and gives back what that said. An error of a code that says
-	// that nothing happened, such as status.Unavailable, must be true. It returns
-	// soon after ctx has ended, and does not change the command. Nil: a command waits
-	// until this store leads.
+	// Forward sends a command to the leader of a vnode, which passes it to Vnode.Forwarded, and returns that
+	// call's error. It may return a code that implies no effect, such as status.Unavailable, only if the
+	// command certainly had none. It must return promptly once ctx is done and must not modify command. If
+	// Forward is nil, commands wait until this store is the leader.
 	Forward func(ctx context.Context, leader ident.StoreID, v catalog.Vnode, token consensus.Token, command []byte) error
-	// Changed is told of each command that changed the catalog here, in order, after
-	// View has it, and before its proposer is answered. It is called from the driver's
-	// goroutine, which waits for it, and also before Open returns. Nil tells nobody.
+	// Changed, if not nil, is called in order for each command that changed the local catalog, after View
+	// reflects the change and before the proposer gets its result. It runs on the driver goroutine and blocks
+	// it, and may be called before Open returns.
 	Changed func(Change)
-	// Patience bounds what waits for other members and has a context without a
-	// deadline. Default 10 s.
+	// Timeout limits operations that wait for other members when their context has no deadline. Default 10 s.
 	Patience time.Duration
-	// Tick is the time between two ticks of the groups. Default 50 ms: with the
-	// default times of Host the others need 0.5 to 1 s to notice that a leader is
-	// gone, and a leader that hears no majority for as long steps down. A store that
-	// is alone has no ticks.
+	// Tick is the Raft tick interval. Default 50 ms. With Host's default timeouts, followers detect a failed
+	// leader in 0.5 to 1 s, and a leader steps down after losing contact with the majority for as long. A store
+	// that is the only member of all its groups does not tick.
 	//
-	// What rests on it is how soon things go on, and not that they are right: a store
-	// that stands still for longer than half a second loses its leadership for no
-	// reason, and another one takes over.
+	// Tick affects only availability, not correctness: a leader that stalls for more than half a second may be
+	// replaced unnecessarily.
 	Tick time.Duration
-	// RollBytes is how much is written to a log before the next one is begun; a
-	// log grows at least to the size of the snapshots that it began with. Default
-	// 16 MiB.
+	// RollBytes is the number of bytes appended to a log before it is rolled. If the log's initial snapshots
+	// are larger, their size is used instead. Default 16 MiB.
 	RollBytes int64
-	// KeepBytes is how much of a group's log stays in memory for members that are a
-	// little behind; at twice as much it is cut. While a member needs what would go,
-	// that waits until there are 32 times as much, so that a member that was away, or
-	// is just loading a snapshot, can go on from where it is. Who needs what is gone
-	// gets a snapshot. Default 128 KiB.
+	// KeepBytes is how much of a group's log stays in memory for followers that lag slightly. The log is
+	// compacted when it reaches twice this size. If a follower still needs the entries, compaction is postponed
+	// until 32 times this size, so that one that was offline or is loading a snapshot can catch up. A follower
+	// that needs compacted entries gets a snapshot. Default 128 KiB.
 	KeepBytes int
-	// Host has the limits and the times of the groups. Its Store is filled in, and
-	// its Random if there is none. A proposal has at most 4 MiB, so that the log
-	// can hold it.
+	// Host holds the Raft limits and timeouts. The driver sets its Store, and its Random if that is nil.
+	// MaxProposalBytes must not exceed 4 MiB, so that a proposal fits in a log record.
 	Host consensus.Config
-	// Log gets the story. Default: dropped.
+	// Log receives log messages. By default they are discarded.
 	Log *slog.Logger
 
-	// adopt reads a log of before Raft into the machines of the groups that are
-	// founded.
+	// adopt loads a legacy log, from before the catalog used Raft, into the state machines of the groups being
+	// bootstrapped.
 	adopt func(*segment.Store, segment.Info) error
 }
 
-// maxProposalBytes is what the record of one entry has room for.
+// maxProposalBytes is the size of the largest entry that fits in one log record.
 const maxProposalBytes = 4 << 20
 
 func (c *Config) fill(store *segment.Store) error {

@@ -1,20 +1,19 @@
-// Package control drives the Raft groups of a store, and the catalog on them: a
-// command is made durable on a majority of a group's members and applied on all of
-// them. A store that is alone is a majority by itself.
+// Package control runs the Raft groups of a store and replicates the catalog on them. A command is made durable
+// on a majority of a group's voters and applied on every member. A single store is its own majority.
 //
-// A Driver runs the host of internal/consensus with the disk, the state machines
-// and the ticks. The logs of all groups are one segment of the store, written
-// through its journal: what one Ready wants to be durable rides on the commit
-// round of the users' records. FORMAT.md draws the log. A Control is the catalog
-// on a Driver, with a group for each vnode. Every store is a member of all of them.
+// A Driver connects the pure Raft host of package consensus to the disk, the network, the clock and the state
+// machines. The logs of all groups share one segment, which is written through the store's journal, so Raft
+// writes join the same group commits as user records. FORMAT.md specifies the log format. A Control runs the
+// catalog on a Driver, with one group per vnode. Every store is a member of every group.
 //
-// What always holds: what a member promises to another leaves only after it is
-// durable here; a command is answered only after it is committed and applied; a
-// command whose token was applied before is refused (C2); a log is deleted only
-// after the next one durably has all that it had.
+// The package maintains these invariants:
 //
-// The package may be called from internal/node and internal/bench. A Control and a
-// Driver are safe for concurrent use.
+//   - A vote or acknowledgement is sent only after it is durable locally.
+//   - A command succeeds only after it is committed and applied.
+//   - A command whose token has already been applied is rejected (C2).
+//   - A log is deleted only after its replacement durably holds the same state.
+//
+// Control and Driver are safe for concurrent use.
 package control
 
 import (
@@ -28,17 +27,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Control is the catalog of a store.
+// Control is a store's replica of the catalog.
 type Control struct {
 	driver  *Driver
 	shards  *shards
 	forward func(ctx context.Context, leader ident.StoreID, v catalog.Vnode, token consensus.Token, command []byte) error
 }
 
-// Open loads the catalog from its log in the store, or begins an empty one with the
-// voters of the configuration. Without voters it stays empty until the leader of
-// others takes this store in, and Config.Admit agrees. The groups and machines are
-// those of the catalog.
+// Open loads the catalog from the store's log, or bootstraps an empty one with cfg.Voters as its members.
+// Without voters, the catalog stays empty until the leader of an existing cluster adds this store and
+// Config.Admit agrees. Open overrides cfg.Groups and cfg.Machine.
 func Open(store *segment.Store, cfg Config) (*Control, error) {
 	s := &shards{catalog: catalog.NewCatalog(catalog.New()), changed: cfg.Changed}
 	cfg.Groups, cfg.adopt, cfg.Machine, cfg.Host.Parent = []consensus.GroupID{Root}, s.adopt, s.machine, ParentGroup
@@ -49,46 +47,44 @@ func Open(store *segment.Store, cfg Config) (*Control, error) {
 	return &Control{driver: d, shards: s, forward: cfg.Forward}, nil
 }
 
-// Driver is what the catalog stands on: it takes the frames of other stores and
-// changes the members.
+// Driver returns the underlying Driver.
 func (c *Control) Driver() *Driver { return c.driver }
 
-// View calls f with the catalog as of the commands that are applied here. f must not
-// keep it; topics and ranges in it are immutable and may be kept.
+// View calls f with the locally applied catalog, under a read lock. f must not retain the catalog, but may
+// retain its topics and ranges, which are immutable.
 func (c *Control) View(f func(*catalog.Catalog)) {
 	c.shards.mu.RLock()
 	defer c.shards.mu.RUnlock()
 	f(c.shards.catalog)
 }
 
-// ViewRoot is View for what is of no topic.
+// ViewRoot is like View for the root vnode, which holds the cluster-wide metadata.
 func (c *Control) ViewRoot(f func(*catalog.State)) {
 	c.View(func(all *catalog.Catalog) { f(all.Root()) })
 }
 
-// Nodes are those of the catalog, lost ones included.
+// Nodes returns all nodes in the catalog, including lost ones.
 func (c *Control) Nodes() (list []*catalog.Node) {
 	c.ViewRoot(func(s *catalog.State) { list = s.Nodes() })
 	return list
 }
 
-// Topics are all of the catalog, vnode by vnode.
+// Topics returns all topics in the catalog, grouped by vnode.
 func (c *Control) Topics() (list []*catalog.Topic) {
 	c.View(func(all *catalog.Catalog) { list = all.Topics() })
 	return list
 }
 
-// Receive takes a frame that the Transport of another store has sent; see
-// Driver.Receive.
+// Receive handles a frame sent by another store's Transport; see Driver.Receive.
 func (c *Control) Receive(from ident.StoreID, frame []byte) error {
 	return c.driver.Receive(from, frame)
 }
 
-// Err is why the catalog takes no commands any more; nil while it does.
+// Err returns the error that stopped the catalog, or nil while it is running.
 func (c *Control) Err() error { return c.driver.Err() }
 
-// Close hands the leadership over, if others vote, and ends the log; see
-// Driver.Close. It does not close the store.
+// Close transfers leadership if there are other voters, and stops the driver; see Driver.Close. It does not
+// close the store.
 func (c *Control) Close() { c.driver.Close() }
 
 var errClosed = status.New(status.Unavailable, "the catalog is closed")

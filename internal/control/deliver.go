@@ -8,7 +8,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// deliver gives the state machines and the callers what is theirs.
+// deliver applies the committed entries of a Ready and dispatches its role changes, proposal outcomes, read
+// results, snapshot requests and join requests.
 func (d *Driver) deliver(r *consensus.Ready) {
 	for _, c := range r.Committed {
 		d.apply(c)
@@ -19,7 +20,7 @@ func (d *Driver) deliver(r *consensus.Ready) {
 			p.campaigned = p.campaigned && !o.Leading
 		}
 	}
-	// Before anybody is answered, or another member hears of it.
+	// Publish the new status before any waiting caller is woken.
 	for _, id := range d.order {
 		d.announce(d.replicas[id])
 	}
@@ -53,7 +54,7 @@ func errUnknown(id consensus.GroupID) error {
 	return status.New(status.Unknown, "%s: the leadership was lost before it was known whether the command is committed", id)
 }
 
-// apply carries out committed entries.
+// apply applies a group's committed entries to its state machine.
 func (d *Driver) apply(c consensus.Committed) {
 	p := d.replicas[c.Group]
 	if p == nil || d.err != nil {
@@ -61,7 +62,7 @@ func (d *Driver) apply(c consensus.Committed) {
 	}
 	for _, e := range c.Entries {
 		if e.Index <= p.meta.Index {
-			continue // a snapshot has it
+			continue // already covered by a snapshot
 		}
 		fork, err := p.apply(e)
 		if fork != 0 {
@@ -72,7 +73,7 @@ func (d *Driver) apply(c consensus.Committed) {
 			return
 		}
 		if e.Kind == consensus.MembersChange {
-			// The host makes the change when it is told so.
+			// The membership change takes effect in the host when it is reported as applied.
 			d.must(d.host.Applied(c.Group, e.Index))
 			m, err := d.host.Members(c.Group)
 			d.must(err)
@@ -82,7 +83,8 @@ func (d *Driver) apply(c consensus.Committed) {
 	d.must(d.host.Applied(c.Group, p.meta.Index))
 }
 
-// fork begins the group that an entry has made, unless it is here already.
+// fork starts the child group that a vnode split created at the given entry, unless that group already exists
+// locally.
 func (d *Driver) fork(id consensus.GroupID, entry uint64) error {
 	s, forked, err := d.host.Fork(id, entry)
 	if !forked {
@@ -97,7 +99,7 @@ func (d *Driver) fork(id consensus.GroupID, entry uint64) error {
 	return nil
 }
 
-// must stops the driver on what the host never says of what it is told rightly.
+// must stops the driver if err is not nil. It is for host calls that fail only if the driver has a bug.
 func (d *Driver) must(err error) {
 	if err != nil {
 		d.fail(status.New(status.Internal, "%w", err))
@@ -113,8 +115,8 @@ func (d *Driver) send(ms []consensus.Message) {
 	}
 }
 
-// offer gives the host a snapshot for members that are behind. A task makes it: a
-// leader that says nothing meanwhile would lose its leadership.
+// offerSnapshot builds a snapshot for lagging members and passes it to the host. It encodes in the background,
+// because a leader that stopped sending heartbeats for that long would lose its leadership.
 func (d *Driver) offer(id consensus.GroupID) {
 	p := d.replicas[id]
 	if p == nil {
@@ -134,16 +136,16 @@ func (d *Driver) offer(id consensus.GroupID) {
 	})
 }
 
-// stranger becomes the member that another store takes this one for.
+// maybeJoin joins a group whose messages address this store as a member, if Config.Admit agrees.
 func (d *Driver) stranger(s consensus.Stranger) {
 	if d.cfg.Admit == nil || !d.cfg.Admit(s) {
 		return
 	}
 	if p := d.replicas[s.Group]; p != nil {
 		if p.self >= s.Self {
-			return // it has become that since the message came
+			return // already joined since the message arrived
 		}
-		// A store is given another number only after it was removed.
+		// A store gets a new peer ID only after it was removed, so its old state is obsolete.
 		d.must(d.host.Remove(s.Group))
 		d.drop(s.Group)
 	}
@@ -174,11 +176,12 @@ func (d *Driver) drop(id consensus.GroupID) {
 	d.voidRoll()
 }
 
-// lag is how many times Config.KeepBytes a log grows to while a member needs it.
+// laggingKeepFactor is the multiple of Config.KeepBytes to which an in-memory log may grow while a follower
+// still needs its entries.
 const lag = 32
 
-// trim forgets the beginning of long logs in memory. The disk has it until the
-// next roll, which needs what is behind its snapshots.
+// trim compacts in-memory logs that have grown too long. The entries stay on disk until the next roll. It does
+// nothing during a roll, which needs all entries after its snapshots.
 func (d *Driver) trim() {
 	if d.rolling != nil || d.err != nil {
 		return
@@ -193,7 +196,7 @@ func (d *Driver) trim() {
 		if p.meta.Index <= keep || bytes < lag*d.cfg.KeepBytes && d.host.Behind(id, p.meta.Index-keep) {
 			continue
 		}
-		// What is gone already, or of before a snapshot, is refused.
+		// Compact fails harmlessly if the index is already compacted or precedes the snapshot.
 		_ = d.host.Compact(id, p.meta.Index-keep)
 	}
 }

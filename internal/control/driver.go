@@ -11,8 +11,16 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// Driver runs the members of groups that one store has. Its goroutine owns all
-// fields but the inbox and the board.
+// Driver runs one store's members of all Raft groups.
+//
+// A single goroutine owns all mutable fields except inbox, board and failed. Other goroutines post closures to
+// the inbox: proposals, incoming frames and disk completions. Each iteration of the loop runs those closures
+// and then drains the host. For each Ready it submits the new entries and hard states to the log, sends the
+// messages and applies the committed entries.
+//
+// The loop does not wait for these writes. The host holds back anything that depends on a write until the
+// driver reports that write as stored. Slow work, such as encoding snapshots and rolling the log, runs in
+// background goroutines that post their results to the inbox.
 type Driver struct {
 	cfg   Config
 	store *segment.Store
@@ -21,31 +29,30 @@ type Driver struct {
 
 	host     *consensus.Host
 	replicas map[consensus.GroupID]*replica
-	order    []consensus.GroupID // of replicas, rising
+	order    []consensus.GroupID // keys of replicas, in ascending order
 	watches  map[consensus.GroupID]watches
-	looks    uint64 // that have begun
+	looks    uint64 // number of read batches started
 
 	log *segmentLog
 	// adopted is set if the catalog was loaded from a log that predates Raft.
 	adopted bool
-	// outstanding counts the records that are handed in and not answered.
+	// outstanding is the number of submitted log records that have not completed.
 	outstanding int
-	// lazy are hard states that nothing waits for: they ride on the next record.
+	// lazy holds hard states that need not be durable yet. They are written with the next record.
 	lazy map[consensus.GroupID]lazyHard
 	// lazyFor is how long there have been any.
 	lazyFor time.Duration
-	// waitingBatch is the last batch that has no record and waits for those before
-	// it.
+	// waitingBatch is the latest host batch that had nothing to write and is waiting for earlier writes to
+	// complete.
 	waitingBatch uint64
-	// refused is why the log did not take a record, from then until the groups
-	// have begun anew.
+	// rejected is the error with which a full disk rejected a log record. It stays set until restartHost runs.
 	refused error
-	// err is why the driver does nothing more; failed tells it to others.
+	// err is the error that stopped the driver. failed publishes it to other goroutines.
 	err    error
 	failed atomic.Pointer[error]
 
 	rolling *roll
-	// rollAt is the size of the log at which the next one is begun.
+	// rollAt is the log size that triggers the next roll.
 	rollAt int64
 
 	ticker  *time.Ticker
@@ -53,15 +60,14 @@ type Driver struct {
 	opening bool
 	opened  chan error
 	closing bool
-	// farewell is how long a driver that is closing still waits for a successor.
+	// transferTimeLeft is how much longer a closing driver waits for its leadership transfers.
 	farewell time.Duration
 	ended    chan struct{}
 	tasks    sync.WaitGroup
 }
 
-// OpenDriver reads the log of the store, or founds the groups, and runs them. It
-// waits until the groups whose only member this store is have applied all that
-// was acknowledged.
+// OpenDriver replays the store's log, or bootstraps the configured groups, and starts the driver. It waits
+// until every group whose only member is this store has applied all acknowledged entries.
 func OpenDriver(store *segment.Store, cfg Config) (*Driver, error) {
 	if err := cfg.fill(store); err != nil {
 		return nil, err
@@ -87,10 +93,9 @@ func OpenDriver(store *segment.Store, cfg Config) (*Driver, error) {
 	return d, nil
 }
 
-// Close ends the driver after what was handed to the disk. What it leads it hands
-// over before, for which it takes up to a second: the transport must work until
-// Close returns. Proposals that have no outcome then are answered as unknown. It
-// does not close the store. It is idempotent.
+// Close stops the driver once its submitted writes have completed. It first transfers the leadership of its
+// groups, which takes up to a second, so the transport must keep working until Close returns. Proposals still
+// in flight fail with status.Unknown. Close is idempotent and does not close the store.
 func (d *Driver) Close() {
 	d.inbox.post(func() {
 		if !d.closing {
@@ -101,7 +106,7 @@ func (d *Driver) Close() {
 	d.tasks.Wait()
 }
 
-// run is the driver's goroutine.
+// run is the driver's event loop.
 func (d *Driver) run() {
 	defer close(d.ended)
 	d.ticker = time.NewTicker(d.cfg.Tick)
@@ -132,12 +137,12 @@ func (d *Driver) run() {
 	}
 }
 
-// quiet says that nothing is to be waited for any more.
+// canStop reports whether the driver is closing and has no write, roll or leadership transfer in progress.
 func (d *Driver) quiet() bool {
 	return d.closing && d.outstanding == 0 && d.rolling == nil && !d.missed()
 }
 
-// tick moves the time of the groups on.
+// tick advances the Raft clock and retries the ReadIndex requests in flight.
 func (d *Driver) tick() {
 	d.farewell -= d.cfg.Tick
 	if d.err != nil {
@@ -150,8 +155,8 @@ func (d *Driver) tick() {
 	}
 }
 
-// schedule lets time go on only if somebody waits for it: a store that is alone
-// in all its groups, and leads them, has nothing to do.
+// updateTicker runs the ticker only while it is needed. A store that is the leader and only member of all its
+// groups has no timeouts to track.
 func (d *Driver) schedule() {
 	needed := false
 	for _, p := range d.replicas {
@@ -169,7 +174,8 @@ func (d *Driver) schedule() {
 	d.ticking = needed
 }
 
-// process does what the host says, until it says nothing more.
+// process submits queued proposals and handles the host's Readys until there are none left or writes are
+// paused. It then does log maintenance.
 func (d *Driver) process() {
 	for d.err == nil && d.refused == nil && !d.held() {
 		for _, id := range d.order {
@@ -188,7 +194,8 @@ func (d *Driver) process() {
 	d.checkOpened()
 }
 
-// checkOpened tells OpenDriver that all that was acknowledged is applied.
+// checkOpened unblocks OpenDriver once all single-member groups have applied their logs, or the driver has
+// failed.
 func (d *Driver) checkOpened() {
 	if !d.opening {
 		return
@@ -202,7 +209,7 @@ func (d *Driver) checkOpened() {
 	d.opened <- d.err
 }
 
-// fail stops the driver for ever.
+// fail stops the driver permanently and fails all waiting callers.
 func (d *Driver) fail(err error) {
 	if d.err != nil {
 		return
@@ -214,7 +221,7 @@ func (d *Driver) fail(err error) {
 	d.checkOpened()
 }
 
-// Err is why the driver has stopped; nil while it works.
+// Err returns the error that stopped the driver, or nil while it is running.
 func (d *Driver) Err() error {
 	if err := d.failed.Load(); err != nil {
 		return *err
@@ -222,7 +229,7 @@ func (d *Driver) Err() error {
 	return nil
 }
 
-// answerAll ends all proposals and all who wait for something.
+// failAll fails all proposals, watches and barriers.
 func (d *Driver) answerAll(err error) {
 	for _, id := range d.order {
 		taken := err
@@ -237,7 +244,7 @@ func (d *Driver) answerAll(err error) {
 	d.endLooks(err)
 }
 
-// Status is how a store sees one of its groups.
+// Status is a store's view of one of its Raft groups.
 type Status struct {
 	Leading bool
 	// Leader is zero if none is known.
@@ -247,7 +254,7 @@ type Status struct {
 	Members consensus.Membership
 }
 
-// Status tells of a group; ok is false if the store is no member of it.
+// Status returns the status of a group. ok is false if the store is not a member or the driver is closed.
 func (d *Driver) Status(id consensus.GroupID) (s Status, ok bool) {
 	done := make(chan struct{})
 	if !d.inbox.post(func() {

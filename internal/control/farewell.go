@@ -2,12 +2,12 @@ package control
 
 import "time"
 
-// farewell bounds how long a driver that ends looks for who leads after it.
+// transferTimeout limits how long a closing driver waits for other members to take over its leaderships.
 const farewell = time.Second
 
-// leave hands over what a driver that ends leads: the others would otherwise wait
-// until they notice that nobody does. First it waits for the proposals that are
-// under way, since their callers would have to be told that the outcome is unknown.
+// transferLeaderships hands over the groups that a closing driver leads, so that the other members need not
+// wait for an election timeout. It skips a group until its in-flight proposals have completed, because their
+// outcome would otherwise be unknown.
 func (d *Driver) leave() {
 	if d.err != nil || d.refused != nil {
 		return
@@ -15,18 +15,18 @@ func (d *Driver) leave() {
 	for _, id := range d.order {
 		if p := d.replicas[id]; p.leading && p.accompanied() && len(p.waiting) == 0 {
 			p.left = true
-			_ = d.host.HandOver(id) // it may have lost the leadership a moment ago
+			_ = d.host.HandOver(id) // leadership may just have been lost
 		}
 	}
 }
 
-// missed says whether a group still needs this store, which ends, to be led.
+// transferPending reports whether a closing driver must keep running to complete a leadership transfer.
 func (d *Driver) missed() bool {
 	if d.err != nil || d.farewell <= 0 {
 		return false
 	}
 	for _, p := range d.replicas {
-		// The successor needs our vote, perhaps. That it leads says that it has it.
+		// The transfer target may need this store's vote, so wait until a new leader is known.
 		if p.leading && p.accompanied() || p.left && p.leader.IsZero() {
 			return true
 		}
@@ -34,7 +34,7 @@ func (d *Driver) missed() bool {
 	return false
 }
 
-// accompanied says whether another store votes in the group.
+// hasOtherVoters reports whether any other store votes in the group.
 func (p *replica) accompanied() bool {
 	m := &p.meta.Membership
 	return len(m.State.Voters) > 1 || !m.Voter(p.self)

@@ -11,12 +11,12 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// headWindow is how many records of a head may wait for the disk.
+// headWindow is the number of unfinished writes above which a head waits before appending another record.
 const headWindow = 8
 
-// head writes the beginning of a log: of each group its snapshot and what its
-// log has behind it. It is one step, so that a log without its whole head says
-// nothing. Its methods wait for the disk.
+// head writes the initial contents of a new log: each group's snapshot, followed by its later entries and hard
+// state. These form one atomic step, so replay ignores a log whose head is incomplete. Its methods block on
+// disk I/O.
 type head struct {
 	store *segment.Store
 	log   *segmentLog
@@ -48,7 +48,7 @@ func (h *head) append(v []byte) error {
 	return nil
 }
 
-// settle waits until at most n records are not answered.
+// waitPending waits until at most n writes are in flight.
 func (h *head) settle(n int) {
 	for ; h.wait > n; h.wait-- {
 		if err := <-h.open; h.err == nil {
@@ -57,22 +57,22 @@ func (h *head) settle(n int) {
 	}
 }
 
-// group writes where a group's state machine stands.
+// group writes this store's peer ID in a group and the group's snapshot.
 func (h *head) group(id consensus.GroupID, self consensus.PeerID, m consensus.Meta, payload iter.Seq[[]byte]) {
 	h.w.self(id, self)
 	if m.Index == 0 {
-		return // a member that has nothing yet
+		return // a new member has no snapshot yet
 	}
 	h.w.payload(id, m, payload)
 }
 
-// rest writes what a group's log has behind its snapshot.
+// rest writes the entries that follow a group's snapshot, and its hard state.
 func (h *head) rest(id consensus.GroupID, hard raftpb.HardState, es []raftpb.Entry) {
 	h.w.entries(id, es)
 	h.w.hard(id, hard)
 }
 
-// finish ends the head and waits until it is durable.
+// finish marks the head as complete and waits until it is durable.
 func (h *head) finish() error {
 	h.w.begun()
 	err := h.w.finish()
@@ -83,7 +83,8 @@ func (h *head) finish() error {
 	return err
 }
 
-// discard takes the log back, after all that was handed in is answered.
+// discard waits for the writes in flight and deletes the new log. It returns why, joined with any error from
+// the deletion.
 func (h *head) discard(why error) error {
 	h.settle(0)
 	return errors.Join(why, h.store.Delete(h.log.seg.Info().ID))

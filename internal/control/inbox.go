@@ -2,26 +2,25 @@ package control
 
 import "sync"
 
-// inbox is what the driver's goroutine is to do next. Others hand it work and
-// never wait for it.
+// inbox is the driver goroutine's work queue. Posting never waits for the driver.
 type inbox struct {
 	mu     sync.Mutex
 	work   []func()
-	bytes  int // of the frames in it
+	bytes  int // total size of the queued frames
 	closed bool
 	wake   chan struct{}
 }
 
-// maxInboxBytes bounds the frames that wait; more are dropped, as a network may.
+// maxInboxBytes limits the total size of queued frames. Further frames are dropped, which Raft treats like
+// network loss.
 const maxInboxBytes = 32 << 20
 
 func newInbox() inbox { return inbox{wake: make(chan struct{}, 1)} }
 
-// post hands over work. It says false once the driver has ended.
+// post queues f. It returns false if the driver has stopped.
 func (in *inbox) post(f func()) bool { return in.postFrame(0, f) }
 
-// postFrame hands over a frame of that many bytes. It says false if there is no
-// room for it.
+// postFrame queues f, which handles a frame of the given size. It returns false if the inbox is full or closed.
 func (in *inbox) postFrame(bytes int, f func()) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -37,7 +36,7 @@ func (in *inbox) postFrame(bytes int, f func()) bool {
 	return true
 }
 
-// take gives what is there. spare is memory for what comes next.
+// take removes and returns all queued work. The inbox reuses spare as its next buffer.
 func (in *inbox) take(spare []func()) []func() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -46,7 +45,7 @@ func (in *inbox) take(spare []func()) []func() {
 	return work
 }
 
-// close refuses what comes later. It says false if something is there still.
+// close closes the inbox if it is empty, and reports whether it did.
 func (in *inbox) close() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()

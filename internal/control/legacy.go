@@ -8,15 +8,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The kinds of records of a log of before Raft: the first byte of each value.
+// Record kinds in a legacy (pre-Raft) log. The kind is the first byte of each value.
 const (
 	entrySnapshot = 's'
 	entryCommand  = 'c'
 )
 
-// loadBeforeRaft reads a log of before Raft: the snapshot of the catalog, then
-// the commands. A command that the catalog refuses now was refused when it was
-// first applied.
+// loadBeforeRaft replays a legacy log, which holds a catalog snapshot followed by commands. Errors from
+// applying a command are ignored, because the command failed in the same way originally.
 func loadBeforeRaft(store *segment.Store, info segment.Info) (*catalog.State, error) {
 	l := loader{snapshot: catalog.NewLoader()}
 	if err := eachRecord(store, info, l.entry); err != nil {

@@ -9,8 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// logBit marks the segments that hold the log: the catalog itself never gives
-// out an id with it.
+// logBit is set in the IDs of segments that hold a Raft log. The catalog never allocates such IDs.
 const logBit ident.SegmentID = 1 << 63
 
 // logSegments lists the store's logs, oldest first.
@@ -18,22 +17,22 @@ func logSegments(store *segment.Store) []segment.Info {
 	return store.SegmentsFrom(logBit)
 }
 
-// segmentLog appends records to one segment. It keeps the tail by itself: when
-// the disk is full the segment's own tail moves back over what was refused, and
-// what is handed in behind that must not take its place.
+// segmentLog appends records to one segment. It tracks the tail itself, because the segment's tail moves back
+// when a full disk rejects a record. Records submitted after a rejected one must then fail rather than take its
+// offset.
 type segmentLog struct {
 	seg     *segment.Segment
 	tail    segment.Tail
 	clock   func() time.Time
 	builder *batch.Builder
-	bytes   int64 // appended here
+	bytes   int64 // bytes appended to this log
 }
 
 func newLog(seg *segment.Segment, clock func() time.Time) *segmentLog {
 	return &segmentLog{seg: seg, tail: seg.Tail(), clock: clock, builder: batch.NewBuilder(batch.Options{Kind: batch.Control})}
 }
 
-// createLog begins the segment of the next log of a store.
+// createLog creates the segment for the store's next log.
 func createLog(store *segment.Store, clock func() time.Time) (*segmentLog, error) {
 	n := uint64(1)
 	if old := logSegments(store); len(old) > 0 {
@@ -46,8 +45,8 @@ func createLog(store *segment.Store, clock func() time.Time) (*segmentLog, error
 	return newLog(seg, clock), nil
 }
 
-// append hands in one record as a batch of its own. done is called by the
-// store's writer, in the order of the calls; after an error it is not called.
+// append submits one record as its own batch. The store's writer calls done in submission order. If append
+// returns an error, done is not called.
 func (l *segmentLog) append(value []byte, done func(error)) error {
 	at := ident.TimestampOf(l.clock())
 	if err := l.builder.Add(&batch.Record{Value: value, Time: at}); err != nil {

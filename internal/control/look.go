@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Look reads the root of a store's catalog, with all commands that its log has, committed or not. It changes
-// nothing. It refuses a store that lacks a vnode.
+// Inspect reads a store's catalog offline and returns the root vnode's state. It applies every command in the
+// log, committed or not, and does not modify the store. It fails if the store is missing a vnode.
 func Look(store *segment.Store) (*catalog.State, error) {
 	_, h, err := (&Driver{store: store}).newest()
 	if err != nil {

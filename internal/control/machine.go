@@ -8,46 +8,43 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Machine is the state machine of a group. It is deterministic: the same
-// commands in the same order give the same state on every member. The driver
-// calls it from one goroutine.
+// Machine is the state machine of a Raft group. It must be deterministic: the same commands in the same order
+// must produce the same state on every member. The driver calls it from one goroutine.
 type Machine interface {
-	// Apply carries out a command and gives the answer for the one who proposed
-	// it, a refusal included. It keeps nothing of command. An error means that this
-	// program cannot apply what is committed, and stops the driver.
+	// Apply applies a command and returns the result for its proposer, which may be a rejection. It must not
+	// retain command. An error means that this build cannot apply a committed command, and stops the driver.
 	Apply(command []byte) (answer any, err error)
-	// Snapshot gives the state as it is at the call. It may be walked later, and
-	// by another goroutine, while commands are applied. A chunk belongs to whoever
-	// receives it.
+	// Snapshot captures the state at the time of the call. Another goroutine may consume the sequence later,
+	// while further commands are applied. The consumer owns each chunk.
 	Snapshot() iter.Seq[[]byte]
-	// Restore replaces the state by that of the chunks, which it keeps nothing of.
-	// After an error the state is what it was.
+	// Restore replaces the state with a snapshot. It must not retain the chunks, and must leave the state
+	// unchanged on error.
 	Restore(chunks iter.Seq[[]byte]) error
 }
 
-// forker is an answer of a Machine that may have split its state: the other part is the Machine of a new group.
+// forker is implemented by results of Machine.Apply that may split off part of the state into a new group.
 type forker interface {
-	// fork is that group, or 0.
+	// fork returns the new group, or 0 if there is none.
 	fork() consensus.GroupID
 }
 
-// Transport carries frames to other stores. A frame may be lost, repeated and
-// overtaken, but not changed.
+// Transport sends frames to other stores. It may drop, duplicate or reorder frames, but must not corrupt them.
 type Transport interface {
-	// Send hands a frame over and does not wait. The frame is the transport's.
+	// Send queues a frame without blocking, and takes ownership of it.
 	Send(to ident.StoreID, frame []byte)
 }
 
-// Root is the group that is there first: that of the root vnode.
+// Root is the Raft group of the root vnode.
 const Root consensus.GroupID = 1
 
-// GroupOf is the group of a vnode.
+// GroupOf returns the Raft group of a vnode.
 func GroupOf(v catalog.Vnode) consensus.GroupID { return Root + consensus.GroupID(v) }
 
-// VnodeOf is the vnode of a group.
+// VnodeOf returns the vnode that a Raft group replicates.
 func VnodeOf(id consensus.GroupID) catalog.Vnode { return catalog.Vnode(id - Root) }
 
-// ParentGroup is consensus.Config.Parent for the groups of vnodes.
+// ParentGroup returns the group that id is split from, or 0 for Root. It is the value for
+// consensus.Config.Parent.
 func ParentGroup(id consensus.GroupID) consensus.GroupID {
 	if id == Root {
 		return 0

@@ -11,8 +11,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// load begins the groups with what the newest whole log says, or founds them,
-// and deletes the other logs.
+// load restores the groups from the newest complete log, or bootstraps them if there is none, and deletes the
+// other logs.
 func (d *Driver) load() error {
 	info, h, err := d.newest()
 	if err != nil {
@@ -45,8 +45,8 @@ func (d *Driver) start() error {
 	return d.deleteOthers()
 }
 
-// newest finds the newest log that is whole and reads it. A log without its whole
-// head is of a process that ended while it began it; the one before it has all.
+// newest finds and replays the newest complete log. An incomplete head means that the process stopped during a
+// roll, in which case the previous log still holds everything.
 func (d *Driver) newest() (info segment.Info, h *history, err error) {
 	logs := logSegments(d.store)
 	for i := len(logs) - 1; i >= 0; i-- {
@@ -61,15 +61,16 @@ func (d *Driver) newest() (info segment.Info, h *history, err error) {
 		case !errors.Is(err, errUnfinished):
 			return info, nil, err
 		case logs[i].Lost > 0:
-			// What was repaired away may have been the rest of the head, and all that
-			// was acknowledged since.
+			// The repair may have removed the rest of the head and everything acknowledged since, so the
+			// previous log cannot be trusted.
 			return info, nil, status.New(status.DataCorrupt, "the control plane's log %v lost its beginning in a repair: %w", logs[i].ID, err)
 		}
 	}
 	return info, nil, nil
 }
 
-// found begins the groups of the configuration in the first log.
+// found bootstraps the configured groups with the given voters and writes them to a new log. Without voters it
+// writes an empty log.
 func (d *Driver) found(voters []ident.StoreID) error {
 	head, err := newHead(d.store, d.cfg.Clock)
 	if err != nil {
@@ -98,8 +99,8 @@ func (d *Driver) found(voters []ident.StoreID) error {
 	return d.restore(states)
 }
 
-// resume begins the groups with what a log says, and goes on with the log unless
-// it was ended by a repair.
+// resume restores the groups from a replayed log and continues appending to it. If the log is sealed or was
+// truncated by a repair, or Config.Alone is set, it writes a new log instead.
 func (d *Driver) resume(info segment.Info, h *history) error {
 	states := map[consensus.GroupID]consensus.State{}
 	for id, g := range h.groups {
@@ -148,7 +149,8 @@ func one(b []byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) { yield(b) }
 }
 
-// began goes on with a log that holds all, and has so many bytes of snapshots.
+// useLog switches to a log that holds the state of all groups. snapshots is the size of its initial snapshots
+// in bytes.
 func (d *Driver) began(log *segmentLog, snapshots int64) {
 	d.log = log
 	d.rollAt = log.bytes + max(d.cfg.RollBytes, snapshots)
@@ -157,7 +159,7 @@ func (d *Driver) began(log *segmentLog, snapshots int64) {
 	}
 }
 
-// restore gives the groups to the host.
+// restore loads the groups' Raft states into the host.
 func (d *Driver) restore(states map[consensus.GroupID]consensus.State) error {
 	for _, id := range d.order {
 		s := states[id]
@@ -167,15 +169,14 @@ func (d *Driver) restore(states map[consensus.GroupID]consensus.State) error {
 		p := d.replicas[id]
 		d.announce(p)
 		if p.alone() {
-			// The entry of the leadership that is to come has all before it.
+			// Wait for the first entry of the next term, which commits all earlier ones.
 			p.until = s.Meta.Index + uint64(len(s.Entries)) + 1
 		}
 	}
 	return nil
 }
 
-// deleteOthers deletes all logs but the present one. On a full disk they stay for
-// the next attempt.
+// deleteOthers deletes all logs except the current one. If the disk is full, they are left for a later attempt.
 func (d *Driver) deleteOthers() error {
 	var old []ident.SegmentID
 	for _, info := range logSegments(d.store) {

@@ -9,18 +9,18 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// payloadVersion is the version of the snapshots of a group that this code
-// writes: the tokens, and then the chunks of the machine.
+// payloadVersion is the format version of a group snapshot, which consists of the applied tokens followed by
+// the state machine's chunks.
 const payloadVersion = 1
 
-// maxTokens is how many of a group's last commands are remembered by their
-// tokens. A command that is proposed again after so many others is applied again.
+// maxTokens is the size of a group's deduplication window. A command that is retried after this many other
+// commands is applied again.
 const maxTokens = 4096
 
-// tokens remembers what was applied (C2). It is part of a group's state: all
-// members must refuse the same commands.
+// tokens holds the idempotency tokens of recently applied commands (C2). It is part of the replicated state,
+// because all members must reject the same duplicates.
 type tokens struct {
-	ring []consensus.Token // oldest at next once it is full
+	ring []consensus.Token // once full, the oldest is at index next
 	next int
 	seen map[consensus.Token]bool
 }
@@ -38,7 +38,7 @@ func (t *tokens) add(k consensus.Token) {
 	t.next = (t.next + 1) % maxTokens
 }
 
-// encode gives the head of a payload.
+// encode returns the start of a snapshot: the version and the tokens, oldest first.
 func (t *tokens) encode() []byte {
 	b := make([]byte, 0, 4+len(t.ring)*len(consensus.Token{}))
 	b = append(b, payloadVersion)
@@ -50,8 +50,8 @@ func (t *tokens) encode() []byte {
 	return b
 }
 
-// payload gives the snapshot of a group in pieces. What it is made of is taken
-// at the call, and it may be walked by another goroutine.
+// payload returns a group's encoded snapshot as a sequence of pieces. The state is captured at the time of the
+// call, and another goroutine may consume the sequence.
 func payload(t *tokens, m Machine) iter.Seq[[]byte] {
 	head, chunks := t.encode(), m.Snapshot()
 	return func(yield func([]byte) bool) {
@@ -72,7 +72,7 @@ func payload(t *tokens, m Machine) iter.Seq[[]byte] {
 	}
 }
 
-// openPayload reads what payload gave into a machine, and gives the tokens.
+// openPayload restores m from a snapshot encoded by payload, and returns the snapshot's tokens.
 func openPayload(b []byte, m Machine) (tokens, error) {
 	t := newTokens()
 	if len(b) > 0 && b[0] > payloadVersion {

@@ -16,19 +16,18 @@ import (
 // lazyHard is a hard state that need not be durable yet.
 type lazyHard = raftpb.HardState
 
-// handed is a batch of the host on its way to the disk.
+// pendingWrite is a batch of Raft state that has been submitted to the log and is not yet durable.
 type handed struct {
 	number uint64
 	parts  []consensus.Persist
 }
 
-// persist hands what the host wants to be durable to the log, in one step that
-// rides on the store's next commit round. It does not wait.
+// persist submits a Ready's Raft state to the log as one atomic step, which joins the store's next group
+// commit. It does not wait for the write.
 //
-// A batch without Sync has commit indexes only. A record of its own would make
-// the disk sync once more for each command, for what nothing rests on; so they
-// wait for the next record. A crash loses them as it may lose what is written and
-// not synced, which is all that such a batch asks for.
+// A batch without Sync only advances commit indexes. Writing it separately would cost an extra fsync per
+// command, for data that safety does not depend on, so it is deferred until the next record. A crash may lose
+// it, just as it may lose any unsynced write.
 func (d *Driver) persist(r *consensus.Ready) {
 	if r.Batch == 0 {
 		return
@@ -43,8 +42,8 @@ func (d *Driver) persist(r *consensus.Ready) {
 	b := handed{number: r.Batch, parts: r.Persist}
 	w := recordWriter{}
 	var last []byte
-	// The last record of the step is the one whose answer counts: records are
-	// answered in their order, and a refusal takes all behind it along.
+	// Hold back the step's last record so that it can carry the completion. Records complete in order and a
+	// rejection fails all later ones, so the last record's result covers the whole step.
 	w.emit = func(v []byte) error {
 		if err := d.emit(last, nil); err != nil {
 			return err
@@ -63,7 +62,7 @@ func (d *Driver) persist(r *consensus.Ready) {
 	clear(d.lazy)
 	err := w.finish()
 	if err == nil && len(last) == 0 {
-		d.storedWithRest(r.Batch) // it only waits for those before it
+		d.storedWithRest(r.Batch) // nothing to write; only wait for earlier batches
 		return
 	}
 	if err == nil {
@@ -72,7 +71,7 @@ func (d *Driver) persist(r *consensus.Ready) {
 	switch {
 	case err == nil:
 	case errors.Is(err, segment.ErrNotAtTail) && d.outstanding > 0:
-		// A record before this one was refused; its answer is on the way.
+		// An earlier record was rejected, and its completion has not arrived yet.
 		d.refused = errDropped
 	default:
 		d.fail(err)
@@ -106,8 +105,8 @@ func (d *Driver) flushLazy() {
 	}
 }
 
-// storedWithRest makes a batch known that has no record, once all before it are
-// answered.
+// storedAfterPending reports a batch that has nothing to write as stored, once all earlier writes have
+// completed.
 func (d *Driver) storedWithRest(batch uint64) {
 	if d.outstanding > 0 {
 		d.waitingBatch = batch
@@ -118,15 +117,16 @@ func (d *Driver) storedWithRest(batch uint64) {
 
 var errDropped = status.New(status.DiskFull, "a record of the control plane's log was refused because the disk is full")
 
-// write writes what one group wants to be durable.
+// write encodes one group's part of a Ready.
 func (d *Driver) write(w *recordWriter, p *consensus.Persist) {
 	r := d.replicas[p.Group]
 	if r == nil || r.self != p.Self {
-		return // removed meanwhile
+		return // the group was removed in the meantime
 	}
 	if !r.named {
 		r.named = true
-		// In one step, so that a group which was on disk is never missing there: it would be forked again.
+		// Drop the old state and write the new in one atomic step. If a crash left the group missing on disk,
+		// it would be forked a second time.
 		w.forget(p.Group)
 		w.self(p.Group, p.Self)
 	}
@@ -145,7 +145,7 @@ func (d *Driver) write(w *recordWriter, p *consensus.Persist) {
 	delete(d.lazy, p.Group)
 }
 
-// emit appends one record; b is the batch that it ends, or nil.
+// emit appends one record to the log. b is the batch that the record completes, or nil.
 func (d *Driver) emit(v []byte, b *handed) error {
 	if len(v) == 0 {
 		return nil
@@ -159,7 +159,7 @@ func (d *Driver) emit(v []byte, b *handed) error {
 	return err
 }
 
-// answered hears from the disk.
+// onWriteDone handles the completion of one log record.
 func (d *Driver) answered(b *handed, err error) {
 	d.outstanding--
 	switch {
@@ -183,8 +183,8 @@ func (d *Driver) answered(b *handed, err error) {
 	}
 }
 
-// stored makes a durable batch known: first to the state machines that it
-// replaces, then to the host.
+// stored handles a batch that has become durable. It installs the batch's snapshots in the state machines
+// first, and then notifies the host.
 func (d *Driver) stored(b *handed) {
 	for _, part := range b.parts {
 		r := d.replicas[part.Group]

@@ -10,10 +10,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// maxQueue bounds the proposals of a group that wait until the host has room.
+// maxQueue limits the proposals per group that wait for the host to accept them.
 const maxQueue = 65_536
 
-// proposal is a command, or a change of members, on its way.
+// proposal is a pending command or membership change.
 type proposal struct {
 	token  consensus.Token
 	data   []byte
@@ -24,17 +24,15 @@ type proposal struct {
 	done   chan struct{}
 }
 
-// Propose makes a command durable on a majority of a group's members, and gives
-// what the state machine here answered. The token makes it idempotent: a command
-// with one that was applied before is refused with ErrRepeated. Errors of code
-// unknown_outcome and store_failed leave open whether the command is, or will be,
-// applied; with any other it is not. The cause of status.Unavailable may be a
-// *consensus.NotLeaderError.
+// Propose commits a command in a group that this store leads and returns the local state machine's result. A
+// command whose token has already been applied fails with ErrRepeated. After an error with code status.Unknown
+// or status.StoreFailed the command may still be applied; after any other error it is not. A status.Unavailable
+// error may wrap a *consensus.NotLeaderError.
 func (d *Driver) Propose(id consensus.GroupID, token consensus.Token, command []byte) (any, error) {
 	return d.propose(context.Background(), id, &proposal{token: token, data: command})
 }
 
-// ChangeMembers makes a change of members; see consensus.Host.
+// ChangeMembers proposes a membership change and waits for its outcome; see consensus.Host.
 func (d *Driver) ChangeMembers(id consensus.GroupID, c consensus.Change) error {
 	return d.changeMembers(context.Background(), id, c)
 }
@@ -58,11 +56,11 @@ func (d *Driver) propose(ctx context.Context, id consensus.GroupID, p *proposal)
 	return p.answer, p.err
 }
 
-// withdraw answers a proposal whose caller waits no more, unless it has an answer.
+// withdraw fails a proposal whose context is done, unless it has already completed.
 func (d *Driver) withdraw(id consensus.GroupID, p *proposal, why error) {
 	r := d.replicas[id]
 	if r == nil {
-		return // all were answered
+		return // dropping the group already failed its proposals
 	}
 	if i := slices.Index(r.queue, p); i >= 0 {
 		r.queue = slices.Delete(r.queue, i, i+1)
@@ -94,7 +92,7 @@ func (d *Driver) enqueue(id consensus.GroupID, p *proposal) {
 	close(p.done)
 }
 
-// pump gives the host the proposals that wait, as many as it takes.
+// submitQueued submits a group's queued proposals until the host accepts no more.
 func (d *Driver) pump(r *replica) {
 	for len(r.queue) > 0 {
 		p := r.queue[0]
@@ -102,9 +100,9 @@ func (d *Driver) pump(r *replica) {
 		var other *consensus.NotLeaderError
 		switch {
 		case status.CodeOf(err) == status.Overloaded:
-			return // outcomes make room
+			return // retried when in-flight proposals complete
 		case errors.As(err, &other) && r.alone():
-			// The only member leads as soon as the disk has its vote.
+			// Keep the proposal queued: the only member becomes leader as soon as its vote is durable.
 			if !r.campaigned {
 				r.campaigned = true
 				d.must(d.host.Campaign(r.id))
@@ -130,9 +128,9 @@ func (d *Driver) hand(r *replica, p *proposal) error {
 	return d.host.Propose(r.id, p.token, p.data)
 }
 
-// Receive takes a frame of another store, which the caller vouches for. A frame
-// that is none, or not for this store, is an error; one for which there is no room
-// is dropped. The frame is the driver's then.
+// Receive handles a frame from another store and takes ownership of it. The caller must have authenticated the
+// sender. It returns an error if the frame is malformed or misaddressed, and silently drops the frame if the
+// inbox is full.
 func (d *Driver) Receive(from ident.StoreID, frame []byte) error {
 	m, err := consensus.DecodeMessage(frame)
 	if err != nil {

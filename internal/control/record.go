@@ -14,39 +14,37 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The records of the log. FORMAT.md draws them.
+// The format of log records, which FORMAT.md specifies.
 const (
-	// entryRaft is the first byte of each record; 's' and 'c' are those of the
-	// log before Raft.
+	// entryRaft is the first byte of each record. Legacy logs use 's' and 'c' instead.
 	entryRaft = 'r'
 	// RecordVersion is the version of the records that this code writes.
 	RecordVersion = 1
 
-	flagContinues = 1 // the record goes on with the step of the one before
-	flagMore      = 2 // the step goes on in the next record
+	flagContinues = 1 // the record continues the previous record's step
+	flagMore      = 2 // the step continues in the next record
 
 	recordHead = 3
-	// recordBytes is about how large a record becomes before the next one is
-	// begun.
+	// recordBytes is the approximate size at which a new record is started.
 	recordBytes = 1 << 20
-	// pieceBytes is about how much of a snapshot one part holds.
+	// pieceBytes is the approximate size of the pieces into which a snapshot is split.
 	pieceBytes = 256 << 10
 )
 
-// tag says what a part of a record is.
+// tag identifies the kind of a record part.
 type tag byte
 
 const (
-	tagSelf     tag = iota + 1 // the peer that this store is in the group
-	tagPiece                   // bytes of a snapshot
-	tagSnapshot                // the pieces before it are a snapshot
+	tagSelf     tag = iota + 1 // this store's peer ID in the group
+	tagPiece                   // a piece of a snapshot
+	tagSnapshot                // the preceding pieces form a complete snapshot
 	tagEntries
 	tagHard
-	tagForget // the group is removed
-	tagBegun  // the log has all that the one before it had
+	tagForget // the group's earlier state is discarded
+	tagBegun  // the log's head is complete and supersedes the previous log
 )
 
-// part is one part of a record, of what its tag says.
+// part is one decoded part of a record. Its tag determines which fields are set.
 type part struct {
 	tag     tag
 	group   consensus.GroupID
@@ -59,15 +57,15 @@ type part struct {
 	hard    raftpb.HardState
 }
 
-// recordWriter makes the records of one step: what becomes valid at once.
+// recordWriter encodes one step: a sequence of records that replay applies either completely or not at all.
 type recordWriter struct {
 	emit func(value []byte) error
 	b    []byte
 	err  error
-	step bool // a record of the step is emitted
+	step bool // a record of this step has already been emitted
 }
 
-// room begins a record, or the next one if this one is full.
+// ensureRecord starts a new record if there is none or the current one is full.
 func (w *recordWriter) room() {
 	if len(w.b) >= recordBytes {
 		w.flush(flagMore)
@@ -89,7 +87,7 @@ func (w *recordWriter) flush(flags byte) {
 	w.b = w.b[:0]
 }
 
-// finish ends the step and says whether all its records were taken.
+// finish emits the step's last record and returns the first error from emit.
 func (w *recordWriter) finish() error {
 	if len(w.b) > 0 || w.step {
 		w.room()
@@ -130,7 +128,7 @@ func (w *recordWriter) payload(g consensus.GroupID, m consensus.Meta, pieces ite
 		for c := range slices.Chunk(b, recordBytes) {
 			w.piece(g, c)
 		}
-		_, _ = sum.Write(b) // a hash takes everything
+		_, _ = sum.Write(b) // hash writes never fail
 		total += len(b)
 		if w.err != nil {
 			return
@@ -166,8 +164,8 @@ func (w *recordWriter) begun() { w.begin(tagBegun, 0) }
 
 func raftIsEmpty(h raftpb.HardState) bool { return h == raftpb.HardState{} }
 
-// scanRecord calls f for each part of a record. What a part points to is of v.
-// The errors are *status.Error of code data_corrupt or data_newer.
+// scanRecord calls f for each part of a record. The parts alias v. A decoding error is a *status.Error with
+// code status.DataCorrupt or status.DataNewer.
 func scanRecord(v []byte, f func(part) error) (flags byte, err error) {
 	switch {
 	case len(v) < recordHead || v[0] != entryRaft:

@@ -7,18 +7,19 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// beginAnew goes on after a full disk has refused a record. Raft cannot take back
-// what it has handed out, but it can lose it in a crash, and this is one, of the
-// host alone: nothing that rests on the refused record has left the store, and
-// the log does not have it. So the groups begin again with what is durable. The
-// state machines stay: what they applied was durable.
+// restartHost recovers after a full disk has rejected a log record.
 //
-// The log took nothing behind the refused record, and all of it is answered.
+// Raft cannot retract state that it has asked to persist, but it tolerates losing that state in a crash. So
+// restartHost simulates a crash of the host alone, by building a new host from the durable state. This is safe
+// because the log does not contain the rejected record, and no vote or acknowledgement that depends on it has
+// been sent. The state machines are kept, since they applied only durable entries.
+//
+// It must be called only after all outstanding writes have completed. The log accepted none of those that
+// followed the rejected record.
 func (d *Driver) beginAnew() {
 	why := d.refused
 	d.refused = nil
-	// What has become committed with the last durable record counts. It may come in
-	// several portions.
+	// First apply the entries that the last durable record committed. They may span several Readys.
 	for d.err == nil && d.host.HasReady() {
 		r := d.host.Ready()
 		d.deliver(&consensus.Ready{Committed: r.Committed, Outcomes: r.Outcomes})
@@ -44,16 +45,16 @@ func (d *Driver) beginAnew() {
 		return
 	}
 	d.host, d.waitingBatch = host, 0
-	d.log.tail = d.log.seg.Tail() // behind what it took
+	d.log.tail = d.log.seg.Tail() // resume after the last accepted record
 	clear(d.lazy)
 	if d.opening {
 		d.fail(why)
 	}
 }
 
-// refuse answers the proposals of a group after its log was refused. Of the only
-// member nobody else can have the command; with others, the refused record may
-// have reached them.
+// failProposals fails a group's proposals after a log record was rejected. With a single member they have
+// definitely failed. Otherwise the entries may have reached other members, so the outcome of submitted
+// proposals is unknown.
 func (d *Driver) refuse(p *replica, why error) {
 	if p.alone() {
 		p.endAll(why, why)

@@ -13,29 +13,29 @@ import (
 )
 
 var (
-	// errUnfinished: a log does not begin with all that the one before it had.
+	// errUnfinished means that a log's head is incomplete, so the previous log is still authoritative.
 	errUnfinished = errors.New("the log has no whole beginning")
-	// errBeforeRaft: a log is of the catalog alone, of before it was on Raft.
+	// errBeforeRaft means that a log has the legacy format from before the catalog used Raft.
 	errBeforeRaft = errors.New("the log is of before Raft")
 )
 
-// history is what a log says.
+// history is the state reconstructed by replaying a log.
 type history struct {
 	groups map[consensus.GroupID]*groupHistory
 	begun  bool
-	staged []part // of a step that is not whole yet
-	bytes  int64  // of the records so far
-	head   int64  // of those up to where the log has begun
+	staged []part // parts of a step that is not complete yet
+	bytes  int64  // size of the records replayed so far
+	head   int64  // size of the log's head
 }
 
-// groupHistory is what it says of one group.
+// groupHistory is the replayed state of one group.
 type groupHistory struct {
 	consensus.State
-	payload []byte // the snapshot at State.Meta; none for a member that has nothing yet
-	pieces  []byte // of a snapshot that is to come
+	payload []byte // the snapshot at State.Meta; nil for a new member
+	pieces  []byte // the incomplete snapshot being assembled
 }
 
-// replay reads a log.
+// replay reads a log and reconstructs the state of its groups.
 func replay(store *segment.Store, info segment.Info) (*history, error) {
 	h := &history{groups: map[consensus.GroupID]*groupHistory{}}
 	err := eachRecord(store, info, func(v []byte) error {
@@ -77,8 +77,8 @@ func eachRecord(store *segment.Store, info segment.Info, f func(v []byte) error)
 	return nil
 }
 
-// record takes the next record. A step is valid when its last record is there:
-// one that a full disk or a crash cut short is passed over.
+// record replays one record. A step takes effect only when its last record is read, so a step interrupted by a
+// crash or a full disk is skipped.
 func (h *history) record(v []byte) error {
 	h.bytes += int64(len(v))
 	staged := h.staged
@@ -93,7 +93,7 @@ func (h *history) record(v []byte) error {
 	case flags&flagContinues == 0:
 		h.staged = h.staged[len(staged):]
 	case len(staged) == 0:
-		h.staged = nil // of a step whose first record was refused
+		h.staged = nil // the step's first record was rejected
 	}
 	if flags&flagMore != 0 {
 		return nil
@@ -138,7 +138,7 @@ func (h *history) apply(p *part) error {
 	return nil
 }
 
-// append takes entries, which replace those of the same index and all behind.
+// append adds entries to the group's log, replacing any existing entries from the same index on.
 func (g *groupHistory) append(p *part) error {
 	es := p.entries
 	for len(es) > 0 && es[0].Index <= g.Meta.Index {

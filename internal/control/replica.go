@@ -8,43 +8,43 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// ErrRepeated refuses a command whose token was applied before. What the first
-// one did is in the state.
+// ErrRepeated is returned for a command whose token has already been applied. The state reflects the first
+// application.
 var ErrRepeated = status.New(status.ConditionFailed, "a command with this token was applied before")
 
-// replica is this store's member of a group: its state machine, and who waits.
+// replica is this store's member of one Raft group: its state machine and the callers waiting on it.
 type replica struct {
 	id      consensus.GroupID
 	self    consensus.PeerID
 	machine Machine
 	tokens  tokens
-	// meta is where the machine stands.
+	// meta holds the index, term and membership as of the last applied entry.
 	meta consensus.Meta
-	// onDisk: something of the group is durable, so that it is there after a
-	// restart. named: the present log says who we are.
+	// onDisk is set once some of the group's state is durable, so that the group survives a restart. named is
+	// set once this store's peer ID has been submitted to the current log.
 	onDisk, named bool
 
 	leading bool
 	leader  ident.StoreID
 	term    uint64
-	// campaigned: a campaign of the only member is under way.
+	// campaigned is set while the only member's election is in progress.
 	campaigned bool
-	// until is the index that Open waits for.
+	// until is the index that must be applied before OpenDriver returns.
 	until uint64
 
-	// standing is what others were shown last, if shown.
+	// status is the last published status. It is valid only if published is set.
 	standing standing
 	shown    bool
-	// look is the barrier that is under way, or nil.
+	// read is the read batch in flight, or nil.
 	look *look
-	// left: the leadership was handed over because the driver ends.
+	// transferred is set once a closing driver has started to transfer leadership.
 	left bool
 
-	// watches are those who wait for a token, whoever proposes it.
+	// watches holds the callers waiting for a token to be applied, regardless of which member proposed it.
 	watches watches
-	// queue are the proposals that the host has not taken yet.
+	// queue holds the proposals that the host has not accepted yet.
 	queue []*proposal
-	// waiting are those that it has, by token.
+	// waiting holds the proposals that the host has accepted, by token.
 	waiting map[consensus.Token][]*proposal
 }
 
@@ -54,8 +54,7 @@ func newReplica(id consensus.GroupID, self consensus.PeerID, m Machine) *replica
 	}
 }
 
-// alone says whether this store is the only member: nobody else is to be waited
-// for, or told.
+// alone reports whether this store is the group's only member.
 func (p *replica) alone() bool {
 	m := &p.meta.Membership
 	return len(m.Members) == 1 && m.Members[0].ID == p.self && m.Voter(p.self)
@@ -63,7 +62,7 @@ func (p *replica) alone() bool {
 
 func (p *replica) payload() iter.Seq[[]byte] { return payload(&p.tokens, p.machine) }
 
-// restore replaces the state by a snapshot.
+// restore replaces the state with a snapshot.
 func (p *replica) restore(m consensus.Meta, b []byte) error {
 	t, err := openPayload(b, p.machine)
 	if err != nil {
@@ -74,8 +73,8 @@ func (p *replica) restore(m consensus.Meta, b []byte) error {
 	return nil
 }
 
-// apply carries out a committed entry, and answers those who wait for it. It gives the
-// group that the entry forks, or 0.
+// apply applies a committed entry, completes its watch and records the result in its waiting proposals. It
+// returns the group that the entry forks, or 0.
 func (p *replica) apply(e consensus.Entry) (fork consensus.GroupID, err error) {
 	p.meta.Index, p.meta.Term = e.Index, e.Term
 	if e.Kind != consensus.Command {
@@ -101,8 +100,7 @@ func (p *replica) apply(e consensus.Entry) (fork consensus.GroupID, err error) {
 	return fork, nil
 }
 
-// end answers all who wait for a token; nil leaves the answers as apply gave
-// them.
+// end completes all proposals with the given token. If err is nil, they keep the result that apply recorded.
 func (p *replica) end(t consensus.Token, err error) {
 	for _, w := range p.waiting[t] {
 		if err != nil {
@@ -113,8 +111,7 @@ func (p *replica) end(t consensus.Token, err error) {
 	delete(p.waiting, t)
 }
 
-// endAll answers those whom the host has with one error, and those whom it has
-// not with another.
+// endAll fails all proposals: with taken if the host has accepted them, and with queued otherwise.
 func (p *replica) endAll(taken, queued error) {
 	for t := range p.waiting {
 		p.end(t, taken)

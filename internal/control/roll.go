@@ -7,26 +7,31 @@ import (
 	"github.com/quirelog/quire/internal/consensus"
 )
 
-// roll is the beginning of the next log. A task writes the snapshots while the
-// groups go on; then the groups hold still for two commit rounds, in which the
-// present log comes to rest and the next one gets what it has behind the
-// snapshots. Only then is the present log deleted.
+// roll is the state of a log rotation, which bounds the size of the log on disk. It has three phases:
+//
+//  1. A background goroutine writes each group's snapshot to a new log, while
+//     the groups keep running on the old one.
+//  2. Writes pause for about two group commits: one to drain the writes to the
+//     old log, and one to copy the entries after the snapshots to the new log.
+//  3. The driver switches to the new log and deletes the old one.
+//
+// The old log stays authoritative until the new log's head is durable, so a crash in any phase loses nothing.
 type roll struct {
 	metas map[consensus.GroupID]consensus.Meta
 	head  *head
-	// void: the groups are others than those whose snapshots are written. The task
-	// reads it to end early.
+	// void is set if the snapshots have become obsolete, for example because a group was added or removed. The
+	// background goroutine checks it to stop early.
 	void atomic.Bool
-	// held: the groups hold still.
+	// paused is set while writes to the log are paused.
 	held bool
-	// resting: the task has the rest, and works at it.
+	// writingTail is set while the entries after the snapshots are being written.
 	resting bool
 }
 
-// retryRoll is how much more is written before a roll that failed is tried again.
+// rollRetryBytes is how much more is written to the log before a failed roll is retried.
 const retryRoll = 1 << 20
 
-// held says that nothing may be handed to the log now.
+// writesPaused reports whether a roll has paused writes to the log.
 func (d *Driver) held() bool { return d.rolling != nil && d.rolling.held }
 
 func (d *Driver) voidRoll() {
@@ -35,7 +40,7 @@ func (d *Driver) voidRoll() {
 	}
 }
 
-// mayRoll moves a roll on, or begins one.
+// maybeRoll advances the roll in progress, or starts one if the log is large enough.
 func (d *Driver) mayRoll() {
 	r := d.rolling
 	switch {
@@ -78,7 +83,8 @@ func (d *Driver) beginRoll() {
 	})
 }
 
-// snapshotsWritten goes on after the task.
+// snapshotsWritten ends the first phase of a roll. It pauses writes, or aborts the roll if it has failed or
+// become obsolete.
 func (d *Driver) snapshotsWritten(h *head, err error) {
 	r := d.rolling
 	r.head = h
@@ -92,7 +98,7 @@ func (d *Driver) snapshotsWritten(h *head, err error) {
 	}
 }
 
-// abandonRoll takes the next log back and goes on with the present one.
+// abandonRoll deletes the new log and resumes writing to the current one.
 func (d *Driver) abandonRoll() {
 	r := d.rolling
 	r.held, r.resting = false, false
@@ -102,8 +108,7 @@ func (d *Driver) abandonRoll() {
 	})
 }
 
-// endRoll ends a roll that came to nothing. It is tried again later, and at the
-// next start what is left of it is deleted.
+// endRoll ends an unsuccessful roll and schedules a retry. Any leftover log is deleted at the next startup.
 func (d *Driver) endRoll(err error) {
 	if err != nil {
 		d.cfg.Log.Warn("the control plane's log is not rolled yet", "bytes", d.log.bytes, "err", err)
@@ -112,8 +117,8 @@ func (d *Driver) endRoll(err error) {
 	d.rollAt = d.log.bytes + retryRoll
 }
 
-// finishRoll has the rest written. All that was handed to the present log is
-// answered, and nothing more comes.
+// finishRoll writes each group's remaining entries and hard state to the new log in the background. Writes must
+// be paused, with none outstanding.
 func (d *Driver) finishRoll() {
 	r := d.rolling
 	type rest struct {
@@ -147,7 +152,7 @@ func (d *Driver) finishRoll() {
 	})
 }
 
-// rolled goes on with the next log, and lets go of the present one.
+// rolled switches to the new log and deletes the old one, unless err reports that the roll failed.
 func (d *Driver) rolled(snapshots int64, err error) {
 	if err != nil {
 		d.endRoll(err)
@@ -156,7 +161,7 @@ func (d *Driver) rolled(snapshots int64, err error) {
 	old := d.log.seg.Info().ID
 	d.began(d.rolling.head.log, snapshots)
 	d.waitingBatch = 0
-	clear(d.lazy) // the host has them among what is durable
+	clear(d.lazy) // the new log already has these hard states, from host.Durable
 	d.rolling = nil
 	d.cfg.Log.Debug("the control plane's log is rolled", "bytes", d.log.bytes)
 	d.tasks.Go(func() {

@@ -11,9 +11,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// shards is the catalog as the state machines of groups, one for each vnode.
+// shards exposes the catalog as one state machine per vnode.
 type shards struct {
-	// mu is for readers. Only the driver's goroutine changes the catalog.
+	// mu protects readers of catalog. Only the driver goroutine writes, so it may read without mu.
 	mu      sync.RWMutex
 	catalog *catalog.Catalog
 	changed func(Change)
@@ -21,7 +21,8 @@ type shards struct {
 
 func (s *shards) machine(id consensus.GroupID) Machine { return machine{s, VnodeOf(id)} }
 
-// replace makes a change that takes long beside the readers: each fetch is one.
+// replace applies a slow change to a draft of the catalog and then swaps the draft in. This avoids blocking
+// readers, which include every fetch request.
 func (s *shards) replace(change func(*catalog.Catalog)) {
 	draft := s.catalog.Draft()
 	change(draft)
@@ -34,7 +35,7 @@ func (s *shards) set(state *catalog.State) {
 	s.replace(func(c *catalog.Catalog) { c.Restore(state) })
 }
 
-// adopt takes the state of a log of before Raft.
+// adopt loads the catalog from a legacy (pre-Raft) log.
 func (s *shards) adopt(store *segment.Store, info segment.Info) error {
 	state, err := loadBeforeRaft(store, info)
 	if err == nil {
@@ -49,19 +50,19 @@ func (s *shards) tell(c Change) {
 	}
 }
 
-// machine is one vnode as a Machine.
+// machine implements Machine for one vnode.
 type machine struct {
 	*shards
 	vnode catalog.Vnode
 }
 
-// applied is what the catalog answered.
+// applied is the catalog's result for one command.
 type applied struct {
 	result catalog.Result
 	err    error
 }
 
-// fork is of forker.
+// fork implements forker.
 func (a applied) fork() consensus.GroupID {
 	if a.result.Child == nil {
 		return 0
@@ -69,7 +70,7 @@ func (a applied) fork() consensus.GroupID {
 	return GroupOf(a.result.Child.Vnode())
 }
 
-// Apply is of Machine.
+// Apply implements Machine.
 func (m machine) Apply(command []byte) (any, error) {
 	cmd, err := catalog.UnmarshalCommand(command)
 	if err != nil {
@@ -86,22 +87,22 @@ func (m machine) Apply(command []byte) (any, error) {
 	if err == nil && !res.Repeated {
 		change := changeBy(cmd, res)
 		if res.Child != nil && res.Child != m.catalog.State(res.Child.Vnode()) {
-			change.All = true // the child was here before its parent was split, and has gone on unseen
+			change.All = true // the child's state arrived before the split and may have changed while invisible
 		}
 		m.tell(change)
 	}
 	return applied{res, err}, nil
 }
 
-// Snapshot is of Machine.
+// Snapshot implements Machine.
 func (m machine) Snapshot() iter.Seq[[]byte] {
 	if s := m.catalog.State(m.vnode); s != nil {
 		return s.Snapshot()
 	}
-	return slices.Values([][]byte(nil)) // of a member that has nothing yet
+	return slices.Values([][]byte(nil)) // a new member has no state yet
 }
 
-// Restore is of Machine.
+// Restore implements Machine.
 func (m machine) Restore(chunks iter.Seq[[]byte]) error {
 	l := catalog.NewLoader()
 	for c := range chunks {

@@ -13,19 +13,19 @@ import (
 	"github.com/quirelog/quire/internal/tasks"
 )
 
-// Vnode is the Raft group of one vnode, as this store sees it.
+// Vnode is a handle to this store's member of one vnode's Raft group.
 type Vnode struct {
 	Number catalog.Vnode
 	c      *Control
 }
 
-// Vnode gives the group of a vnode.
+// Vnode returns the handle for vnode v.
 func (c *Control) Vnode(v catalog.Vnode) Vnode { return Vnode{v, c} }
 
-// Root is the group that has the nodes and the vnode table.
+// Root returns the handle for the root vnode, which holds the nodes and the vnode table.
 func (c *Control) Root() Vnode { return c.Vnode(catalog.Root) }
 
-// Vnodes are those that View shows, by rising number.
+// Vnodes returns handles for the vnodes visible in View, in ascending order.
 func (c *Control) Vnodes() (list []Vnode) {
 	c.View(func(all *catalog.Catalog) {
 		for _, s := range all.Vnodes() {
@@ -37,46 +37,47 @@ func (c *Control) Vnodes() (list []Vnode) {
 
 func (v Vnode) group() consensus.GroupID { return GroupOf(v.Number) }
 
-// Leader is the store that leads, as far as this one knows. It does not wait.
+// Leader returns the last known leader of the group. It does not block.
 func (v Vnode) Leader() (leader ident.StoreID, ok bool) {
 	s, _ := v.c.driver.board.see(v.group())
 	return s.leader, !s.leader.IsZero()
 }
 
-// Leading says whether that is this store.
+// Leading reports whether this store is the group's leader.
 func (v Vnode) Leading() bool {
 	leader, _ := v.Leader()
 	return leader == v.c.driver.cfg.Host.Store
 }
 
-// Membership is who votes and who follows, as of the commands that are applied here.
-// It is empty in a store that nobody has taken in yet. It does not wait.
+// Membership returns the group's voters and learners as of the last locally applied entry. It is empty until
+// this store has been added to the group. It does not block.
 func (v Vnode) Membership() consensus.Membership {
 	s, _ := v.c.driver.board.see(v.group())
 	return s.members
 }
 
-// ChangeMembers makes a change of members. Only the leader does, others say
-// status.Unavailable; it says status.ConditionFailed while another change is not
-// finished, and if there is nothing to change. A new store should learn before it
-// votes: commands need a majority of those who vote, and it has nothing yet.
+// ChangeMembers commits a membership change. It fails with status.Unavailable if this store is not the leader,
+// and with status.ConditionFailed if another change is in progress or nothing would change. Add a new store as
+// a learner first: as a voter it would count towards the quorum before it has caught up.
 func (v Vnode) ChangeMembers(ctx context.Context, change consensus.Change) error {
 	ctx, cancel := v.bounded(ctx)
 	defer cancel()
 	return v.c.driver.changeMembers(ctx, v.group(), change)
 }
 
-// Prefer has another voter lead, if this store leads and that one is up to date. It does not wait.
+// Prefer transfers leadership to the given voter, if this store is the leader and the voter is up to date. It
+// does not block.
 func (v Vnode) Prefer(store ident.StoreID) {
 	d := v.c.driver
 	d.inbox.post(func() {
 		if d.err == nil {
-			_ = d.host.Prefer(v.group(), store) // it may have lost the leadership a moment ago
+			_ = d.host.Prefer(v.group(), store) // leadership may just have been lost
 		}
 	})
 }
 
-// Follow proposes what the vnode has to do because the root has decided so, see catalog.Catalog.Due.
+// Follow proposes the commands that the vnode needs in order to catch up with the root's decisions; see
+// catalog.Catalog.Due.
 func (v Vnode) Follow(ctx context.Context) error {
 	for {
 		var due catalog.Command
@@ -87,12 +88,12 @@ func (v Vnode) Follow(ctx context.Context) error {
 		if _, err := v.c.Propose(ctx, due); err != nil {
 			return fmt.Errorf("vnode %d: %w", v.Number, err)
 		}
-		// A split is work for every node. Clients get most of the time.
+		// A split costs CPU time on every node, so pause to leave most of it to clients.
 		tasks.Pause(ctx, min(8*time.Since(began), time.Second))
 	}
 }
 
-// Follow returns when all vnodes have done what the root has decided.
+// Follow calls Vnode.Follow for every vnode.
 func (c *Control) Follow(ctx context.Context) error {
 	for v := range catalog.Vnode(catalog.MaxVnodes) { // parents first
 		if err := c.Vnode(v).Follow(ctx); err != nil {
@@ -102,16 +103,17 @@ func (c *Control) Follow(ctx context.Context) error {
 	return nil
 }
 
-// Barrier returns nil when View has all that the vnode acknowledged before the call. Callers
-// that wait at a time share one question to the leader; a store that is alone asks nobody. The
-// error is of status.Unavailable: the leader did not answer in time.
+// Barrier waits until View reflects everything that the vnode acknowledged before the call. Concurrent callers
+// share one ReadIndex request, and a single-member group needs none. It fails with status.Unavailable if the
+// leader does not respond in time.
 func (v Vnode) Barrier(ctx context.Context) error {
 	ctx, cancel := v.bounded(ctx)
 	defer cancel()
 	return v.c.driver.Barrier(ctx, v.group())
 }
 
-// BarrierOf is the barrier of the vnode that has a name, also if that is found to have been split.
+// BarrierOf runs a barrier on the vnode that owns name. If that reveals a split that moved the name, it repeats
+// the barrier on the new owner.
 func (c *Control) BarrierOf(ctx context.Context, name catalog.Name) error {
 	owner := func() (v Vnode) {
 		c.View(func(all *catalog.Catalog) { v = c.Vnode(all.Of(name).Vnode()) })
@@ -125,18 +127,18 @@ func (c *Control) BarrierOf(ctx context.Context, name catalog.Name) error {
 	}
 }
 
-// Barrier is that of all vnodes.
+// Barrier runs a barrier on every vnode.
 func (c *Control) Barrier(ctx context.Context) error {
 	return c.barriers(ctx, func(Vnode) bool { return true })
 }
 
-// Complete returns nil when View has something of each vnode. Only a store that has just joined, or has
-// missed a split, waits for that.
+// Complete waits until this store has some state for every vnode. It blocks only if the store has just joined
+// or has missed a split.
 func (c *Control) Complete(ctx context.Context) error {
 	return c.barriers(ctx, func(v Vnode) bool { return len(v.Membership().Members) == 0 })
 }
 
-// barriers waits for those of some vnodes at once, and again if they show further vnodes.
+// barriers runs barriers concurrently on the vnodes selected by wanted, and repeats until no new vnodes appear.
 func (c *Control) barriers(ctx context.Context, wanted func(Vnode) bool) error {
 	for {
 		vnodes := c.Vnodes()

@@ -7,13 +7,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// watch waits until a command is applied here, whoever proposes it and however
-// often. It begins before the first try: the state machine answers a token once.
+// watch waits for a command to be applied locally, regardless of which member proposes it or how often. It must
+// be registered before the first attempt, because the state machine produces only one result per token.
 type watch struct {
 	group  consensus.GroupID
 	token  consensus.Token
 	answer any
-	err    error // why there is no answer
+	err    error // set if there is no result
 	done   chan struct{}
 }
 
@@ -26,7 +26,7 @@ func (w *watch) over() bool {
 	}
 }
 
-// wait waits for a command that is committed, and only has to come here.
+// wait waits for a command that is known to be committed to be applied locally.
 func (w *watch) wait(ctx context.Context) (any, error) {
 	select {
 	case <-w.done:
@@ -38,8 +38,8 @@ func (w *watch) wait(ctx context.Context) (any, error) {
 
 var errNotHere = status.New(status.Unknown, "the command is committed, but this store has not heard in time what came of it")
 
-// result is what a watch that is over has found. With a doubt, that this store has
-// ended is no refusal.
+// result returns the outcome of a completed watch. If an earlier attempt was ambiguous, it reports any failure
+// as ambiguous too, because the command may still be applied on other members.
 func (w *watch) result(doubt error) (any, error) {
 	if w.err != nil && doubt != nil && !perhaps(w.err) {
 		return nil, status.New(status.Unknown, "%w", w.err)
@@ -47,7 +47,7 @@ func (w *watch) result(doubt error) (any, error) {
 	return w.answer, w.err
 }
 
-// watches are those of one group, by token.
+// watches holds one group's watches by token.
 type watches map[consensus.Token]*watch
 
 func (ws watches) end(t consensus.Token, answer any, err error) {
@@ -64,7 +64,7 @@ func (ws watches) endAll(err error) {
 	}
 }
 
-// overtaken ends those whose command is part of a snapshot, which has no answers.
+// failSnapshotted fails the watches whose command arrived inside a snapshot, which does not include results.
 func (ws watches) overtaken(applied *tokens) {
 	for t := range ws {
 		if applied.seen[t] {
@@ -73,7 +73,7 @@ func (ws watches) overtaken(applied *tokens) {
 	}
 }
 
-// watch begins to wait for a token. It gives nil if the driver has ended.
+// watch registers a watch for a token. It returns nil if the driver has stopped.
 func (d *Driver) watch(id consensus.GroupID, t consensus.Token) *watch {
 	w := &watch{group: id, token: t, done: make(chan struct{})}
 	if !d.inbox.post(func() {
@@ -88,15 +88,14 @@ func (d *Driver) watch(id consensus.GroupID, t consensus.Token) *watch {
 	return w
 }
 
-// unwatch ends a wait that may have come to nothing.
+// unwatch removes a watch if it has not completed.
 func (d *Driver) unwatch(w *watch) {
 	if !w.over() {
 		d.inbox.post(func() { delete(d.watching(w.group), w.token) })
 	}
 }
 
-// watching gives the watches of a group, which are there before this store is a
-// member of it.
+// watching returns a group's watches. They can be registered before this store is a member of the group.
 func (d *Driver) watching(id consensus.GroupID) watches {
 	ws := d.watches[id]
 	if ws == nil {
