@@ -7,18 +7,20 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Sealed is a sealed segment as Assign looks at it.
+// Sealed describes a sealed segment to Assign.
 type Sealed struct {
 	ID ident.SegmentID
-	// Have are the stores that are to hold it now.
+	// Have is the segment's current replica set.
 	Have []ident.StoreID
-	// Anew: it is to be where a new one would be, and not only where it has to.
+	// Rebalance moves the segment to the stores that placement would choose today. Otherwise existing replicas
+	// stay where they can.
 	Anew bool
 }
 
-// Assign says which stores are to hold a sealed segment next. Others take the places of lost ones and of those
-// that are drained, and join where a topic is to have more; a store that is not lost leaves only when all that
-// stay have all of it, as whole says. It is done when there is nothing left to change; it may have to wait as well.
+// Assign returns the next replica set for a sealed segment. It first adds stores, to replace lost or draining
+// ones or to reach the replication factor. It removes a store that is not lost only once whole reports that
+// every remaining store has a complete copy. done is true if no further change is needed. An unchanged set with
+// done false means that the caller must wait for copies to finish.
 func Assign(
 	nodes []*catalog.Node, live func(ident.StoreID) bool, l Layout, g Sealed, whole func(ident.StoreID) bool,
 ) (next []ident.StoreID, done bool) {
@@ -37,7 +39,7 @@ func Assign(
 		}
 	}
 	if len(present) == 0 {
-		return g.Have, true // there is nothing left of it
+		return g.Have, true // no replica survives to copy from
 	}
 	there := func(s ident.StoreID) bool { return live(s) || slices.Contains(present, s) }
 	wanted := slices.DeleteFunc(fill(able, there, l, uint64(g.ID), stay), ident.StoreID.IsZero)

@@ -7,11 +7,11 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// leastShare is what a split has to take off a range at least, of a hundred bytes.
+// minSplitPercent is the minimum share of the load, in percent, that each side of a split must receive.
 const leastShare = 20
 
-// Worthwhile says whether a split at a position takes enough off a range. It does not where one key has nearly all.
-// Records without a key go to both sides.
+// Worthwhile reports whether a split at the given position leaves at least minSplitPercent of the load on each
+// side. That fails if one key carries nearly all of it. Keyless load is divided evenly.
 func Worthwhile(load map[ident.Position]int, keyless int, at ident.Position) bool {
 	below, above := keyless/2, keyless/2
 	for p, weight := range load {
@@ -24,8 +24,8 @@ func Worthwhile(load map[ident.Position]int, keyless int, at ident.Position) boo
 	return min(below, above)*100 >= leastShare*(below+above)
 }
 
-// Halve gives the position that comes closest to leaving half of a load on each
-// side, half-way between the keys beside it.
+// Halve returns the split position that divides the load most evenly, midway between two adjacent keys. It
+// returns false if there are fewer than two keys.
 func Halve(load map[ident.Position]int) (ident.Position, bool) {
 	type key struct {
 		at     ident.Position

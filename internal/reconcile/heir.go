@@ -7,8 +7,8 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Heir chooses who leads a range after its leader, of the live nodes: one that has the open segment, if any does.
-// Ranges of one leader get different ones.
+// TransferTarget chooses the next leader of a range among the other live nodes, preferring replicas of the open
+// segment. It uses rendezvous hashing on the range ID, which spreads one leader's ranges over several targets.
 func Heir(nodes []*catalog.Node, live func(ident.StoreID) bool, cr *catalog.Range) (heir catalog.Owner, any bool) {
 	best, bestHas := uint64(0), false
 	for _, n := range nodes {

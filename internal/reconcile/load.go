@@ -9,19 +9,19 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Load is how much is written to a range, as somebody sees it who looks now and then.
+// Load tracks the write rate of a range from periodic samples.
 type Load struct {
-	// Rate is how many bytes a second there were since the last look.
+	// Rate is the number of bytes written per second since the previous sample.
 	Rate uint64
-	// Busy counts the last looks in a row that found at least the split-rate, Quiet those that found less than a
-	// quarter of it: ranges that are merged then are not split again at once.
+	// Busy counts the latest consecutive samples at or above split-rate, and Quiet those below a quarter of it.
+	// The gap between the thresholds keeps merged ranges from being split again at once.
 	Busy, Quiet int
 
 	at      time.Duration
 	written uint64
 }
 
-// Next is the load at the next look, when so much was written since the range began.
+// Next returns the load after a new sample. written is the range's cumulative count of bytes written.
 func (l Load) Next(now time.Duration, written, splitRate uint64) Load {
 	next := Load{at: now, written: written}
 	if l.at == 0 || now <= l.at || written < l.written {
@@ -38,23 +38,24 @@ func (l Load) Next(now time.Duration, written, splitRate uint64) Load {
 	return next
 }
 
-// Led is a range that a broker leads, with what is written to it each second.
+// RangeLoad is a range that a broker leads, with its write rate in bytes per second.
 type Led struct {
 	Range *catalog.Range
 	Rate  uint64
-	// Rests: it stays with its leader for now.
+	// Pinned is set if the range must stay with its leader for now.
 	Rests bool
 }
 
-// The least that has to be between two leaders before one gives a range to the other, in bytes a second and as
-// a part of what the busier one has.
+// Leadership moves only if the load difference between two nodes is at least minImbalanceBytes per second and
+// at least 1/imbalanceDivisor of the busier node's load.
 const (
 	leastMove = 1 << 20
 	moveShare = 4
 )
 
-// Relieve chooses a range of a busy broker, and who leads it instead, of the live nodes that have its open segment:
-// that which comes closest to leaving both with as much. load is what is written to the ranges that a store leads.
+// Relieve chooses a range that an overloaded broker should hand off, and its new leader. It picks the busiest
+// range that can move without substantially reversing the imbalance, and the least loaded usable replica of
+// that range's open segment. load returns the total write rate of the ranges that a store leads.
 func Relieve(nodes []*catalog.Node, usable func(ident.StoreID) bool, load func(ident.StoreID) uint64, led []Led) (r *catalog.Range, to catalog.Owner, any bool) {
 	mine := uint64(0)
 	for _, l := range led {
@@ -72,7 +73,7 @@ func Relieve(nodes []*catalog.Node, usable func(ident.StoreID) bool, load func(i
 			if !stays(n) || n.Store == l.Range.Owner.Store || !l.Range.Open.On(n.Store) || !usable(n.Store) {
 				continue
 			}
-			// The other one then has at most what this one keeps.
+			// Skip a move that would leave the target noticeably busier than this broker.
 			theirs := load(n.Store)
 			if gap := mine - min(mine, theirs); gap < least || l.Rate == 0 || 2*l.Rate > gap+gap/4 {
 				continue

@@ -1,8 +1,7 @@
-// Package reconcile says what to change next about where things are: which stores
-// hold a new segment, and who votes in the control plane. It is pure and keeps
-// nothing: each answer follows from what is there now, so that one that is asked
-// again, late, or by several at once does no harm. Whoever carries an answer out
-// asks again afterwards.
+// Package reconcile makes placement and maintenance decisions: which stores hold a segment, which nodes vote in
+// the control plane, what to split, and what retention deletes. Its functions are pure and depend only on the
+// current state, so repeated, late or concurrent calls are harmless. A caller applies one decision and then
+// calls again.
 package reconcile
 
 import (
@@ -15,8 +14,8 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Replicas is how many slots a new segment has, by the topic's setting and the
-// number of nodes that are not lost.
+// Replicas returns the number of replica slots of a new segment, given the topic's replicas setting (0 for
+// auto) and the number of nodes that are not lost.
 func Replicas(setting uint8, nodes int) int {
 	if setting > 0 {
 		return int(setting)
@@ -24,17 +23,17 @@ func Replicas(setting uint8, nodes int) int {
 	return max(1, min(catalog.AutoReplicas, nodes))
 }
 
-// Layout is what the slots of a segment are to be like.
+// Layout holds the placement constraints for a segment.
 type Layout struct {
-	// Slots is how many there are.
+	// Slots is the number of replica slots.
 	Slots int
-	// Spread is the attribute of nodes whose values are zones, and Zones in how many of
-	// them the slots have to be; 0 is in as many as there are.
+	// Spread is the node attribute that defines zones. Zones is the number of zones that the replicas must
+	// span; 0 means best effort.
 	Spread string
 	Zones  int
 }
 
-// LayoutOf is what a topic asks for with so many nodes that are not lost.
+// LayoutOf returns the layout for a topic's settings, given the number of nodes that are not lost.
 func LayoutOf(s catalog.Settings, nodes int) Layout {
 	l := Layout{Slots: Replicas(s.Replicas, nodes), Spread: s.Spread}
 	if !s.SpreadSoft {
@@ -43,24 +42,23 @@ func LayoutOf(s catalog.Settings, nodes int) Layout {
 	return l
 }
 
-// Place chooses the slots of a new segment. The writer's store comes first. The
-// others are the best for the key by rendezvous hashing: each store has a score of
-// its own, so that a node that comes or goes moves its share and nothing else. One that is drained gets none. One
-// of a zone that has none yet goes before all of those that have. Where too few
-// nodes are live, dead ones that are not lost fill up, and then vacant slots.
+// Place chooses the replica slots of a new segment. The first slot is the writer's store. The others are chosen
+// by rendezvous hashing on key, so that adding or removing a node moves only that node's share. Nodes in the
+// least used zones are preferred, and lost or draining nodes are excluded. If too few nodes are live, nodes
+// that are down fill the remaining slots, and any slots still left stay vacant.
 //
-// The last slots are kept for the zones that the layout still lacks: a zone whose nodes
-// are dead has one of them, and for one that is not there a slot stays vacant. So the
-// majority that an append needs is not found in fewer zones than it was meant to be. Only
-// where no majority would be left another node of the same zones is taken.
+// The last slots are reserved for zones that the layout still requires. If all nodes of such a zone are down,
+// one of them gets the slot anyway, and if the zone does not exist, the slot stays vacant. This keeps a write
+// quorum from forming in fewer zones than intended. A reserved slot goes to an already used zone only if no
+// majority would be possible otherwise.
 func Place(nodes []*catalog.Node, live func(ident.StoreID) bool, l Layout, key uint64, first ident.StoreID) []ident.StoreID {
 	return fill(nodes, live, l, key, []ident.StoreID{first})
 }
 
-// stays says that a node is neither lost nor about to go.
+// inService reports whether a node is neither lost nor draining.
 func stays(n *catalog.Node) bool { return !n.Lost && !n.Draining }
 
-// Remaining counts the nodes that stay.
+// Remaining returns the number of nodes that are neither lost nor draining.
 func Remaining(nodes []*catalog.Node) (n int) {
 	for _, node := range nodes {
 		if stays(node) {
@@ -70,8 +68,8 @@ func Remaining(nodes []*catalog.Node) (n int) {
 	return n
 }
 
-// Short says whether fewer of these stores stay than a segment of the topic is to have now, or one of them is
-// about to go.
+// UnderReplicated reports whether the replica set have includes a draining node, or has fewer surviving stores
+// than the topic currently requires.
 func Short(nodes []*catalog.Node, s catalog.Settings, have []ident.StoreID) bool {
 	left := 0
 	for _, n := range nodes {
@@ -86,7 +84,7 @@ func Short(nodes []*catalog.Node, s catalog.Settings, have []ident.StoreID) bool
 	return left < Replicas(s.Replicas, max(Remaining(nodes), 1))
 }
 
-// fill adds stores to slots until there are as many as the layout wants.
+// fill extends the given stores to a full set of slots for the layout; see Place.
 func fill(nodes []*catalog.Node, live func(ident.StoreID) bool, l Layout, key uint64, given []ident.StoreID) []ident.StoreID {
 	n := max(len(given), l.Slots)
 	slots := append(make([]ident.StoreID, 0, n), given...)
@@ -114,10 +112,11 @@ func fill(nodes []*catalog.Node, live func(ident.StoreID) bool, l Layout, key ui
 		inZone[left[best].zone]++
 		left = slices.Delete(left, best, best+1)
 	}
-	return slots[:n] // what is not filled is vacant
+	return slots[:n] // unfilled slots stay zero, which means vacant
 }
 
-// pick finds the best candidate, or the best of a zone that has no slot yet; -1 is none.
+// pick returns the index of the best candidate, or -1 if there is none. If newZone is set, it considers only
+// candidates in known zones that have no slot yet.
 func pick(left []candidate, inZone map[string]int, newZone bool) int {
 	best := -1
 	for i := range left {
@@ -131,7 +130,7 @@ func pick(left []candidate, inZone map[string]int, newZone bool) int {
 	return best
 }
 
-// known counts the zones that have slots. Nodes whose zone is not known are in none.
+// knownZones returns the number of zones that have slots, ignoring nodes without a zone.
 func known(inZone map[string]int) int {
 	if inZone[""] > 0 {
 		return len(inZone) - 1
@@ -145,11 +144,12 @@ type candidate struct {
 	zone  string
 	dead  bool
 	score uint64
-	// chosen counts the slots of its zone.
+	// chosen is the number of slots already assigned to the node's zone.
 	chosen int
 }
 
-// compare says which of two goes first.
+// compare orders candidates best first: live before dead, then by fewest slots in the zone, then by highest
+// hash score.
 func (c *candidate) compare(d *candidate) int {
 	if c.dead != d.dead {
 		if d.dead {

@@ -5,15 +5,16 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Expiry is what may go of a range: its sealed segments through one.
+// Expiry identifies the sealed segments of a range that may be deleted: all up to and including Through.
 type Expiry struct {
 	Range   ident.RangeID
 	Through ident.SegmentID
 }
 
-// Expired gives what may go, by range: the sealed segments that are too old,
-// and the oldest of all ranges while the rest is still more than retention
-// keeps. In a range the oldest goes first, and a range's parents before it.
+// Expired returns, per range, the sealed segments that retention may delete. It selects the topic's oldest
+// segment repeatedly, as long as that segment is older than RetentionAge or the rest would still hold
+// RetentionBytes. Parent ranges therefore expire before their children. kept is the topic's current size in
+// bytes. The age limit applies only if clockTrusted is set.
 func Expired(info *catalog.Topic, s catalog.Settings, kept uint64, now ident.Timestamp, sound bool) []Expiry {
 	type candidate struct {
 		r    *catalog.Range
@@ -27,8 +28,8 @@ func Expired(info *catalog.Topic, s catalog.Settings, kept uint64, now ident.Tim
 	}
 	gone := map[ident.RangeID]ident.SegmentID{}
 	for {
-		// The oldest segment of all. Append times do not run back along the
-		// lineage, and of equal ones the lower range is the parent.
+		// Find the oldest remaining segment. Append times never decrease from parent to child, and ties go to
+		// the lower range ID, which is the parent.
 		var oldest *candidate
 		for _, c := range open {
 			if c.next < len(c.r.Segments) &&

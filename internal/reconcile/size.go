@@ -2,13 +2,13 @@ package reconcile
 
 import "github.com/quirelog/quire/internal/catalog"
 
-// Large says whether a range is to be split for its size. Its children begin empty.
+// Large reports whether a range should be split because of its size. Its children start empty.
 func Large(s *catalog.Settings, r *catalog.Range) bool {
 	return s.SplitRate > 0 && s.SplitBytes > 0 && sealedBytes(r) >= s.SplitBytes
 }
 
-// Full says whether a topic stores too much to do with a range less. That is half of what has its ranges split, so that
-// what was split for its size is not merged at once.
+// TooLargeToMerge reports whether a topic stores too much data to give up a range. The threshold is half of
+// split-bytes per automatic split, so that a range split for its size is not merged again at once.
 func Full(t *catalog.Topic) bool {
 	stored := uint64(0)
 	for _, r := range t.Ranges {
@@ -17,7 +17,7 @@ func Full(t *catalog.Topic) bool {
 	return t.Settings.SplitBytes > 0 && stored/(t.Settings.SplitBytes/2) >= uint64(splitsByLoad(t))
 }
 
-// splitsByLoad counts those that brokers have decided and not merged again.
+// splitsByLoad returns the number of automatic splits that have not been undone by a merge.
 func splitsByLoad(t *catalog.Topic) (n int) {
 	for _, r := range t.Ranges {
 		if r.ByLoad && !r.Sealed() {

@@ -9,13 +9,14 @@ import (
 )
 
 const (
-	// VnodeTopics is the usual number of topics at which a vnode is split.
+	// VnodeTopics is the default number of topics at which a vnode is split.
 	VnodeTopics = 25_000
-	// rangesPerTopic is how many ranges weigh as much as a topic does then.
+	// rangesPerTopic is the number of ranges that count as one topic towards that threshold.
 	rangesPerTopic = 10
 )
 
-// Outgrown names the vnodes to add, for those that have so many topics or ten times as many ranges.
+// Outgrown returns the child vnodes to add in order to split each vnode that has reached the given number of
+// topics, or ten times as many ranges.
 func Outgrown(c *catalog.Catalog, topics int) (add []catalog.Vnode) {
 	for _, s := range c.Vnodes() {
 		large := s.Len() >= topics || s.Ranges() >= rangesPerTopic*topics && s.Len() > 1
@@ -29,11 +30,11 @@ func Outgrown(c *catalog.Catalog, topics int) (add []catalog.Vnode) {
 	return add
 }
 
-// VnodeMembers says what to change next so that a vnode has the members and the voters of the root, whose
-// membership has to be current. Then all vnodes survive the same failures; with voters of their own, any few
-// failures among many nodes would stop one of them.
+// VnodeMembers returns the next change that brings a vnode's membership m closer to the root's, which must be
+// up to date. Sharing one set of voters lets all vnodes survive the same failures. With independent sets,
+// almost any few failures in a large cluster would stop some vnode.
 //
-// Votes are added before others are taken away, and a majority is alive after each step.
+// Voters are added before others are removed, and a majority is live after each step.
 func VnodeMembers(m, root consensus.Membership, live func(ident.StoreID) bool) (c consensus.Change, any bool) {
 	if m.Joint() || root.Joint() || len(root.Members) == 0 {
 		return c, false
@@ -61,7 +62,8 @@ func VnodeMembers(m, root consensus.Membership, live func(ident.StoreID) bool) (
 	return c, len(c.Remove) > 0
 }
 
-// surplus is a voter that is not wanted and can be done without, a dead one first.
+// surplus returns a voter that is not in wanted, preferring a dead one, and reports whether it can be removed
+// without losing a live majority.
 func surplus(voters, wanted []ident.StoreID, live func(ident.StoreID) bool) (store ident.StoreID, any bool) {
 	if len(voters) <= len(wanted) {
 		return store, false
@@ -78,7 +80,7 @@ func surplus(voters, wanted []ident.StoreID, live func(ident.StoreID) bool) (sto
 	return store, !live(store) || living-1 > (len(voters)-1)/2
 }
 
-// VnodeLeader is the voter that should lead a vnode: they take turns.
+// VnodeLeader returns the preferred leader of a vnode. Vnodes are assigned to the voters round-robin.
 func VnodeLeader(v catalog.Vnode, m consensus.Membership) ident.StoreID {
 	voters := m.Voters()
 	if len(voters) == 0 {

@@ -9,18 +9,17 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Voters says what to change next about the members of the control plane's group,
-// if there is anything: each node that is live becomes a member, 1, 3 or 5 of them
-// vote, and lost ones leave. A dead voter stays until a live learner can take its
-// place, and so does one whose node is drained. Then it leaves the group, and comes back as a learner when it
-// is live.
+// Voters returns the next membership change for the control plane's Raft group, if one is needed. The goal is
+// that every live node is a member, that 1, 3 or 5 members vote, and that lost nodes are removed. A dead or
+// draining voter stays until a live learner can replace it. It is then removed, and rejoins as a learner when
+// it is live.
 //
-// live judges, and should be slow to: each no may move a vote. Of a learner that is
-// still being brought up to date it may say no as well, so that it gets no vote yet.
-// Members that the catalog has no node of are judged in the same way.
+// live should be slow to report a node as dead, because each such report may move a vote. It may return false
+// for a learner that is still catching up, to delay its promotion. It is also called for members that are not
+// in the catalog.
 func Voters(m consensus.Membership, nodes []*catalog.Node, live func(ident.StoreID) bool) (consensus.Change, bool) {
 	if m.Joint() || len(m.State.LearnersNext) > 0 {
-		return consensus.Change{}, false // the last change is not finished
+		return consensus.Change{}, false // the previous change is still in progress
 	}
 	lost, leaves := map[ident.StoreID]bool{}, map[ident.StoreID]bool{}
 	for _, n := range nodes {
@@ -39,14 +38,14 @@ func Voters(m consensus.Membership, nodes []*catalog.Node, live func(ident.Store
 	return c, len(c.Voters)+len(c.Learners)+len(c.Remove) > 0
 }
 
-// member is one of the group, as it is now.
+// member is the current state of one group member.
 type member struct {
 	store             ident.StoreID
 	votes, live, lost bool
 }
 
-// rank orders members by how good they are as voters: those that are, then live
-// learners, then dead voters. Dead learners and lost ones are none.
+// rank orders members by their suitability as voters, lowest first: live voters, live learners, then dead
+// voters. Dead learners and lost nodes are ineligible.
 func (m *member) rank() int {
 	switch {
 	case m.votes && m.live:
@@ -62,8 +61,8 @@ func (m *member) rank() int {
 
 const unable = 3
 
-// Electorate is how many should vote of so many that can: more cost each command a
-// round trip more to wait for, and with an even number one more may fail in none.
+// VoterCount returns the desired number of voters for a number of eligible nodes: 1, 3 or 5, or 0 if there are
+// none. More voters would slow down every command, and an even number tolerates no additional failure.
 func Electorate(able int) int {
 	switch {
 	case able >= 5:
@@ -75,8 +74,8 @@ func Electorate(able int) int {
 	}
 }
 
-// revote says whose vote changes. What leaves at once is never a majority of those
-// that vote, so that what they decided is known to those that stay.
+// revote returns the voters to add and remove. It never removes a majority of the voters at once, so every
+// committed entry stays on a remaining voter.
 func revote(members []member) (c consensus.Change) {
 	ranked := slices.Clone(members)
 	slices.SortStableFunc(ranked, func(a, b member) int { return cmp.Compare(a.rank(), b.rank()) })
@@ -93,7 +92,7 @@ func revote(members []member) (c consensus.Change) {
 	if size == 0 {
 		return c
 	}
-	for _, m := range slices.Backward(ranked[size:]) { // the worst first
+	for _, m := range slices.Backward(ranked[size:]) { // least suitable first
 		if m.votes && len(c.Remove) < votes/2 {
 			c.Remove = append(c.Remove, m.store)
 		}
@@ -106,7 +105,7 @@ func revote(members []member) (c consensus.Change) {
 	return c
 }
 
-// admit has the live nodes that are not in the group learn, and lost learners leave.
+// updateLearners returns a change that adds live non-members as learners and removes lost learners.
 func admit(
 	m consensus.Membership, members []member, nodes []*catalog.Node, live func(ident.StoreID) bool,
 ) (c consensus.Change) {
