@@ -7,9 +7,9 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// past says whether a reader at p has read everything of its key range that is before end. The ranges
-// that hold a position one after another have rising ids, and within a range epochs and offsets
-// rise. A later epoch at a lower offset means that the end was lost in a crash, see R11.
+// past reports whether a reader at p has read everything in its key range that precedes end. Successive ranges
+// for a key position have increasing IDs, and within a range epochs and offsets increase. A later epoch at a
+// lower offset means that the end of the log was lost in a crash (R11), and counts as past.
 func (p Place) past(end Place) bool {
 	if p.Range != end.Range {
 		return p.Range > end.Range
@@ -17,8 +17,8 @@ func (p Place) past(end Place) bool {
 	return p.Offset >= end.Offset || p.Epoch > end.Epoch
 }
 
-// Reached says whether a reader at c has read everything that is before end. The two are of one
-// topic, and end has a place in every key range.
+// Reached reports whether a reader at c has read everything before end. end must have a place in every key
+// range. It returns false for cursors of different topics.
 func (c Cursor) Reached(end Cursor) bool {
 	reached := c.Topic == end.Topic
 	beside(c.Entries, end.Entries, func(_ keyspace.KeyRange, at, end Place) {
@@ -27,8 +27,8 @@ func (c Cursor) Reached(end Cursor) bool {
 	return reached
 }
 
-// Behind gives the key ranges in which a reader at c has not read everything that is before end, in
-// order. The two are of one topic, and have a place in every key range.
+// Behind returns, in order, the key ranges in which a reader at c has not yet reached end. Both cursors must
+// belong to the same topic and have a place in every key range.
 func (c Cursor) Behind(end Cursor) (keyRanges []keyspace.KeyRange) {
 	beside(c.Entries, end.Entries, func(keyRange keyspace.KeyRange, at, end Place) {
 		if !at.past(end) {
@@ -38,8 +38,7 @@ func (c Cursor) Behind(end Cursor) (keyRanges []keyspace.KeyRange) {
 	return keyRanges
 }
 
-// Until is the cursor of a reader at c that has ignored everything behind end: in each key range the
-// earlier place of the two.
+// Until returns c clamped to end: in each key range, the earlier of the two places.
 func (c Cursor) Until(end Cursor) Cursor {
 	out := Cursor{Topic: c.Topic, Gaps: c.Gaps}
 	beside(c.Entries, end.Entries, func(keyRange keyspace.KeyRange, at, end Place) {
@@ -51,7 +50,7 @@ func (c Cursor) Until(end Cursor) Cursor {
 	return out
 }
 
-// Later has in each key range the later place of two cursors.
+// Later returns a cursor that has, in each key range, the later of the places of c and o.
 func (c Cursor) Later(o Cursor) Cursor {
 	out := Cursor{Topic: c.Topic, Gaps: c.Gaps}
 	beside(c.Entries, o.Entries, func(keyRange keyspace.KeyRange, at, other Place) {
@@ -63,7 +62,8 @@ func (c Cursor) Later(o Cursor) Cursor {
 	return out
 }
 
-// Bounds gives c with all its entries in a range at the earliest of their places, and with all at the latest.
+// Bounds returns two variants of c in which all entries of the same range are moved to the earliest, and to the
+// latest, place that c has in that range.
 func (c Cursor) Bounds() (earliest, latest Cursor) {
 	first, last := map[ident.RangeID]Place{}, map[ident.RangeID]Place{}
 	for _, e := range c.Entries {
@@ -83,20 +83,20 @@ func (c Cursor) Bounds() (earliest, latest Cursor) {
 	return earliest, latest
 }
 
-// Has says whether a record was there when c was the end of its topic: one that stood at an epoch
-// and offset first, and whose key has a position.
+// Has reports whether a record precedes c, where c marks the end of the topic at some moment. at is the
+// position of the record's key, and epoch and offset are where it was originally written.
 func (c Cursor) Has(at ident.Position, epoch ident.Epoch, offset ident.Offset) bool {
 	end := c.entryOf(at).Place
 	return epoch < end.Epoch || epoch == end.Epoch && offset < end.Offset
 }
 
-// entryOf gives the entry whose key range has a position.
+// entryOf returns the entry whose key range contains at.
 func (c Cursor) entryOf(at ident.Position) *Entry {
 	return &c.Entries[sort.Search(len(c.Entries)-1, func(i int) bool { return at <= c.Entries[i].KeyRange.Last })]
 }
 
-// beside calls f for each key range in which neither of two lists of entries changes. Both tile the
-// keyspace.
+// zipEntries calls f for each intersection of an entry of a with an entry of b, in key order. Both lists must
+// cover the keyspace without overlap.
 func beside(a, b []Entry, f func(keyRange keyspace.KeyRange, a, b Place)) {
 	for i, j := 0, 0; i < len(a) && j < len(b); {
 		if keyRange, ok := a[i].KeyRange.Intersect(b[j].KeyRange); ok {

@@ -10,43 +10,41 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// ErrAhead: a cursor names a range that came later than the graph in hand. It
-// is wrapped with the range. A newer look at the catalog knows it, or it is
-// none.
+// ErrAhead means that a cursor refers to a range newer than the graph. Either the caller's view of the catalog
+// is stale or the cursor is invalid. The wrapping error names the range.
 var ErrAhead = errors.New("cursor from a later state of its topic")
 
-// Range is what the reading order needs to know of a range.
+// Range holds the metadata of a range that determines the reading order.
 type Range struct {
 	ID       ident.RangeID
 	KeyRange keyspace.KeyRange
-	// First is the epoch of its first record, or of its first to come.
+	// First is the epoch of the range's first record, or the epoch that it will have if the range is still
+	// empty.
 	First ident.Epoch
-	// Start is the first offset that is kept, in epoch StartEpoch.
+	// Start is the first retained offset, and StartEpoch is its epoch.
 	Start      ident.Offset
 	StartEpoch ident.Epoch
-	// StartHidden counts the broker's own records before Start.
+	// StartHidden is the number of internal records before Start.
 	StartHidden uint64
 	// End is the offset after the last record of a sealed range.
 	End    ident.Offset
 	Sealed bool
-	// Children continue a sealed range, in the order of their key ranges.
+	// Children lists the ranges that replaced a sealed range, in key order.
 	Children []ident.RangeID
 }
 
-// Graph is the lineage of one topic: its ranges in the order of their ids, as
-// far as they are remembered. Whatever splits and merges there were, the ranges
-// that have a position in their key ranges followed one another, each with a higher
-// id than the one before.
+// Graph is the split and merge history of one topic: its remembered ranges, sorted by ID. The ranges that have
+// covered any given key position form a sequence with increasing IDs.
 type Graph struct {
 	Ranges []Range
-	// Next is above the ids of all ranges that there ever were.
+	// Next is greater than the ID of every range that has ever existed.
 	Next ident.RangeID
-	// Whole says that a range is read only by who reads all of it, as brokers did before they
-	// could read a part. They would take a cursor that is in the middle of one for another.
+	// Whole restricts reading to whole ranges, for compatibility with older brokers. Those would misinterpret a
+	// cursor that has read only part of a range's keys.
 	Whole bool
 }
 
-// Find gives the range of an id.
+// Find returns the range with the given ID.
 func (g *Graph) Find(id ident.RangeID) (*Range, bool) {
 	i, ok := slices.BinarySearchFunc(g.Ranges, id, func(r Range, id ident.RangeID) int { return cmp.Compare(r.ID, id) })
 	if !ok {
@@ -55,20 +53,21 @@ func (g *Graph) Find(id ident.RangeID) (*Range, bool) {
 	return &g.Ranges[i], true
 }
 
-// Start is the cursor before the first record that is kept.
+// Start returns the cursor before the topic's first retained record.
 func (g *Graph) Start(topic ident.TopicID) Cursor {
 	return Cursor{Topic: topic, Entries: join(g.earliest(keyspace.Full(), 0, func(r *Range) Place {
 		return Place{r.ID, r.StartEpoch, r.Start, r.StartHidden}
 	}))}
 }
 
-// beginning is the place of a reader who has read everything before a range and nothing of it.
+// beginning returns the place of a reader that has finished r's ancestors and has read nothing of r.
 func (r *Range) beginning() Place { return Place{r.ID, r.First, 0, 0} }
 
-// earliest gives, for each part of a key range, the first range after a given one.
+// earliest returns entries that map each part of keyRange to the oldest range that covers it and has an ID
+// greater than after.
 func (g *Graph) earliest(keyRange keyspace.KeyRange, after ident.RangeID, place func(*Range) Place) []Entry {
 	var entries []Entry
-	left := []keyspace.KeyRange{keyRange} // what has no range yet, in order
+	left := []keyspace.KeyRange{keyRange} // parts not yet assigned to a range, in order
 	for i := range g.Ranges {
 		r := &g.Ranges[i]
 		if r.ID <= after {
@@ -92,23 +91,23 @@ func (g *Graph) earliest(keyRange keyspace.KeyRange, after ident.RangeID, place 
 	return entries
 }
 
-// Behind says whether a cursor names a range that came later than the graph.
+// Behind reports whether the graph is too old for c, because c refers to a newer range.
 func (g *Graph) Behind(c Cursor) bool {
 	return slices.ContainsFunc(c.Entries, func(e Entry) bool { return e.Place.Range >= g.Next })
 }
 
-// Frontier is a cursor in normal form: each of its ranges is remembered and has something to
-// come, and neighbours at one place of a range are one entry.
+// Frontier is a normalized cursor: every entry refers to a remembered range and cannot advance to a child
+// range, and adjacent entries at the same place are merged.
 type Frontier struct {
 	Cursor
-	// Forgotten says that a range in which the cursor was is not remembered:
-	// between there and here records may be missing, nobody knows how many.
+	// Forgotten is set if the cursor pointed into a range that is no longer remembered, so an unknown number of
+	// records may have been skipped.
 	Forgotten bool
 }
 
-// Normalize brings a cursor forward to where reading goes on. A range that is
-// read to its end is followed by its children, a forgotten one by the earliest
-// that are kept of its key range. It may be repeated, and keeps nothing of c.
+// Normalize advances a cursor to where reading continues. An entry at the end of a sealed range moves to the
+// range's children, and an entry in a forgotten range moves to the oldest remembered ranges for its keys.
+// Normalize is idempotent and does not retain c.
 func (g *Graph) Normalize(c Cursor) (Frontier, error) {
 	f := Frontier{Cursor: Cursor{Topic: c.Topic, Entries: join(slices.Clone(c.Entries)), Gaps: slices.Clone(c.Gaps)}}
 	for {
@@ -124,7 +123,7 @@ func (g *Graph) Normalize(c Cursor) (Frontier, error) {
 	}
 }
 
-// step moves each entry that can be moved by one range.
+// step advances every entry that can move by one generation of ranges.
 func (g *Graph) step(f *Frontier) (next []Entry, moved bool, err error) {
 	for i, e := range f.Entries {
 		r, ok := g.Find(e.Place.Range)
@@ -158,7 +157,7 @@ func (g *Graph) step(f *Frontier) (next []Entry, moved bool, err error) {
 	return next, moved, nil
 }
 
-// children are the beginnings of those that continue a key range of a range.
+// children returns entries at the start of r's children, restricted to keyRange.
 func (g *Graph) children(r *Range, keyRange keyspace.KeyRange) ([]Entry, error) {
 	var entries []Entry
 	for _, id := range r.Children {

@@ -12,33 +12,32 @@ import (
 	"github.com/quirelog/quire/internal/varint"
 )
 
-// MaxGaps bounds the gaps of a cursor.
+// MaxGaps is the maximum number of gaps in a cursor.
 const MaxGaps = 4096
 
-// maxGap and minGap are the sizes of a gap in a token: seven varints.
+// minGap and maxGap bound the encoded size of a gap, which is seven varints.
 const (
 	minGap = 7
 	maxGap = 7 * binary.MaxVarintLen64
 )
 
-// Gap is a part of a compacted log that had gone before a reader came there. Copies of
-// what is still needed of it stand further on, and the reader is to see those. Epochs
-// and offsets rise along the lineage of a position, so that two ends say which records
-// of the key range it had, whatever ranges they were in.
+// Gap is a span of a compacted log that was removed before the reader reached it. Compaction rewrote its live
+// records later in the log, and the reader must receive those copies. Because (epoch, offset) increases along
+// the lineage of a key position, the two ends identify the gap's records even across splits and merges.
 type Gap struct {
 	KeyRange keyspace.KeyRange
-	// Epoch and Offset are where the reader was: before the first record that it missed.
+	// Epoch and Offset are the reader's place before the first record that it missed.
 	Epoch  ident.Epoch
 	Offset ident.Offset
-	// To, ToEpoch and ToOffset are where it went on.
+	// To, ToEpoch and ToOffset are the place at which the reader resumed.
 	To       ident.RangeID
 	ToEpoch  ident.Epoch
 	ToOffset ident.Offset
 }
 
-// CrossGap notes that the reader goes over a gap. A cursor has about four for each of its
-// entries at most; of more, two that are neighbours become one that has both, and what lies
-// between. Then the reader may see a copy of what it has read, and still misses none.
+// CrossGap records that the reader skipped a gap. A cursor holds at most four gaps per entry, up to MaxGaps.
+// Beyond that, the two closest gaps are merged into one that also covers everything between them. The reader
+// may then receive a copy of a record that it has already read, but never misses one.
 func (c *Cursor) CrossGap(gap Gap) {
 	gaps := append(slices.Clone(c.Gaps), gap)
 	for most := min(MaxGaps, 4*len(c.Entries)); len(gaps) > most; {
@@ -55,7 +54,7 @@ func (c *Cursor) CrossGap(gap Gap) {
 	c.Gaps = gaps
 }
 
-// with is the least gap that has both.
+// with returns the smallest gap that covers both g and h.
 func (g Gap) with(h *Gap) Gap {
 	g.KeyRange.First, g.KeyRange.Last = min(g.KeyRange.First, h.KeyRange.First), max(g.KeyRange.Last, h.KeyRange.Last)
 	if h.Epoch < g.Epoch || h.Epoch == g.Epoch && h.Offset < g.Offset {
@@ -72,8 +71,8 @@ func (g *Gap) check() error {
 	return nil
 }
 
-// append writes a gap. KeyRanges begin and end where ranges were halved, so that their
-// boundaries are short when their bits are reversed.
+// append appends the encoding of g to b. Key range boundaries usually result from halving, so reversing their
+// bits makes short varints.
 func (g *Gap) append(b []byte) []byte {
 	for _, n := range []uint64{
 		bits.Reverse64(uint64(g.KeyRange.First)), bits.Reverse64(uint64(g.KeyRange.Last) + 1),
@@ -95,7 +94,7 @@ func nextGap(s *varint.Scanner) Gap {
 	}
 }
 
-// nextGaps reads the gaps of a token.
+// nextGaps decodes the gaps of a token.
 func nextGaps(s *varint.Scanner) ([]Gap, error) {
 	n := s.Uvarint()
 	if n == 0 || n > MaxGaps || n > uint64(len(s.Rest)/minGap) {

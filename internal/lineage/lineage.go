@@ -1,7 +1,9 @@
-// Package lineage has cursors: how far a reader is in a topic, over all of its
-// ranges. A Cursor is a value; its token is the one string that stands for it,
-// which readers keep and echo and never look into. FORMAT.md draws the token.
-// The package is pure.
+// Package lineage implements cursors, which record a reader's progress across all ranges of a topic, and the
+// order in which ranges are read after splits and merges. A range is read only after its parents, which
+// preserves the order of each key.
+//
+// A Cursor is a plain value. Readers hold it as a token: an opaque string that they store and send back.
+// FORMAT.md specifies the token format. The package is pure.
 package lineage
 
 import (
@@ -12,45 +14,43 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// ErrMalformed: a token is none that this program could have made. It is
-// wrapped with what was wrong.
+// ErrMalformed means that a cursor or token is invalid. The wrapping error gives the reason.
 var ErrMalformed = errors.New("malformed cursor")
 
-// MaxEntries bounds the entries of a cursor.
+// MaxEntries is the maximum number of entries in a cursor.
 const MaxEntries = 65536
 
-// Place is where a record stands, or where the next one will.
+// Place is the location of a record in a topic, or of the next record to be written.
 type Place struct {
 	Range  ident.RangeID
 	Epoch  ident.Epoch
 	Offset ident.Offset
-	// Hidden is how many of the range's records before Offset are the broker's
-	// own. A batch says it: its base less the users' records before it. It lets a
-	// gap be counted in what users wrote, also when the records are gone.
+	// Hidden is the number of internal records in the range before Offset. It is computed from a batch as its
+	// base offset minus the number of preceding user records. It allows a gap to be reported in user records
+	// even after those have been deleted.
 	Hidden uint64
 }
 
-// Users is how many records users wrote before p in its range.
+// Users returns the number of user records before p in its range.
 func (p Place) Users() uint64 { return uint64(p.Offset) - p.Hidden }
 
-// Entry is how far a reader is in one key range of the keyspace: everything of the
-// key range before Place has been read. It carries the key range because the range may be
-// gone when the cursor comes back.
+// Entry is a reader's progress in one key range: all of its records before Place have been read. The key range
+// is stored explicitly because the range may have been forgotten by the time the cursor is used.
 type Entry struct {
 	KeyRange keyspace.KeyRange
 	Place    Place
 }
 
-// Cursor is how far a reader is in a topic. The key ranges of its entries tile the
-// keyspace in order. KeyRanges that somebody else reads have the place of no range, see Share.
+// Cursor is a reader's progress in a topic. Its entries are sorted and cover the keyspace without overlap. Key
+// ranges assigned to other readers have a zero Place; see Share.
 type Cursor struct {
 	Topic   ident.TopicID
 	Entries []Entry
-	// Gaps are those of a compacted log from which copies may still come.
+	// Gaps lists the skipped spans of a compacted log whose rewritten records may still lie ahead.
 	Gaps []Gap
 }
 
-// Check says what is wrong with a cursor, if anything is.
+// Check returns an error wrapping ErrMalformed if the cursor is invalid.
 func (c Cursor) Check() error {
 	if n := len(c.Entries); n == 0 || n > MaxEntries {
 		return fmt.Errorf("%w: %d entries, at least 1 and at most %d", ErrMalformed, n, MaxEntries)

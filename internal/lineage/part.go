@@ -9,24 +9,24 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// Part is what a reader reads next of a range: the records from the place of some entries on that
-// belong to their key ranges, see [Position].
+// Part describes the next read from one range: the records, from the common place of one or more cursor entries
+// on, that fall in those entries' key ranges. See [Position].
 type Part struct {
-	// Entry is the first of the entries, and More are the others.
+	// Entry is the index of the first cursor entry, and More holds the indexes of the others.
 	Entry int
 	More  []int
-	// Whole says that Entry has the whole key range of the range: every record belongs to it.
+	// Whole is set if Entry covers the entire range, so that no record needs to be filtered out.
 	Whole bool
-	// Until, if not 0, is where the next entries of the reader are in this range. From there on
-	// all of them are read together.
+	// Until, if not 0, is the offset of the reader's next entries in this range. The read stops there, so that
+	// all these entries can continue together.
 	Until ident.Offset
 }
 
-// Parts gives what the reader with a frontier can read now, at most one part of each range.
+// Parts returns what a reader with the normalized cursor c can read now, at most one part per range.
 //
-// Reading a range costs the same for a part as for the whole. So an entry waits as long as others
-// of the same reader are before its range, or behind it in that, and they go on together. The
-// entry with the lowest place waits for none: a reader never stands still.
+// Reading part of a range costs as much as reading all of it. An entry therefore waits for the reader's other
+// entries that are still in an ancestor or at a lower offset of the same range, and they then advance together.
+// The entry with the lowest place never waits, so the reader always makes progress.
 func (g *Graph) Parts(c *Cursor) []Part {
 	parts := make([]Part, 0, len(c.Entries))
 	for i := range c.Entries {
@@ -47,8 +47,8 @@ func (g *Graph) Parts(c *Cursor) []Part {
 	return parts
 }
 
-// part is what an entry that has only a part of its range's key range reads next. It is false if the
-// entry waits, or is one of those that are read with another one.
+// part returns the next read for an entry that covers only some of r's keys. It returns false if the entry must
+// wait, or is included in another entry's Part.
 func (c *Cursor) part(r *Range, entry int) (Part, bool) {
 	p, at := Part{Entry: entry}, c.Entries[entry].Place
 	first := sort.Search(len(c.Entries), func(i int) bool { return c.Entries[i].KeyRange.Last >= r.KeyRange.First })
@@ -67,19 +67,18 @@ func (c *Cursor) part(r *Range, entry int) (Part, bool) {
 	return p, true
 }
 
-// Readable says whether an entry has the whole key range of its range.
+// Readable reports whether an entry covers the entire key range of its range.
 func (g *Graph) Readable(e *Entry) bool {
 	r, ok := g.Find(e.Place.Range)
 	return ok && r.KeyRange == e.KeyRange
 }
 
-// Position says to which position of a range's key range a record belongs, and so to which part of the
-// range. That is the position of its key. A record without a key has one that follows from its
-// offset, so that each part gets its share of them. The meaning of cursors rests on this: it never
-// changes.
+// Position returns the key position of a record within a range, which determines the Part that it belongs to.
+// For a record without a key, the position is derived from the offset, which spreads such records evenly.
+// Stored cursors depend on this mapping, so it must never change.
 func Position(keyRange keyspace.KeyRange, key []byte, offset ident.Offset) ident.Position {
 	if key != nil {
-		// A range has only keys of its key range. If it had others, somebody would read them still.
+		// A range should hold only its own keys. Clamp anyway, so that a stray record would still be read.
 		return min(max(keyspace.PositionOf(key), keyRange.First), keyRange.Last)
 	}
 	var b [8]byte

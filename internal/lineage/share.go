@@ -7,10 +7,10 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// Elsewhere says that somebody else reads the key range of the entry.
+// Unassigned reports whether the entry's key range belongs to another reader.
 func (e *Entry) Elsewhere() bool { return e.Place.Range == 0 }
 
-// Share gives a cursor for somebody who reads only some key ranges of the keyspace.
+// Share returns c restricted to the given key ranges. All other key ranges become unassigned.
 func (c Cursor) Share(keyRanges []keyspace.KeyRange) Cursor {
 	s := Cursor{Topic: c.Topic}
 	for _, e := range c.Entries {
@@ -31,7 +31,8 @@ func (c Cursor) Share(keyRanges []keyspace.KeyRange) Cursor {
 	return s
 }
 
-// With gives a cursor that is where a share is in the key ranges of that, and where c is elsewhere.
+// With returns c updated from share: share's places and gaps in the key ranges that share covers, and c's in
+// all others.
 func (c Cursor) With(share Cursor) Cursor {
 	keyRanges := share.KeyRanges()
 	s := Cursor{Topic: c.Topic, Gaps: slices.Clone(share.Gaps)}
@@ -55,7 +56,7 @@ func (c Cursor) With(share Cursor) Cursor {
 	return s
 }
 
-// KeyRanges are those that the reader of a share has, neighbours as one.
+// KeyRanges returns the key ranges assigned to the cursor's reader, with adjacent ones merged.
 func (c Cursor) KeyRanges() (keyRanges []keyspace.KeyRange) {
 	for i := range c.Entries {
 		e := &c.Entries[i]
@@ -70,7 +71,7 @@ func (c Cursor) KeyRanges() (keyRanges []keyspace.KeyRange) {
 	return keyRanges
 }
 
-// add puts entries behind the others, in the order of their key ranges.
+// add sorts entries by key range and appends them to the cursor.
 func (c *Cursor) add(entries []Entry) {
 	slices.SortFunc(entries, func(a, b Entry) int { return cmp.Compare(a.KeyRange.First, b.KeyRange.First) })
 	for _, e := range entries {
@@ -78,10 +79,10 @@ func (c *Cursor) add(entries []Entry) {
 	}
 }
 
-// push puts an entry behind the others.
+// push appends an entry to the cursor, merging it with the last one if possible.
 func (c *Cursor) push(e Entry) { c.Entries = push(c.Entries, e) }
 
-// join makes one entry of neighbours at the same place.
+// join merges adjacent entries that are at the same place. It modifies entries in place.
 func join(entries []Entry) []Entry {
 	out := entries[:0]
 	for _, e := range entries {
@@ -90,10 +91,10 @@ func join(entries []Entry) []Entry {
 	return out
 }
 
-// push puts an entry behind others. If the last of them is at the same offset of the same range,
-// the two are one. They may say different epochs: a range can have had several before its first
-// record. The lower one is right for both, and so is the higher count of hidden records, since
-// a place that was made before there were any says none.
+// push appends e, or merges it into the last entry if both are at the same offset of the same range. Their
+// epochs may differ, because a range can go through several epochs before its first record; the lower one is
+// valid for both. The higher Hidden count is kept, because places from before internal records existed have
+// zero.
 func push(entries []Entry, e Entry) []Entry {
 	if n := len(entries); n > 0 {
 		last := &entries[n-1]

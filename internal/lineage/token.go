@@ -14,24 +14,23 @@ import (
 )
 
 const (
-	// version1 to version3 are the first bytes of tokens. Their upper six bits
-	// make every token begin with the letter c, so that none looks like an option
-	// of a command; the lower two are the version. Tokens of version 1 are read:
-	// they are from before a range had records that are hidden. Those of version 3
-	// have gaps, and those of version 2 none.
+	// version1, version2 and version3 are the possible first bytes of a token. The upper six bits make every
+	// token start with the letter c, so that it never looks like a command-line flag, and the lower two hold
+	// the version. Version 1 predates internal records and is only decoded. Version 3 is used for cursors with
+	// gaps, and version 2 for all others.
 	version1 = 0x71
 	version2 = 0x72
 	version3 = 0x73
 
 	sumSize   = 4
 	fixedSize = 1 + len(ident.TopicID{}) + sumSize
-	// minEntry and maxEntry are the sizes of an entry: five varints, of which the
-	// first is missing in the last entry, and the last in version 1.
+	// minEntry and maxEntry bound the encoded size of an entry. It has five varints, but the last entry omits
+	// the width and version 1 omits Hidden.
 	minEntry = 3
 	maxEntry = 5 * binary.MaxVarintLen64
 	maxBytes = fixedSize + 2*binary.MaxVarintLen32 + MaxEntries*maxEntry + MaxGaps*maxGap
 
-	// MaxToken bounds a token, in characters.
+	// MaxToken is the maximum length of a token in characters.
 	MaxToken = (maxBytes*8 + 5) / 6
 )
 
@@ -40,8 +39,7 @@ var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 )
 
-// Encode is the token of c. A cursor that Check refuses has none: Encode
-// panics, since only a broken invariant can have made it.
+// Encode returns the token for c. It panics if c fails Check, since only a bug can produce such a cursor.
 func (c Cursor) Encode() string {
 	if len(c.Gaps) > 0 {
 		return c.encode(version3)
@@ -70,15 +68,15 @@ func (c Cursor) encode(version byte) string {
 	return seal(b)
 }
 
-// seal puts the checksum behind b and writes both in characters. It is a CRC
-// rather than a hash: one changed character is sure to be noticed.
+// seal appends a checksum to b and encodes the result in base64. The checksum is a CRC rather than a hash,
+// which guarantees that a single changed character is detected.
 func seal(b []byte) string {
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	return alphabet.EncodeToString(b)
 }
 
-// Decode reads what Encode wrote, in this or an earlier version, and nothing else:
-// a cursor has one token in each version.
+// Decode parses a token written by Encode in this or an earlier version. It accepts only the canonical
+// encoding, so a cursor has exactly one token per version.
 func Decode(token string) (Cursor, error) {
 	version, b, err := open(token)
 	if err != nil {
@@ -109,12 +107,12 @@ func Decode(token string) (Cursor, error) {
 	return c, nil
 }
 
-// open takes the characters, the version and the checksum off a token.
+// open decodes a token's base64, verifies its version and checksum, and returns the bytes between them.
 func open(token string) (version byte, body []byte, err error) {
 	if len(token) > MaxToken {
 		return 0, nil, fmt.Errorf("%w: %d characters, at most %d", ErrMalformed, len(token), MaxToken)
 	}
-	// The decoder would pass over the ends of lines.
+	// The base64 decoder would silently skip line breaks.
 	if strings.ContainsAny(token, "\r\n") {
 		return 0, nil, fmt.Errorf("%w: it has more than one line", ErrMalformed)
 	}
@@ -136,19 +134,20 @@ func open(token string) (version byte, body []byte, err error) {
 	return b[0], b[1:end], nil
 }
 
-// delta codes entries relative to the one before. All differences are taken
-// modulo 2^64, so that each entry has exactly one code.
+// delta encodes and decodes each entry relative to the previous one. Differences are taken modulo 2^64, so each
+// entry has exactly one encoding.
 type delta struct {
 	version byte
 	place   Place
-	start   uint64 // first position of the entry to come
-	width   uint64 // positions of the entry before; 0 at first
+	start   uint64 // first key position of the next entry
+	width   uint64 // width of the previous entry's key range; initially 0
 }
 
-// append writes e. The last entry ends with the keyspace and needs no width.
+// append appends the encoding of e to b. The last entry extends to the end of the keyspace, so its width is
+// omitted.
 //
-// Ranges are made by halving, so widths have their set bits at the top, and
-// neighbours often have the same: reversed and as difference they are short.
+// Ranges usually result from halving, so a width has only high bits set and often equals the previous one.
+// XORing the two and reversing the bits gives a short varint.
 func (d *delta) append(b []byte, e Entry, last bool) []byte {
 	if !last {
 		width := uint64(e.KeyRange.Last-e.KeyRange.First) + 1
@@ -165,7 +164,7 @@ func (d *delta) append(b []byte, e Entry, last bool) []byte {
 	return b
 }
 
-// next reads what append wrote. Check finds key ranges that do not tile.
+// next decodes one entry. Check later verifies that the key ranges are contiguous.
 func (d *delta) next(s *varint.Scanner, last bool) Entry {
 	e := Entry{KeyRange: keyspace.KeyRange{First: ident.Position(d.start), Last: ^ident.Position(0)}}
 	if !last {

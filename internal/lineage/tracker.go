@@ -2,7 +2,7 @@ package lineage
 
 import "github.com/quirelog/quire/internal/ident"
 
-// Step is how far an entry has been read: everything before Next, in an epoch.
+// Step is the progress of one cursor entry: all records before offset Next, in the given epoch, have been read.
 // Hidden is as in Place.
 type Step struct {
 	Epoch  ident.Epoch
@@ -10,30 +10,30 @@ type Step struct {
 	Hidden uint64
 }
 
-// Tracker follows a reader through the deliveries of a broker and knows its cursor after each
-// record. All ways of reading in the client count by it.
+// Tracker computes a reader's cursor after each record of a broker's deliveries. All of the client's read APIs
+// use it.
 //
-// A record names the entry of the cursor that it moves. That is the cursor at which its delivery
-// began: after a split or a merge the same number is another range. So a Tracker is told of each
-// delivery, and keeps no number for longer.
+// Each record carries the index of the cursor entry that it advances. The index refers to the cursor at the
+// start of the record's delivery, and may mean a different range after a split or merge. The caller must
+// therefore call Jump for every delivery.
 //
-// A reading may end where its topic ended at some moment. What was written later does not belong
-// to it, and its cursor never goes past that end, however far the deliveries go.
+// A read can be bounded with EndAt. Records written after that end are excluded, and the cursor never moves
+// past it, however far the deliveries go.
 //
-// The zero value is before the first delivery. It is not safe for concurrent use.
+// The zero value is ready for the first delivery. A Tracker is not safe for concurrent use.
 type Tracker struct {
-	// base is the broker's cursor of the last Jump, and steps are what was read since then: the
-	// last one of each entry in a row.
+	// base is the token passed to the last Jump, and steps is the progress since then. Consecutive steps of the
+	// same entry are collapsed into one.
 	base  string
 	steps []entryStep
-	// cursor is base, decoded when it is needed first, with the steps that were taken off the list.
+	// cursor is base, decoded lazily, with the steps already removed from the list applied to it.
 	cursor  Cursor
 	decoded bool
-	// token is that of the present cursor, empty until somebody asks for it.
+	// token caches the encoding of the current cursor. It is empty if it must be recomputed.
 	token string
 
 	end *Cursor
-	// moving is the entry of the last record, if there is an end.
+	// moving caches the entry of the last record. It is used only if end is set.
 	moving movingEntry
 }
 
@@ -42,7 +42,7 @@ type entryStep struct {
 	Step
 }
 
-// movingEntry is an entry with the range in which it is, and the end of the reading there.
+// movingEntry holds a cursor entry's index, its range, and the end of the bounded read for its keys.
 type movingEntry struct {
 	known bool
 	entry int
@@ -50,18 +50,17 @@ type movingEntry struct {
 	end   Place
 }
 
-// EndAt has the reading end at a cursor.
+// EndAt bounds the read at the given cursor.
 func (t *Tracker) EndAt(end Cursor) { t.end, t.token = &end, "" }
 
-// Ends says whether nothing that belongs to the reading follows behind a cursor of the broker's.
+// Ends reports whether a bounded read is complete at the given broker token.
 func (t *Tracker) Ends(token string) (bool, error) {
 	c, err := Decode(token)
-	// Where a compacted log has gaps, copies from before the end may stand behind it.
+	// While the cursor has gaps, compaction may have rewritten records from before the end to after it.
 	return err == nil && t.end != nil && len(c.Gaps) == 0 && c.Reached(*t.end), err
 }
 
-// Jump moves to a cursor of the broker's: the one at which a delivery begins, or the one behind
-// its last record.
+// Jump moves to a token from the broker: either the start of a delivery or the place after its last record.
 func (t *Tracker) Jump(token string) {
 	t.base, t.steps, t.decoded, t.token, t.moving = token, t.steps[:0], false, "", movingEntry{}
 	if t.end == nil {
@@ -69,8 +68,8 @@ func (t *Tracker) Jump(token string) {
 	}
 }
 
-// Move moves behind a record of the delivery that began at the last Jump. It is false, and does
-// not move, if the record was written after the end of the reading.
+// Move advances past a record of the delivery that started at the last Jump. If the record was written after
+// the end of a bounded read, it returns false and does not advance.
 func (t *Tracker) Move(entry int, to Step) bool {
 	if t.end != nil && t.behindEnd(entry, &to) {
 		return false
@@ -84,7 +83,7 @@ func (t *Tracker) Move(entry int, to Step) bool {
 	return true
 }
 
-// behindEnd says whether the record before a step was written after the end.
+// afterEnd reports whether the record just before to.Next was written after the end of the bounded read.
 func (t *Tracker) behindEnd(entry int, to *Step) bool {
 	if m := &t.moving; !m.known || m.entry != entry {
 		if !t.decode() || entry < 0 || entry >= len(t.cursor.Entries) {
@@ -104,7 +103,7 @@ func (t *Tracker) decode() bool {
 	return t.decoded
 }
 
-// Token is the token of where the reader is.
+// Token returns the token for the reader's current cursor.
 func (t *Tracker) Token() string {
 	if t.token == "" {
 		t.token = t.encode()
@@ -114,8 +113,8 @@ func (t *Tracker) Token() string {
 
 func (t *Tracker) encode() string {
 	if t.base == "" || !t.decode() {
-		// A cursor that this program cannot read is from a newer broker: whoever goes on from
-		// there reads the same records again and misses none.
+		// An undecodable cursor comes from a newer broker. Return it unchanged: resuming from it repeats
+		// records but misses none.
 		return t.base
 	}
 	for _, s := range t.steps {
