@@ -2,12 +2,13 @@ package wire
 
 import "context"
 
-// Begun is a request that has taken effect in memory.
+// PendingResponse is the response to a request that has taken effect in memory but may not be durable yet.
 type Begun struct {
-	// Save, if not nil, has to be called soon. It makes this request durable with those that were begun since, and waits for that.
+	// Save, if not nil, must be called promptly. It makes the request durable, together with any started since,
+	// and waits for that.
 	Save func()
-	// Ready says whether Answer would return at once.
+	// Ready reports whether Answer would return without blocking.
 	Ready func() bool
-	// Answer has to be called once.
+	// Answer waits for the response and returns it. It must be called exactly once.
 	Answer func(context.Context) (Message, error)
 }

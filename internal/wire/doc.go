@@ -1,8 +1,6 @@
-// Package wire has the bytes of the native protocol: the preface of a
-// connection, the frames that follow it, and the protobuf messages inside
-// them (quirev1). Both ends use it, the broker's door and the client;
-// docs/native-protocol.md is its description for other languages.
+// Package wire implements the encoding of the native protocol: the connection preface, the frames that follow
+// it, and the protobuf messages inside them (package quirev1). Both the server and the client use it.
+// docs/native-protocol.md specifies the protocol for other languages.
 //
-// The package reads and writes bytes and has no policy: who may send what and
-// when is decided by the ends.
+// The package only encodes and decodes. The client and the server decide which messages are allowed when.
 package wire

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Message is a generated message with its fast encoding.
+// Message is a generated protobuf message with vtprotobuf's fast marshalling methods.
 type Message interface {
 	proto.Message
 	SizeVT() int
@@ -18,9 +18,8 @@ type Message interface {
 	UnmarshalVT([]byte) error
 }
 
-// AppendFrame appends to dst a frame's header and message m. The caller writes
-// payload bytes behind it, so many of them. It fails, with dst as it was, if
-// the frame would be over MaxFrame.
+// AppendFrame appends a frame header and the message m to dst. The caller must then write exactly payload more
+// bytes. If the frame would exceed MaxFrame, it returns dst unchanged and an error.
 func AppendFrame(dst []byte, t Type, id uint64, m Message, payload int) ([]byte, error) {
 	size := m.SizeVT()
 	length := HeaderSize - lengthSize + size + payload
@@ -42,9 +41,8 @@ func AppendFrame(dst []byte, t Type, id uint64, m Message, payload int) ([]byte,
 	return out, nil
 }
 
-// Encode gives a frame as the buffers to write, one after the other: its
-// header and message in a new buffer, then the payload as it was passed, not
-// copied.
+// Encode returns a frame as buffers to write in order: a new buffer with the header and message, followed by
+// the payload slices, which are not copied.
 func Encode(t Type, id uint64, m Message, payload ...[]byte) (net.Buffers, error) {
 	n := 0
 	for _, p := range payload {
@@ -57,8 +55,7 @@ func Encode(t Type, id uint64, m Message, payload ...[]byte) (net.Buffers, error
 	return append(net.Buffers{head}, payload...), nil
 }
 
-// Unmarshal decodes the frame's message into m, which must be of the frame's
-// type. m keeps nothing of the frame.
+// Unmarshal decodes the frame's message into m, which must match the frame's type. m does not alias the frame.
 func (f Frame) Unmarshal(m Message) error {
 	if err := m.UnmarshalVT(f.Message); err != nil {
 		return status.New(status.ProtocolViolation, "malformed %v: %w", f.Type, err)

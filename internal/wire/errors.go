@@ -11,20 +11,19 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// maxErrorMessage bounds the text of an Error message. Texts name what the
-// client sent, which may be long.
+// maxErrorMessage limits the text of an Error message in bytes. The text may quote long client input.
 const maxErrorMessage = 4 << 10
 
-// ErrorMessage is the message for err, which is not nil. An error that has no
-// code is internal, unless it is that of a context.
+// ErrorMessage converts a non-nil error to its wire form. Context errors map to status.Canceled and
+// status.Timeout, and other errors without a code to status.Internal.
 func ErrorMessage(err error) *quirev1.Error {
 	e := asStatus(err)
 	text := e.Message
 	if len(text) > maxErrorMessage {
 		text = text[:maxErrorMessage] + "…"
 	}
-	// Other languages refuse strings that are not UTF-8, and a text may quote
-	// bytes that a client sent.
+	// The text may quote arbitrary client bytes, and protobuf libraries in other languages reject invalid
+	// UTF-8.
 	return &quirev1.Error{
 		Code: string(e.Code), Message: strings.ToValidUTF8(text, "\uFFFD"), RetryAfterMs: uint64(e.RetryAfter.Milliseconds()), Permanent: e.Permanent,
 	}
@@ -43,8 +42,8 @@ func asStatus(err error) *status.Error {
 	return &status.Error{Code: status.Internal, Message: err.Error(), Err: err}
 }
 
-// StatusError is the error that m stands for. A code that this program does
-// not know is kept; one that is missing is internal.
+// StatusError converts an error from its wire form. An unknown code is preserved, and a missing code becomes
+// status.Internal.
 func StatusError(m *quirev1.Error) *status.Error {
 	code := status.Code(m.GetCode())
 	if code == "" {

@@ -6,48 +6,47 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// The limits of a frame: what its length field may say.
+// Limits on a frame's length field.
 const (
 	// MaxFrame is the limit once the handshake is done.
 	MaxFrame = 16 << 20
-	// MaxHandshakeFrame is the limit before.
+	// MaxHandshakeFrame is the limit until the handshake is done.
 	MaxHandshakeFrame = 64 << 10
 )
 
 // MaxInFlight is how many requests a connection may have in flight.
 const MaxInFlight = 1024
 
-// MaxBrokers is how many addresses of other brokers a client is told, and
-// MaxAddr how long one may be.
+// MaxBrokers is the maximum number of broker addresses sent to a client, and MaxAddr the maximum length of one
+// address.
 const (
 	MaxBrokers = 64
-	MaxAddr    = 259 // the longest name, a colon and a port
+	MaxAddr    = 259 // the longest host name, a colon and a port
 )
 
-// Version is the version of the protocol that this code speaks.
+// Version is the protocol version that this build implements.
 const Version = 1
 
-// A frame, both ways. Numbers are little-endian.
+// Frames have the same layout in both directions. Integers are little-endian.
 //
-//	 0  u32  length of what follows
+//	 0  u32  length of the rest of the frame
 //	 4  u16  type
 //	 6  u16  zero
 //	 8  u64  correlation id
 //	16  u32  length of the message
 //	20       message (protobuf), then payload (raw batches)
 const (
-	// HeaderSize is what a frame has before its message.
+	// HeaderSize is the number of bytes before a frame's message.
 	HeaderSize = 20
-	// lengthSize is the part of the header that its length does not count.
+	// lengthSize is the size of the length field, which the length does not include.
 	lengthSize = 4
 )
 
-// Type says which message a frame carries.
+// Type identifies the message that a frame carries.
 type Type uint16
 
-// The types: requests from the client, and their answers from the broker. An
-// Error may answer any request; Credit and Cancel speak of a request in
-// flight and have no answer of their own.
+// Frame types: client requests and broker responses. Error can be the response to any request. Credit and
+// Cancel refer to a request in flight and have no response of their own.
 const (
 	TypeHelloRequest              Type = 1
 	TypeHelloResponse             Type = 2
@@ -126,7 +125,7 @@ const (
 	TypeAccessResponse            Type = 83
 )
 
-// messages has an empty message of each type.
+// messages maps each frame type to a constructor for its message.
 var messages = map[Type]func() Message{
 	TypeHelloRequest:              func() Message { return new(quirev1.HelloRequest) },
 	TypeHelloResponse:             func() Message { return new(quirev1.HelloResponse) },
@@ -205,7 +204,7 @@ var messages = map[Type]func() Message{
 	TypeAccessResponse:            func() Message { return new(quirev1.AccessResponse) },
 }
 
-// New is an empty message of type t, or nil if there is no such type.
+// New returns an empty message of type t, or nil if t is unknown.
 func New(t Type) Message {
 	if make, ok := messages[t]; ok {
 		return make()
@@ -213,7 +212,7 @@ func New(t Type) Message {
 	return nil
 }
 
-// HasPayload says whether raw batches, or a value, may follow the message of type t.
+// HasPayload reports whether raw batches or a value may follow a message of type t.
 func (t Type) HasPayload() bool {
 	switch t {
 	case TypeProduceRequest, TypeDelivery, TypeWriteKeyRequest, TypeReadKeyResponse:
@@ -222,7 +221,7 @@ func (t Type) HasPayload() bool {
 	return false
 }
 
-// String is the name of the message, or the number of an unknown type.
+// String returns the message name, or the number of an unknown type.
 func (t Type) String() string {
 	if m := New(t); m != nil {
 		return string(m.ProtoReflect().Descriptor().Name())
@@ -230,16 +229,15 @@ func (t Type) String() string {
 	return "type " + strconv.Itoa(int(t))
 }
 
-// Frame is one frame as it was read.
+// Frame is a frame read from a connection.
 type Frame struct {
 	Type Type
-	// ID is the correlation id: an answer has that of its request. 0 speaks
-	// of the connection as a whole.
+	// ID is the correlation ID, which a response copies from its request. ID 0 refers to the connection as a
+	// whole.
 	ID uint64
 	// Message is the encoded message. It is valid until the next call of the
 	// Reader.
 	Message []byte
-	// Payload is what follows the message. It belongs to whoever read the
-	// frame.
+	// Payload holds the bytes after the message. The caller owns it.
 	Payload []byte
 }

@@ -2,27 +2,28 @@ package wire
 
 import "net"
 
-// Parcel is a run of frames that are written together. What is small lies one behind the other in
-// one buffer; what is large is only referred to. The zero value is empty.
+// WriteBuffer collects frames to be written together. Small data is copied into one buffer, while large slices
+// are referenced without copying. The zero value is an empty buffer.
 type Parcel struct {
-	// Buf takes what is small.
+	// Buf holds the copied data. Callers append to it directly.
 	Buf   []byte
 	large []large
-	size  int // of what is large
-	// How much Next has given: of Buf, of large, and of the first one that is left of that.
+	size  int // total size of the referenced slices
+	// at, given and part track what Next has returned: the bytes of Buf, the complete referenced slices, and
+	// the bytes of the current referenced slice.
 	at, given, part int
 }
 
-// large are bytes that go behind Buf[:at].
+// large is a referenced slice that is written after Buf[:at].
 type large struct {
 	at int
 	b  []byte
 }
 
-// keptLarge is how many referrals are kept for the next parcel.
+// keptLarge is the largest capacity of the reference list that Reset retains.
 const keptLarge = 64
 
-// Refer adds bytes without a copy. They must not change until they are written.
+// Refer appends b without copying it. b must not change until it has been written.
 func (p *Parcel) Refer(b []byte) {
 	if len(b) > 0 {
 		p.large = append(p.large, large{len(p.Buf), b})
@@ -30,14 +31,14 @@ func (p *Parcel) Refer(b []byte) {
 	}
 }
 
-// Size is how many bytes the parcel has.
+// Size returns the total number of bytes, copied and referenced.
 func (p *Parcel) Size() int { return len(p.Buf) + p.size }
 
-// Plain says that all of it is in Buf.
+// Plain reports whether all data is in Buf.
 func (p *Parcel) Plain() bool { return len(p.large) == 0 }
 
-// Next adds to list what is to be written next, at most so many bytes, and says how many. At the end
-// there is nothing.
+// Next appends the next slices to write, at most limit bytes in total, to list. It returns the list and the
+// number of bytes added, which is 0 at the end.
 func (p *Parcel) Next(list net.Buffers, most int) (net.Buffers, int) {
 	size := 0
 	for size < most {
@@ -65,11 +66,10 @@ func (p *Parcel) Next(list net.Buffers, most int) (net.Buffers, int) {
 	return list, size
 }
 
-// Drop takes the first bytes out of a plain parcel, which were written.
+// Drop removes the first n bytes after they have been written. The buffer must be Plain.
 func (p *Parcel) Drop(n int) { p.Buf = append(p.Buf[:0], p.Buf[n:]...) }
 
-// Reset empties the parcel. It keeps the memory for another one, unless that is more than so many
-// bytes.
+// Reset empties the buffer. It retains the memory for reuse unless the capacity exceeds keep bytes.
 func (p *Parcel) Reset(keep int) {
 	if cap(p.Buf) > keep || cap(p.large) > keptLarge {
 		*p = Parcel{}

@@ -9,35 +9,34 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Preface is what a client sends before its first frame. Its zero bytes are
-// in no text protocol, and its last byte is the version of the framing.
+// Preface is the byte sequence that a client sends before its first frame. Its zero bytes distinguish it from
+// text protocols, and its last byte is the framing version.
 const Preface = "QUIRE\x00\x00\x01"
 
-// The protocols that are often sent to the wrong port. They are causes of a
-// *status.Error, for errors.Is.
+// These errors identify protocols that are often sent to the wrong port. They are wrapped in a *status.Error;
+// test for them with errors.Is.
 var (
 	ErrTLS  = errors.New("TLS on a port without it")
 	ErrHTTP = errors.New("HTTP on the native port")
-	// ErrPeer is in the chain if the answer comes from a port for nodes.
+	// ErrPeer means that the response came from a node-to-node port.
 	ErrPeer = errors.New("not the native port but that for nodes")
 )
 
-// How records of TLS begin: their type, then the major version.
+// A TLS record starts with its content type, followed by the major version.
 const (
 	tlsAlert     = 0x15
 	tlsHandshake = 0x16
 	tlsMajor     = 0x03
 )
 
-// methods are how requests of HTTP begin. PRI is HTTP/2's.
+// methods lists the prefixes of HTTP requests. PRI starts an HTTP/2 connection.
 var methods = []string{
 	"GET ", "HEAD ", "POST ", "PUT ", "DELETE ", "CONNECT ", "OPTIONS ", "TRACE ", "PATCH ", "PRI ",
 }
 
-// ReadPreface reads the preface from the beginning of the stream. What is not
-// a preface is a *status.Error with protocol_violation that says what it
-// looks like; ErrTLS and ErrHTTP are causes of it. A stream that ends before
-// its first byte is io.EOF.
+// ReadPreface reads the preface at the start of the stream. Other input yields a *status.Error with code
+// status.ProtocolViolation, which wraps ErrTLS or ErrHTTP if the protocol is recognized, or
+// status.VersionMismatch for another framing version. An empty stream yields io.EOF.
 func (r *Reader) ReadPreface() error {
 	b, err := r.buf.Peek(len(Preface))
 	if len(b) > 0 && !bytes.HasPrefix([]byte(Preface), b) {
@@ -49,11 +48,11 @@ func (r *Reader) ReadPreface() error {
 	case err != nil:
 		return unexpected(err)
 	}
-	_, _ = r.buf.Discard(len(Preface)) // what was peeked can be discarded
+	_, _ = r.buf.Discard(len(Preface)) // cannot fail after Peek
 	return nil
 }
 
-// refusal says what the bytes b are that are no preface.
+// prefaceError returns an error that describes what was received instead of the preface.
 func refusal(b []byte) error {
 	if len(b) >= 2 && b[0] == tlsHandshake && b[1] == tlsMajor {
 		return violation(ErrTLS, "the client speaks TLS, and this port does not: connect without it")
@@ -71,7 +70,7 @@ func refusal(b []byte) error {
 	return violation(nil, "the connection began with %q and not with Quire's preface", b)
 }
 
-// violation is a protocol_violation whose text does not repeat its cause.
+// violation returns a status.ProtocolViolation error that wraps cause without including it in the message.
 func violation(cause error, format string, args ...any) error {
 	return &status.Error{Code: status.ProtocolViolation, Message: fmt.Sprintf(format, args...), Err: cause}
 }

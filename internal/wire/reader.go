@@ -9,9 +9,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The sizes of a Reader's buffers. A connection begins with the small one and
-// most idle connections stay there; one on which frames queue up gets the
-// large one, which saves it most of its read calls.
+// Sizes of a Reader's buffers. A connection starts with the small buffer, and most idle connections keep it.
+// Once frames queue up, it switches to the large buffer, which saves most read calls.
 const (
 	smallBuffer = 4 << 10
 	largeBuffer = 32 << 10
@@ -20,7 +19,7 @@ const (
 	keptMessage = 16 << 10
 )
 
-// Header is the beginning of a frame: what it is and what will follow.
+// Header is a decoded frame header.
 type Header struct {
 	Type Type
 	ID   uint64
@@ -29,40 +28,38 @@ type Header struct {
 	Payload int
 }
 
-// Reader reads the frames of one direction of a connection. Small frames
-// share a buffer; a payload is read into a buffer of its own, past that one
-// where it is large. A Reader is used by one goroutine.
+// Reader reads frames from a connection. Reads are buffered, but each payload gets its own allocation, and
+// large payloads bypass the buffer. A Reader is not safe for concurrent use.
 type Reader struct {
 	src     io.Reader
 	buf     *bufio.Reader
 	limit   int
-	busy    bool // the small buffer was full once
-	begun   bool // a frame was read
+	busy    bool // the small buffer has been full at least once
+	begun   bool // at least one frame header has been read
 	header  Header
 	message []byte
 }
 
-// NewReader reads from r frames whose length is at most limit.
+// NewReader returns a Reader for r that rejects frames longer than limit.
 func NewReader(r io.Reader, limit int) *Reader {
 	return &Reader{src: r, buf: bufio.NewReaderSize(r, smallBuffer), limit: limit}
 }
 
-// SetLimit changes the limit for the frames from the next on.
+// SetLimit changes the length limit for subsequent frames.
 func (r *Reader) SetLimit(limit int) { r.limit = limit }
 
-// Buffered is how many bytes can be read without waiting for the source.
+// Buffered returns the number of bytes that can be read without blocking.
 func (r *Reader) Buffered() int { return r.buf.Buffered() }
 
-// Wait returns when the first byte of a frame has arrived, or with io.EOF when
-// the other side ended the stream between two frames.
+// Wait blocks until the first byte of a frame has arrived. It returns io.EOF if the stream ends between two
+// frames.
 func (r *Reader) Wait() error {
 	r.grow()
 	_, err := r.buf.Peek(1)
 	return err
 }
 
-// grow changes to the large buffer when the small one was full and is empty
-// now.
+// grow switches to the large buffer once the small one has been full and is empty again.
 func (r *Reader) grow() {
 	switch r.buf.Buffered() {
 	case smallBuffer:
@@ -74,16 +71,16 @@ func (r *Reader) grow() {
 	}
 }
 
-// Next reads one frame. The errors are
+// Next reads one frame. It returns
 //
-//   - io.EOF when the stream ended before a frame, io.ErrUnexpectedEOF when it
-//     ended inside one;
-//   - a *status.Error with frame_too_large for a frame over the limit, or with
-//     protocol_violation for bytes that are no frame; the frame then has the
-//     type and id of its header where that makes sense;
-//   - any other error of the source.
+//   - io.EOF if the stream ends before a frame, or io.ErrUnexpectedEOF if it ends
+//     inside one;
+//   - a *status.Error with code status.FrameTooLarge for a frame over the limit,
+//     or status.ProtocolViolation for a malformed one; the returned frame has
+//     the header's type and ID if those were readable;
+//   - any other error from the underlying reader.
 //
-// After an error the stream has no known place and must not be read further.
+// After an error the stream position is undefined, and the caller must stop reading.
 func (r *Reader) Next() (Frame, error) {
 	h, err := r.Header()
 	if err != nil {
@@ -92,8 +89,8 @@ func (r *Reader) Next() (Frame, error) {
 	return r.Body()
 }
 
-// Header reads the next frame's header, for a caller that wants to know what
-// comes before it makes room for it with Body. Its errors are those of Next.
+// Header reads only the next frame's header, so that the caller can check the sizes before Body allocates
+// memory. It returns the same errors as Next.
 func (r *Reader) Header() (Header, error) {
 	if err := r.Wait(); err != nil {
 		return Header{}, err
@@ -107,22 +104,23 @@ func (r *Reader) Header() (Header, error) {
 	if err != nil {
 		return h, err
 	}
-	_, _ = r.buf.Discard(HeaderSize) // what was peeked can be discarded
+	_, _ = r.buf.Discard(HeaderSize) // cannot fail after Peek
 	r.header, r.begun = h, true
 	return h, nil
 }
 
-// Peek gives the header of the next frame, if Next would neither wait nor fail.
+// Peek returns the next frame's header without consuming it. whole reports whether the frame is valid and fully
+// buffered, so that Next would neither block nor fail.
 func (r *Reader) Peek() (h Header, whole bool) {
 	if r.Buffered() < HeaderSize {
 		return h, false
 	}
-	b, _ := r.buf.Peek(HeaderSize) // it is there
+	b, _ := r.buf.Peek(HeaderSize) // the bytes are buffered
 	h, err := parseHeader(b, r.limit)
 	return h, err == nil && r.Buffered() >= HeaderSize+h.Message+h.Payload
 }
 
-// cut is the error for a stream that ended inside the header b.
+// shortHeaderError returns the error for a stream that ended after the partial header b.
 func (r *Reader) cut(b []byte, err error) error {
 	if !r.begun && len(b) >= 2 && b[0] == tlsAlert && b[1] == tlsMajor {
 		return violation(ErrTLS, "the answer is TLS, and this connection is not")
@@ -130,7 +128,7 @@ func (r *Reader) cut(b []byte, err error) error {
 	return unexpected(err)
 }
 
-// peerPreface is what the port begins with at which the nodes of a cluster reach each other.
+// peerPreface is the prefix of the first bytes that a node-to-node port sends.
 const peerPreface = "QUIRE\x00P"
 
 func parseHeader(b []byte, limit int) (Header, error) {
@@ -140,7 +138,7 @@ func parseHeader(b []byte, limit int) (Header, error) {
 	message := int64(le.Uint32(b[16:]))
 	switch {
 	case string(b[:4]) == "HTTP":
-		// A length like this is over every limit, so nothing else begins so.
+		// As a length, these bytes exceed every limit, so no valid frame starts with them.
 		return Header{}, violation(ErrHTTP, "the answer is HTTP: this is not a native port")
 	case string(b[:len(peerPreface)]) == peerPreface:
 		return Header{}, violation(ErrPeer, "the answer is from a port for nodes (--peer): this is not a native port")
@@ -156,13 +154,11 @@ func parseHeader(b []byte, limit int) (Header, error) {
 	return h, nil
 }
 
-// Body reads the rest of the frame whose header was read last. Its errors are
-// those of Next.
+// Body reads the rest of the frame after Header. It returns the same errors as Next.
 func (r *Reader) Body() (Frame, error) {
 	h := r.header
 	f := Frame{Type: h.Type, ID: h.ID}
-	// The message is copied out of the shared buffer, since reading the
-	// payload may move that buffer on.
+	// Copy the message out of the read buffer, because reading the payload may overwrite that.
 	if h.Message <= cap(r.message) {
 		f.Message = r.message[:h.Message]
 	} else {
@@ -178,7 +174,7 @@ func (r *Reader) Body() (Frame, error) {
 		return f, nil
 	}
 	f.Payload = make([]byte, h.Payload)
-	// First what the buffer has, so that it can grow before it is filled again.
+	// Drain the buffered bytes first, so that the buffer can grow before it is refilled.
 	n, err := r.buf.Read(f.Payload[:min(h.Payload, r.buf.Buffered())])
 	if err == nil && n < h.Payload {
 		r.grow()
@@ -190,7 +186,7 @@ func (r *Reader) Body() (Frame, error) {
 	return f, nil
 }
 
-// unexpected turns the end of the stream inside a frame into what it is.
+// unexpected converts io.EOF to io.ErrUnexpectedEOF.
 func unexpected(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
