@@ -11,8 +11,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Serve accepts the connections of other nodes until Close, and then returns nil, or
-// until ln fails for good. It closes ln.
+// Serve accepts connections from other nodes until the Mesh is closed, in which case it returns nil, or until
+// ln fails permanently. It closes ln.
 func (m *Mesh) Serve(ln net.Listener) error {
 	m.mu.Lock()
 	closing := m.closing
@@ -42,8 +42,8 @@ func (m *Mesh) isClosing() bool {
 	return m.closing
 }
 
-// admit begins the handshake with a stranger. One too many costs the oldest its
-// place: a node needs it for a moment only, whoever keeps it is none.
+// admit starts the handshake on a new connection. At the limit of unauthenticated connections it closes the
+// oldest, which is least likely to be a real node because those authenticate quickly.
 func (m *Mesh) admit(nc net.Conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -59,11 +59,11 @@ func (m *Mesh) admit(nc net.Conn) {
 	m.tasks.Go(func() { m.serve(nc) })
 }
 
-// serve runs a connection that another node dialed, from its handshake on.
+// serve performs the handshake on an inbound connection and then runs it.
 func (m *Mesh) serve(nc net.Conn) {
 	stop := context.AfterFunc(m.over, func() { _ = nc.Close() })
 	defer stop()
-	_ = nc.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout)) // a connection that is gone says so when it is read
+	_ = nc.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout)) // a closed connection fails on the next read
 	secured, theirs, accept, err := m.receive(nc)
 	m.mu.Lock()
 	m.strangers = slices.DeleteFunc(m.strangers, func(s net.Conn) bool { return s == nc })
@@ -84,9 +84,9 @@ func (m *Mesh) serve(nc net.Conn) {
 	m.cfg.Log.Debug("a node is gone", "name", theirs.Name, "error", c.why())
 }
 
-// enter makes the connection of a node that has proven itself. The one that it dialed
-// before for this lane has ended then, so that nothing overtakes what came on that. It
-// fails if a handler keeps that one for too long, or if the node dials once more.
+// registerInbound registers the connection of an authenticated node. It first closes the node's previous
+// connection on the same lane and waits for its reader to exit, so that messages cannot be reordered. It fails
+// if a handler blocks that reader for too long, or if the node dials again in the meantime.
 func (m *Mesh) enter(nc net.Conn, theirs *hello) (*conn, error) {
 	if theirs.Joining {
 		return m.newConn(m.newNode(theirs.Store), nc, theirs.lane, theirs, false), nil
@@ -119,8 +119,8 @@ func (c *conn) endsWithin(d time.Duration) bool {
 	}
 }
 
-// refused counts a stranger and tells of the first for each reason: who is set up
-// wrongly comes again and again.
+// reportRejected counts and logs a failed inbound handshake. Consecutive failures with the same code are logged
+// at debug level, because a misconfigured node keeps retrying.
 func (m *Mesh) refused(nc net.Conn, err error) {
 	if errors.Is(err, ErrSelf) {
 		return // a join list may include the node itself, and the dialing side reports any other case

@@ -10,16 +10,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// call is a request that waits for its answer. Whoever takes it out of conn.calls
-// calls done.
+// call is a request awaiting its response. The goroutine that removes it from conn.calls is responsible for
+// completing it.
 type call struct {
 	done func(Message, error)
-	end  uint64 // where in the stream its frame ends, 0 before; the outbox sets it
+	end  uint64 // stream offset of the end of its frame; 0 until the outbox sets it
 }
 
-// Send tells another node something, and more behind its payload. It never blocks.
-// It is false if the message was dropped at once, because there is no connection or
-// too much waits for it. What was taken is lost if the connection breaks.
+// Send sends a one-way message to another node, with more appended to its payload. It never blocks. It returns
+// false if the message was dropped because there is no connection or the send queue is full. An accepted
+// message is still lost if the connection breaks.
 func (m *Mesh) Send(to ident.StoreID, l Lane, msg Message, more ...[]byte) bool {
 	if c := m.conn(to, l); c != nil && c.send(&frame{kind: message, Message: msg}, more, nil) == nil {
 		return true
@@ -28,9 +28,9 @@ func (m *Mesh) Send(to ident.StoreID, l Lane, msg Message, more ...[]byte) bool 
 	return false
 }
 
-// Call asks another node and waits for the answer, as long as ctx allows. The error
-// is a *status.Error: that of the other side; unavailable or overloaded, when it
-// cannot have had the request; or unknown_outcome.
+// Call sends a request to another node and waits for the response until ctx is done. An error is a
+// *status.Error: the remote handler's error, status.Unavailable or status.Overloaded if the request was
+// definitely not delivered, status.Unknown if it may have been, or status.Timeout or status.Canceled from ctx.
 func (m *Mesh) Call(ctx context.Context, to ident.StoreID, l Lane, msg Message, more ...[]byte) (Message, error) {
 	c := m.conn(to, l)
 	if c == nil {
@@ -39,9 +39,9 @@ func (m *Mesh) Call(ctx context.Context, to ident.StoreID, l Lane, msg Message, 
 	return c.call(ctx, msg, more)
 }
 
-// Start asks another node as Call does, and does not wait. done is called once and
-// must not block: by the connection's reader, or before Start returns if nothing can
-// be sent. Without an answer it is called when the connection ends.
+// Start is the asynchronous form of Call. done is called exactly once and must not block. It runs on the
+// connection's reader when the response arrives or the connection ends, or before Start returns if the request
+// cannot be sent.
 func (m *Mesh) Start(to ident.StoreID, l Lane, msg Message, more [][]byte, done func(Message, error)) {
 	c := m.conn(to, l)
 	if c == nil {
@@ -67,7 +67,7 @@ func (c *conn) call(ctx context.Context, msg Message, more [][]byte) (Message, e
 		return o.Message, o.err
 	case <-ctx.Done():
 	}
-	if c.forget(id) == nil { // it ends just now
+	if c.forget(id) == nil { // the call is completing concurrently
 		o := <-got
 		return o.Message, o.err
 	}
@@ -81,7 +81,7 @@ func gaveUp(ctx context.Context, name string) error {
 	return status.New(status.Canceled, "a question to node %s was given up", name)
 }
 
-// start sends a request and gives its id.
+// start sends a request and returns its ID.
 func (c *conn) start(msg Message, more [][]byte, done func(Message, error)) uint64 {
 	k := &call{done: done}
 	if limit := c.mesh.cfg.MaxCalls; c.node.calls.Add(1) > int64(limit) {
@@ -113,7 +113,7 @@ func (c *conn) start(msg Message, more [][]byte, done func(Message, error)) uint
 	return id
 }
 
-// forget takes a call out of those that wait, or gives nil if it has ended.
+// forget removes and returns a pending call, or returns nil if it has already been removed.
 func (c *conn) forget(id uint64) *call {
 	c.mu.Lock()
 	k := c.calls[id]
@@ -125,7 +125,7 @@ func (c *conn) forget(id uint64) *call {
 	return k
 }
 
-// send hands a frame to the outbox, unless it is too large for any.
+// send queues a frame in the outbox. It rejects frames larger than MaxFrame.
 func (c *conn) send(f *frame, more [][]byte, k *call) error {
 	size := len(f.Body) + len(f.Payload)
 	for _, b := range more {
@@ -142,7 +142,7 @@ func (c *conn) send(f *frame, more [][]byte, k *call) error {
 	return err
 }
 
-// answer answers the request id. One whose answer cannot be sent is told that.
+// respond sends the response to request id. If the response cannot be queued, it sends an error instead.
 func (c *conn) answer(id uint64, m Message, err error) {
 	if err == nil {
 		err = c.send(&frame{kind: answer, id: id, Message: m}, nil, nil)
@@ -155,10 +155,10 @@ func (c *conn) answer(id uint64, m Message, err error) {
 	if err != nil {
 		panic("peer: an error does not encode: " + err.Error())
 	}
-	_ = c.send(&frame{kind: refusal, id: id, Message: Message{Body: body}}, nil, nil) // whoever asked learns of the end of the connection
+	_ = c.send(&frame{kind: refusal, id: id, Message: Message{Body: body}}, nil, nil) // on a broken connection the caller's side fails the call itself
 }
 
-// answered is what a frame says to a call.
+// decodeResponse returns the result carried by a response or rejection frame.
 func answered(f *frame) (Message, error) {
 	if f.kind == answer {
 		return f.Message, nil
@@ -166,7 +166,7 @@ func answered(f *frame) (Message, error) {
 	return Message{}, refused(f.Body)
 }
 
-// refused is the error in the bytes of a refusal.
+// decodeRejection decodes the error in the body of a rejection.
 func refused(b []byte) error {
 	var e quirev1.Error
 	if err := e.UnmarshalVT(b); err != nil {

@@ -13,51 +13,52 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Remote is a node as it names itself in the handshake.
+// Remote is the identity that a node presents in the handshake.
 type Remote struct {
 	Store   ident.StoreID
 	Process ident.Incarnation
 	Name    string
-	// Written is how far its store has written, 0 if it does not say.
+	// Written is the write progress of the node's store, or 0 if it did not report any.
 	Written uint64
-	// Joining says that it is no member yet: it knows the secret, and only asks.
+	// Joining is set for a node that knows the secret but is not a member yet. It may only send requests.
 	Joining bool
 }
 
-// Handler takes what arrives. Its methods must not block: what comes behind on the
-// same connection waits for them.
+// Handler receives messages and connection events. Its methods must not block, because they run on the
+// connection's reader.
 type Handler interface {
-	// Message takes what was Sent. Calls for one sender and lane come in the order
-	// of sending. The bytes are the handler's.
+	// Message handles a message sent with Send. Messages from one sender on one lane arrive in order. The
+	// handler owns the bytes.
 	Message(from Remote, m Message)
-	// Request takes what was Called, in one order with the messages of its lane.
-	// answer is called once, from anywhere; its bytes must not change any more.
+	// Request handles a request sent with Call or Start, in order with the messages on its lane. answer must be
+	// called once, from any goroutine, and the bytes passed to it must not be modified afterwards.
 	Request(from Remote, m Message, answer func(Message, error))
-	// Up says that another node can be sent to, and which process answers there;
-	// Down that it no longer can. They alternate for a store. What that node sends may
-	// come before Up and after Down: it has connections of its own.
+	// Up reports that another node has become reachable, and identifies its process. Down reports that it no
+	// longer is. The two alternate for each store. Messages from the node may arrive before Up or after Down,
+	// because it sends on connections that it dialed itself.
 	Up(Remote)
 	Down(ident.StoreID)
 }
 
-// Config is what a Mesh is made of. A zero limit has its default.
+// Config configures a Mesh. A zero limit selects the default.
 type Config struct {
-	// Self is this node. Its name has at most 255 bytes.
+	// Self identifies this node. Its name must not exceed 255 bytes.
 	Self Remote
-	// Cluster is the identity of the cluster, zero while it is not known: that fits
-	// every other. Default: zero.
+	// Cluster returns the cluster ID, or zero while it is unknown. Zero is compatible with any cluster.
+	// Default: zero.
 	Cluster func() ident.Incarnation
-	// Secret is what all nodes of the cluster know. It must not be empty, and should be
-	// long and random: whoever answers in the place of a node can try guesses.
+	// Secret is the cluster's shared secret. It must not be empty and should be long and random, because an
+	// attacker who impersonates a dialed node can test guesses offline.
 	Secret []byte
-	// Secure has all connections encrypted, and takes no others. Without it those of nodes that want it are: a cluster
-	// goes over node by node.
+	// Secure requires TLS on all connections. Without it, connections use TLS only if the other node requires
+	// it, so that a cluster can migrate one node at a time.
 	Secure bool
-	// Written says how far this node's store has written. Default: the others are not told.
+	// Written returns the write progress of this node's store, to be sent in the handshake. Default: not sent.
 	Written func() uint64
-	// Admit may refuse a node that knows the secret. Default: none.
+	// Admit may reject an authenticated node by returning an error. Default: accept all.
 	Admit func(Remote) error
-	// Refused hears why another node refuses this one, again and again. Default: nobody does.
+	// Refused is called with the error each time an outbound connection fails or ends, which includes
+	// rejections by the other node. Default: ignored.
 	Refused func(error)
 	// Vacant reports whether this node is in no cluster and may found one. Default: false.
 	Vacant func() bool
@@ -67,32 +68,30 @@ type Config struct {
 	// FoundVacant is called when a node without a cluster responds at the address of a peer. It must not block.
 	// Default: ignored.
 	FoundVacant func(peer ident.StoreID)
-	// Handler takes what arrives.
+	// Handler receives incoming messages. Required.
 	Handler Handler
-	// Dial makes the connections. Default: TCP.
+	// Dial opens connections. Default: TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-	// Log gets what an operator should know. Default: nothing is logged.
+	// Log receives messages for operators. Default: nothing is logged.
 	Log *slog.Logger
-	// Registerer gets the metrics. Default: they are not registered.
+	// Registerer registers the metrics. Default: they are not registered.
 	Registerer prometheus.Registerer
 
-	// SmallBytes and BulkBytes bound what waits to be written on a connection, by
-	// its lane. A message that is larger goes when nothing else waits. Defaults
-	// 8 MiB and 64 MiB, at least 64 KiB.
+	// SmallBytes and BulkBytes limit the send queue of a connection on each lane. A larger message is accepted
+	// only when the queue is empty. Defaults 8 MiB and 64 MiB; minimum 64 KiB.
 	SmallBytes, BulkBytes int
-	// MaxCalls bounds the calls to one node that wait for their answers. Default
-	// 16,384.
+	// MaxCalls limits the calls in flight to one node. Default 16,384.
 	MaxCalls int
-	// MaxStrangers bounds the connections that have not proven to know the secret;
-	// one more cuts the oldest. Default 64.
+	// MaxUnauthenticated limits the inbound connections that are still in the handshake. Beyond it, the oldest
+	// is closed. Default 64.
 	MaxStrangers int
-	// HandshakeTimeout is how long they have for it. Default 5 s.
+	// HandshakeTimeout limits the duration of a handshake. Default 5 s.
 	HandshakeTimeout time.Duration
-	// PingEvery is after how long without anything else a ping is sent on the small
-	// lane; on the other it is four times that. Default 250 ms.
+	// PingEvery is the idle time after which a ping is sent on the small lane. The bulk lane waits four times
+	// as long. Default 250 ms.
 	PingEvery time.Duration
-	// MaxSilence is after how long a connection is cut on which nothing arrives.
-	// Default 3 s, at least 5 times PingEvery.
+	// MaxSilence is how long a connection may receive nothing before it is closed. Default 3 s; minimum 5 times
+	// PingEvery.
 	MaxSilence time.Duration
 }
 
@@ -146,7 +145,7 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// bound sets a field that is zero to its default and checks its bounds.
+// bound replaces a zero field with its default and checks that it is between low and high.
 func bound[T ~int | ~int64](name string, field *T, fallback, low, high T) error {
 	if *field == 0 {
 		*field = fallback

@@ -12,32 +12,32 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// readBuffer holds small frames. A payload is read past it.
+// readBuffer is the size of the read buffer. Larger payloads bypass it.
 const readBuffer = 32 << 10
 
-// conn is a connection on which both sides have proven who they are. Its reader is
-// run; who dialed it sends messages and requests, the other side answers.
+// conn is a mutually authenticated connection, read by run. The side that dialed sends messages and requests,
+// and the other side sends responses.
 type conn struct {
 	mesh    *Mesh
 	node    *node
 	lane    Lane
 	remote  Remote
-	cluster ident.Incarnation // what the other side says it is
+	cluster ident.Incarnation // the cluster ID that the other side presented
 	dialed  bool
 	nc      net.Conn
 	out     outbox
-	ended   chan struct{} // closed when run has ended
+	ended   chan struct{} // closed when run has returned
 
-	heard atomic.Int64 // when something arrived last, by Mesh.clock
-	// spoken is how much was sent when watch saw something new, at spokeAt. They
-	// belong to Mesh.watch.
+	heard atomic.Int64 // time of the last receive, on Mesh.clock
+	// sentBytes is the outbox's byte count at the last check that saw activity, and sentAt is the time of that
+	// check. Only Mesh.watch uses them.
 	spoken  uint64
 	spokeAt time.Duration
 
 	mu    sync.Mutex
-	cause error            // why it ended, the first reason
-	calls map[uint64]*call // nil when no more are taken
-	last  uint64           // id of a call
+	cause error            // the first error that closed the connection
+	calls map[uint64]*call // nil once the connection has ended
+	last  uint64           // the last allocated call ID
 }
 
 func (m *Mesh) newConn(n *node, nc net.Conn, lane Lane, theirs *hello, dialed bool) *conn {
@@ -53,7 +53,7 @@ func (m *Mesh) newConn(n *node, nc net.Conn, lane Lane, theirs *hello, dialed bo
 	return c
 }
 
-// Read reads from the connection and notes that the other side was heard.
+// Read implements io.Reader and records the time of the last receive.
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.nc.Read(b)
 	if n > 0 {
@@ -69,7 +69,7 @@ func (c *conn) hear() {
 	c.node.heard.Store(now)
 }
 
-// run takes frames until the connection ends. All calls on it have ended then.
+// run reads and dispatches frames until the connection ends, and then fails all pending calls.
 func (c *conn) run() {
 	defer close(c.ended)
 	c.mesh.begin(c)
@@ -96,7 +96,7 @@ func (c *conn) run() {
 	}
 }
 
-// cut ends the connection; its reader and writer notice.
+// abort closes the connection, which stops its reader and writer. Only the first cause is kept.
 func (c *conn) cut(cause error) {
 	c.mu.Lock()
 	if c.cause == nil {
@@ -107,14 +107,15 @@ func (c *conn) cut(cause error) {
 	_ = transport.Cut(c.nc)
 }
 
-// why is the first reason for the end.
+// closeCause returns the first error that closed the connection.
 func (c *conn) why() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.cause
 }
 
-// lost is what a call is told that the connection did not survive.
+// lost returns the error for a call whose connection broke. If the request was completely sent, its outcome is
+// unknown.
 func (c *conn) lost(sent bool) error {
 	if sent {
 		return status.New(status.Unknown, "the connection to node %s broke before it answered: %v", c.remote.Name, c.why())
@@ -129,7 +130,7 @@ func (c *conn) take(f *frame) error {
 	switch {
 	case f.kind == ping:
 	case c.dialed && (f.kind == answer || f.kind == refusal):
-		// One that is not waited for was given up.
+		// There is no pending call if the caller has timed out or canceled.
 		if k := c.forget(f.id); k != nil {
 			k.done(answered(f))
 		}
@@ -144,7 +145,7 @@ func (c *conn) take(f *frame) error {
 	return nil
 }
 
-// check pings if nothing else was sent for a while, and cuts a silent connection.
+// check closes the connection if it has been silent for too long, and sends a ping if it is idle.
 func (c *conn) check(now time.Duration) {
 	if silent := now - time.Duration(c.heard.Load()); silent >= c.mesh.cfg.MaxSilence {
 		c.cut(status.New(status.Unavailable, "nothing came from node %s for %v", c.remote.Name, silent))
@@ -158,6 +159,6 @@ func (c *conn) check(now time.Duration) {
 	if n != c.spoken || waiting {
 		c.spoken, c.spokeAt = n, now
 	} else if now-c.spokeAt >= every {
-		_ = c.out.add(&frame{kind: ping}, nil, nil) // a connection that is broken needs none
+		_ = c.out.add(&frame{kind: ping}, nil, nil) // a broken connection needs no ping
 	}
 }

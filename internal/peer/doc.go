@@ -1,23 +1,23 @@
-// Package peer carries messages between the nodes of a cluster, over TCP
-// connections that stay. It knows who is at the other end, and nothing of what
-// the messages say.
+// Package peer carries messages between the nodes of a cluster over persistent TCP connections. It
+// authenticates the other end and treats messages as opaque.
 //
-// A node dials every other one twice, a connection for each Lane, so that little
-// messages do not wait behind batches. What it sends and asks leaves on these two
-// and the answers come back on them; what the other one has to say comes on those
-// that it dialed itself. Both stand or fall together: a Mesh says Up when both
-// stand and answer as one process.
+// A node dials two connections to every other node, one per Lane, so that small messages do not queue behind
+// batches. Its messages and requests go out on these connections, and the responses return on them. The other
+// node uses its own pair for its messages and requests. The two connections of a pair are opened and closed
+// together, and a Mesh reports Up only when both lead to the same process.
 //
-// What always holds: whoever is handed to the Handler has proven to know the
-// secret of the cluster, as this node has to it; messages of one sender and lane
-// arrive whole, once and in their order, and what is lost is lost at the end of a
-// connection; a call ends once, and says unavailable only if the other side cannot
-// have had it whole.
+// The package guarantees that:
 //
-// The secret keeps strangers out and is never sent. It does not protect from
-// somebody who can change what is on the network: there is no encryption here.
+//   - Both sides have proven that they know the cluster secret before anything
+//     reaches the Handler.
+//   - Messages from one sender on one lane arrive complete, in order and at most
+//     once. They are lost only when a connection ends.
+//   - A call completes exactly once. The mesh fails it with status.Unavailable
+//     only if the other side cannot have received the whole request.
 //
-// Of each other node there are four goroutines, which read, and one more on a
-// connection while there is something to write. One watches all connections.
-// FORMAT.md has the bytes.
+// The secret is never sent. On its own it only keeps unauthorized nodes out. Protection against an attacker on
+// the network requires TLS; see Config.Secure.
+//
+// Each peer costs four reader goroutines, plus one writer per connection while it has data to write. One more
+// goroutine monitors all connections. FORMAT.md specifies the wire format.
 package peer

@@ -11,10 +11,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Lane is one of the two ways to another node.
+// Lane selects one of the two connections to another node.
 type Lane uint8
 
-// The lanes. What matters soon is small and does not wait behind batches.
+// Small carries latency-sensitive messages, so that they do not queue behind the batches on Bulk.
 const (
 	Small Lane = iota
 	Bulk
@@ -28,36 +28,35 @@ func (l Lane) String() string {
 	return "bulk"
 }
 
-// Type says what a message is, to those who send and take it.
+// Type identifies the kind of a Message. Its values are defined by the users of this package.
 type Type uint8
 
-// Message is what one node tells or asks another.
+// Message is a message, request or response between two nodes.
 type Message struct {
 	Type Type
-	// Body is small and encoded. It is copied when it is sent, and checked when it
-	// arrives.
+	// Body is a small encoded message. It is copied on send and protected by a checksum.
 	Body []byte
-	// Payload are raw bytes that have checksums of their own. They are not copied:
-	// whoever sends them must not change them any more.
+	// Payload holds raw bytes that carry their own checksums. It is sent without copying, so the sender must
+	// not modify it afterwards.
 	Payload []byte
 }
 
-// MaxFrame bounds the body and the payload of a message together.
+// MaxFrame limits the combined size of a message's body and payload.
 const MaxFrame = 32 << 20
 
-// kind says what a frame is to a connection.
+// kind is the role of a frame in the connection's protocol.
 type kind uint8
 
 const (
 	ping kind = iota + 1
-	// message has no answer; request has one of the next two, with its id.
+	// A message is one-way. A request is followed by a response or a rejection with the same ID.
 	message
 	request
 	answer
 	refusal
 )
 
-// frame is a Message on its way. FORMAT.md draws it.
+// frame is the wire form of a Message; see FORMAT.md.
 type frame struct {
 	kind kind
 	id   uint64
@@ -66,8 +65,7 @@ type frame struct {
 
 const headSize = 28
 
-// appendHead appends the head of a frame whose payload has so many bytes, and its
-// body.
+// appendHead appends the frame's header and body to b. payload is the size of the payload that will follow.
 func (f *frame) appendHead(b []byte, payload int) []byte {
 	le := binary.LittleEndian
 	start := len(b)
@@ -80,9 +78,8 @@ func (f *frame) appendHead(b []byte, payload int) []byte {
 	return append(b, f.Body...)
 }
 
-// readFrame reads a frame, whose bytes have memory of their own. The end of the
-// stream between two frames is io.EOF, and bytes that are no frame are a
-// *status.Error of code protocol_violation.
+// readFrame reads one frame into newly allocated memory. It returns io.EOF if the stream ends between frames,
+// and a *status.Error with code status.ProtocolViolation for a malformed frame.
 func readFrame(r *bufio.Reader) (frame, error) {
 	b, err := r.Peek(headSize)
 	if err != nil {
@@ -98,7 +95,7 @@ func readFrame(r *bufio.Reader) (frame, error) {
 		uint64(body)+uint64(payload) > MaxFrame {
 		return frame{}, status.New(status.ProtocolViolation, "%x is no head of a frame between nodes", b)
 	}
-	_, _ = r.Discard(headSize) // what was peeked can be discarded
+	_, _ = r.Discard(headSize) // cannot fail after Peek
 	if f.Body, err = take(r, body); err != nil {
 		return frame{}, err
 	}
@@ -120,7 +117,7 @@ func take(r io.Reader, n uint32) ([]byte, error) {
 	return b, nil
 }
 
-// unexpected turns the end of the stream inside a frame into what it is.
+// unexpected converts io.EOF to io.ErrUnexpectedEOF.
 func unexpected(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF

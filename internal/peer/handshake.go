@@ -12,32 +12,32 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The handshake. Whoever was dialed presents itself first, so that a node of another
-// version finds out before it says anything; the dialer proves first, so that a
-// stranger who dials has nothing to guess the secret by.
+// The handshake is a mutual challenge-response on the cluster secret. The acceptor sends its hello first, so
+// that a dialer of another version detects the mismatch before it sends anything. The dialer sends its proof
+// first, so that an unauthorized dialer gets nothing against which to test guesses of the secret.
 //
-//	dialed: hello
-//	dialer: hello, proof
-//	dialed: welcome, proof; or why not
+//	acceptor: hello
+//	dialer:   hello, proof
+//	acceptor: welcome and proof, or an error
 //
-// With TLS all of that is said inside, see secure.go.
+// With TLS, the whole exchange runs inside the encrypted connection; see secure.go.
 
 const (
 	welcome  = 1
 	unwanted = 0
-	// maxRefusal bounds the encoded error of a refusal.
+	// maxRejectionBytes limits the encoded error of a rejected handshake.
 	maxRefusal = 8 << 10
 )
 
 var errSecret = status.New(status.Unauthorized, "the other node has another cluster secret")
 
-// greet is the part of the dialer. expected is whom it wants to find, zero for
-// anybody.
+// dialerHandshake performs the dialer's side of the handshake. expected is the store that must be at the other
+// end, or zero for any.
 func (m *Mesh) greet(nc net.Conn, l Lane, expected ident.StoreID) (net.Conn, *hello, error) {
-	_ = nc.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout)) // a connection that is gone says so when it is read
+	_ = nc.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout)) // a closed connection fails on the next read
 	nc, binding, theirs, first, err := m.beginDialed(nc)
 	if status.CodeOf(err) == status.VersionMismatch {
-		_, _ = nc.Write(introduction(Version, nil)) // for its log; what matters is known
+		_, _ = nc.Write(introduction(Version, nil)) // best effort, so that the other side can log the mismatch
 	}
 	if err != nil {
 		return nil, nil, err
@@ -87,8 +87,8 @@ func readVerdict(r io.Reader, proof []byte) error {
 	return nil
 }
 
-// receive is the part of whoever was dialed, up to the verdict. accept tells the
-// dialer that it is welcome.
+// acceptorHandshake performs the acceptor's side of the handshake, except for the final reply. The caller sends
+// that by calling accept.
 func (m *Mesh) receive(nc net.Conn) (_ net.Conn, theirs *hello, accept func() error, err error) {
 	nc, in, binding, first, err := m.beginAccepted(nc)
 	if err != nil {
@@ -129,12 +129,12 @@ func (m *Mesh) receive(nc net.Conn) (_ net.Conn, theirs *hello, accept func() er
 	}, nil
 }
 
-// refuse tells a dialer why it is not welcome.
+// reject sends a dialer the reason why its handshake failed.
 func refuse(nc net.Conn, why error) {
 	text, err := wire.ErrorMessage(why).MarshalVT()
 	if err != nil || len(text) > maxRefusal {
 		return
 	}
 	b := binary.LittleEndian.AppendUint16([]byte{unwanted}, uint16(len(text)))
-	_, _ = nc.Write(append(b, text...)) // it is cut off either way
+	_, _ = nc.Write(append(b, text...)) // the connection is closed either way
 }

@@ -13,22 +13,21 @@ import (
 )
 
 const (
-	// Version is the version of what nodes say to each other, as far as this package
-	// has a part in it.
+	// Version is the version of the node-to-node handshake and framing.
 	Version = 1
 
 	maxName = 255
-	// preface begins what each side says; the version is behind it.
+	// preface starts each side's hello, and is followed by the version.
 	preface     = "QUIRE\x00P"
 	prefaceSize = len(preface) + 1 + 2
 	maxHello    = 1 << 10
 	proofSize   = sha256.Size
 	nonceSize   = 32
-	// writtenMark begins a nonce that says how far the node's store has written.
+	// writtenMark is the prefix of a nonce that also carries the write progress of the node's store.
 	writtenMark = "QUIREWRT"
 )
 
-// hello is how a node presents itself. FORMAT.md draws it.
+// hello is the handshake message in which a node identifies itself; see FORMAT.md.
 type hello struct {
 	Remote
 	lane    Lane
@@ -38,9 +37,9 @@ type hello struct {
 
 func (m *Mesh) hello(l Lane) *hello {
 	h := &hello{Remote: m.cfg.Self, lane: l, cluster: m.cfg.Cluster()}
-	_, _ = rand.Read(h.nonce[:]) // it never fails: it crashes the program instead
+	_, _ = rand.Read(h.nonce[:]) // crypto/rand.Read never returns an error
 	if m.cfg.Written != nil {
-		// Nodes that know nothing of this take it for a part of the nonce, which is long enough without.
+		// Older nodes treat these bytes as part of the nonce. The remaining random bytes are sufficient.
 		n := copy(h.nonce[:], writtenMark)
 		binary.LittleEndian.PutUint64(h.nonce[n:], m.cfg.Written())
 	}
@@ -58,16 +57,15 @@ func (h *hello) encode() []byte {
 	return introduction(Version, append(body, h.Name...))
 }
 
-// introduction is the preface with what follows it.
+// introduction returns body prefixed with the preface, the version and its length.
 func introduction(version byte, body []byte) []byte {
 	b := append([]byte(preface), version)
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(body)))
 	return append(b, body...)
 }
 
-// readHello reads what the other side says first, and gives its bytes as well. All
-// versions have the preface and the length, so that a node of another one is told so
-// and not cut off.
+// readHello reads the other side's hello and returns it in both parsed and raw form. The preface and length are
+// the same in all versions, so a version mismatch can be reported as such.
 func readHello(r io.Reader) (*hello, []byte, error) {
 	b, err := readIntroduction(r)
 	if err != nil {
@@ -77,7 +75,7 @@ func readHello(r io.Reader) (*hello, []byte, error) {
 	return h, b, err
 }
 
-// readIntroduction reads the preface with what follows it, in whatever version.
+// readIntroduction reads a preface, version, length and body, without checking the version.
 func readIntroduction(r io.Reader) ([]byte, error) {
 	b := make([]byte, prefaceSize, maxHello+prefaceSize)
 	if _, err := io.ReadFull(r, b[:len(preface)]); err != nil {
@@ -128,25 +126,25 @@ func parseHello(b []byte) (*hello, error) {
 	return h, nil
 }
 
-// The sides of a connection prove different things, so that none can give back what
-// it was told.
+// byAcceptor and byDialer make the two sides' proofs differ, which prevents a reflection attack.
 const (
 	byAcceptor = "the node that was dialed"
 	byDialer   = "the node that dialed"
 )
 
-// proof shows that side knows the secret, in this one conversation: acceptor and
-// dialer are what the two have said, with their identities and fresh nonces. binding names the
-// connection with TLS, so that nobody between the two can hand the proof on from one to another.
+// proof returns the HMAC with which side proves that it knows the secret. acceptor and dialer are the two
+// encoded hellos, whose identities and fresh nonces prevent a replay. binding is the TLS channel binding, if
+// any, which prevents a man in the middle from relaying the proof to another connection.
 func (m *Mesh) proof(side string, acceptor, dialer, binding []byte) []byte {
 	h := hmac.New(sha256.New, m.cfg.Secret)
 	for _, b := range [][]byte{[]byte(side), acceptor, dialer, binding} {
-		_, _ = h.Write(b) // a hash takes all
+		_, _ = h.Write(b) // hash writes never fail
 	}
 	return h.Sum(nil)
 }
 
-// fits says why a node that knows the secret is refused all the same.
+// checkRemote returns an error if an authenticated node must be rejected anyway: it is this process, has the
+// same store, belongs to another cluster, or fails Config.Admit.
 func (m *Mesh) fits(theirs *hello) error {
 	ours, self := m.cfg.Cluster(), m.cfg.Self
 	switch {

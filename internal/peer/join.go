@@ -6,9 +6,8 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Join asks the node at addr one thing, as somebody who is in no cluster yet and only
-// knows the secret. It gives the answer and the cluster that the node is in. It needs
-// no Handler, and registers no metrics.
+// Join sends a single request to the node at addr over a temporary connection, as a non-member that knows the
+// secret. It returns the response and that node's cluster ID. It ignores cfg.Handler and registers no metrics.
 func Join(ctx context.Context, cfg Config, addr string, msg Message) (Message, ident.Incarnation, error) {
 	cfg.Self.Joining, cfg.Handler, cfg.Registerer = true, nobody{}, nil
 	m, err := New(cfg)
@@ -26,7 +25,7 @@ func Join(ctx context.Context, cfg Config, addr string, msg Message) (Message, i
 	return answer, c.cluster, err
 }
 
-// nobody is the handler of one who only asks: there is nothing to take.
+// nopHandler is the Handler for Join, which receives no messages.
 type nobody struct{}
 
 func (nobody) Message(Remote, Message)                       {}

@@ -11,13 +11,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Peer is a node to keep connected: its store, and HOST:PORT.
+// Peer is a node to stay connected to, given by its store and its HOST:PORT address.
 type Peer struct {
 	Store ident.StoreID
 	Addr  string
 }
 
-// Mesh is this node's part in the connections between all of them.
+// Mesh manages this node's connections to all other nodes.
 type Mesh struct {
 	cfg     Config
 	metrics *metrics
@@ -25,7 +25,7 @@ type Mesh struct {
 	tls     *tls.Config
 
 	discovery discovery
-	// over ends, by end, when all connections are cut.
+	// over is canceled, by calling end, to close all connections.
 	over  context.Context
 	end   context.CancelFunc
 	tasks sync.WaitGroup
@@ -33,14 +33,13 @@ type Mesh struct {
 	mu        sync.RWMutex
 	closing   bool
 	nodes     map[ident.StoreID]*node
-	conns     map[*conn]struct{} // those that run
+	conns     map[*conn]struct{} // running connections
 	listeners map[net.Listener]struct{}
-	strangers []net.Conn // accepted and not yet known, the oldest first
-	refusal   string     // what the last one was refused for
+	strangers []net.Conn // inbound connections still in the handshake, oldest first
+	refusal   string     // error code of the last rejected handshake
 }
 
-// New makes a Mesh that has no connections yet. It fails if cfg is out of its bounds
-// or its metrics are registered already.
+// New returns a Mesh with no connections. It fails if cfg is invalid or the metrics are already registered.
 func New(cfg Config) (*Mesh, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -62,8 +61,7 @@ func New(cfg Config) (*Mesh, error) {
 	return m, nil
 }
 
-// Close ends all connections and waits until nothing of the Mesh runs. Calls that
-// wait end with an error.
+// Close closes all connections and waits for the Mesh's goroutines to exit. Pending calls fail.
 func (m *Mesh) Close() {
 	m.mu.Lock()
 	m.closing = true
@@ -75,8 +73,8 @@ func (m *Mesh) Close() {
 	m.tasks.Wait()
 }
 
-// SetPeers keeps these nodes connected and lets go of the others that it dialed. This
-// node may be among them and is not dialed, nor is one without an address.
+// SetPeers sets the nodes to stay connected to, and closes the outbound connections to all others. It skips
+// this node and peers without an address.
 func (m *Mesh) SetPeers(peers []Peer) {
 	wanted := map[ident.StoreID]string{}
 	for _, p := range peers {
@@ -104,7 +102,7 @@ func (m *Mesh) SetPeers(peers []Peer) {
 	}
 }
 
-// node finds or makes a node, for one who has the lock.
+// node returns the state for store s, creating it if necessary. m.mu must be held.
 func (m *Mesh) node(s ident.StoreID) *node {
 	n := m.nodes[s]
 	if n == nil {
@@ -114,7 +112,8 @@ func (m *Mesh) node(s ident.StoreID) *node {
 	return n
 }
 
-// dial begins to keep n connected, when that has ended which was begun before.
+// dial starts a goroutine that keeps n connected. The goroutine first waits for its predecessor to exit. m.mu
+// must be held.
 func (m *Mesh) dial(n *node, addr string) {
 	ctx, cancel := context.WithCancel(m.over)
 	before, kept := n.kept, make(chan struct{})
@@ -129,7 +128,7 @@ func (m *Mesh) dial(n *node, addr string) {
 	})
 }
 
-// forgotten says whether nothing is left that has to do with n.
+// unused reports whether n has no address, inbound connection or dial loop, so that it can be removed.
 func (n *node) forgotten() bool {
 	if n.addr != "" || n.in != [lanes]*conn{} {
 		return false
@@ -142,7 +141,7 @@ func (n *node) forgotten() bool {
 	}
 }
 
-// conn is the connection by which a node is sent to, or nil.
+// conn returns the outbound connection to a node on the given lane, or nil.
 func (m *Mesh) conn(to ident.StoreID, l Lane) *conn {
 	m.mu.RLock()
 	n := m.nodes[to]
@@ -153,7 +152,7 @@ func (m *Mesh) conn(to ident.StoreID, l Lane) *conn {
 	return n.out[l].Load()
 }
 
-// unreachable says why there is no connection.
+// unreachable returns an error that explains why there is no connection to a node.
 func (m *Mesh) unreachable(to ident.StoreID) error {
 	m.mu.RLock()
 	n := m.nodes[to]
@@ -166,10 +165,9 @@ func (m *Mesh) unreachable(to ident.StoreID) error {
 	return status.New(status.Unavailable, "there is no connection to the node with store %v", to)
 }
 
-// Silence is since when nothing was heard of a node, pings included; of one that was
-// never heard of, since it is known. Time in which this process itself did not run is
-// not counted. When its process is gone, which refuses
-// connections, it is at least 2 s.
+// Silence returns the time since anything, including a ping, was received from a node. For a node that has
+// never sent anything, it counts from when the node became known. Time during which this process was paused is
+// excluded. If the node refuses connections, which means that its process is gone, the result is at least 2 s.
 func (m *Mesh) Silence(s ident.StoreID) time.Duration {
 	if s == m.cfg.Self.Store {
 		return 0
@@ -183,7 +181,7 @@ func (m *Mesh) Silence(s ident.StoreID) time.Duration {
 	return n.silence()
 }
 
-// begin and finish are called by a connection when it runs and when it has ended.
+// begin registers a running connection, and finish unregisters it.
 func (m *Mesh) begin(c *conn) {
 	c.node.open.Add(1)
 	m.metrics.lanes[c.lane].connections.Inc()

@@ -2,14 +2,14 @@ package peer
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// metrics are what a Mesh counts.
+// metrics holds the Prometheus metrics of a Mesh.
 type metrics struct {
 	lanes   [lanes]laneMetrics
 	refused prometheus.Counter
 	foreign prometheus.Counter
 }
 
-// laneMetrics count what happens on the connections of a lane, in both directions.
+// laneMetrics holds the metrics for the inbound and outbound connections of one lane.
 type laneMetrics struct {
 	connections              prometheus.Gauge
 	sent, received, dropped  prometheus.Counter // messages

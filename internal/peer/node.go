@@ -13,39 +13,39 @@ import (
 )
 
 const (
-	// The pauses between attempts to reach a node.
+	// minPause and maxPause bound the exponential backoff between dial attempts.
 	minPause = 10 * time.Millisecond
 	maxPause = 500 * time.Millisecond
-	// dialTimeout is how long a machine that says nothing may take to accept. It is
-	// short, so that one that comes back is found soon.
+	// dialTimeout limits a dial to an unresponsive host. It is short so that a host that comes back is detected
+	// quickly.
 	dialTimeout = time.Second
-	// goneSilence is reported of a node whose process is gone.
+	// goneSilence is the minimum silence reported for a node whose process is gone.
 	goneSilence = 2 * time.Second
-	// goneRefusals is after how many refused connections in a row it is.
+	// goneRefusals is the number of consecutive refused dials after which a node's process is considered gone.
 	goneRefusals = 2
 )
 
-// node is another node.
+// node is the connection state for one remote node.
 type node struct {
 	mesh  *Mesh
 	store ident.StoreID
 
-	heard   atomic.Int64 // when something arrived last from it, by Mesh.clock
-	refused atomic.Int64 // attempts to reach it that were refused in a row
-	open    atomic.Int64 // connections with it, whoever dialed
-	calls   atomic.Int64 // that wait for their answers
-	// out are the connections that this node dialed.
+	heard   atomic.Int64 // time of the last receive, on Mesh.clock
+	refused atomic.Int64 // consecutive dials that failed with ECONNREFUSED
+	open    atomic.Int64 // open connections, inbound and outbound
+	calls   atomic.Int64 // calls in flight
+	// out holds the outbound connections, by lane.
 	out [lanes]atomic.Pointer[conn]
-	// trouble is why it cannot be reached.
+	// lastErr is the reason why the node is unreachable, or nil.
 	trouble atomic.Pointer[error]
 
-	// The rest belongs to Mesh.mu. in are the connections that it dialed, turn counts
-	// those that wanted to be.
+	// Mesh.mu guards the remaining fields. in holds the inbound connections by lane. generation counts the
+	// attempts to register one, so that only the newest succeeds.
 	in   [lanes]*conn
 	turn [lanes]uint64
-	addr string             // where it is dialed, empty if it is not
-	stop context.CancelFunc // ends keep
-	kept chan struct{}      // closed when keep has ended
+	addr string             // dial address; empty if the node is not dialed
+	stop context.CancelFunc // stops dialLoop
+	kept chan struct{}      // closed when dialLoop has returned
 }
 
 func (m *Mesh) newNode(s ident.StoreID) *node {
@@ -54,8 +54,8 @@ func (m *Mesh) newNode(s ident.StoreID) *node {
 	return n
 }
 
-// silence is for how long nothing was heard. A process that is gone refuses
-// connections and has none; whoever asks need not wait for the time to pass.
+// silence returns the time since the last receive from the node. If the node refuses dials and has no open
+// connection, its process is gone, so silence returns at least goneSilence to speed up failure detection.
 func (n *node) silence() time.Duration {
 	d := n.mesh.clock.now() - time.Duration(n.heard.Load())
 	if n.refused.Load() >= goneRefusals && n.open.Load() == 0 {
@@ -64,8 +64,8 @@ func (n *node) silence() time.Duration {
 	return d
 }
 
-// keep keeps the node connected until ctx ends. What has stood for a while and breaks
-// is dialed again at once.
+// dialLoop keeps the node connected until ctx is done. It retries with backoff, but redials immediately after a
+// session that lasted at least maxPause.
 func (n *node) keep(ctx context.Context, addr string) {
 	var pause time.Duration
 	for {
@@ -88,7 +88,8 @@ func (n *node) keep(ctx context.Context, addr string) {
 	}
 }
 
-// complain tells of trouble once for each kind of it.
+// reportFailure records and logs a connection failure. Consecutive failures with the same code are logged at
+// debug level.
 func (n *node) complain(addr string, err error) {
 	n.mesh.cfg.Refused(err)
 	log := n.mesh.cfg.Log.Warn
@@ -137,7 +138,7 @@ func (n *node) session(ctx context.Context, addr string) error {
 	return small.why()
 }
 
-// connect dials the node and shakes hands. The connection is not yet run.
+// connect dials the node and performs the handshake. The caller must run the returned connection.
 func (n *node) connect(ctx context.Context, addr string, l Lane) (*conn, error) {
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -150,7 +151,7 @@ func (n *node) connect(ctx context.Context, addr string, l Lane) (*conn, error) 
 	if err != nil {
 		return nil, status.New(status.Unavailable, "dial %s: %w", addr, noResponse{err})
 	}
-	// A connection knows no context: what ends a handshake early is to close it.
+	// A net.Conn has no context, so cancel the handshake by closing the connection.
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	secured, theirs, err := n.mesh.greet(nc, l, n.store)
 	if !stop() && err == nil {
@@ -163,7 +164,7 @@ func (n *node) connect(ctx context.Context, addr string, l Lane) (*conn, error) 
 	return n.mesh.newConn(n, secured, l, theirs, true), nil
 }
 
-// broken is the error of a handshake: what the other side said, or that it did not.
+// handshakeError returns err if it has a status code, and otherwise wraps it as ErrNoResponse.
 func broken(addr string, err error) error {
 	var e *status.Error
 	if errors.As(err, &e) {

@@ -12,48 +12,48 @@ import (
 )
 
 const (
-	// copyBelow: smaller bytes are copied behind their head, because that costs less
-	// than one more buffer in the write.
+	// copyBelow is the size below which a payload is copied after its header, because that is cheaper than an
+	// extra buffer in a vectored write.
 	copyBelow = 1 << 10
-	// maxWrite is about how much is given to one write.
+	// maxWrite is the approximate maximum size of one write.
 	maxWrite = 1 << 20
-	// keptBuffer is the largest that is kept for the next load.
+	// keptBuffer is the size of the largest buffer that is kept for reuse.
 	keptBuffer = 64 << 10
 )
 
-// Why a frame is not taken.
+// Errors returned by outbox.add.
 var (
 	errBroken = errors.New("the connection is broken")
 	errFull   = errors.New("too much waits to be written")
 )
 
-// outbox gathers the frames of a connection and writes all that wait at once. Its
-// writer is a goroutine that lasts as long as there is something to write.
+// outbox is the send queue of a connection. It coalesces queued frames into a single write. Its writer
+// goroutine runs only while there is data to write.
 //
-// A frame that is small, and before which nothing waits, leaves from the goroutine
-// that brings it, which spares waking another one. That is done in a conversation,
-// where there is nothing to gather it with: once for each time that something was
-// heard of the other node, and not after frames that did gather.
+// As a fast path, a small frame that finds the queue empty is written without blocking by the calling
+// goroutine, which saves a goroutine wakeup. That pays off only in request-response traffic, where there is
+// nothing to coalesce. The fast path is therefore used at most once per receive from the other node, and not
+// after a write that coalesced several frames.
 type outbox struct {
 	nc     net.Conn
 	socket *transport.Socket
 	limit  uint64
-	heard  *atomic.Int64 // changes whenever something arrives
+	heard  *atomic.Int64 // time of the last receive from the node
 	count  *laneMetrics
 	broke  func(error)
 
 	mu    sync.Mutex
-	idle  sync.Cond // nobody writes
-	queue []load    // the last one is being filled
+	idle  sync.Cond // signaled when writing becomes false
+	queue []load    // new frames go into the last batch
 	spare load
-	// added and written count the bytes since the beginning of the connection.
+	// added and written are the total bytes queued and written on this connection.
 	added, written uint64
 	writing, dead  bool
-	gathered       bool  // the last load had several frames
-	spoke          int64 // what heard was when a frame left from its own goroutine
+	gathered       bool  // the last batch had several frames
+	spoke          int64 // value of heard at the last fast-path write
 }
 
-// load is a run of frames.
+// frameBatch is a sequence of frames that are written together.
 type load struct {
 	wire.Parcel
 	frames int
@@ -76,9 +76,9 @@ func (l *load) payload(b []byte) {
 	}
 }
 
-// add takes a frame, and more of its payload, or says why not. Refusals are always
-// taken: they are small, and no more than the calls. c, if not nil, is told where in
-// the stream the frame ends.
+// add queues a frame, with more appended to its payload, or returns errBroken or errFull. Rejections are exempt
+// from the size limit, because they are small and bounded by the number of calls. If c is not nil, add stores
+// the frame's end offset in c.end.
 func (o *outbox) add(f *frame, more [][]byte, c *call) error {
 	payload := len(f.Payload)
 	for _, b := range more {
@@ -119,7 +119,7 @@ func (o *outbox) add(f *frame, more [][]byte, c *call) error {
 	return nil
 }
 
-// filling is the load that takes the next frame.
+// filling returns the batch to which the next frame is added, starting a new one if necessary.
 func (o *outbox) filling() *load {
 	if n := len(o.queue); n == 0 || o.queue[n-1].Size() >= maxWrite {
 		o.queue = append(o.queue, o.spare)
@@ -135,8 +135,8 @@ func (o *outbox) pop() load {
 	return l
 }
 
-// leftOver takes back what was not written at once of l, which is plain. It
-// says whether there is something to write.
+// finishInlineWrite handles a fast-path write of the first n bytes of l, and requeues the rest. It reports
+// whether the caller must start the writer goroutine.
 func (o *outbox) leftOver(l load, n int) bool {
 	o.count.sentBytes.Add(float64(n))
 	o.mu.Lock()
@@ -151,14 +151,15 @@ func (o *outbox) leftOver(l load, n int) bool {
 	return !o.rest()
 }
 
-// keep keeps the memory of a load that is written.
+// recycle keeps the buffer of a written batch for reuse.
 func (o *outbox) keep(l load) {
 	l.Reset(keptBuffer)
 	l.frames = 0
 	o.spare = l
 }
 
-// rest ends the writing if there is nothing to write.
+// stopIfIdle clears the writing flag if the queue is empty or the outbox is dead, and reports whether it did.
+// o.mu must be held.
 func (o *outbox) rest() bool {
 	if !o.dead && len(o.queue) > 0 {
 		return false
@@ -168,7 +169,7 @@ func (o *outbox) rest() bool {
 	return true
 }
 
-// write writes all that waits.
+// write is the writer goroutine. It exits when the queue is empty.
 func (o *outbox) write() {
 	var list net.Buffers
 	o.mu.Lock()
@@ -177,7 +178,7 @@ func (o *outbox) write() {
 		l := o.pop()
 		o.mu.Unlock()
 		list, _ = l.Next(list[:0], l.Size())
-		work := list // writing consumes the slice, and leaves the array to use again
+		work := list // Write consumes work; list keeps the array for reuse
 		n, err := transport.Write(o.nc, &work)
 		o.count.sentBytes.Add(float64(n))
 		if err != nil {
@@ -189,22 +190,22 @@ func (o *outbox) write() {
 	}
 }
 
-// sent says how many bytes were ever added, and whether some of them wait.
+// sent returns the total number of bytes queued so far, and whether some are still unwritten.
 func (o *outbox) sent() (n uint64, waiting bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.added, o.added > o.written
 }
 
-// kill drops what there is, and takes no more.
+// kill discards the queued frames and rejects further ones.
 func (o *outbox) kill() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.dead, o.queue = true, nil
 }
 
-// settle waits until nothing is being written any more, after kill and the end of
-// the connection, and says how far the other side may have the stream.
+// waitIdle waits for the write in progress to finish and returns the number of bytes that the other side may
+// have received. Call it after kill and after closing the connection.
 func (o *outbox) settle() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()

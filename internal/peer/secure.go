@@ -16,19 +16,22 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// TLS between nodes needs no authority, no names and no dates: each process makes a certificate that nobody looks at.
-// Who is at the other end, the proof of the secret says, which covers the connection. Somebody in between has two
-// connections, and no proof for either.
+// TLS between nodes needs no CA, host names or expiry dates. Each process generates a certificate that is never
+// verified. Authentication comes from the proof of the cluster secret, which is bound to the TLS session. A man
+// in the middle has two different sessions and cannot produce a valid proof for either.
 //
-// Whoever was dialed speaks first, since released nodes wait for that. One that takes only TLS says no more than
-// secureVersion. Others present themselves, and mark that they take it as well; the dialer begins with TLS if it wants
-// to. A mark that somebody takes out makes a dialer that wants TLS hang up.
+// The acceptor sends first, because released versions wait for that. An acceptor that requires TLS sends only a
+// preface with secureVersion. Any other acceptor sends its hello with a flag that offers TLS, and the dialer
+// may then start a TLS handshake. If an attacker strips the flag, a dialer that requires TLS closes the
+// connection.
 
 const (
-	secureVersion = 255 // which no version of the rest will have
-	// takesTLS is the lane of a node that was dialed, which has no other meaning there.
+	secureVersion = 255 // reserved; never a real protocol version
+	// takesTLS is the flag that offers TLS. It is sent in the lane field of the acceptor's hello, which is
+	// otherwise unused.
 	takesTLS = Bulk
-	// bindingLabel and bindingSize are of what names a connection in its proofs.
+	// bindingLabel and bindingSize are the parameters of the exported keying material that binds a proof to its
+	// TLS session.
 	bindingLabel = "EXPORTER-quire-nodes"
 	bindingSize  = 32
 )
@@ -38,7 +41,8 @@ var (
 	errPlain = status.New(status.InsecureListen, "a node came without TLS: it is of an earlier version")
 )
 
-// throwAway is a configuration with a certificate of its own, for both sides.
+// ephemeralTLSConfig returns a TLS configuration with a new self-signed certificate, for both dialing and
+// accepting.
 func throwAway() (*tls.Config, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -55,16 +59,17 @@ func throwAway() (*tls.Config, error) {
 	}, nil
 }
 
-// encrypted ends the handshake of TLS and names the connection.
+// completeTLS completes the TLS handshake and returns the channel binding.
 func encrypted(c *tls.Conn) (binding []byte, err error) {
-	if err := c.Handshake(); err != nil { // it has the connection's deadline
+	if err := c.Handshake(); err != nil { // bounded by the connection's deadline
 		return nil, status.New(status.Unavailable, "TLS between nodes: %w", err)
 	}
 	state := c.ConnectionState()
 	return state.ExportKeyingMaterial(bindingLabel, nil, bindingSize)
 }
 
-// beginDialed reads how the other side presents itself, and begins TLS before that if it is to be.
+// beginDialed reads the acceptor's hello on an outbound connection, first upgrading to TLS if either side
+// requires it.
 func (m *Mesh) beginDialed(nc net.Conn) (_ net.Conn, binding []byte, theirs *hello, first []byte, err error) {
 	if first, err = readIntroduction(nc); err != nil {
 		return nc, nil, nil, nil, err
@@ -86,7 +91,8 @@ func (m *Mesh) beginDialed(nc net.Conn) (_ net.Conn, binding []byte, theirs *hel
 	return c, binding, theirs, first, err
 }
 
-// beginAccepted says who this node is, and gives where the dialer's part is to be read.
+// beginAccepted sends this node's hello on an inbound connection, upgrading to TLS if the dialer starts it. It
+// returns the reader from which to read the dialer's hello.
 func (m *Mesh) beginAccepted(nc net.Conn) (_ net.Conn, in io.Reader, binding, first []byte, err error) {
 	first = m.hello(takesTLS).encode()
 	onlyTLS := m.demandsTLS()

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// watch looks after all connections, so that none has a timer of its own.
+// watch runs the keepalive checks of all connections, so that they need no timers of their own.
 func (m *Mesh) watch() {
 	tick := time.NewTicker(m.cfg.PingEvery / 5)
 	defer tick.Stop()
@@ -30,13 +30,12 @@ func (m *Mesh) watch() {
 	}
 }
 
-// clock is the time for which this process ran. It stands still while the process
-// does, because that says nothing of the other nodes: what they sent in the meantime
-// is only read after it. That it runs is shown by calls of tick.
+// clock measures the time during which this process was running. It stops if tick is not called in time. This
+// keeps a local pause from making other nodes look dead while their messages are still unread.
 type clock struct {
 	began    time.Time
-	patience time.Duration // how late a tick may be
-	// ticked is the time of the last tick, lost how much was not counted until then.
+	patience time.Duration // how far the clock may advance past the last tick
+	// ticked is the clock's value at the last tick, and lost is the total paused time until then.
 	ticked, lost atomic.Int64
 }
 
@@ -45,7 +44,7 @@ func (c *clock) now() time.Duration {
 	return min(ran, time.Duration(c.ticked.Load())+c.patience)
 }
 
-// tick is now, for the one goroutine that keeps the clock running.
+// tick keeps the clock running and returns its value. Only one goroutine may call it.
 func (c *clock) tick() time.Duration {
 	now := c.now()
 	c.lost.Store(int64(time.Since(c.began) - now))
