@@ -10,17 +10,18 @@ import (
 	"github.com/quirelog/quire/internal/reconcile"
 )
 
-// mostAssigned is how many segments get other replicas at a time.
+// maxAssignments is the maximum number of segments whose replicas are changed in one pass.
 const mostAssigned = 100
 
-// plan is by what the replicas of a range's segments were judged last.
+// plan holds the inputs with which a range's replica sets were last evaluated.
 type plan struct {
 	layout    reconcile.Layout
 	rebalance ident.SegmentID
 }
 
-// assign has live nodes take the places of replicas that are lost or drained, adds those that a topic is to have
-// by now, and moves segments to where they belong if that is wanted. The leader of the control plane does it.
+// assign proposes new replica sets for sealed segments. It replaces lost and draining replicas, adds replicas
+// up to the replication factor, and carries out a requested rebalance. It runs only on the leader of the root
+// vnode.
 func (r *Repairer) assign(ctx context.Context) {
 	if !r.cfg.Control.Root().Leading() || r.cfg.Members.Level() < 2 {
 		return
@@ -33,7 +34,7 @@ func (r *Repairer) assign(ctx context.Context) {
 	there := max(reconcile.Remaining(nodes), 1)
 	whole := r.wholeOn(ctx, nodes)
 	assigned := map[*catalog.Range]plan{}
-	// Those with the fewest replicas that are left come first.
+	// Bucket the commands by live replicas, so that the segments most at risk come first.
 	var urgent [catalog.MaxSlots + 1][]catalog.AssignReplicas
 	moving := false
 	for _, t := range r.cfg.Control.Topics() {
@@ -77,7 +78,7 @@ func (r *Repairer) assign(ctx context.Context) {
 	}
 }
 
-// left counts the live stores among replicas.
+// liveReplicas returns the number of live stores among replicas.
 func (r *Repairer) left(nodes []*catalog.Node, replicas []ident.StoreID) (n int) {
 	for _, node := range nodes {
 		if !node.Lost && slices.Contains(replicas, node.Store) && r.cfg.Members.Alive(node.Store) {
@@ -87,7 +88,7 @@ func (r *Repairer) left(nodes []*catalog.Node, replicas []ident.StoreID) (n int)
 	return n
 }
 
-// wholeOn says whether a store has all of a segment. It asks the nodes when that matters for the first time.
+// lazyInventory returns a Holds that queries the nodes on its first call.
 func (r *Repairer) wholeOn(ctx context.Context, nodes []*catalog.Node) Holds {
 	var holds Holds
 	return func(s ident.StoreID, id ident.SegmentID) bool {

@@ -15,14 +15,14 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// errDiffers: what was copied is not what the catalog says was sealed.
+// errDiffers means that the other replicas' data does not match the segment's seal in the catalog.
 var errDiffers = errors.New("the copies of other nodes are not what was sealed")
 
-// errNotServed: the topic was deleted, or created a moment ago.
+// errNotServed means that the topic has been deleted, or is too new to be served here.
 var errNotServed = errors.New("this node does not serve the topic now")
 
-// copySegment brings the copy of this store to its end, and seals it. One that is damaged, or cut short by
-// a repair, gives way to a new one.
+// copySegment completes the local replica of a segment from other nodes and seals it. A sealed local replica
+// that is damaged or truncated is replaced, but only after the other replicas have been verified.
 func (r *Repairer) copySegment(ctx context.Context, x *lacking) error {
 	g := x.seg
 	if x.log = r.cfg.Stream(x.topic.ID); x.log == nil {
@@ -43,17 +43,18 @@ func (r *Repairer) copySegment(ctx context.Context, x *lacking) error {
 		var err error
 		if seg, err = r.cfg.Store.Create(segment.Meta{
 			ID: g.ID, Range: x.in.ID, Epoch: g.Epoch, Base: g.Base, UserBefore: g.UserBefore, Chain: g.Chain,
-			// It is durable when it is sealed. Until then a crash costs some of the copy, which goes on from there.
+			// Sealing makes the copy durable. A crash before then loses only the unsynced part, and the copy
+			// resumes from there.
 			Durability: segment.Durability{Weak: true, Interval: syncEvery},
 		}); err != nil {
 			return err
 		}
 	}
-	if !r.wants(x) { // retired meanwhile, and its deletion may have found nothing here
+	if !r.wants(x) { // retired in the meantime, perhaps before this file existed to be deleted
 		r.cfg.Forget(g.ID)
 		return r.cfg.Store.Delete(g.ID)
 	}
-	r.cfg.Forget(g.ID) // the replication of the range has nothing to do with it any more
+	r.cfg.Forget(g.ID) // stop the range's replication from writing to the segment
 	if seg.Tail().Base > g.End {
 		if err := seg.Cut(g.End); err != nil {
 			return err
@@ -70,10 +71,10 @@ func (r *Repairer) copySegment(ctx context.Context, x *lacking) error {
 	return err
 }
 
-// syncEvery bounds what a copy has to sync at once, for which others wait.
+// syncEvery is the sync interval during a copy. It limits the size of each sync, which delays other writers.
 const syncEvery = 200 * time.Millisecond
 
-// copyFrom copies what a segment lacks. The next piece is read while one is written.
+// copyFrom copies the missing end of a segment. It reads the next piece while writing the current one.
 func (r *Repairer) copyFrom(ctx context.Context, x *lacking, seg *segment.Segment) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -102,7 +103,7 @@ func (r *Repairer) copyFrom(ctx context.Context, x *lacking, seg *segment.Segmen
 	for piece := range pieces {
 		err := appendAll(seg, piece)
 		if err == nil && !pace.shared {
-			err = seg.Writeback() // which would have producers wait
+			err = seg.Writeback() // only when idle, because it would delay producers
 		}
 		if err != nil {
 			cancel()
@@ -114,7 +115,7 @@ func (r *Repairer) copyFrom(ctx context.Context, x *lacking, seg *segment.Segmen
 	return reading.Wait()
 }
 
-// verifyOthers reads all of a segment from other nodes, and checks it.
+// verifyOthers reads a whole segment from other nodes and verifies it against its seal.
 func (r *Repairer) verifyOthers(x *lacking) error {
 	g := x.seg
 	others := x.log.Segment(x.in, &g.OpenSegment)
@@ -139,7 +140,7 @@ func (r *Repairer) verifyOthers(x *lacking) error {
 	return nil
 }
 
-// wants says whether the catalog still has a segment.
+// wants reports whether the segment is still in the catalog.
 func (r *Repairer) wants(x *lacking) (wanted bool) {
 	r.cfg.Control.View(func(s *catalog.Catalog) {
 		if t, ok := s.Topic(x.topic.ID); ok {
@@ -151,7 +152,7 @@ func (r *Repairer) wants(x *lacking) (wanted bool) {
 	return wanted
 }
 
-// appendAll returns when all batches are written. They belong to the segment then.
+// appendAll appends the batches and waits until they are written. The segment takes ownership of them.
 func appendAll(seg *segment.Segment, list [][]byte) error {
 	answers := make(chan error, len(list))
 	handed := 0

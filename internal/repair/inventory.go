@@ -13,14 +13,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Holds says whether a store has a whole copy of a sealed segment, as far as somebody has looked.
+// Holds reports whether a store had a complete replica of a sealed segment when the inventory was taken.
 type Holds func(ident.StoreID, ident.SegmentID) bool
 
-// askFor bounds how long a node has to say what it lacks.
+// inventoryTimeout limits how long Inventory waits for the nodes to respond.
 const askFor = 5 * time.Second
 
-// Inventory asks all nodes what they lack. Of one that does not answer nothing counts. While some nodes
-// cannot be asked yet, those that are alive are taken to have all.
+// Inventory asks all live nodes which segments they are missing. A node that does not respond is treated as
+// holding nothing. Below feature level 2 nodes cannot be asked, so live nodes are assumed to hold everything.
+// The same applies if r is nil.
 func (r *Repairer) Inventory(ctx context.Context, nodes []*catalog.Node, alive func(ident.StoreID) bool) Holds {
 	if r == nil || r.cfg.Members.Level() < 2 {
 		return func(s ident.StoreID, _ ident.SegmentID) bool { return alive(s) }
@@ -44,14 +45,14 @@ func (r *Repairer) Inventory(ctx context.Context, nodes []*catalog.Node, alive f
 			return nil
 		})
 	}
-	_ = asked.Wait() // what is not answered does not count
+	_ = asked.Wait() // a node that failed to respond is simply absent from missing
 	return func(s ident.StoreID, id ident.SegmentID) bool {
 		lacks, known := missing[s]
 		return known && !lacks[id]
 	}
 }
 
-// lacks is what a store says that it is missing.
+// missingOn returns the segments that a store reports as missing.
 func (r *Repairer) lacks(ctx context.Context, store ident.StoreID) (map[ident.SegmentID]bool, error) {
 	if store == r.cfg.Self {
 		return r.Missing(), nil
@@ -63,8 +64,8 @@ func (r *Repairer) lacks(ctx context.Context, store ident.StoreID) (map[ident.Se
 	return decodeMissing(list)
 }
 
-// Missing compares the store with the catalog as it is here now, and says what is missing of the sealed segments
-// that the store is to have.
+// Missing compares the store with the local catalog and returns the sealed segments that are assigned to it but
+// absent or incomplete.
 func (r *Repairer) Missing() map[ident.SegmentID]bool {
 	r.compare()
 	r.mu.Lock()
@@ -76,7 +77,7 @@ func (r *Repairer) Missing() map[ident.SegmentID]bool {
 	return missing
 }
 
-// Answer is what other nodes are told of what is missing here.
+// EncodeMissing returns the result of Missing, encoded as the response to another node's request.
 func (r *Repairer) Answer() (b []byte) {
 	for id := range r.Missing() {
 		b = binary.AppendUvarint(b, uint64(id))
@@ -84,7 +85,7 @@ func (r *Repairer) Answer() (b []byte) {
 	return b
 }
 
-// decodeMissing reads the Answer of another node.
+// decodeMissing decodes the output of EncodeMissing.
 func decodeMissing(b []byte) (map[ident.SegmentID]bool, error) {
 	missing := map[ident.SegmentID]bool{}
 	for len(b) > 0 {

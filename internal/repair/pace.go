@@ -9,21 +9,22 @@ import (
 )
 
 const (
-	// worksFor is how long a copy goes on at least before it rests.
+	// minWorkTime is the minimum time that a copy runs between pauses.
 	worksFor = 20 * time.Millisecond
-	// restsFor is how many times as long it rests as it has worked while others want the disk.
+	// pauseFactor is the ratio of pause to work time while producers are using the disk.
 	restsFor = 3
-	// busyEvery is how often appends wait for the disk at least when others want it.
+	// busyInterval defines a busy disk: one on which writers wait for a sync more often than once per this
+	// interval.
 	busyEvery = 50 * time.Millisecond
 )
 
-// pace has a copy leave the disk to producers, as long as there are any. Nobody waits until what is copied is synced,
-// so that the appends for which somebody does are theirs.
+// pace throttles a copy while producers are using the disk. The copy never waits for a sync, so any awaited
+// sync indicates another writer.
 type pace struct {
 	store   *segment.Store
 	since   time.Time
 	awaited uint64
-	// shared: there were producers when it was looked last.
+	// shared is set if producers were active at the last check.
 	shared bool
 }
 
@@ -31,7 +32,7 @@ func newPace(store *segment.Store) *pace {
 	return &pace{store: store, since: time.Now(), awaited: store.Awaited(), shared: true}
 }
 
-// rest returns when the next piece may be copied.
+// throttle blocks until the next piece may be copied.
 func (p *pace) rest(ctx context.Context) {
 	worked := time.Since(p.since)
 	if worked < worksFor {

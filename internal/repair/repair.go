@@ -1,6 +1,6 @@
-// Package repair makes good what a node lacks of sealed segments: what it has missed, what a lost disk had, what is
-// damaged, and what a grown cluster is to have more of. Each node compares its store with the catalog and copies from
-// others; the leader of the control plane has live nodes take the places of lost ones (decision 034).
+// Package repair restores the replication of sealed segments after a node has missed writes, a disk was lost or
+// damaged, or the cluster has grown. Each node compares its store with the catalog and copies missing segments
+// from other nodes. The leader of the control plane assigns live nodes to replace lost replicas (decision 034).
 package repair
 
 import (
@@ -19,61 +19,63 @@ import (
 )
 
 const (
-	// after is for how many Config.Interval the leader of a range may bring a segment to all of its replicas
-	// by itself.
+	// graceIntervals is the number of Config.Interval periods to wait before copying a missing segment, because
+	// the range's leader may still deliver it.
 	after = 5
-	// atOnce is how many segments are copied at a time: one is read while another one is synced.
+	// copyConcurrency is the number of segments copied at once, so that one can be read while another is
+	// synced.
 	atOnce = 2
 )
 
-// Config says what a Repairer is made of. It has no defaults.
+// Config configures a Repairer. All fields are required.
 type Config struct {
 	Self    ident.StoreID
 	Store   *segment.Store
 	Control *control.Control
 	Members Members
 	Propose func(context.Context, catalog.Command) (catalog.Result, error)
-	// Ask has another node give its Answer.
+	// Ask calls EncodeMissing on another node.
 	Ask func(context.Context, ident.StoreID) ([]byte, error)
-	// Forget ends what the replication of a range does with a segment.
+	// Forget detaches a segment from its range's replication.
 	Forget func(ident.SegmentID)
-	// Stream reads the log of a topic; it is nil of one that is not served here.
+	// Stream returns the log of a topic, or nil if the topic is not served on this node.
 	Stream   func(ident.TopicID) *stream.Log
 	Interval time.Duration
 	Log      *slog.Logger
 }
 
-// Members are the nodes of the cluster as membership.Members knows them.
+// Members is the part of membership.Members that a Repairer needs.
 type Members interface {
 	Alive(store ident.StoreID) bool
 	Level() int
-	// Turn changes when others are alive than before, or the catalog has other nodes.
+	// Generation changes whenever the set of live nodes or the catalog's node list changes.
 	Turn() uint64
 }
 
-// Repairer makes good what this store lacks. It is safe for concurrent use, but for Run.
+// Repairer copies the sealed segments that this store is missing. It is safe for concurrent use, but only one
+// goroutine may call Run.
 type Repairer struct {
 	cfg Config
 
 	mu sync.Mutex
-	// missing has the segments that this store lacks.
+	// missing holds the copy schedule of each missing segment.
 	missing map[ident.SegmentID]missingSegment
-	bytes   uint64 // of those
-	// whole are the ranges of which nothing was missing, as they were then, and damages how many segments
-	// were known to be damaged.
+	bytes   uint64 // total size of the missing segments
+	// whole caches the range versions that had no missing segments. It is reset when the store's damage count
+	// no longer equals damages.
 	whole   map[*catalog.Range]bool
 	damages uint64
 
-	// assigned are the ranges whose segments have all replicas that the nodes of a turn allow, and by what they
-	// were judged then. Only Run uses both.
+	// assigned caches the range versions whose replica sets need no change, with the plan that they were
+	// checked against. It is valid for the membership generation in generation. Only Run uses these fields.
 	assigned map[*catalog.Range]plan
 	turn     uint64
 }
 
-// New is a Repairer that does nothing yet.
+// New returns a Repairer. Call Run to start it.
 func New(cfg Config) *Repairer { return &Repairer{cfg: cfg} }
 
-// lacking is a sealed segment that this store is to have whole.
+// copyJob is a sealed segment that this store must copy.
 type lacking struct {
 	topic *catalog.Topic
 	in    *catalog.Range
@@ -81,7 +83,7 @@ type lacking struct {
 	log   *stream.Log
 }
 
-// Run copies what this store lacks, and has others take the place of replicas that are lost, until ctx ends.
+// Run periodically reassigns replicas and copies missing segments, until ctx is done or the store stops.
 func (r *Repairer) Run(ctx context.Context) {
 	ticker := time.NewTicker(r.cfg.Interval)
 	defer ticker.Stop()
@@ -119,7 +121,7 @@ func (r *Repairer) repair(ctx context.Context, x *lacking) {
 	r.cfg.Log.Info("a segment that this node lacked was copied", "topic", x.topic.Name.Short(), "segment", x.seg.ID, "bytes", x.seg.Bytes)
 }
 
-// compare looks for sealed segments that this store lacks, and gives those that nobody else will bring.
+// compare refreshes the set of missing segments and returns those that are due to be copied.
 func (r *Repairer) compare() (due []lacking) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -159,14 +161,15 @@ func (r *Repairer) compare() (due []lacking) {
 	return due
 }
 
-// Left is how many segments were missing when somebody looked last, and their bytes.
+// Backlog returns the number and total size of the segments that were missing at the last check.
 func (r *Repairer) Left() (segments int, bytes uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.missing), r.bytes
 }
 
-// hasWhole says whether this store has all of a sealed segment, as the catalog has its end.
+// hasWhole reports whether this store has a sealed, undamaged replica that matches the segment's seal in the
+// catalog.
 func (r *Repairer) hasWhole(g *catalog.SealedSegment) bool {
 	seg, ok := r.cfg.Store.Segment(g.ID)
 	if !ok {
@@ -176,7 +179,7 @@ func (r *Repairer) hasWhole(g *catalog.SealedSegment) bool {
 	return info.Sealed && !info.Damaged && info.Lost == 0 && info.Tail.Base == g.End && info.Tail.Chain == g.Digest
 }
 
-// later has a segment wait that could not be copied.
+// scheduleRetry schedules the next attempt after a failed copy.
 func (r *Repairer) later(id ident.SegmentID, members uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

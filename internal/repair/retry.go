@@ -14,7 +14,7 @@ type missingSegment struct {
 	due time.Time
 	// delay is the delay after the last failed attempt, zero if none has failed.
 	delay time.Duration
-	// members is the value of Members.Turn when that attempt began.
+	// members is the value of Members.Generation when that attempt began.
 	members uint64
 }
 
