@@ -1,7 +1,10 @@
-// Package balance has the ranges of topics follow what is written to them: it splits those to which much is written,
-// merges them when that is over, and spreads their leaders over the nodes. What it decides is in internal/reconcile.
+// Package balance adapts the ranges of topics to their write load. It splits busy or large ranges, merges them
+// again when the load subsides, and moves leaders from busy nodes to idle ones. The decision logic is in
+// package reconcile.
 //
-// Each broker looks after the ranges that it leads, and changes one thing at a time.
+// Each broker samples the write rates of the ranges that it leads at a fixed interval, and makes changes one at
+// a time. Splits and merges need several consecutive samples beyond a threshold, which prevents flapping. A
+// leader is moved only in an interval with no split or merge.
 package balance
 
 import (
@@ -19,50 +22,53 @@ import (
 	"github.com/quirelog/quire/internal/topics"
 )
 
-// How many looks in a row have to agree.
+// Durations, measured in sampling intervals. A range is split after busySamples consecutive busy samples, and
+// merged after quietSamples consecutive quiet ones.
 const (
 	busyLooks  = 2
 	quietLooks = 60
-	// sampleLooks is how often it is looked again whether a busy or large range has one hot key only.
+	// splitRetrySamples is the interval between attempts to split a busy or large range, which fail while one
+	// hot key carries the load.
 	sampleLooks = 12
-	// searchLooks is how often topics are looked for that were split for a load of which this process has not heard.
+	// scanSamples is the interval between scans for topics that were split for load but are not tracked by this
+	// process.
 	searchLooks = 60
-	// restLooks is how long a range stays with its leader at least.
+	// cooldownSamples is the minimum interval between attempts to move the leader of a range.
 	restLooks = 12
 )
 
-// changeLimit bounds a split, a merge or a hand-over.
+// changeTimeout limits a split, merge or leadership transfer.
 const changeLimit = 10 * time.Second
 
-// level is that of the cluster from which on the catalog says which splits were made for the load.
+// level is the feature level from which the catalog records which splits were made for load.
 const level = 2
 
-// Config says what a Balancer looks after.
+// Config configures a Balancer.
 type Config struct {
 	Topics  *topics.Base
 	Members *membership.Members
 	Self    ident.StoreID
-	// Interval is how often it looks.
+	// Interval is the sampling interval.
 	Interval time.Duration
 	Log      *slog.Logger
 	Registry prometheus.Registerer
 }
 
-// Balancer is a broker's.
+// Balancer splits, merges and moves the ranges that one broker leads.
 type Balancer struct {
 	cfg   Config
 	looks int
-	// topics have a load, or ranges that may be merged.
+	// topics holds the tracked topics: those with write load or with ranges that may be merged.
 	topics map[*topics.Topic]struct{}
 	loads  map[ident.RangeID]reconcile.Load
-	// rest has for how many looks a range is not handed over.
+	// cooldown holds the number of samples for which each range's leader must not move.
 	rest map[ident.RangeID]int
 
 	changes *prometheus.CounterVec
 	hot     prometheus.Gauge
 }
 
-// New is a Balancer that does nothing before Run.
+// New returns a Balancer and registers its metrics. Call Run to start it.
 func New(cfg Config) *Balancer {
 	b := &Balancer{
 		cfg: cfg, topics: map[*topics.Topic]struct{}{}, loads: map[ident.RangeID]reconcile.Load{}, rest: map[ident.RangeID]int{},
@@ -77,7 +83,7 @@ func New(cfg Config) *Balancer {
 	return b
 }
 
-// Run looks until the context ends.
+// Run samples the load and rebalances every Config.Interval until ctx is done.
 func (b *Balancer) Run(ctx context.Context) {
 	ticker := time.NewTicker(b.cfg.Interval)
 	defer ticker.Stop()
@@ -91,10 +97,10 @@ func (b *Balancer) Run(ctx context.Context) {
 	}
 }
 
-// led is a range that this broker leads, among the others of its topic.
+// ledRange is a range that this broker leads, with its neighbour and its load.
 type led struct {
 	topic *topics.Topic
-	// r is the range, and before the one that ends where it begins, nil for the first.
+	// r is the range, and before is its lower neighbour in the keyspace, or nil for the first range.
 	r, before *topics.Range
 	load      reconcile.Load
 }
@@ -127,8 +133,8 @@ func (b *Balancer) look(ctx context.Context) {
 	}
 }
 
-// find takes the topics up to which something was written, and leaves out those that are idle and whole. An idle topic
-// costs nothing.
+// trackTopics starts tracking the topics that were recently written, and periodically those that were split for
+// load. Other topics are not tracked, so an idle topic costs nothing.
 func (b *Balancer) find() {
 	for _, t := range b.cfg.Topics.Written() {
 		b.topics[t] = struct{}{}
@@ -147,7 +153,8 @@ func splitByLoad(t *topics.Topic) bool {
 	return slices.ContainsFunc(t.ActiveRanges(), func(r *topics.Range) bool { return r.Catalog().ByLoad })
 }
 
-// measure looks at the ranges that this broker leads of those topics.
+// measure samples the ranges that this broker leads in the tracked topics, and stops tracking idle or deleted
+// topics.
 func (b *Balancer) measure() (list []led) {
 	b.find()
 	now, seen := time.Duration(b.cfg.Topics.Elapsed()), make(map[ident.RangeID]reconcile.Load, len(b.loads))
@@ -168,7 +175,7 @@ func (b *Balancer) measure() (list []led) {
 				busy = busy || !watched || l.load.Rate > 0
 				list = append(list, l)
 			} else if watched {
-				seen[r.ID()] = last // a neighbour that merge asks about
+				seen[r.ID()] = last // a remote neighbour, which merge samples
 			}
 			before = r
 		}
@@ -185,13 +192,13 @@ func (b *Balancer) measure() (list []led) {
 	return list
 }
 
-// most is into how many ranges a topic is split for its load: more of them than can be written at the same time would
-// cost and not help.
+// maxRanges returns the number of ranges at which automatic splitting stops. More ranges than the cluster can
+// write in parallel would only add overhead.
 func (b *Balancer) most() int {
 	return max(2, runtime.GOMAXPROCS(0)/4) * max(1, reconcile.Remaining(b.cfg.Topics.Nodes()))
 }
 
-// split says whether it has split the range.
+// split tries to split the range and reports whether it did.
 func (b *Balancer) split(ctx context.Context, l led, why string) bool {
 	info := l.topic.Info()
 	if info.ActiveRanges() >= b.most() || info.RoomToSplit() != nil {
@@ -214,7 +221,7 @@ func (b *Balancer) split(ctx context.Context, l led, why string) bool {
 	return true
 }
 
-// merge says whether it has merged the range with the one before it.
+// merge tries to merge the range with its lower neighbour and reports whether it did.
 func (b *Balancer) merge(ctx context.Context, l led) bool {
 	if l.before == nil || !l.r.Catalog().ByLoad {
 		return false
@@ -224,7 +231,7 @@ func (b *Balancer) merge(ctx context.Context, l led) bool {
 	id := l.before.ID()
 	if !l.before.Elsewhere().IsZero() {
 		if l.before.Ask(ctx) != nil {
-			return false // next time
+			return false // retry at the next sample
 		}
 		b.loads[id] = b.loads[id].Next(time.Duration(b.cfg.Topics.Elapsed()), l.before.Written(), l.topic.Info().Settings.SplitRate)
 	}
@@ -239,7 +246,7 @@ func (b *Balancer) merge(ctx context.Context, l led) bool {
 	return true
 }
 
-// relieve has another node lead one of the ranges, if this one has much more to do.
+// relieve transfers the leadership of one range if this node is much busier than another.
 func (b *Balancer) relieve(ctx context.Context, list []led) {
 	candidates := make([]reconcile.Led, 0, len(list))
 	ranges := map[ident.RangeID]led{}
@@ -261,7 +268,7 @@ func (b *Balancer) relieve(ctx context.Context, list []led) {
 		b.cfg.Log.Warn("a range is not handed over", "topic", l.topic.Name(), "range", cr.ID, "err", err)
 		return
 	}
-	m.SetLoad(to.Store, m.Load(to.Store)+l.load.Rate) // until it says so itself
+	m.SetLoad(to.Store, m.Load(to.Store)+l.load.Rate) // an estimate until the target reports its own load
 	b.done("leader", "another node leads a range, since this one has more to do", l, "node", membership.NameOf(b.cfg.Topics.Nodes(), to.Store))
 }
 
