@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The types of messages between brokers.
+// Message types between brokers.
 const (
 	_ peer.Type = iota
 	typeRaft
@@ -35,10 +35,10 @@ const (
 	TypeCompact
 	TypeCoordinate
 	TypeGiveUp
-	TypeMissing // from level 2 on
+	TypeMissing // requires feature level 2
 )
 
-// The types of requests to nodes that are in no cluster.
+// Request types for nodes that are not in a cluster.
 const (
 	typeFounding peer.Type = 128 + iota
 	typeInvite
@@ -53,26 +53,26 @@ func Marshal(m wire.Message) ([]byte, error) {
 	return b, err
 }
 
-// tell sends a small message, which may be lost.
+// notify sends a one-way message on the small lane. It may be lost.
 func (c *Cluster) tell(to ident.StoreID, t peer.Type, m wire.Message) {
 	if body, err := Marshal(m); err == nil {
 		c.Send(to, peer.Small, peer.Message{Type: t, Body: body})
 	}
 }
 
-// Send sends a message, which may be lost.
+// Send sends a one-way message, which may be lost. It is a no-op on a nil Cluster.
 func (c *Cluster) Send(to ident.StoreID, l peer.Lane, m peer.Message) {
 	if c != nil {
 		c.mesh.Send(to, l, m)
 	}
 }
 
-// Start asks another broker, and has answered called with its answer.
+// Start sends a request to another broker without blocking, and calls answered with the result.
 func (c *Cluster) Start(to ident.StoreID, l peer.Lane, m peer.Message, answered func(peer.Message, error)) {
 	c.mesh.Start(to, l, m, nil, answered)
 }
 
-// Call asks another broker and reads its answer into res. It gives the payload.
+// Call sends a request to another broker, decodes the response into res and returns its payload.
 func (c *Cluster) Call(ctx context.Context, to ident.StoreID, l peer.Lane, t peer.Type, req, res wire.Message, payload ...[]byte) ([]byte, error) {
 	if c == nil {
 		return nil, errAlone
@@ -88,8 +88,8 @@ func (c *Cluster) Call(ctx context.Context, to ident.StoreID, l peer.Lane, t pee
 	return answer.Payload, err
 }
 
-// SendReplica carries what the replication of a range says to another store. Batches
-// and what must not overtake them go one way, the answers another.
+// SendReplica sends a replication message to another store. Batches, and seals that must not overtake them, use
+// the bulk lane. All other messages use the small lane.
 func (c *Cluster) SendReplica(m *quorum.Message) {
 	if c == nil {
 		return
@@ -102,5 +102,5 @@ func (c *Cluster) SendReplica(m *quorum.Message) {
 	c.mesh.Send(m.To, lane, peer.Message{Type: typeReplica, Body: quorum.AppendMessage(nil, m)}, m.Batches...)
 }
 
-// Nodes are those of the catalog.
+// Nodes returns all nodes in the catalog, including lost ones.
 func (c *Cluster) Nodes() []*catalog.Node { return c.control.Nodes() }

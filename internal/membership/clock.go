@@ -10,21 +10,21 @@ import (
 	"github.com/quirelog/quire/internal/replica"
 )
 
-// maxJump is how far the time of day may move against the monotonic clock
-// before it is not believed.
+// maxJump is how far the wall clock may diverge from elapsed time before it is no longer trusted.
 const maxJump = time.Minute
 
-// Clock is the time of day with a watch on its jumps. Retention by age stops
-// while the time of day is more than a minute from where a stopwatch
-// says it should be, since nothing that it would delete could be had back; it
-// goes on when the clock has come back, or after a restart. That the machine slept is no jump.
+// Clock is a wall clock that detects jumps and limits skew relative to other nodes. Age-based retention is
+// suspended while the wall clock differs from elapsed time by more than a minute, because deletions cannot be
+// undone. It resumes when the clock is corrected or the process restarts. A system suspend does not count as a
+// jump.
 type Clock struct {
 	now func() time.Time
-	// base is the time of day when the stopwatch was started, elapsed what that shows.
+	// base is the wall time at creation, and elapsed returns the time since then, including system suspends.
 	base    time.Time
 	elapsed func() time.Duration
 
-	// ahead is by how much the time of day is too far ahead of that of most nodes.
+	// ahead is the correction subtracted from the wall clock, in microseconds: its lead over the cluster's
+	// median beyond maxAhead.
 	ahead atomic.Int64
 
 	mu      sync.Mutex
@@ -32,32 +32,32 @@ type Clock struct {
 	others  map[ident.StoreID]otherClock
 }
 
-// otherClock is how far the clock of another node is ahead of this one's, in microseconds, as
-// of when that was heard.
+// otherClock is the latest sample of another node's clock. by is its lead over the local clock in microseconds.
 type otherClock struct {
 	by    int64
-	heard time.Duration // by the stopwatch
+	heard time.Duration // when the sample was received, on Clock.elapsed
 }
 
 const (
-	// maxAhead is how far a clock may be ahead of that of most nodes. Beyond that it is put
-	// back: values must not expire early because one clock is wrong (K6).
+	// maxAhead is how far the clock may run ahead of the cluster's median before it is corrected. This keeps
+	// one wrong clock from expiring values early (K6).
 	maxAhead = int64(time.Second / time.Microsecond)
-	// heardFor is how long it counts what another node has said.
+	// clockSampleTTL is how long a sample of another node's clock stays valid.
 	heardFor = 10 * time.Second
 )
 
-// NewClock is one by a clock of the machine.
+// NewClock returns a Clock that reads the wall time from now.
 func NewClock(now func() time.Time) *Clock {
 	return &Clock{now: now, elapsed: replica.NewStopwatch().Elapsed, base: now()}
 }
 
-// Timestamp is the time of day, but not much later than most nodes have it.
+// Timestamp returns the wall time, capped at one second ahead of the cluster's median.
 func (c *Clock) Timestamp() ident.Timestamp {
 	return ident.TimestampOf(c.now()) - ident.Timestamp(c.ahead.Load())
 }
 
-// Hear takes the time of day of another node. Of two clocks the slower one is believed.
+// Observe records another node's wall time and updates the skew correction. With an even number of clocks, the
+// slower of the two middle ones is the median.
 func (c *Clock) Hear(store ident.StoreID, theirs ident.Timestamp) {
 	now := c.elapsed()
 	c.mu.Lock()
@@ -78,7 +78,7 @@ func (c *Clock) Hear(store ident.StoreID, theirs ident.Timestamp) {
 	c.ahead.Store(max(0, -all[(len(all)-1)/2]-maxAhead))
 }
 
-// Check gives the time of day and says whether it may be believed.
+// Check returns the corrected wall time and reports whether it can be trusted.
 func (c *Clock) Check() (ident.Timestamp, bool) {
 	now := c.now()
 	jump := now.Round(0).Sub(c.base.Round(0)) - c.elapsed()

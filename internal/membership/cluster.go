@@ -1,6 +1,6 @@
-// Package membership has a broker be one of a cluster: it joins, says which process it is, knows who is
-// alive and whose disk is full, renews leases, and carries calls between the nodes. Where segments are
-// placed follows from that.
+// Package membership connects a broker to its cluster. It joins or bootstraps the cluster, registers the
+// broker's process, tracks which nodes are alive and which disks are full, renews read leases, and carries
+// calls between nodes. It also places new segments based on that information.
 package membership
 
 import (
@@ -30,21 +30,21 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Config has a broker work with others.
+// Config configures a broker as a member of a cluster.
 type Config struct {
-	// Name is that of the node, and no other node's.
+	// Name is the node's name, which must be unique in the cluster.
 	Name string
-	// Listener takes the connections of other brokers. The broker closes it.
+	// Listener accepts connections from other brokers. Cluster.Close closes it.
 	Listener net.Listener
-	// Peer, Client and HTTP are the addresses at which this node is reached, HOST:PORT:
-	// by other brokers, by clients, and over HTTP if at all.
+	// Peer, Client and HTTP are the advertised HOST:PORT addresses for other brokers, native clients and HTTP
+	// clients. HTTP may be empty.
 	Peer, Client, HTTP string
-	// Attributes describe the node. Copies are spread over the values of the one that a
-	// topic's settings name, "zone" by default.
+	// Attributes are the node's labels. Replicas are spread over the values of the attribute that a topic's
+	// settings name, "zone" by default.
 	Attributes map[string]string
-	// Secret is what all brokers of the cluster know.
+	// Secret is the cluster's shared secret.
 	Secret []byte
-	// Secure has the connections between brokers encrypted, and takes no others.
+	// Secure requires TLS on all connections between brokers.
 	Secure bool
 	// Join lists peer addresses by which a node with an empty store joins its cluster. The list may include the node
 	// itself. If there is no cluster, the first node of the list founds one, as does a node without a list.
@@ -54,11 +54,11 @@ type Config struct {
 	// FoundAfter is how long an empty node waits for an existing cluster to dial it before it founds one. Servers use
 	// DefaultFoundAfter. Zero does not wait.
 	FoundAfter time.Duration
-	// Dial makes connections to other brokers. Default: TCP.
+	// Dial opens connections to other brokers. Default: TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// Broker is what a Cluster is a part of.
+// Broker holds the parts of a broker that a Cluster depends on.
 type Broker struct {
 	Owner    catalog.Owner
 	Store    *segment.Store
@@ -66,42 +66,43 @@ type Broker struct {
 	Clock    *Clock
 	Log      *slog.Logger
 	Registry prometheus.Registerer
-	// Context ends when the broker closes. Go runs f until then, and is waited for.
+	// Context is canceled when the broker closes. Go runs f in a goroutine that the broker waits for when it
+	// closes.
 	Context context.Context
 	Go      func(f func())
-	// Propose runs a command of the catalog.
+	// Propose commits a catalog command.
 	Propose func(context.Context, catalog.Command) (catalog.Result, error)
-	// Requests has what the others want beside what is about the cluster itself.
+	// Requests handles the messages from other brokers that this package does not handle itself.
 	Requests Requests
 }
 
-// Requests are those of other brokers. They do not wait.
+// Requests handles messages and requests from other brokers. Its methods must not block.
 type Requests interface {
 	Message(from peer.Remote, m *peer.Message) error
 	Request(from peer.Remote, m peer.Message, answer func(peer.Message, error))
-	// Down says that a broker is not connected any more.
+	// Down reports that the connection to a broker was lost.
 	Down(ident.StoreID)
 }
 
-// Cluster is what a broker has to do with the others: who they are, who is alive, leases, and
-// calls. A broker that is alone has none.
+// Cluster is a broker's link to the other nodes: membership, liveness, leases and calls. A standalone broker
+// has a nil Cluster.
 type Cluster struct {
 	Broker
 	cfg      Config
 	mesh     *peer.Mesh
 	control  *control.Control
 	replicas *replica.Host
-	// serving ends with the mesh, which goes on while the broker closes.
+	// serving tracks the mesh's accept loop, which keeps running while the broker shuts down.
 	serving sync.WaitGroup
-	// id is the cluster's identity, from its catalog, or from whoever took this node in.
+	// id is the cluster ID, from the catalog or from the node that admitted this one. It is zero until known.
 	id atomic.Pointer[ident.Incarnation]
-	// nodes wakes those who look after the members.
+	// nodes wakes the maintain loop when the node list changes.
 	nodes chan struct{}
-	// Changed is called when the catalog has other nodes.
+	// changed is called when the catalog's node list changes.
 	changed func()
-	// joined is closed when this node has the catalog and stands in it.
+	// joined is closed once this node has the catalog and is registered in it.
 	joined chan struct{}
-	// refused has why it never will.
+	// rejected holds the error that permanently excludes this node from the cluster.
 	refused   chan error
 	histories histories
 	leavers   leavers
@@ -109,13 +110,13 @@ type Cluster struct {
 	// inviting has the stores at whose addresses an invitation is in flight.
 	inviting   sync.Map
 	cofounders atomic.Pointer[[]string]
-	// began is when this node did; locked is how long after that it was first told that another one uses its
-	// data directory.
+	// began is the node's start time. locked is the time, relative to began, of the first rejection because
+	// another process uses its data directory, or 0.
 	began  time.Time
 	locked atomic.Int64
 }
 
-// New makes the part of a broker in its cluster. Changed is called when that has other nodes.
+// New returns the Cluster for a broker. changed is called whenever the catalog's node list changes.
 func New(b Broker, cfg Config, changed func()) (*Cluster, error) {
 	c := &Cluster{
 		Broker: b, cfg: cfg, changed: changed, nodes: make(chan struct{}, 1), joined: make(chan struct{}), refused: make(chan error, 1),
@@ -141,14 +142,14 @@ func (c *Cluster) peerConfig() peer.Config {
 	}
 }
 
-// Connect has the control plane reach the others.
+// Connect configures the control plane to communicate through this Cluster.
 func (c *Cluster) Connect(cfg *control.Config) {
 	cfg.Transport, cfg.Forward = raftTransport{c}, c.forward
-	cfg.Admit = func(consensus.Stranger) bool { return true } // it knows the secret
+	cfg.Admit = func(consensus.Stranger) bool { return true } // the sender has already proven the secret
 	cfg.FoundLater = true
 }
 
-// Close ends the connections. Without a cluster there is nothing to close.
+// Close closes all connections and the listener. It is a no-op on a nil Cluster.
 func (c *Cluster) Close() error {
 	if c == nil {
 		return nil
@@ -157,12 +158,12 @@ func (c *Cluster) Close() error {
 	err := c.cfg.Listener.Close()
 	c.serving.Wait()
 	if errors.Is(err, net.ErrClosed) {
-		return nil // the mesh had it
+		return nil // the mesh already closed the listener
 	}
 	return err
 }
 
-// self is this node as the catalog is to have it.
+// self returns the catalog entry for this node.
 func (c *Cluster) self() catalog.Node {
 	return catalog.Node{
 		Store: c.Owner.Store, Process: c.Owner.Process, Name: c.cfg.Name,
@@ -170,8 +171,8 @@ func (c *Cluster) self() catalog.Node {
 	}
 }
 
-// Attach gives the cluster what its other methods use, before any of them is called. Without a cluster
-// there is nothing to do.
+// Attach supplies the control plane and the replica host. It must be called before Run and before any method
+// that uses them. It is a no-op on a nil Cluster.
 func (c *Cluster) Attach(plane *control.Control, replicas *replica.Host) {
 	if c == nil {
 		return
@@ -184,7 +185,8 @@ func (c *Cluster) Attach(plane *control.Control, replicas *replica.Host) {
 	c.histories.learn(plane.Nodes())
 }
 
-// Run begins the connections and looks after the members until the broker closes.
+// Run starts accepting connections and starts the background loops that join the cluster, maintain membership
+// and renew leases. It does not block.
 func (c *Cluster) Run() {
 	c.sightings.last = time.Now()
 	c.serving.Go(func() {
@@ -198,17 +200,17 @@ func (c *Cluster) Run() {
 	c.Go(c.renew)
 }
 
-// ErrClosed answers what a closed broker is asked.
+// ErrClosed is returned for requests to a closed broker.
 var ErrClosed = status.New(status.Unavailable, "the broker is closed")
 
-// Joined returns when the broker stands in its cluster, or with why it will not: the cluster
-// refuses it, the store has failed, the broker is closed, or ctx has ended.
+// Joined blocks until the broker is registered in its cluster. It returns an error if the cluster rejects it,
+// the store fails, the broker closes or ctx is done.
 func (c *Cluster) Joined(ctx context.Context) error {
 	select {
 	case <-c.joined:
 		return nil
 	case err := <-c.refused:
-		c.refuse(err) // for the next one who asks
+		c.refuse(err) // put the error back for the next caller
 		return err
 	case <-c.Store.Done():
 		return c.Store.Err()
@@ -219,18 +221,18 @@ func (c *Cluster) Joined(ctx context.Context) error {
 	}
 }
 
-// refusedFor is for how long a node is refused before it gives up. A name is free a while
-// after the node that had it has died.
+// rejectionTimeout is how long a node keeps retrying while it is being rejected. A dead node's name becomes
+// available only after a delay.
 const refusedFor = 6 * time.Second
 
 // notJoinedLogInterval is how often a node logs why it has not joined yet.
 const notJoinedLogInterval = 5 * time.Second
 
-// enter makes this node one of the cluster's: it asks to be taken in, or founds the
-// cluster, and says which process it is now.
+// joinLoop joins or bootstraps the cluster and registers this process in the catalog. It retries until it
+// succeeds or is permanently rejected.
 func (c *Cluster) enter() {
 	ctx := c.Context
-	var since time.Time // of the first refusal
+	var since time.Time // time of the first of the consecutive rejections
 	var warned time.Time
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		err := c.tryEnter(ctx)
@@ -333,7 +335,7 @@ func (c *Cluster) join(ctx context.Context) error {
 	return cmp.Or(fromMember, fromEmpty, wrongSecret, last)
 }
 
-// awaitCatalog waits until the leader has sent the catalog, and this node stands in it.
+// awaitCatalog waits until the leader has sent the catalog to this node.
 func (c *Cluster) awaitCatalog(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -346,7 +348,8 @@ func (c *Cluster) awaitCatalog(ctx context.Context) error {
 	return status.New(status.Unavailable, "the leader has not sent the catalog yet")
 }
 
-// Follow takes over what the catalog says of the nodes.
+// Follow updates the cluster ID, feature level, peer connections and write progress from the catalog. Call it
+// whenever the catalog's nodes change.
 func (c *Cluster) Follow() {
 	var id ident.Incarnation
 	c.control.ViewRoot(func(s *catalog.State) {
@@ -366,19 +369,21 @@ func (c *Cluster) Follow() {
 	c.changed()
 }
 
-// Times of the look after the members.
+// Intervals of the membership maintenance loop.
 const (
 	maintainMembers = 100 * time.Millisecond
 	tellMembers     = 300 * time.Millisecond
-	// deadAfter is the silence after which the leader takes a node for dead.
+	// deadAfter is how long a node may be silent before the leader considers it dead.
 	deadAfter = time.Second
-	// noteWritten is how often the catalog notes how far the stores have written.
+	// noteWrittenInterval is how often the stores' write progress is recorded in the catalog.
 	noteWritten = time.Minute
-	// askReplaced is how often a node that hears of no leader asks whether it was removed.
+	// removalCheckInterval is how often a node without contact to a leader checks whether it was removed.
 	askReplaced = 5 * time.Second
 )
 
-// maintain has the leader say who is alive, and change the members of the control plane.
+// maintain is the membership maintenance loop. On the root vnode's leader it broadcasts the set of live nodes,
+// records write progress and adjusts the Raft membership. On every node it disconnects departed nodes and
+// checks for its own removal.
 func (c *Cluster) maintain() {
 	ticker := time.NewTicker(maintainMembers)
 	defer ticker.Stop()
@@ -415,11 +420,11 @@ func (c *Cluster) maintain() {
 	}
 }
 
-// noteWritten has the catalog note how far the stores have written.
+// noteWritten records the stores' write progress in the catalog.
 func (c *Cluster) noteWritten() {
 	c.histories.hear(c.Owner.Store, c.Owner.Process, c.Store.Written())
 	if news := c.histories.news(c.Nodes()); len(news) > 0 {
-		_, _ = c.Propose(c.Context, catalog.NoteWritten{Stores: news}) // or the next time
+		_, _ = c.Propose(c.Context, catalog.NoteWritten{Stores: news}) // a failure is retried at the next interval
 	}
 }
 
@@ -437,7 +442,7 @@ func (c *Cluster) change(v control.Vnode, change consensus.Change) {
 	}
 }
 
-// Present are the stores that this one has heard of lately.
+// Present returns this store and the stores from which it has recently received anything.
 func (c *Cluster) Present(nodes []*catalog.Node) []ident.StoreID {
 	var live []ident.StoreID
 	for _, n := range nodes {

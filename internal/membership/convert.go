@@ -8,7 +8,7 @@ import (
 
 func ptr[T any](v T) *T { return &v }
 
-// StoreOf is an identity as messages carry it.
+// StoreOf converts an ID from its wire form.
 func StoreOf(b []byte) (s ident.StoreID) {
 	copy(s[:], b)
 	return s

@@ -11,21 +11,21 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A store that is of a cluster already asks the others all the same where its own catalog
-// cannot tell that it is wrong.
+// A node that already has a catalog still checks with other nodes for conditions that its own catalog cannot
+// reveal: that it belongs to the wrong cluster, or that it has been removed.
 
-// errForeign: this store cannot enter the cluster that it is to join.
+// errForeign means that the store belongs to a different cluster than the one that it is configured to join.
 var errForeign = errors.New("this data directory has a cluster of its own: join with an empty one, or keep it and leave join out")
 
-// Severed refuses to open the store of a cluster's member alone: it could write nothing, and
-// would wait for others that it cannot reach.
+// StandaloneError returns the error for opening a cluster member's store as a standalone broker. Such a broker
+// could not reach a quorum, so it could never write.
 func Severed(members int) error {
 	return status.New(status.InvalidArgument,
 		"this data directory is of a cluster with %d members: start it with the cluster's secret-file", members)
 }
 
-// knock has the broker at an address take this one in. It gives the cluster of that broker
-// also if it refuses.
+// requestJoin asks the broker at addr to admit this node. It returns that broker's cluster ID even if the
+// request is rejected after the handshake.
 func knock(ctx context.Context, cfg peer.Config, addr string, q *peerpb.JoinRequest) (*peerpb.JoinResponse, ident.Incarnation, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -41,17 +41,17 @@ func knock(ctx context.Context, cfg peer.Config, addr string, q *peerpb.JoinRequ
 	return res, id, err
 }
 
-// compare refuses to go on as a cluster of one where this node is to join another: whoever
-// started it so would take its records for replicated. Brokers that do not answer are not
-// waited for, since one that the others joined may have the same settings as they have.
+// checkSameCluster returns an error if this node is a single-node cluster but its join list leads to a
+// different cluster. The operator would otherwise assume that its records are replicated. Unreachable addresses
+// are ignored, because the cluster's first node may have the same join list as the others.
 func (c *Cluster) compare(ctx context.Context, id ident.Incarnation) error {
 	if len(c.control.Root().Membership().Members) > 1 || !c.id.Load().IsZero() && id.IsZero() {
-		return nil // it has joined, or is about to
+		return nil // it has joined or is about to
 	}
 	cfg := c.peerConfig()
-	cfg.Cluster = nil // else it is refused without a word of the other cluster
+	cfg.Cluster = nil // otherwise the handshake fails without returning the other cluster's ID
 	for _, addr := range c.cfg.Join {
-		// What names no node is refused, and changes nothing.
+		// An empty join request is always rejected, so it has no side effects.
 		if _, theirs, _ := knock(ctx, cfg, addr, &peerpb.JoinRequest{}); !theirs.IsZero() && theirs != id {
 			return status.New(status.InvalidArgument, "join by %s: %w", addr, errForeign)
 		}
@@ -59,39 +59,41 @@ func (c *Cluster) compare(ctx context.Context, id ident.Incarnation) error {
 	return nil
 }
 
-// refuse says why this node is none of its cluster, now or any more.
+// setRejected records why this node cannot join or remain in the cluster.
 func (c *Cluster) refuse(err error) {
 	select {
 	case c.refused <- err:
-	default: // it is said
+	default: // an error is already pending
 	}
 }
 
-// Refused has why this node is none of its cluster, now or any more.
+// Refused returns a channel that delivers the reason if this node cannot join or remain in the cluster.
 func (c *Cluster) Refused() <-chan error { return c.refused }
 
-// refusedBy hears that another node does not take this one.
+// onConnectError handles the failure of an outbound connection. It stops this node if a peer reports that its
+// data directory is outdated, or keeps reporting that it is in use.
 func (c *Cluster) refusedBy(err error) {
 	switch status.CodeOf(err) {
 	case status.DataOutdated:
 		c.refuse(err)
 	case status.DataLocked:
-		// One that was killed a moment ago may be taken to live still.
+		// Allow a grace period: a process that was just killed may still be considered alive.
 		if c.locked.CompareAndSwap(0, int64(time.Since(c.began))); time.Since(c.began)-time.Duration(c.locked.Load()) > refusedFor {
 			c.refuse(err)
 		}
 	}
 }
 
-// askReplaced ends this node if it was removed while it was alive: it hears of that from nobody.
+// checkRemoved stops this node if it was removed from the cluster while running. A removed node is not
+// notified, so it has to ask.
 func (c *Cluster) askReplaced() {
 	if err := c.replaced(c.Context); err != nil {
 		c.refuse(err)
 	}
 }
 
-// replaced asks the nodes that this store knows whether another one has taken its place.
-// Its own catalog does not say so: it has left the group that keeps it.
+// replaced asks the known nodes whether this one has been removed or replaced, and returns their error if so.
+// The local catalog cannot tell, because a removed node no longer receives Raft updates.
 func (c *Cluster) replaced(ctx context.Context) error {
 	for _, n := range c.Nodes() {
 		if n.Store == c.Owner.Store || n.Lost || n.Peer == "" {

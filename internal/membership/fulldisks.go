@@ -10,10 +10,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// fullDisks are the stores whose disks have no room for appends, as each of them says when
-// it has its leases renewed.
+// fullDisks is the set of stores whose disks are too full for appends. Each store reports its state in its
+// lease renewals.
 type fullDisks struct {
-	any    atomic.Bool // spares appends the lock
+	any    atomic.Bool // lets the append path skip the lock when no disk is full
 	mu     sync.RWMutex
 	stores map[ident.StoreID]bool
 }
@@ -44,15 +44,15 @@ func (f *fullDisks) has(s ident.StoreID) bool {
 	return f.stores[s]
 }
 
-// Full says whether the disk of a store has no room for appends, as it says itself.
+// Full reports whether a store last reported its disk as too full for appends.
 func (m *Members) Full(s ident.StoreID) bool { return m.full.has(s) }
 
-// SomeFull says whether that is so of any.
+// SomeFull reports whether any store's disk is full.
 func (m *Members) SomeFull() bool { return m.full.any.Load() }
 
-// NoRoom says that an append to a segment has no effect, since a majority of its stores has
-// no room for it, and there are no others that would do. A store that has some says so within
-// a third of a second.
+// CheckSpace returns a status.DiskFull error if full disks leave the open segment without a writable majority,
+// and too few other nodes have space for a new segment. The information can be up to one lease renewal interval
+// old.
 func (m *Members) NoRoom(nodes []*catalog.Node, open *catalog.OpenSegment) error {
 	if open == nil {
 		return nil
@@ -65,7 +65,7 @@ func (m *Members) NoRoom(nodes []*catalog.Node, open *catalog.OpenSegment) error
 		case m.full.has(s) && m.Alive(s):
 			names = append(names, NameOf(nodes, s))
 		default:
-			room++ // or may have, when it is back
+			room++ // a node that is down may have space when it returns
 		}
 	}
 	if room > len(open.Replicas)/2 || len(names) == 0 || m.others(nodes) > len(open.Replicas)/2 {
@@ -74,7 +74,7 @@ func (m *Members) NoRoom(nodes []*catalog.Node, open *catalog.OpenSegment) error
 	return status.New(status.DiskFull, "a majority of the copies is needed, and the disks of these nodes have too little space: %s", strings.Join(names, ", "))
 }
 
-// others counts the nodes that have room: the next segment may be on those.
+// nodesWithSpace returns the number of live nodes with free disk space, which could hold the next segment.
 func (m *Members) others(nodes []*catalog.Node) (n int) {
 	for _, node := range nodes {
 		if !node.Lost && m.Alive(node.Store) && !m.full.has(node.Store) {
@@ -84,7 +84,7 @@ func (m *Members) others(nodes []*catalog.Node) (n int) {
 	return n
 }
 
-// NameOf is what people call the node of a store.
+// NameOf returns the name of the node with the given store, or "" if there is none.
 func NameOf(nodes []*catalog.Node, s ident.StoreID) string {
 	for _, n := range nodes {
 		if n.Store == s {

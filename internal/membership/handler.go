@@ -14,10 +14,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// handler is a Cluster as its mesh sees it: peer.Handler.
+// handler adapts a Cluster to peer.Handler.
 type handler struct{ *Cluster }
 
-// Message is of peer.Handler.
+// Message implements peer.Handler.
 func (c handler) Message(from peer.Remote, m peer.Message) {
 	var err error
 	switch m.Type {
@@ -62,21 +62,21 @@ func (c *Cluster) presence(m *peer.Message) error {
 	return nil
 }
 
-// Up is of peer.Handler.
+// Up implements peer.Handler.
 func (c handler) Up(r peer.Remote) {
 	c.Log.Info("another broker is connected", "node", r.Name, "store", r.Store)
 	c.locked.Store(0)
 	c.Go(func() { c.replicas.Connected(r.Store) })
 }
 
-// Down is of peer.Handler.
+// Down implements peer.Handler.
 func (c handler) Down(s ident.StoreID) {
 	c.Log.Info("another broker is not connected any more", "store", s)
 	c.histories.gone(s)
 	c.Requests.Down(s)
 }
 
-// Request is of peer.Handler.
+// Request implements peer.Handler.
 func (c handler) Request(from peer.Remote, m peer.Message, answer func(peer.Message, error)) {
 	aboutJoining := m.Type == typeJoin || m.Type == typeFounding || m.Type == typeInvite
 	switch {
@@ -97,10 +97,10 @@ func (c handler) Request(from peer.Remote, m peer.Message, answer func(peer.Mess
 	}
 }
 
-// serveLimit bounds what another broker waits for here.
+// serveTimeout limits the handling of a request from another broker.
 const serveLimit = 10 * time.Second
 
-// serve answers a request about the cluster, which may wait.
+// serve handles a join, bootstrap, invitation or forwarded proposal request. It may block.
 func (c *Cluster) serve(from peer.Remote, m *peer.Message) (wire.Message, error) {
 	ctx, cancel := context.WithTimeout(c.Context, serveLimit)
 	defer cancel()
@@ -123,7 +123,8 @@ func (c *Cluster) serve(from peer.Remote, m *peer.Message) (wire.Message, error)
 	return &peerpb.Done{}, c.control.Vnode(catalog.Vnode(q.Vnode)).Forwarded(ctx, consensus.Token(ident.Incarnation(StoreOf(q.Token))), q.Command)
 }
 
-// admit takes a node into the cluster: the leader of the control plane does.
+// admit registers a joining node in the catalog and returns the list of members. Any member can handle the
+// request, because the proposal is forwarded to the leader.
 func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinRequest) (wire.Message, error) {
 	if c.id.Load().IsZero() {
 		return nil, status.New(status.Unavailable, "node %s is in no cluster yet that could be joined", c.cfg.Name)
@@ -154,7 +155,7 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 		put.Before, put.Node.Joined = known.Process, known.Joined
 	}
 	if holder != nil && !c.Members.Alive(holder.Store) {
-		put.Replaces = holder.Store // it has lost its disk, and comes back as another store
+		put.Replaces = holder.Store // the node lost its disk and is rejoining with a new store
 	}
 	if known == nil || known.Process != node.Process {
 		if _, err := c.Propose(ctx, put); err != nil {
@@ -164,16 +165,16 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 	return c.roster(), nil
 }
 
-// forward carries a command to the leader.
+// forward sends a catalog command to the leader of a vnode. It implements control.Config.Forward.
 func (c *Cluster) forward(ctx context.Context, leader ident.StoreID, v catalog.Vnode, token consensus.Token, command []byte) error {
 	_, err := c.Call(ctx, leader, peer.Small, typePropose, &peerpb.ProposeRequest{Token: token[:], Command: command, Vnode: uint32(v)}, &peerpb.Done{})
 	return err
 }
 
-// raftTransport is control.Transport.
+// raftTransport implements control.Transport on the mesh.
 type raftTransport struct{ c *Cluster }
 
-// Send is of control.Transport.
+// Send implements control.Transport. Large frames, such as snapshots, use the bulk lane.
 func (t raftTransport) Send(to ident.StoreID, frame []byte) {
 	const small = 64 << 10
 	lane := peer.Small

@@ -10,29 +10,30 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// histories are how far the stores of other nodes have written, as this node has heard or the catalog says. By
-// them a data directory is refused that is older than its cluster has seen it, since what it has promised and
-// acknowledged since is missing, and a second copy of one in use (D8).
+// writeProgress tracks how far each store has written, from the stores' own reports and from the catalog. It is
+// used to reject a data directory that was rolled back to an older copy, which has lost votes and acknowledged
+// writes, and a second copy of a directory that is in use (D8).
 type histories struct {
 	mu     sync.Mutex
 	stores map[ident.StoreID]*history
 }
 
-// history is that of a store.
+// storeProgress is the last known process and write progress of one store.
 type history struct {
 	process ident.Incarnation
 	written uint64
-	heard   time.Time // when the process was heard of last, zero if it is gone
+	heard   time.Time // last contact with the process; zero once it has disconnected
 }
 
 const (
-	// inUse is for how long a store is taken to be in use by a process that was heard of.
+	// inUseTimeout is how long after the last contact a store is still considered in use by its process.
 	inUse = time.Second
-	// maxHistories bounds the stores that are remembered.
+	// maxTrackedStores limits the number of stores in a writeProgress.
 	maxHistories = 2 * catalog.MaxNodes
 )
 
-// admit says why a node is refused, or remembers it.
+// admit returns an error if a connecting node's data directory is outdated or in use by another process.
+// Otherwise it records the node's progress.
 func (h *histories) admit(r peer.Remote) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -49,7 +50,7 @@ func (h *histories) admit(r peer.Remote) error {
 	return nil
 }
 
-// hear notes how far a node says that it has written.
+// observe records a store's reported progress, unless the report comes from a process other than the known one.
 func (h *histories) hear(store ident.StoreID, process ident.Incarnation, written uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -58,7 +59,7 @@ func (h *histories) hear(store ident.StoreID, process ident.Incarnation, written
 	}
 }
 
-// note is called with the lock held.
+// note records a store's process and progress. h.mu must be held.
 func (h *histories) note(store ident.StoreID, process ident.Incarnation, written uint64) {
 	k := h.stores[store]
 	if k == nil {
@@ -71,7 +72,7 @@ func (h *histories) note(store ident.StoreID, process ident.Incarnation, written
 	k.process, k.written, k.heard = process, max(k.written, written), time.Now()
 }
 
-// Written is how far the store of a node has written, as far as this one has heard.
+// Written returns the last known write progress of a store, or 0 if it is unknown.
 func (c *Cluster) Written(store ident.StoreID) uint64 {
 	if store == c.Owner.Store {
 		return c.Store.Written()
@@ -84,7 +85,7 @@ func (c *Cluster) Written(store ident.StoreID) uint64 {
 	return 0
 }
 
-// gone says that a node is not connected any more.
+// disconnected marks a store as no longer in use by its last process.
 func (h *histories) gone(store ident.StoreID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -93,7 +94,7 @@ func (h *histories) gone(store ident.StoreID) {
 	}
 }
 
-// learn takes over what the catalog knows.
+// mergeCatalog merges in the progress recorded in the catalog.
 func (h *histories) learn(nodes []*catalog.Node) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -106,10 +107,11 @@ func (h *histories) learn(nodes []*catalog.Node) {
 	}
 }
 
-// noteAfter is how many rounds a store writes at least before the catalog notes them: the note itself costs some.
+// noteAfter is the number of group commits by which a store must advance before the catalog is updated. The
+// update itself causes some, so without a threshold an idle cluster would keep writing.
 const noteAfter = 16
 
-// news are the stores of which the catalog does not know how far they are.
+// unrecorded returns the stores whose progress exceeds the catalog's record by more than noteAfter.
 func (h *histories) news(nodes []*catalog.Node) (list []catalog.Written) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

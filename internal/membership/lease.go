@@ -10,10 +10,11 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// renewEvery is how often this process has its leases renewed. They hold for a second.
+// renewEvery is the interval between lease renewals. A lease lasts one second.
 const renewEvery = 300 * time.Millisecond
 
-// renew asks all other stores for leases, for all ranges at once (R9).
+// renew periodically asks every other store to renew this process's read leases, for all ranges in one message
+// (R9). The message also carries this node's clock, disk state, write progress and load.
 func (c *Cluster) renew() {
 	ticker := time.NewTicker(renewEvery)
 	defer ticker.Stop()
@@ -38,7 +39,7 @@ func (c *Cluster) renew() {
 	}
 }
 
-// lease answers a renewal, or takes a grant.
+// lease handles a lease message: it responds to a renewal request, or records a grant.
 func (c *Cluster) lease(from peer.Remote, m *peer.Message) error {
 	leases, now := c.replicas.Leases(), c.replicas.Now()
 	other := catalog.Owner{Store: from.Store, Process: from.Process}

@@ -9,17 +9,19 @@ import (
 	"github.com/quirelog/quire/internal/peer"
 )
 
-// leaveWithin is how long a drained node that was removed stays connected at most. It hears of that from the
-// catalog, answers its clients and stops.
+// leaveTimeout is the maximum time that a drained node stays connected after its removal. The node needs this
+// time to learn of the removal from the catalog, respond to its clients and stop.
 const leaveWithin = 15 * time.Second
 
-// leavers remembers the drained nodes, with the time until when they stay connected after they were removed.
+// leavers tracks draining nodes. Each maps to the deadline for disconnecting it, which is zero until the node
+// is removed.
 type leavers struct {
 	mu    sync.Mutex
 	nodes map[ident.StoreID]time.Time
 }
 
-// connected says whether a node of the catalog is to be connected, as one of the cluster or one that leaves it.
+// connected reports whether to stay connected to n, because it is a member or was recently removed after
+// draining. It also updates the tracking of n.
 func (l *leavers) connected(n *catalog.Node) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -39,8 +41,8 @@ func (l *leavers) connected(n *catalog.Node) bool {
 	return !n.Lost || time.Now().Before(until)
 }
 
-// left forgets the nodes that have left, by their silence or because their time is over, and says whether there
-// are any.
+// expire drops the removed nodes that have gone silent or passed their deadline, and reports whether there were
+// any.
 func (l *leavers) left(silence func(ident.StoreID) time.Duration) (any bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -53,7 +55,7 @@ func (l *leavers) left(silence func(ident.StoreID) time.Duration) (any bool) {
 	return any
 }
 
-// connect keeps the nodes connected that the catalog names.
+// connect updates the mesh's peers from the catalog, and stops this node if the catalog marks it as lost.
 func (c *Cluster) connect() {
 	var peers []peer.Peer
 	for _, n := range c.Nodes() {
@@ -69,7 +71,8 @@ func (c *Cluster) connect() {
 	}
 }
 
-// members are the nodes of the catalog. Those that leave are members of the control plane until they have left.
+// members returns the catalog's nodes for Raft membership decisions. Departing nodes are reported as not lost,
+// so that they keep receiving the catalog until they disconnect.
 func (c *Cluster) members() []*catalog.Node {
 	nodes := c.Nodes()
 	for i, n := range nodes {

@@ -6,21 +6,21 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// loads are what is written each second to the ranges that a store's process leads, in bytes, as each of them says when
-// it has its leases renewed.
+// loads holds each store's write rate, in bytes per second, summed over the ranges that it leads. Each store
+// reports its own in its lease renewals.
 type loads struct {
 	mu     sync.RWMutex
 	stores map[ident.StoreID]uint64
 }
 
-// Load is that of a store.
+// Load returns the last known write rate of the ranges that a store leads, in bytes per second.
 func (m *Members) Load(s ident.StoreID) uint64 {
 	m.loads.mu.RLock()
 	defer m.loads.mu.RUnlock()
 	return m.loads.stores[s]
 }
 
-// SetLoad takes it over.
+// SetLoad records a store's write rate.
 func (m *Members) SetLoad(s ident.StoreID, load uint64) {
 	m.loads.mu.Lock()
 	defer m.loads.mu.Unlock()

@@ -11,32 +11,32 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Members is who is alive in the cluster, as the leader of the control plane says. Until
-// it has said something, everybody is.
+// Members is this node's view of which nodes are alive, as broadcast by the leader of the control plane. Until
+// the first broadcast, all nodes are considered alive.
 type Members struct {
 	self ident.StoreID
 
 	mu   sync.RWMutex
-	live map[ident.StoreID]bool // nil before the first word
-	said time.Time              // when the leader last said so
-	// alone: there is no cluster, and nobody else is ever alive.
+	live map[ident.StoreID]bool // nil until the first update
+	said time.Time              // time of the last update
+	// alone is set for a standalone broker, for which no other node is ever alive.
 	alone bool
-	// turn counts the changes of who is alive, and of the nodes that the catalog has.
+	// generation counts the changes to the live set and to the catalog's node list.
 	turn  atomic.Uint64
 	full  fullDisks
 	loads loads
-	// level is the one that all nodes have, 0 before anybody has looked.
+	// level is the cluster's feature level, or 0 until it is read from the catalog.
 	level atomic.Int32
 }
 
-// NewMembers are those that a store knows of. Alone: there is no cluster.
+// NewMembers returns the membership view of store self. alone is true for a standalone broker.
 func NewMembers(self ident.StoreID, alone bool) *Members { return &Members{self: self, alone: alone} }
 
-// Turn changes when others are alive than before, or the catalog has other nodes.
+// Generation returns a counter that changes whenever the set of live nodes or the catalog's node list changes.
 func (m *Members) Turn() uint64 { return m.turn.Load() }
 
-// Level is the one that all nodes of the cluster have: what a later level added is neither
-// stored nor sent to other nodes. A broker that is alone has the newest.
+// Level returns the feature level that all nodes support. Data that needs a higher level must be neither stored
+// nor sent. A standalone broker has the newest level.
 func (m *Members) Level() int {
 	if m.alone {
 		return catalog.Level
@@ -44,7 +44,7 @@ func (m *Members) Level() int {
 	return max(int(m.level.Load()), 1)
 }
 
-// Alive says whether a store's process is taken to be there.
+// Alive reports whether a store's process is considered alive.
 func (m *Members) Alive(s ident.StoreID) bool {
 	if s == m.self {
 		return true
@@ -54,18 +54,18 @@ func (m *Members) Alive(s ident.StoreID) bool {
 	return !m.alone && (m.live == nil || m.live[s])
 }
 
-// CutOffAfter is how long this broker does without a leader of the control plane before
-// it says that it is cut off: another broker may be of more use.
+// CutOffAfter is how long a broker may go without contact to the control plane's leader before it reports
+// itself as partitioned, so that clients can try another broker.
 const CutOffAfter = 3 * time.Second
 
-// CutOff says whether nobody has said for long who is alive.
+// CutOff reports whether the last liveness update is older than CutOffAfter.
 func (m *Members) CutOff() bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return !m.alone && m.live != nil && time.Since(m.said) > CutOffAfter
 }
 
-// See takes over who is alive, and says whether that is news.
+// SetLive replaces the set of live stores and reports whether it changed.
 func (m *Members) See(live []ident.StoreID) bool {
 	now := make(map[ident.StoreID]bool, len(live))
 	for _, s := range live {

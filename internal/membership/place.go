@@ -9,10 +9,10 @@ import (
 	"github.com/quirelog/quire/internal/reconcile"
 )
 
-// Place chooses the slots of a range's next segment: the store of the process which writes it, and
-// others. Segments of a log go round the nodes. Those of a range that is read
-// by key stay where its keys are known, as long as the same nodes are there: from is where its
-// key range begins.
+// Place chooses the replica slots of a range's next segment, starting with the writer's store. It returns nil
+// if there is only one replica. Successive segments of a log are spread over the nodes. Segments of a compacted
+// topic are placed by from, the start of the range's keys, so that they stay on the nodes that already index
+// those keys.
 func (m *Members) Place(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeID, version uint64, from ident.Position, writer ident.StoreID) []ident.StoreID {
 	l := reconcile.LayoutOf(t.Settings, max(reconcile.Remaining(nodes), 1))
 	if l.Slots == 1 {
@@ -38,8 +38,8 @@ func (m *Members) FirstOwner(nodes []*catalog.Node, self catalog.Owner, key uint
 	return self
 }
 
-// Better says whether the next segment of a range would be on more stores that are alive
-// than the open one is, in more of the zones that its topic asks for, or not on a node any more that is drained.
+// PlacementWouldImprove reports whether rolling the open segment would give a better replica set: more live
+// replicas, more of the required zones, or no draining node.
 func (m *Members) Better(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeID, cr *catalog.Range) bool {
 	if cr.Open == nil {
 		return false
@@ -58,7 +58,8 @@ func (m *Members) Better(nodes []*catalog.Node, t *catalog.Topic, id ident.Range
 	return then > stores || len(next) > len(cr.Open.Replicas) && then == len(next) || then == stores && narrow && wider > zones
 }
 
-// living counts the stores among slots that are alive, and their zones.
+// countLive returns the number of live stores in slots and, if the topic has a spread-min, the number of their
+// zones.
 func (m *Members) living(t *catalog.Topic, nodes []*catalog.Node, slots []ident.StoreID) (stores, zones int) {
 	for _, s := range slots {
 		if !s.IsZero() && m.Alive(s) {
@@ -73,7 +74,7 @@ func (m *Members) living(t *catalog.Topic, nodes []*catalog.Node, slots []ident.
 	return stores, zones
 }
 
-// drained says whether one of these stores is of a node that is drained.
+// drained reports whether any of the stores belongs to a draining node.
 func drained(nodes []*catalog.Node, stores []ident.StoreID) bool {
 	return slices.ContainsFunc(nodes, func(n *catalog.Node) bool { return n.Draining && slices.Contains(stores, n.Store) })
 }

@@ -38,7 +38,7 @@ func (s *sightings) dialed(from net.Addr, authenticated bool) {
 	convinced := authenticated || s.dials >= convincingDials
 	s.mu.Unlock()
 	if convinced {
-		host, _, err := net.SplitHostPort(from.String()) // the port of a dialer means nothing
+		host, _, err := net.SplitHostPort(from.String()) // the dialer's port is ephemeral
 		if err != nil {
 			host = from.String()
 		}

@@ -10,10 +10,11 @@ import (
 	"github.com/quirelog/quire/internal/reconcile"
 )
 
-// spreadEvery is how often the leaders of vnodes go to the voters whose turn it is.
+// spreadEvery is how often the leadership of each vnode is moved to its preferred voter.
 const spreadEvery = 5 * time.Second
 
-// maintainVnodes has the vnodes that this node leads keep the members of the root, and spreads their leaders.
+// maintainVnodes keeps the membership of the vnodes that this node leads in line with the root's, and spreads
+// their leaders over the voters.
 func (c *Cluster) maintainVnodes() {
 	members, leaders := time.NewTicker(maintainMembers), time.NewTicker(spreadEvery)
 	defer members.Stop()
@@ -34,12 +35,13 @@ func (c *Cluster) maintainVnodes() {
 	}
 }
 
-// ledVnodes are those beside the root that this node leads.
+// ledVnodes returns the non-root vnodes that this node leads.
 func (c *Cluster) ledVnodes() []control.Vnode {
 	return slices.DeleteFunc(c.control.Vnodes()[1:], func(v control.Vnode) bool { return !v.Leading() })
 }
 
-// followRoot takes one step in each vnode whose members are not those of the root.
+// followRoot makes one membership change in each vnode that this node leads and whose members differ from the
+// root's.
 func (c *Cluster) followRoot() {
 	root := c.control.Root()
 	next := func(v control.Vnode) (consensus.Change, bool) {
@@ -52,7 +54,7 @@ func (c *Cluster) followRoot() {
 		}
 		changing.Go(func() {
 			if root.Barrier(c.Context) != nil {
-				return // what is known of the root here may be older than the vnode's members
+				return // without the barrier, the local view of the root may be older than the vnode's membership
 			}
 			if change, due := next(v); due {
 				c.change(v, change)
