@@ -20,7 +20,7 @@ func TestAccessIsChangedByWhoeverHasSeenTheLastChange(t *testing.T) {
 	}
 	apply(t, s, put("b", "1", 0, 1))
 	repeat(t, s, put("b", "1", 0, 1))
-	conflict(t, s, put("a", "2", 0, 2)) // of another entry, but its writer has not seen that one
+	conflict(t, s, put("a", "2", 0, 2)) // conflicts with an unseen change, even one to another entry
 	apply(t, s, put("a", "2", 1, 2))
 	apply(t, s, put("b", "3", 2, 3))
 	if list, token := s.Access(); len(list) != 2 || list[0].Name != "a" || string(list[1].Value) != "3" || token != identity(3) {
@@ -50,7 +50,7 @@ func TestAccessHasALimit(t *testing.T) {
 	apply(t, s, PutAccess{Entry: Access{Name: "00000", Value: []byte("2")}, Before: token, Token: identity(2)})
 }
 
-// Backups are made of excerpts, and whoever has the key of the authority can pass for the cluster.
+// Backups are built from excerpts, and the CA key would let anyone with a backup impersonate the cluster.
 func TestSecretsStayInTheCluster(t *testing.T) {
 	s := example(t)
 	secret := []byte("the key of the authority")

@@ -8,9 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// example is a state that has some of everything: a topic with a trimmed
-// front, two sealed segments and an open one in a second epoch, a topic whose
-// range has been sealed and split, a deleted topic, retired segments, and nodes.
+// example returns a state that covers most features: a trimmed topic with two sealed segments and an open one
+// in its second epoch, a split topic, a deleted topic, retired segments and nodes.
 func example(t testing.TB) *State {
 	s := New()
 	must := func(c Command) Result {
@@ -77,7 +76,7 @@ func example(t testing.TB) *State {
 
 func topic(s *State, id byte) *Topic { return s.byID[identity(id)] }
 
-// TestCheckFindsEachBreach breaks one invariant after another.
+// Each case violates one invariant, which Check must detect.
 func TestCheckFindsEachBreach(t *testing.T) {
 	orders := func(s *State) *Topic { return topic(s, 1) }
 	rng := func(s *State) *Range { return orders(s).Ranges[0] }
@@ -137,7 +136,7 @@ func TestCheckFindsEachBreach(t *testing.T) {
 		},
 		"sealed epoch above":    func(s *State) { split(s).Ranges[0].Segments[0].Epoch = 2 },
 		"segment id zero":       func(s *State) { rng(s).Segments[0].ID = 0 },
-		"segment twice":         func(s *State) { rng(s).Segments[0].ID = 1 }, // which is retired
+		"segment twice":         func(s *State) { rng(s).Segments[0].ID = 1 }, // segment 1 is retired
 		"segment ids fall":      func(s *State) { rng(s).Segments[0].ID, rng(s).Segments[1].ID = 3, 2 },
 		"segment not counted":   func(s *State) { rng(s).Open.ID = s.nextSegment },
 		"segment epoch":         func(s *State) { rng(s).Segments[1].Epoch = 0 },

@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// commands has one of each kind, with every field set.
+// commands returns one command of each kind, with every field set.
 func commands() []Command {
 	settings := Settings{
 		Ack: AckPrimary, Fsync: Fsync(250_000_000), Replicas: 3, Spread: "rack", SpreadMin: 2, SpreadSoft: true, SegmentBytes: 64 << 20, SegmentAge: 600_000_000_000,
@@ -142,7 +142,7 @@ func TestCommandBytesAreRefused(t *testing.T) {
 	}
 }
 
-// withField99 adds a field that no version knows to a message.
+// withField99 appends an unknown protobuf field to an encoded message.
 func withField99(b []byte) []byte {
 	b = protowire.AppendTag(slices.Clone(b), 99, protowire.VarintType)
 	return protowire.AppendVarint(b, 1)
@@ -168,7 +168,7 @@ func TestSnapshotComesBackAsItWas(t *testing.T) {
 	}
 }
 
-// manySegments is a state whose snapshot has several chunks.
+// manySegments returns a state whose snapshot spans several chunks.
 func manySegments(t testing.TB) *State {
 	s := New()
 	res, err := s.Apply(createOrders(identity(1)))

@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// onTopic is an action on a topic that is there, or was when a reader read it.
+// onTopic returns an action that draws a command for a current topic or for a stale copy of one.
 func (h *history) onTopic(draw func(*rapid.T, *Topic) Command) func(*rapid.T) {
 	return func(t *rapid.T) {
 		topics := slices.Collect(h.state.After(Name{}))
@@ -31,7 +31,7 @@ func drawOwner(t *rapid.T) Owner {
 	return rapid.SampledFrom([]Owner{process1, process2, process3}).Draw(t, "owner")
 }
 
-// drawSlots draws none, or slots for a writer that are mostly right.
+// drawSlots draws nil or a list of replica slots for writer, usually a valid one.
 func drawSlots(t *rapid.T, writer ident.StoreID) []ident.StoreID {
 	if rapid.Bool().Draw(t, "alone") {
 		return nil
@@ -49,7 +49,7 @@ func drawSlots(t *rapid.T, writer ident.StoreID) []ident.StoreID {
 	return slots
 }
 
-// drawNode registers a process, mostly as it would be.
+// drawNode draws a PutNode, usually a valid one.
 func (h *history) drawNode(t *rapid.T) Command {
 	name := rapid.SampledFrom([]string{"n1", "n2", "n3", "a b"})
 	c := PutNode{Node: Node{
@@ -70,7 +70,7 @@ func (h *history) drawNode(t *rapid.T) Command {
 	return c
 }
 
-// drawAccess changes an entry, mostly after the last change.
+// drawAccess draws a PutAccess, usually based on the latest token.
 func (h *history) drawAccess(t *rapid.T) Command {
 	_, before := h.state.Access()
 	if rapid.IntRange(0, 9).Draw(t, "outdated") == 0 {
@@ -80,7 +80,7 @@ func (h *history) drawAccess(t *rapid.T) Command {
 	return PutAccess{Entry: Access{Name: name, Value: rapid.SampledFrom([][]byte{nil, {1}}).Draw(t, "value")}, Before: before, Token: h.drawIdentity()}
 }
 
-// drawRemove gives up one of the nodes, mostly the process that it has.
+// drawRemove draws a RemoveNode, usually with the node's current process.
 func (h *history) drawRemove(t *rapid.T) Command {
 	c := RemoveNode{Store: drawOwner(t).Store, Process: identity(9), AcceptLoss: rapid.Bool().Draw(t, "accept loss")}
 	if n, ok := h.state.Node(c.Store); ok && rapid.IntRange(0, 9).Draw(t, "process") > 0 {
@@ -114,7 +114,7 @@ func (h *history) drawSession(_ *rapid.T, topic *Topic) Command {
 	return OpenSession{Topic: topic.ID, Sessions: topic.Sessions}
 }
 
-// drawSeal ends a segment, mostly in a way that it can have ended.
+// drawSeal draws a seal for r's open segment, usually a valid one.
 func drawSeal(t *rapid.T, r *Range) Seal {
 	records := rapid.Uint64Range(0, 100).Draw(t, "records")
 	if records == 0 {
@@ -129,7 +129,7 @@ func drawSeal(t *rapid.T, r *Range) Seal {
 	}
 }
 
-// drawOpen draws a range that takes appends.
+// drawOpen draws an active range.
 func drawOpen(t *rapid.T, topic *Topic) *Range {
 	open := slices.DeleteFunc(slices.Clone(topic.Ranges), (*Range).Sealed)
 	return rapid.SampledFrom(open).Draw(t, "range")
@@ -178,7 +178,7 @@ func drawEnding(t *rapid.T, r *Range) Ending {
 	return Ending{Range: r.ID, Epoch: r.Epoch, Version: r.Version, Open: r.Open.ID, Seal: drawSeal(t, r)}
 }
 
-// drawSplit splits at an eighth of the keyspace, which is in the range or not.
+// drawSplit draws a split at a multiple of an eighth of the keyspace, which may lie outside the range.
 func (h *history) drawSplit(t *rapid.T, topic *Topic) Command {
 	at := ident.Position(rapid.Uint64Range(0, 7).Draw(t, "eighth")) << 61
 	r := drawOpen(t, topic)
@@ -189,7 +189,7 @@ func (h *history) drawSplit(t *rapid.T, topic *Topic) Command {
 	}
 }
 
-// drawMerge merges a range with the one behind it, and now and then with any.
+// drawMerge draws a merge of a range with its upper neighbour, or occasionally with an arbitrary range.
 func (h *history) drawMerge(t *rapid.T, topic *Topic) Command {
 	left, right := drawOpen(t, topic), drawOpen(t, topic)
 	if next := topic.Route(left.KeyRange.Last + 1); rapid.IntRange(0, 9).Draw(t, "neighbour") > 0 && next != nil {
@@ -200,7 +200,7 @@ func (h *history) drawMerge(t *rapid.T, topic *Topic) Command {
 	}
 }
 
-// drawConfirm confirms what waits for it, and now and then what does not.
+// drawConfirm draws a confirmation of retired segments, and occasionally of others.
 func (h *history) drawConfirm(t *rapid.T) Command {
 	var c ConfirmRetired
 	waiting := h.state.RetiredOn(drawOwner(t).Store)

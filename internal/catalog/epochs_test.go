@@ -2,8 +2,8 @@ package catalog
 
 import "testing"
 
-// What somebody keeps of a deleted topic, the version of a key or the receipt of a record, names an
-// epoch. The topic that is made again under its name never has that.
+// Key versions and queue receipts contain an epoch. A topic recreated under the same name must not reuse the
+// epochs of the deleted one.
 func TestATopicHasEpochsOfItsOwn(t *testing.T) {
 	s := New()
 	seen := map[uint64]bool{}

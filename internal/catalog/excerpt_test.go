@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestAnExcerptMovesToAnotherStore: what a backup takes of a catalog holds by itself, and so does the catalog of the
-// cluster that is made of it.
+// Both the excerpt stored in a backup and the catalog restored from it must satisfy all invariants.
 func TestAnExcerptMovesToAnotherStore(t *testing.T) {
 	s := example(t)
 	before := snapshot(s)

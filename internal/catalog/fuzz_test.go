@@ -11,9 +11,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// FuzzUnmarshalCommand: any bytes are refused with a code of the table, or are
-// exactly what the command that they decode to is encoded as, and applying it
-// keeps the state in order.
+// FuzzUnmarshalCommand checks that any input is either rejected with a status code or is the canonical encoding
+// of a command, and that applying the command preserves the invariants.
 func FuzzUnmarshalCommand(f *testing.F) {
 	for _, c := range commands() {
 		f.Add(encode(f, c))
@@ -46,9 +45,8 @@ func FuzzUnmarshalCommand(f *testing.F) {
 	})
 }
 
-// FuzzLoader: any chunk, even with the footer that belongs behind it, is
-// refused with a code of the table, or is a state that is in order and has
-// exactly this snapshot, written in its version.
+// FuzzLoader checks that any chunk, followed by a matching footer, is either rejected with a status code or
+// loads as a valid state that encodes to the same bytes.
 func FuzzLoader(f *testing.F) {
 	for _, s := range []*State{New(), example(f)} {
 		chunks := snapshot(s)
@@ -59,7 +57,7 @@ func FuzzLoader(f *testing.F) {
 	f.Add(marshalChunk(f, 0, slices.Collect(older)...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var chunk pb.SnapshotChunk
-		_ = chunk.UnmarshalVT(b) // then it has no items, and the loader says what is wrong
+		_ = chunk.UnmarshalVT(b) // on failure the loader reports the error
 		footer := marshalChunk(t, 1, footerItem(uint64(len(chunk.Items)), xxh3.Hash(b)))
 		s, err := load([][]byte{b, footer})
 		if err != nil {

@@ -16,9 +16,8 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files of the present versions anew")
 
-// A golden file has a line for each command or chunk: what it is, and its
-// bytes. The files of a version that was released are never written again: as
-// long as it is read, they hold what reading it means.
+// A golden file has one line per command or chunk, with a label and the bytes. The files of a released version
+// must never be regenerated, because they define what that version's data means.
 
 func TestGoldenCommands(t *testing.T) {
 	name := fmt.Sprintf("testdata/commands-v%d.txt", CommandVersion)
@@ -49,7 +48,7 @@ func TestGoldenSnapshot(t *testing.T) {
 	}
 }
 
-// golden compares lines with a golden file and gives the bytes that it holds.
+// golden compares lines with a golden file and returns the file's decoded bytes.
 func golden(t *testing.T, name string, lines []string) [][]byte {
 	t.Helper()
 	text := strings.Join(lines, "\n") + "\n"
@@ -68,10 +67,9 @@ func golden(t *testing.T, name string, lines []string) [][]byte {
 	return stored(t, name)
 }
 
-// What the versions before this one wrote is read for ever: version 1 had no
-// split and no merge, version 2 no sessions, version 3 no slots and no nodes,
-// version 4 no choice of zones, version 5 no window for duplicates
-// and no epochs of a topic's own, version 6 no other namespace than the default.
+// All earlier format versions must stay readable. Version 1 had no splits or merges, version 2 no sessions,
+// version 3 no replica slots or nodes, version 4 no zone settings, version 5 no duplicate window or per-topic
+// epochs, and version 6 only the default namespace.
 func TestEarlierCommandsAreRead(t *testing.T) {
 	for version := uint32(1); version < CommandVersion; version++ {
 		var then []Command
@@ -88,7 +86,7 @@ func TestEarlierCommandsAreRead(t *testing.T) {
 	}
 }
 
-// asOf is the command as an earlier version could say it.
+// asOf returns c without the fields that the given format version lacks.
 func asOf(version uint32, c Command) Command {
 	if create, ok := c.(CreateTopic); ok {
 		create.AnyNamespace, create.Settings.SplitBytes = false, 64<<30
@@ -191,7 +189,7 @@ func TestEarlierSnapshotsAreRead(t *testing.T) {
 	}
 }
 
-// stored gives the bytes of a golden file.
+// stored returns the decoded bytes of a golden file.
 func stored(t *testing.T, name string) (all [][]byte) {
 	t.Helper()
 	content, err := os.ReadFile(name)

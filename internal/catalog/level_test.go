@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// A node of the first release says no level, and holds the others back until it is replaced
-// or has been upgraded.
+// A node of the first release advertises no level, and keeps the cluster at level 1 until it is upgraded or
+// replaced.
 func TestTheLevelIsTheOneThatAllNodesHave(t *testing.T) {
 	s := New()
 	equal(t, s.Level(), Level)
@@ -51,7 +51,7 @@ func TestPeopleSeeTheAttributesThatTheyGave(t *testing.T) {
 	}
 }
 
-// What the released version can say is written as it wrote it, so that its nodes read it.
+// Data that the released format can represent must be written in that format, so that older nodes can read it.
 func TestOnlyWhatIsNewIsWrittenInANewVersion(t *testing.T) {
 	s := New()
 	old := createOrders(identity(1))

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// numbered is an identity for each of many.
+// numbered returns a distinct ID for each n.
 func numbered(n int) (id ident.Incarnation) {
 	binary.BigEndian.PutUint64(id[:], uint64(n)+1)
 	return id
@@ -50,8 +50,7 @@ func TestTopicsAreBounded(t *testing.T) {
 	}
 }
 
-// TestForgottenTopicsDoNotComeBack: when so many topics have been deleted that
-// the first is not remembered any more, what created it is still too late.
+// A duplicate CreateTopic must be rejected even after the topic's tombstone has been dropped.
 func TestForgottenTopicsDoNotComeBack(t *testing.T) {
 	s := New()
 	for n := range MaxTombstones + 1 {
@@ -75,7 +74,7 @@ func TestForgottenTopicsDoNotComeBack(t *testing.T) {
 	}
 	conflict(t, s, createNumbered(0, 0))
 	refuseWith(t, s, status.TopicNotFound, DeleteTopic{Topic: numbered(0)})
-	conflict(t, s, createNumbered(1, 1)) // remembered
+	conflict(t, s, createNumbered(1, 1)) // its tombstone still exists
 	if _, err := load(snapshot(s)); err != nil {
 		t.Errorf("the snapshot does not load: %v", err)
 	}
@@ -113,8 +112,7 @@ func TestRetiredSegmentsAreBounded(t *testing.T) {
 	}
 }
 
-// TestARangeAtItsLimitIsStillGranted: rolls end at the limit, so that the open
-// segment grows, and grants go on for a while.
+// At MaxSegments, rolls are rejected but grants still succeed, up to grantReserve more segments.
 func TestARangeAtItsLimitIsStillGranted(t *testing.T) {
 	s, id := New(), identity(1)
 	apply(t, s, createOrders(id))

@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// forge makes a snapshot of items of its own, footed as it should be.
+// forge builds a snapshot from arbitrary items, with a valid footer.
 func forge(t testing.TB, items ...*pb.SnapshotItem) [][]byte {
 	t.Helper()
 	body := marshalChunk(t, 0, items...)
@@ -28,7 +28,7 @@ func marshalChunk(t testing.TB, index uint64, items ...*pb.SnapshotItem) []byte 
 	return b
 }
 
-// exampleItems are the items of the example's snapshot, without the footer.
+// exampleItems returns the items of the example state's snapshot, without the footer.
 func exampleItems(t testing.TB) []*pb.SnapshotItem {
 	s := example(t)
 	return slices.Collect(s.items(SnapshotVersion, s.retiredInOrder()))

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// heapOf is the heap that what make returns keeps alive.
+// heapOf returns the state created by build and the heap bytes that it retains.
 func heapOf(build func() *State) (*State, uint64) {
 	var before, after runtime.MemStats
 	runtime.GC()
@@ -71,8 +71,7 @@ func BenchmarkCreateTopic(b *testing.B) {
 	}
 }
 
-// BenchmarkRoll rolls a range that has 10,000 sealed segments, in a catalog of
-// as many topics.
+// BenchmarkRoll repeatedly rolls one range in a catalog of 10,000 topics.
 func BenchmarkRoll(b *testing.B) {
 	s := many(b, 10_000)
 	for b.Loop() {

@@ -112,7 +112,7 @@ func TestNamesAreInOrderPartByPart(t *testing.T) {
 	}
 }
 
-// message is what an error says, without its code.
+// message returns an error's text without its code.
 func message(err error) string {
 	if err == nil {
 		return "no error"

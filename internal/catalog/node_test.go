@@ -37,7 +37,7 @@ func TestANodeRegistersEachOfItsProcessesOnce(t *testing.T) {
 	}
 }
 
-// A node is removed if it still has the process that was dead, once and for ever.
+// RemoveNode requires the node's current process, and is idempotent and permanent.
 func TestANodeIsRemovedForEver(t *testing.T) {
 	s := New()
 	malformed(t, s, RemoveNode{Store: store1, Process: identity(1)})
@@ -69,7 +69,7 @@ func TestANameHasOneNodeUntilAnotherReplacesIt(t *testing.T) {
 		t.Errorf("the node that was replaced is %+v", lost)
 	}
 
-	// Nobody waits for what is gone, and it does not come back.
+	// The lost store has no pending deletions, gets no new ones, and cannot register again.
 	equal(t, len(s.RetiredOn(store2)), 0)
 	topic.ID, topic.Deletions = identity(10), 1
 	apply(t, s, topic)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// What people plan for nodes stays when their processes start again, and goes with them.
+// Operator plans for a node, such as draining, survive restarts and end when the node is removed.
 func TestPlansForNodesOutliveTheirProcesses(t *testing.T) {
 	s := New()
 	put := PutNode{Node: Node{Store: store1, Process: identity(1), Name: "n1"}}

@@ -10,15 +10,14 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// history drives a State with commands as random proposers would make them:
-// from what is there now, from what was there before, twice, and wrong.
+// history drives a State with random commands: current, stale, duplicate and invalid ones.
 type history struct {
 	state *State
-	// replica gets the same commands by way of their bytes.
+	// replica applies the same commands after an encoding round trip.
 	replica *State
-	// applied are the commands that were, made all that were proposed.
+	// applied holds the commands that succeeded, and made all that were proposed.
 	applied, made []Command
-	// read are topics as readers got them, with deep copies of then.
+	// read holds topics obtained earlier, with deep copies to verify that they never change.
 	read []reading
 	ids  byte
 }
@@ -59,8 +58,8 @@ func TestRandomHistoriesKeepTheInvariants(t *testing.T) {
 	})
 }
 
-// propose applies a command to both states. A refusal changes nothing, and a
-// second time changes nothing either.
+// propose applies a command to both states, and checks that neither a rejection nor a duplicate changes
+// anything.
 func (h *history) propose(t *rapid.T, c Command) {
 	h.made = append(h.made, c)
 	before := snapshot(h.state)
@@ -81,7 +80,7 @@ func (h *history) propose(t *rapid.T, c Command) {
 	h.replicate(t, c, res, err)
 }
 
-// replicate gives the replica the bytes of a command: it must see the same.
+// replicate applies the encoded command to the replica and checks that the result is the same.
 func (h *history) replicate(t *rapid.T, c Command, want Result, wantErr error) {
 	b, err := MarshalCommand(c)
 	if err != nil {
@@ -108,7 +107,7 @@ func (h *history) mustChangeNothing(t *rapid.T, c Command) {
 	}
 }
 
-// applyAgain applies, however late, what was applied before.
+// applyAgain reapplies an earlier successful command, which must change nothing.
 func (h *history) applyAgain(t *rapid.T) {
 	if len(h.applied) == 0 {
 		t.Skip("nothing was applied yet")
@@ -116,7 +115,7 @@ func (h *history) applyAgain(t *rapid.T) {
 	h.mustChangeNothing(t, rapid.SampledFrom(h.applied).Draw(t, "applied"))
 }
 
-// proposeLate proposes what was proposed before, accepted or not.
+// proposeLate proposes an earlier command again, whether or not it succeeded.
 func (h *history) proposeLate(t *rapid.T) {
 	if len(h.made) == 0 {
 		t.Skip("nothing was proposed yet")
@@ -124,7 +123,7 @@ func (h *history) proposeLate(t *rapid.T) {
 	h.propose(t, rapid.SampledFrom(h.made).Draw(t, "late"))
 }
 
-// reload makes the replica anew from a snapshot, which must lose nothing.
+// reload rebuilds the replica from a snapshot, which must preserve the whole state.
 func (h *history) reload(t *rapid.T) {
 	chunks := snapshot(h.state)
 	loaded, err := load(chunks)

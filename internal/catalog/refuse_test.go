@@ -125,11 +125,11 @@ func TestGrantAndRollCompareWhatWasRead(t *testing.T) {
 	both(malformed, func(c *Roll) { c.Seal.Users = 11 })
 	both(malformed, func(c *Roll) { c.Seal.LastTime = 49 })
 
-	// The same segment sealed in another way is not the roll that was applied.
+	// A roll of the same segment with a different seal is a conflict, not a duplicate.
 	conflict(t, s, Roll{
 		Topic: id, Range: 1, Epoch: 1, Version: 1, Open: 1, Seal: Seal{End: 10, Digest: 6, Users: 10, Bytes: 1, LastTime: 50},
 	})
-	// Without records, a grant may replace a segment and a roll may not.
+	// An empty segment can be replaced by a grant, but cannot be rolled.
 	r := topicOf(t, s, id).Ranges[0]
 	malformed(t, s, Roll{Topic: id, Range: 1, Epoch: 1, Version: 2, Open: 2, Seal: EmptySeal(*r.Open)})
 	malformed(t, s, Grant{Topic: id, Range: 1, Epoch: 1, Version: 2, Open: 2, Seal: EmptySeal(*r.Open)})
@@ -159,7 +159,7 @@ func TestTrimTakesSealedSegmentsFromTheFront(t *testing.T) {
 	trim := func(through ident.SegmentID) Trim {
 		return Trim{Topic: id, TopicVersion: 1, Range: 1, Through: through}
 	}
-	conflict(t, s, trim(6)) // the open one
+	conflict(t, s, trim(6)) // the open segment
 	conflict(t, s, trim(7))
 	c := trim(2)
 	c.Range = 2
@@ -175,7 +175,7 @@ func TestTrimTakesSealedSegmentsFromTheFront(t *testing.T) {
 	equal(t, [...]uint64{uint64(r.Start), r.UserBefore, uint64(len(r.Segments))}, [...]uint64{50, 45, 0})
 	repeat(t, s, trim(5))
 
-	// With nothing left, the append time still does not run back.
+	// The append time must not decrease, even after all segments are trimmed.
 	back := Roll{
 		Topic: id, Range: 1, Epoch: 1, Version: 6, Open: 6, Seal: Seal{End: 51, Digest: 9, Users: 1, LastTime: r.LastTime - 1},
 	}
@@ -204,7 +204,7 @@ func TestConfirmNamesABoundedNumber(t *testing.T) {
 	malformed(t, s, ConfirmRetired{append(full.Retired, full.Retired...)})
 	repeat(t, s, full)
 	s.nextSegment -= MaxConfirm
-	conflict(t, s, full) // it names segments that are still to come
+	conflict(t, s, full) // these segment IDs are not allocated yet
 	if _, err := MarshalCommand(full); err != nil {
 		t.Errorf("the largest confirmation does not encode: %v", err)
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// A sealed segment gets other replicas in the place of lost ones, once. A store that is not lost leaves only when
-// nobody has yet to copy the segment.
+// Lost replicas of a sealed segment can be replaced. A live replica can be removed only by a command that adds
+// no new one.
 func TestReplicasAreReplaced(t *testing.T) {
 	s := example(t)
 	g := topic(s, 1).Ranges[0].Segments[0]
@@ -41,5 +41,5 @@ func TestReplicasAreReplaced(t *testing.T) {
 	}
 	apply(t, s, ConfirmRetired{[]Retired{gone}})
 	apply(t, s, back)
-	conflict(t, s, ConfirmRetired{[]Retired{gone}}) // it came late
+	conflict(t, s, ConfirmRetired{[]Retired{gone}}) // a late duplicate
 }

@@ -14,7 +14,7 @@ func endingOf(r *Range, seal Seal) Ending {
 	return Ending{Range: r.ID, Epoch: r.Epoch, Version: r.Version, Open: r.Open.ID, Seal: seal}
 }
 
-// splitOrders makes the topic and splits it in the middle after 100 records.
+// splitOrders creates a topic and splits it in the middle after 100 records.
 func splitOrders(t *testing.T) (*State, *Topic, Split) {
 	t.Helper()
 	s := New()
@@ -26,7 +26,8 @@ func splitOrders(t *testing.T) (*State, *Topic, Split) {
 	return s, apply(t, s, split).Topic, split
 }
 
-// Where a broker has split a topic is known until the ranges beside it are merged, whatever else is split and merged.
+// A boundary keeps its ByLoad mark through other splits and merges, until the ranges on both sides of it are
+// merged.
 func TestASplitByLoadIsRemembered(t *testing.T) {
 	s, topic, _ := splitOrders(t)
 	byLoad := func() (list []bool) {
@@ -72,7 +73,7 @@ func TestASplitEndsTheParentAndContinuesItTwice(t *testing.T) {
 	}
 	repeat(t, s, split)
 
-	// What comes late is a conflict: nothing is appended to a sealed parent.
+	// Late commands for the sealed parent are conflicts.
 	conflict(t, s, Roll{Topic: topic.ID, Range: 1, Epoch: 1, Version: 1, Open: 1, Seal: split.Ending.Seal})
 	other := split
 	other.At = half + 1
@@ -111,12 +112,12 @@ func TestReshapingIsRefused(t *testing.T) {
 	malformed(t, s, Merge{Topic: topic.ID, Left: empty(high), Right: empty(low)})
 	malformed(t, s, Merge{Topic: topic.ID, Left: empty(low), Right: empty(low)})
 
-	// Two at once: the first wins.
+	// Of two concurrent commands for a range, the first wins.
 	apply(t, s, Split{Topic: topic.ID, Ending: empty(low), At: half / 2})
 	conflict(t, s, Split{Topic: topic.ID, Ending: empty(low), At: half / 4})
 	conflict(t, s, Merge{Topic: topic.ID, Left: empty(low), Right: empty(high)})
 
-	// A merge needs one leader.
+	// A merge requires both ranges to have the same leader.
 	granted := apply(t, s, Grant{
 		Topic: topic.ID, Range: high.ID, Epoch: high.Epoch, Version: high.Version, Open: high.Open.ID,
 		Seal: EmptySeal(*high.Open), Owner: process2,
@@ -128,7 +129,7 @@ func TestReshapingIsRefused(t *testing.T) {
 func TestOldStubsAreForgottenOnceTheirRecordsAre(t *testing.T) {
 	s := New()
 	topic := apply(t, s, createOrders(identity(0xa1))).Topic
-	// Each turn splits the first range and merges it again.
+	// Each iteration splits the first range and merges it again.
 	for len(topic.Ranges)-topic.ActiveRanges() < MaxStubs {
 		r := topic.Route(0)
 		topic = mustApply(t, s, Split{Topic: topic.ID, Ending: endingOf(r, EmptySeal(*r.Open)), At: half}).Topic
@@ -148,7 +149,7 @@ func TestOldStubsAreForgottenOnceTheirRecordsAre(t *testing.T) {
 	}
 }
 
-// mustApply is apply without the check, for long histories.
+// mustApply is like apply but skips the invariant check, which is too slow for long histories.
 func mustApply(t *testing.T, s *State, c Command) Result {
 	t.Helper()
 	res, err := s.Apply(c)

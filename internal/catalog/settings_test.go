@@ -32,8 +32,7 @@ func TestDefaultsAreDurable(t *testing.T) {
 	}
 }
 
-// Each row: a value, and the canonical text that it reads as, or empty when it
-// is refused.
+// settingValues lists inputs with their canonical text, which is empty if the input is invalid.
 var settingValues = []struct{ name, in, out string }{
 	{"ack", "quorum", "quorum"},
 	{"ack", "primary", "primary"},
@@ -86,7 +85,7 @@ var settingValues = []struct{ name, in, out string }{
 	{"segment-bytes", "KiB", ""},
 	{"segment-bytes", "-1", ""},
 	{"segment-bytes", "18446744073709551616", ""},
-	{"segment-bytes", "18014398509481984KiB", ""}, // 2^54 KiB: one more than there are bytes
+	{"segment-bytes", "18014398509481984KiB", ""}, // 2^64 bytes overflows uint64
 	{"segment-age", "1s", "1s"},
 	{"segment-age", "30d", "30d"},
 	{"segment-age", "720h", "30d"},

@@ -7,8 +7,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// TestEachCommandPlacesWhatItOpens follows a topic through all the commands that
-// open segments.
+// Every command that opens a segment must use the replica slots that it was given.
 func TestEachCommandPlacesWhatItOpens(t *testing.T) {
 	s, id, store3 := New(), identity(1), identity(0xd3)
 	slots := func(stores ...ident.StoreID) []ident.StoreID { return stores }
@@ -47,7 +46,7 @@ func TestEachCommandPlacesWhatItOpens(t *testing.T) {
 	}
 	equal(t, apply(t, s, merge).Topic.Ranges[3].Open.Replicas, merge.Replicas)
 
-	// Each copy is confirmed by itself.
+	// Each store confirms the deletion of its own replica.
 	equal(t, s.RetiredOn(store1), []Retired{{2, id, store1}, {5, id, store1}})
 	apply(t, s, ConfirmRetired{s.RetiredOn(store1)})
 	equal(t, s.RetiredOn(store1), nil)
@@ -97,8 +96,8 @@ func TestTheTopicOfARangeIsFound(t *testing.T) {
 	}
 }
 
-// A topic that demands more zones than there are is refused, and so is the change to such a
-// demand. One that was met once stands in the way of nothing else.
+// Creating or altering a topic to require more zones than exist is rejected. Once accepted, the requirement
+// does not block unrelated changes.
 func TestDemandedZonesHaveToBeThere(t *testing.T) {
 	s := New()
 	apply(t, s, FoundCluster{ID: identity(0xc1)})
@@ -107,7 +106,7 @@ func TestDemandedZonesHaveToBeThere(t *testing.T) {
 	}
 	apply(t, s, put(1, store1, map[string]string{"zone": "a", "rack": "1"}))
 	apply(t, s, put(2, store2, map[string]string{"zone": "b", "rack": "1"}))
-	apply(t, s, put(3, identity(0xd3), nil)) // nobody knows where it stands
+	apply(t, s, put(3, identity(0xd3), nil)) // a node without a zone
 	create := createOrders(identity(1))
 	create.Replicas = []ident.StoreID{store1, identity(0xd3)}
 	create.Settings.SpreadMin = 2
@@ -121,7 +120,7 @@ func TestDemandedZonesHaveToBeThere(t *testing.T) {
 	alter.Settings.SpreadMin, alter.Settings.Spread = 2, "rack"
 	refuseWith(t, s, status.TooFewZones, alter)
 	alter.Settings.SpreadMin = 4
-	refuseWith(t, s, status.InvalidArgument, alter) // with three copies
+	refuseWith(t, s, status.InvalidArgument, alter) // spread-min exceeds the three replicas
 	alter.Settings.SpreadMin, alter.Settings.SpreadSoft = 3, true
 	apply(t, s, alter)
 

@@ -32,8 +32,8 @@ func TestTopicsAreListedInNameOrder(t *testing.T) {
 		return names
 	}
 	equal(t, list("", 100), []string{"B", "a", "b", "b-c", "b.c", "m", "z"})
-	equal(t, list("b", 2), []string{"b-c", "b.c"}) // after one that is there
-	equal(t, list("c", 9), []string{"m", "z"})     // after one that is not
+	equal(t, list("b", 2), []string{"b-c", "b.c"}) // after an existing name
+	equal(t, list("c", 9), []string{"m", "z"})     // after a missing name
 	equal(t, list("z", 9), nil)
 	equal(t, s.Len(), 7)
 	equal(t, s.Namespaces(), []Namespace{{"default", "default"}})
@@ -84,8 +84,7 @@ func TestFindGivesTheSegmentOfAnOffset(t *testing.T) {
 	}
 }
 
-// TestEachPositionHasOneRange is L2 as far as the catalog goes: whatever the
-// splits, one range takes the appends of a position.
+// After any splits, exactly one range accepts appends for each key position (L2).
 func TestEachPositionHasOneRange(t *testing.T) {
 	split := topic(example(t), 3)
 	rapid.Check(t, func(t *rapid.T) {

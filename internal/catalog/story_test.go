@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// identity is one that is recognized in a failure's output.
+// identity returns an ID that is easy to recognize in test output.
 func identity(n byte) ident.Incarnation {
 	return ident.Incarnation{0: n, 15: n}
 }
@@ -32,7 +32,7 @@ func createOrders(id ident.TopicID) CreateTopic {
 	}
 }
 
-// apply applies a command that must be accepted, and checks the state.
+// apply applies a command that must succeed, and verifies the invariants.
 func apply(t *testing.T, s *State, c Command) Result {
 	t.Helper()
 	res, err := s.Apply(c)
@@ -45,7 +45,7 @@ func apply(t *testing.T, s *State, c Command) Result {
 	return res
 }
 
-// refuse applies a command that must be refused and change nothing.
+// refuse applies a command that must fail and leave the state unchanged.
 func refuse(t *testing.T, s *State, c Command) error {
 	t.Helper()
 	before := snapshot(s)
@@ -80,7 +80,7 @@ func refuseWith(t *testing.T, s *State, code status.Code, c Command) {
 	}
 }
 
-// repeat applies a command again, which must say so and change nothing.
+// repeat applies a duplicate command, which must report Repeated and leave the state unchanged.
 func repeat(t *testing.T, s *State, c Command) Result {
 	t.Helper()
 	before := snapshot(s)
@@ -99,7 +99,7 @@ func snapshot(s *State) [][]byte { return slices.Collect(s.Snapshot()) }
 func TestLifeOfATopic(t *testing.T) {
 	s, id := New(), identity(0xa1)
 
-	// It is created with one range over all keys, granted, and a segment.
+	// A new topic has one granted range over all keys, with an open segment.
 	create := createOrders(id)
 	res := apply(t, s, create)
 	wantTopic := &Topic{
@@ -112,7 +112,7 @@ func TestLifeOfATopic(t *testing.T) {
 	equal(t, res, Result{Topic: wantTopic, Opened: OpenSegment{ID: 1, Epoch: 1, Replicas: []ident.StoreID{store1}}})
 	equal(t, repeat(t, s, create), Result{Repeated: true, Topic: wantTopic, Opened: res.Opened})
 
-	// Its first segment is full: the next continues where it ended.
+	// After a roll, the new segment starts where the first one ended.
 	roll := Roll{
 		Topic: id, Range: 1, Epoch: 1, Version: 1, Open: 1,
 		Seal: Seal{End: 100, Digest: 0xabc, Users: 90, Bytes: 5000, LastTime: 2_000_000},
@@ -122,7 +122,7 @@ func TestLifeOfATopic(t *testing.T) {
 	equal(t, res.Opened, second)
 	equal(t, repeat(t, s, roll).Opened, second)
 
-	// The process starts again on a segment with records: they are sealed.
+	// The leader restarts. The grant seals the non-empty open segment.
 	grant := Grant{
 		Topic: id, Range: 1, Epoch: 1, Version: 2, Open: 2, Owner: process2,
 		Seal: Seal{End: 120, Digest: 0xdef, Users: 20, Bytes: 900, LastTime: 3_000_000},
@@ -131,11 +131,11 @@ func TestLifeOfATopic(t *testing.T) {
 	third := OpenSegment{ID: 3, Epoch: 2, Base: 120, UserBefore: 110, Chain: 0xdef, Replicas: []ident.StoreID{store1}}
 	equal(t, res.Opened, third)
 	equal(t, repeat(t, s, grant).Opened, third)
-	// What the process before it wanted comes too late.
+	// Commands from the previous leader now conflict.
 	conflict(t, s, Roll{Topic: id, Range: 1, Epoch: 1, Version: 2, Open: 2, Seal: grant.Seal})
 	conflict(t, s, roll)
 
-	// It starts again on another store, and nothing had been written.
+	// The range moves to another store while its open segment is empty.
 	res = apply(t, s, Grant{
 		Topic: id, Range: 1, Epoch: 2, Version: 3, Open: 3, Owner: process3, Seal: EmptySeal(third),
 	})
@@ -144,7 +144,7 @@ func TestLifeOfATopic(t *testing.T) {
 	equal(t, res.Retired, []Retired{{Segment: 3, Topic: id, Store: store1}})
 	equal(t, len(res.Topic.Ranges[0].Segments), 2)
 
-	// Its settings change, which makes a retention that was decided before void.
+	// Changing the settings invalidates a trim that was decided earlier.
 	settings, err := DefaultSettings().With(map[string]string{"retention-bytes": "1"})
 	if err != nil {
 		t.Fatal(err)
@@ -157,14 +157,14 @@ func TestLifeOfATopic(t *testing.T) {
 	conflict(t, s, AlterTopic{Topic: id, Version: 1, Token: identity(0xef), Settings: DefaultSettings()})
 	conflict(t, s, Trim{Topic: id, TopicVersion: 1, Range: 1, Through: 1})
 
-	// Sessions of producers are given out once each.
+	// Each producer session number is allocated once.
 	session := OpenSession{Topic: id}
 	equal(t, apply(t, s, session).Topic.Sessions, uint64(1))
 	conflict(t, s, session)
 	session.Sessions = 1
 	equal(t, apply(t, s, session).Topic.Sessions, uint64(2))
 
-	// The first segment goes, and stays listed until its store confirms.
+	// The first segment is trimmed and stays retired until its store confirms the deletion.
 	trim := Trim{Topic: id, TopicVersion: 2, Range: 1, Through: 1}
 	res = apply(t, s, trim)
 	r := res.Topic.Ranges[0]
@@ -172,7 +172,7 @@ func TestLifeOfATopic(t *testing.T) {
 	equal(t, res.Retired, []Retired{{Segment: 1, Topic: id, Store: store1}})
 	repeat(t, s, trim)
 	equal(t, s.RetiredOn(store1), []Retired{{1, id, store1}, {3, id, store1}})
-	repeat(t, s, ConfirmRetired{[]Retired{{1, id, store2}}}) // it has no copy, or none any more
+	repeat(t, s, ConfirmRetired{[]Retired{{1, id, store2}}}) // store2 has no retired replica
 	conflict(t, s, ConfirmRetired{[]Retired{{1, identity(0xa2), store1}}})
 	confirm := ConfirmRetired{s.RetiredOn(store1)}
 	apply(t, s, confirm)
@@ -182,7 +182,7 @@ func TestLifeOfATopic(t *testing.T) {
 		conflict(t, s, ConfirmRetired{[]Retired{{kept, id, store1}}})
 	}
 
-	// It is deleted, and the next of its name is another.
+	// The topic is deleted. A new topic with the same name is distinct from it.
 	remove := DeleteTopic{Topic: id, Deleted: 9_000_000}
 	res = apply(t, s, remove)
 	equal(t, res, Result{Retired: []Retired{{2, id, store1}, {4, id, store2}}})

@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// routed has the vnode of a command apply it.
+// routed applies a command on the vnode that Route selects.
 func routed(t rapid.TB, c *Catalog, cmd Command) Result {
 	t.Helper()
 	res, err := c.Apply(c.Route(cmd), cmd)
@@ -21,7 +21,7 @@ func routed(t rapid.TB, c *Catalog, cmd Command) Result {
 	return res
 }
 
-// grow has all vnodes do what is due, until there are n.
+// grow splits vnodes until there are n.
 func grow(t rapid.TB, c *Catalog, n int) *Catalog {
 	t.Helper()
 	routed(t, c, AddVnodes{c.Table().Lacking(n)})
@@ -33,7 +33,7 @@ func grow(t rapid.TB, c *Catalog, n int) *Catalog {
 	return c
 }
 
-// reloaded is a state as its snapshot gives it, which is checked.
+// reloaded returns s after a snapshot round trip, which verifies its invariants.
 func reloaded(t rapid.TB, s *State) *State {
 	t.Helper()
 	again, err := load(snapshot(s))
@@ -81,7 +81,7 @@ func TestSplitsOfVnodesLoseAndDoubleNothing(t *testing.T) {
 		for _, s := range c.Vnodes() {
 			retired -= len(reloaded(t, s).retired)
 		}
-		whole := reloaded(t, c.Excerpt(listed)) // which has no id twice
+		whole := reloaded(t, c.Excerpt(listed)) // fails if any ID is used twice
 		if len(listed) != live || retired != 0 || len(whole.gone) != made-live {
 			t.Fatalf("%d topics of %d, %d tombstones of %d; %d retired copies are missing", len(listed), live, len(whole.gone), made-live, retired)
 		}
@@ -142,7 +142,7 @@ func TestCommandsOfVnodesThatComeLateOrEarly(t *testing.T) {
 	conflict(t, c.State(1), NoteLoss{Vnode: 1, Before: 1, Loss: Loss{Store: store1, Process: identity(2)}})
 }
 
-// lostNode is a catalog of two vnodes whose topics were all on a node that has been given up.
+// lostNode returns a catalog with two vnodes whose topics were all on a node that has been removed.
 func lostNode(t *testing.T) *Catalog {
 	c := NewCatalog(New())
 	for i, store := range []ident.StoreID{store1, store2} {

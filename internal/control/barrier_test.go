@@ -6,8 +6,8 @@ import (
 	"github.com/quirelog/quire/internal/consensus"
 )
 
-// The host answers a read as soon as a snapshot that has its index is on its way to
-// the disk. The state machine is made of it only after that.
+// The host completes a read as soon as a snapshot covering its index is being written. The state machine is
+// restored only after that write, so the barrier must keep waiting.
 func TestABarrierWaitsForTheSnapshotThatItRestsOn(t *testing.T) {
 	p := &replica{id: Root, look: &look{number: 1, done: make(chan struct{})}}
 	d := &Driver{board: newBoard(), replicas: map[consensus.GroupID]*replica{Root: p}}

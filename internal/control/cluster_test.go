@@ -23,7 +23,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// cluster is three stores with a network between them, in a bubble of synctest.
+// cluster is three stores on a simulated network, inside a synctest bubble.
 type cluster struct {
 	rng   *rand.Rand
 	met   *tally
@@ -33,20 +33,20 @@ type cluster struct {
 
 	mu     sync.Mutex
 	net    *rand.Rand
-	blocks map[ident.StoreID]bool     // who hears and says nothing
-	held   map[ident.StoreID][]packet // what is on its way to some, and waits for release
+	blocks map[ident.StoreID]bool     // partitioned stores
+	held   map[ident.StoreID][]packet // packets delayed until release, by recipient
 	calm   bool
 
 	groups map[consensus.GroupID]*past
 	next   uint64
-	keep   int // Config.KeepBytes; zero draws it
-	// onForward sees each command that is on its way to the leader.
+	keep   int // Config.KeepBytes; random if zero
+	// onForward is called for each command forwarded to the leader.
 	onForward func(*control.Control)
-	// catalogs: the groups are catalogs, and no ledgers.
+	// catalogs selects the catalog as the state machine instead of a ledger.
 	catalogs bool
 }
 
-// clusterNode is one disk and who runs on it.
+// clusterNode is one disk and the process running on it.
 type clusterNode struct {
 	c        *cluster
 	disk     *faultfs.FS
@@ -60,14 +60,14 @@ type clusterNode struct {
 	frames   chan packet
 }
 
-// life is the network as one process of a node has it.
+// life is one process of a node, with its network access.
 type life struct {
 	*clusterNode
 	over    bool
-	changes []control.Change // that its catalog told of
+	changes []control.Change // changes reported by its catalog
 }
 
-// Send is that of the node, until the process is no more.
+// Send implements control.Transport. It drops frames once the process has ended.
 func (l *life) Send(to ident.StoreID, frame []byte) {
 	l.c.mu.Lock()
 	over := l.over
@@ -82,8 +82,8 @@ type packet struct {
 	frame []byte
 }
 
-// Send is the network of one node: it loses and repeats now and then, and what is
-// too much.
+// Send delivers a frame over a network that occasionally drops or duplicates frames, and drops them when the
+// recipient's queue is full.
 func (n *clusterNode) Send(to ident.StoreID, frame []byte) {
 	c := n.c
 	c.mu.Lock()
@@ -104,7 +104,7 @@ func (n *clusterNode) Send(to ident.StoreID, frame []byte) {
 	}
 }
 
-// arrive hands a frame to who is there, unless such frames are held.
+// arrive delivers a packet to the node, unless its packets are being held.
 func (n *clusterNode) arrive(p packet) {
 	if held, ok := n.c.held[n.id]; ok {
 		n.c.held[n.id] = append(held, p)
@@ -116,7 +116,7 @@ func (n *clusterNode) arrive(p packet) {
 	}
 }
 
-// hold keeps what is on its way to a node until release.
+// hold delays packets to a node until release is called.
 func (c *cluster) hold(n *clusterNode) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,7 +133,7 @@ func (c *cluster) release(n *clusterNode) {
 	}
 }
 
-// newCluster is three stores that have founded the groups.
+// newCluster returns three running stores that have bootstrapped the groups.
 func newCluster(t testing.TB, seed uint64, met *tally, groups int, catalogs bool) *cluster {
 	c := newStores(t, seed, met, groups, catalogs)
 	for _, n := range c.nodes {
@@ -142,7 +142,7 @@ func newCluster(t testing.TB, seed uint64, met *tally, groups int, catalogs bool
 	return c
 }
 
-// newStores is three stores that are down and have nothing.
+// newStores returns three empty stores that are not running.
 func newStores(t testing.TB, seed uint64, met *tally, groups int, catalogs bool) *cluster {
 	c := &cluster{
 		catalogs: catalogs,
@@ -155,7 +155,7 @@ func newStores(t testing.TB, seed uint64, met *tally, groups int, catalogs bool)
 	for range 3 {
 		c.newNode(t)
 	}
-	// Identities are drawn by the stores; only their order may matter.
+	// Store IDs are random, so sort the nodes to keep the test deterministic.
 	slices.SortFunc(c.nodes, func(a, b *clusterNode) int { return slices.Compare(a.id[:], b.id[:]) })
 	return c
 }
@@ -167,7 +167,7 @@ func (c *cluster) must(t testing.TB, err error) {
 	}
 }
 
-// newNode makes a disk, so that its store has an identity.
+// newNode creates a disk and opens a store on it once, to assign its ID.
 func (c *cluster) newNode(t testing.TB) *clusterNode {
 	n := &clusterNode{c: c, disk: faultfs.New(faultfs.Config{Seed: c.rng.Uint64()}), frames: make(chan packet, 1000)}
 	store, err := segment.Open(n.disk, "d", storeConfig)
@@ -204,7 +204,7 @@ func (c *cluster) stores() (all []ident.StoreID) {
 	return all
 }
 
-// start begins a life. Without voters the store waits to be taken in.
+// start starts a process on the node. Without voters, the store waits to be added to a group.
 func (n *clusterNode) start(voters []ident.StoreID) error {
 	store, err := segment.Open(n.disk, "d", storeConfig)
 	if err != nil {
@@ -247,20 +247,20 @@ func (n *clusterNode) start(voters []ident.StoreID) error {
 	return nil
 }
 
-// crash ends a life with the power.
+// crash simulates a power failure.
 func (n *clusterNode) crash() {
 	old := n.disk
 	n.disk = old.Crash(faultfs.CrashOptions{Seed: n.c.rng.Uint64(), Survive: []int{0, 50, 100}[n.c.rng.IntN(3)]})
 	old.Freeze()
 	n.c.mu.Lock()
 	if n.life != nil {
-		n.life.over = true // it does not say good-bye
+		n.life.over = true // so that it cannot transfer leadership
 	}
 	n.c.mu.Unlock()
 	n.c.tasks.Go(n.depart())
 }
 
-// leave ends a life in order.
+// leave shuts the node down gracefully.
 func (n *clusterNode) leave() {
 	if n.driver != nil {
 		n.driver.Close()
@@ -268,7 +268,7 @@ func (n *clusterNode) leave() {
 	n.depart()()
 }
 
-// depart takes the process away from the node, and gives what ends it.
+// depart detaches the process from the node and returns a function that stops it.
 func (n *clusterNode) depart() func() {
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
@@ -280,7 +280,7 @@ func (n *clusterNode) depart() func() {
 	return func() {
 		d.Close()
 		for _, m := range machines {
-			if m.restored > 1 { // the first is that of the start
+			if m.restored > 1 { // the first restore happens at startup
 				n.c.met.add("snapshot")
 			}
 		}
@@ -296,7 +296,7 @@ func (c *cluster) end() {
 	c.tasks.Wait()
 }
 
-// up draws a node that runs.
+// up returns a random running node.
 func (c *cluster) up() *clusterNode {
 	var all []*clusterNode
 	for _, n := range c.nodes {
@@ -310,7 +310,7 @@ func (c *cluster) up() *clusterNode {
 	return all[c.rng.IntN(len(all))]
 }
 
-// leader waits for one who leads, and is heard.
+// leader waits for a leader that is not partitioned, and returns it.
 func (c *cluster) leader(id consensus.GroupID) *clusterNode {
 	for range 600 {
 		for _, n := range c.nodes {
@@ -326,7 +326,7 @@ func (c *cluster) leader(id consensus.GroupID) *clusterNode {
 	return nil
 }
 
-// propose tells some commands to whoever leads, or does not know better.
+// propose proposes several commands concurrently at the current or a stale leader.
 func (c *cluster) propose(some int) {
 	var wg sync.WaitGroup
 	type attempt struct {
@@ -366,8 +366,8 @@ func (c *cluster) propose(some int) {
 	}
 }
 
-// settle ends the faults, waits until all members are at one place, and compares
-// them with each other and with what was answered.
+// settle stops the faults, waits for all members to converge, and checks their states against each other and
+// against the acknowledged results.
 func (c *cluster) settle() error {
 	c.mu.Lock()
 	c.calm = true
@@ -399,7 +399,7 @@ func (c *cluster) settle() error {
 	return nil
 }
 
-// lines are what a group's ledger holds on a node.
+// lines returns the contents of a group's ledger on the node.
 func (n *clusterNode) lines(id consensus.GroupID) []string {
 	n.c.mu.Lock()
 	m := n.machines[id]
@@ -407,7 +407,7 @@ func (n *clusterNode) lines(id consensus.GroupID) []string {
 	return m.all()
 }
 
-// state is what a group's machine holds on a node.
+// state returns the state of a group's machine on the node.
 func (n *clusterNode) state(id consensus.GroupID) string {
 	if n.catalog == nil {
 		return strings.Join(n.lines(id), "\n")
@@ -421,7 +421,7 @@ func (n *clusterNode) state(id consensus.GroupID) string {
 	return b.String()
 }
 
-// together waits until all members of a group have what its leader has.
+// together waits until all members of a group have caught up with its leader.
 func (c *cluster) together(id consensus.GroupID, leader *clusterNode) error {
 	why := ""
 	for range 1200 {
@@ -456,7 +456,7 @@ func (c *cluster) together(id consensus.GroupID, leader *clusterNode) error {
 	return fmt.Errorf("%s does not come together: %s", id, why)
 }
 
-// holds compares a machine with the answers.
+// holds checks a ledger's lines against the recorded command outcomes.
 func (p *past) holds(lines []string) error {
 	at := map[string]bool{}
 	for _, l := range lines {
@@ -478,8 +478,7 @@ func (p *past) holds(lines []string) error {
 
 const clusterSeed = "QUIRE_CLUSTER_SEED"
 
-// Histories of three stores over disks that crash and fill up and a network that
-// loses and cuts, each from its seed.
+// Runs seeded random histories of three stores with crashes, full disks, packet loss and partitions.
 func TestHistoriesOfThreeStores(t *testing.T) {
 	first, last := seeds(t, clusterSeed, 40)
 	met := newTally()
@@ -506,7 +505,7 @@ func TestHistoriesOfThreeStores(t *testing.T) {
 	}
 }
 
-// step lets one thing happen.
+// step performs one random action.
 func (c *cluster) step() error {
 	if c.rng.IntN(5) < 2 {
 		c.propose(1 + c.rng.IntN(20))
@@ -515,7 +514,7 @@ func (c *cluster) step() error {
 	return c.trouble()
 }
 
-// trouble lets time pass, breaks something, or mends it.
+// trouble advances time, injects a fault or repairs one.
 func (c *cluster) trouble() error {
 	switch r := 8 + c.rng.IntN(12); {
 	case r < 12:
@@ -558,7 +557,7 @@ func (c *cluster) trouble() error {
 	return nil
 }
 
-// fill fills a disk for a while.
+// fill makes a node's disk full for the next few writes.
 func (c *cluster) fill(n *clusterNode) {
 	left := 1 + c.rng.IntN(10)
 	n.disk.SetInjector(func(op faultfs.Op) faultfs.Fault {
@@ -571,7 +570,7 @@ func (c *cluster) fill(n *clusterNode) {
 	})
 }
 
-// inCluster runs f with three stores in a bubble.
+// inCluster runs f with three stores in a synctest bubble.
 func inCluster(t *testing.T, catalogs bool, f func(t *testing.T, c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, newTally(), 1, catalogs)
@@ -591,8 +590,8 @@ func (c *cluster) mustHave(t *testing.T, n *clusterNode, from, to int) {
 	}
 }
 
-// The leader dies with what it alone has; the others go on, and when it is back its
-// suffix gives way.
+// The leader crashes with unreplicated entries. The others continue, and its entries are overwritten when it
+// returns.
 func TestASuffixThatNobodyAcknowledgedGivesWay(t *testing.T) {
 	inCluster(t, false, func(t *testing.T, c *cluster) {
 		old := c.leader(1)
@@ -609,7 +608,7 @@ func TestASuffixThatNobodyAcknowledgedGivesWay(t *testing.T) {
 				}
 			})
 		}
-		wg.Wait() // it steps down after a while
+		wg.Wait() // the leader eventually steps down
 		old.crash()
 		next := c.leader(1)
 		c.mustHave(t, next, 10, 20)
@@ -620,9 +619,8 @@ func TestASuffixThatNobodyAcknowledgedGivesWay(t *testing.T) {
 	})
 }
 
-// A member that was away for longer than the others keep their logs is brought up
-// by a snapshot, and so is a store that takes the place of a lost disk under an
-// identity of its own.
+// A member that needs compacted entries catches up from a snapshot, and so does a new store that replaces a
+// lost disk.
 func TestMembersThatAreFarBehindGetASnapshot(t *testing.T) {
 	inCluster(t, false, func(t *testing.T, c *cluster) {
 		leader := c.leader(1)
@@ -652,7 +650,7 @@ func TestMembersThatAreFarBehindGetASnapshot(t *testing.T) {
 		if got := len(fresh.lines(1)); got != 205 {
 			t.Errorf("the new member has %d lines", got)
 		}
-		// It keeps what it was given.
+		// The snapshot survives a crash.
 		fresh.crash()
 		c.must(t, c.settle())
 		if got := len(fresh.lines(1)); got != 205 {
@@ -661,8 +659,7 @@ func TestMembersThatAreFarBehindGetASnapshot(t *testing.T) {
 	})
 }
 
-// The catalog is a group as any other: what one leader created is there under the
-// next, and all members have the same bytes.
+// Topics created under one leader exist under the next, and all members have a byte-identical catalog.
 func TestTheCatalogIsEqualOnThreeStores(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		for round := range 4 {

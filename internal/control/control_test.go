@@ -44,8 +44,7 @@ func createOn(store ident.StoreID, topic string) catalog.CreateTopic {
 	}
 }
 
-// What was answered is there after any number of restarts, each of which
-// begins a new log, and what was refused is not.
+// Acknowledged commands survive any number of restarts, and rejected ones stay without effect.
 func TestCommandsSurviveRestarts(t *testing.T) {
 	fs := vfs.NewMem()
 	for restart := range 4 {
@@ -81,7 +80,7 @@ func TestCommandsSurviveRestarts(t *testing.T) {
 	}
 }
 
-// A store that failed answers that the outcome is unknown.
+// After a store failure, a command's outcome is reported as unknown.
 func TestAFailedStoreLeavesTheOutcomeUnknown(t *testing.T) {
 	fs := vfs.NewMem()
 	store, c := open(t, fs)

@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// rounds counts the commit rounds of a store that wrote something for somebody.
+// rounds counts a store's group commits that contained appends.
 type rounds struct{ n int }
 
 func (r *rounds) Round(s segment.RoundStats) {
@@ -25,8 +25,7 @@ func (r *rounds) Round(s segment.RoundStats) {
 func (*rounds) Synced(segment.SyncKind, time.Duration) {}
 func (*rounds) Limit(string)                           {}
 
-// A command of a store that is alone is durable with one round of the disk, and
-// between commands nothing happens: no ticks, no writes.
+// On a single store, a command costs one group commit, and an idle driver neither ticks nor writes.
 func TestACommandCostsOneRoundAndRestNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		seen := &rounds{}
@@ -66,7 +65,7 @@ func TestACommandCostsOneRoundAndRestNothing(t *testing.T) {
 	})
 }
 
-// What is remembered of tokens has a bound, and the oldest goes first.
+// The set of remembered tokens is bounded, and the oldest is evicted first.
 func TestTokensAreForgottenInTheirOrder(t *testing.T) {
 	tk := newTokens()
 	for i := range uint64(maxTokens + 10) {
@@ -98,7 +97,7 @@ func number(n uint64) (k [16]byte) {
 	return k
 }
 
-// What is no frame, or is not from whom it comes or not for this store, is refused.
+// Frames that are malformed, or have the wrong sender or recipient, are rejected.
 func TestFramesOfOthersAreRefused(t *testing.T) {
 	store := openStore(t, vfs.NewMem())
 	c, err := Open(store, alone(store))

@@ -20,7 +20,7 @@ import (
 
 var update = flag.Bool("update", false, "write the golden file of the present version anew")
 
-// parts are one of each kind.
+// parts returns one record part of each kind.
 func parts() []part {
 	meta := consensus.Meta{Index: 9, Term: 3, Membership: consensus.Membership{
 		State: raftpb.ConfState{Voters: []uint64{1, 2}}, Next: 3,
@@ -56,7 +56,7 @@ func (w *recordWriter) part(p part) {
 	}
 }
 
-// written gives the records of a step.
+// written encodes the parts as one step and returns its records.
 func written(t testing.TB, ps ...part) (records [][]byte) {
 	w := recordWriter{emit: func(v []byte) error {
 		records = append(records, append([]byte(nil), v...))
@@ -79,8 +79,7 @@ func scanned(v []byte) (flags byte, ps []part, err error) {
 	return flags, ps, err
 }
 
-// The records of a version are never written otherwise again: as long as it is
-// read, the file holds what reading it means.
+// The encoding of a record version must never change. The golden file defines it.
 func TestGoldenRecords(t *testing.T) {
 	path := fmt.Sprintf("testdata/records-v%d.txt", RecordVersion)
 	var now strings.Builder
@@ -123,7 +122,7 @@ func TestGoldenRecords(t *testing.T) {
 	}
 }
 
-// words is a machine whose chunks are its state.
+// words is a Machine whose snapshot chunks are its elements.
 type words []string
 
 func (w *words) Apply([]byte) (any, error) { return nil, nil }
@@ -146,7 +145,7 @@ func (w *words) Restore(chunks iter.Seq[[]byte]) error {
 	return nil
 }
 
-// A step that a crash or a full disk cut short says nothing, wherever it stands.
+// Replay ignores a step interrupted by a crash or a full disk, wherever it is in the log.
 func TestAStepIsWholeOrNothing(t *testing.T) {
 	long := raftpb.Entry{Index: 2, Term: 1, Data: make([]byte, recordBytes)}
 	more := raftpb.Entry{Index: 3, Term: 1, Data: make([]byte, recordBytes)}
@@ -180,7 +179,7 @@ func TestAStepIsWholeOrNothing(t *testing.T) {
 	}
 }
 
-// Later entries replace earlier ones and all behind them, and a snapshot the log.
+// New entries replace existing ones from the same index on, and a snapshot replaces the whole log.
 func TestReplayEndsWhereRaftDid(t *testing.T) {
 	h := &history{groups: map[consensus.GroupID]*groupHistory{}}
 	take := func(ps ...part) error {
@@ -234,8 +233,8 @@ func TestReplayEndsWhereRaftDid(t *testing.T) {
 	}
 }
 
-// FuzzRecord: any bytes are refused with a code of the table, or say what the
-// records of their parts say.
+// FuzzRecord checks that any input is either rejected with a status code or decodes to parts that survive an
+// encoding round trip.
 func FuzzRecord(f *testing.F) {
 	f.Add(written(f, parts()...)[0])
 	for _, p := range parts() {
@@ -267,8 +266,8 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
-// FuzzPayload: any bytes are refused with a code of the table, or are what their
-// content is encoded as.
+// FuzzPayload checks that any input is either rejected with a status code or is the canonical encoding of its
+// contents.
 func FuzzPayload(f *testing.F) {
 	tk := newTokens()
 	tk.add(consensus.Token{1})

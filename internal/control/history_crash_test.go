@@ -23,12 +23,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// firstSeed names the one history to run, and tells its story.
+// firstSeed is the environment variable that selects a single history to run and prints its log.
 const firstSeed = "QUIRE_CONTROL_SEED"
 
-// Histories of a store that is alone in a few groups, over a disk that lies, stops
-// and fills up, each from its seed: what was acknowledged is there after any end,
-// once, in its order; what was refused is not.
+// Runs seeded random histories of a single store with several groups, on a disk that loses unsynced writes,
+// fails and fills up. After any shutdown, acknowledged commands must be present once and in order, and rejected
+// ones absent.
 func TestHistoriesOfOneStore(t *testing.T) {
 	first, last := seeds(t, firstSeed, 400)
 	met := newTally()
@@ -49,10 +49,10 @@ func TestHistoriesOfOneStore(t *testing.T) {
 	}
 }
 
-// past is what was answered to the commands of one group.
+// past records the outcomes of one group's commands.
 type past struct {
 	sure    []string
-	perhaps map[string]bool // and may come in any later life until it is seen
+	perhaps map[string]bool // unknown outcome; may appear after any later restart
 	never   map[string]bool
 }
 
@@ -62,7 +62,7 @@ type world struct {
 	met    *tally
 	tell   bool
 	groups map[consensus.GroupID]*past
-	names  map[string]uint64 // the tokens of what was acknowledged
+	names  map[string]uint64 // tokens of acknowledged commands
 	next   uint64
 	fired  atomic.Bool
 	full   bool
@@ -109,7 +109,7 @@ func (w *world) run() error {
 	return w.check()
 }
 
-// arm draws the trouble of a life.
+// arm chooses the faults for the next run of the store.
 func (w *world) arm() {
 	w.fired.Store(false)
 	w.full = false
@@ -127,7 +127,7 @@ func (w *world) arm() {
 			return n == at && op.Kind != faultfs.Close && op.Kind != faultfs.Lock
 		}, fault)
 	case 5, 6:
-		// Whoever shares the disk fills it now and then.
+		// Another user of the disk occasionally fills it.
 		until := at + w.rng.Int64N(200)
 		w.full = true
 		w.say("the disk is full from operation %d to %d", at, until)
@@ -154,7 +154,7 @@ func (w *world) inject(hit func(int64, faultfs.Op) bool, fault faultfs.Fault) {
 
 func (w *world) excused() bool { return w.fired.Load() || w.disk.Frozen() }
 
-// open begins a life and compares it with the past.
+// open starts the store and checks its state against the recorded outcomes.
 func (w *world) open() error {
 	store, err := segment.Open(w.disk, "d", segment.Config{
 		JournalFileBytes: 64 << 10, OpenFiles: 16, MinFreeBytes: -1, BallastReserve: -1, SyncWorkers: 1,
@@ -192,14 +192,13 @@ func (w *world) open() error {
 	return nil
 }
 
-// broken is a promise that was not kept, as against an open that failed.
+// broken marks a violated invariant, as opposed to a failure to open.
 type broken struct{ error }
 
-// check compares the machines with the past.
+// check compares the state machines with the recorded outcomes.
 func (w *world) check() error {
 	for id, p := range w.groups {
-		// The state is that of the driver's goroutine; asking it something makes
-		// sure that it rests.
+		// The driver goroutine owns the state. Calling Status synchronizes with it.
 		if _, ok := w.driver.Status(id); !ok {
 			return fmt.Errorf("%s is gone", id)
 		}
@@ -304,7 +303,7 @@ func (w *world) burst() error {
 		}
 	}
 	wg.Wait()
-	// The answer is the place, which says the order.
+	// Each result is the command's position in the ledger, which gives the order.
 	slices.SortFunc(all, func(a, b *attempt) int {
 		x, _ := a.place.(int)
 		y, _ := b.place.(int)
@@ -341,7 +340,7 @@ func (w *world) burst() error {
 	return nil
 }
 
-// logs is the number of the newest log.
+// logs returns the ID of the newest log.
 func (w *world) logs() ident.SegmentID {
 	all := w.store.Segments()
 	if len(all) == 0 {
@@ -350,7 +349,7 @@ func (w *world) logs() ident.SegmentID {
 	return all[len(all)-1].ID
 }
 
-// end ends a life: in order, killed, or with the power.
+// end stops the store with a clean shutdown, a kill or a power failure.
 func (w *world) end() {
 	switch {
 	case w.driver != nil && !w.disk.Frozen() && w.rng.IntN(3) == 0:

@@ -15,12 +15,11 @@ import (
 	"github.com/quirelog/quire/internal/control"
 )
 
-// ledger is a state machine that keeps what it was told, in order. Its answer is
-// how much that is.
+// ledger is a state machine that records its commands in order. Apply returns their count.
 type ledger struct {
-	mu    sync.Mutex // of the test that looks at lines
+	mu    sync.Mutex // lets the test read lines concurrently
 	lines []string
-	// restored counts the snapshots that it was made of.
+	// restored counts the calls to Restore.
 	restored int
 }
 
@@ -61,13 +60,13 @@ func (l *ledger) Restore(chunks iter.Seq[[]byte]) error {
 
 var _ control.Machine = (*ledger)(nil)
 
-// tokenOf makes the token number n.
+// tokenOf returns a distinct token for each n.
 func tokenOf(n uint64) (t [16]byte) {
 	binary.BigEndian.PutUint64(t[:], n)
 	return t
 }
 
-// tally counts what histories met, so that one that has gone blind is noticed.
+// tally counts the situations that random histories reach, so that a loss of coverage is detected.
 type tally struct {
 	mu     sync.Mutex
 	counts map[string]int
@@ -81,11 +80,11 @@ func (t *tally) add(what string) {
 	t.counts[what]++
 }
 
-// seeds are those of the histories to run: the first n of them as a rule, and the
-// one that the variable names, if it does.
+// seeds returns the range of seeds to run: the first n, or only the one in the given environment variable if
+// that is set.
 func seeds(t *testing.T, variable string, n uint64) (first, last uint64) {
 	t.Helper()
-	before := runtime.GOMAXPROCS(1) // the order of goroutines is that of the seed
+	before := runtime.GOMAXPROCS(1) // makes goroutine scheduling reproducible
 	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
 	env := os.Getenv(variable)
 	if env == "" {
@@ -98,8 +97,8 @@ func seeds(t *testing.T, variable string, n uint64) (first, last uint64) {
 	return one, one
 }
 
-// usual is a number of histories for the plain test command, a tenth of it under
-// the race detector, which makes each ten times as slow.
+// usual returns the number of histories to run: n, or a tenth of it under the race detector, which is ten times
+// slower.
 func usual(n uint64) uint64 {
 	info, ok := debug.ReadBuildInfo()
 	if ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {

@@ -23,7 +23,7 @@ func openStore(t *testing.T, fs vfs.FS) *segment.Store {
 	return store
 }
 
-// alone is the configuration of a store that is the only member.
+// alone returns the configuration for a single-member group.
 func alone(store *segment.Store) Config {
 	return Config{Clock: time.Now, Voters: []ident.StoreID{store.Identity()}}
 }
@@ -48,7 +48,7 @@ func put(t *testing.T, l *segmentLog, v []byte) {
 	}
 }
 
-// beforeRaft writes a log as versions before Raft did: a snapshot, and commands.
+// beforeRaft writes a legacy (pre-Raft) log: a snapshot followed by commands.
 func beforeRaft(t *testing.T, store *segment.Store, whole bool) {
 	t.Helper()
 	l, err := createLog(store, time.Now)
@@ -67,7 +67,7 @@ func beforeRaft(t *testing.T, store *segment.Store, whole bool) {
 			return
 		}
 	}
-	for _, name := range []string{"old0", "then"} { // the first is refused, as it was
+	for _, name := range []string{"old0", "then"} { // the first is rejected, both originally and on replay
 		b, err := catalog.MarshalCommand(command(store, name))
 		if err != nil {
 			t.Fatal(err)
@@ -81,8 +81,7 @@ func topics(c *Control) (n int) {
 	return n
 }
 
-// A store of before Raft is opened with its topics, and from then on is one of
-// Raft; a log that such a version had only begun is passed over.
+// A store with a legacy log keeps its topics and is converted to Raft. An incomplete legacy log is skipped.
 func TestAStoreOfBeforeRaftKeepsItsTopics(t *testing.T) {
 	fs := vfs.NewMem()
 	store := openStore(t, fs)
@@ -110,7 +109,7 @@ func TestAStoreOfBeforeRaftKeepsItsTopics(t *testing.T) {
 	}
 }
 
-// A log that a repair has ended is gone on with in another one.
+// A log that a repair has sealed is replaced by a new one.
 func TestALogThatWasEndedIsReplaced(t *testing.T) {
 	store := openStore(t, vfs.NewMem())
 	for life := range 3 {
@@ -132,7 +131,7 @@ func TestALogThatWasEndedIsReplaced(t *testing.T) {
 	}
 }
 
-// What a newer version wrote is refused by name.
+// A log written by a newer version is rejected with a specific error.
 func TestALogOfANewerVersionIsRefused(t *testing.T) {
 	store := openStore(t, vfs.NewMem())
 	l, err := createLog(store, time.Now)

@@ -15,12 +15,11 @@ import (
 
 const memberSeed = "QUIRE_MEMBER_SEED"
 
-// Histories of three members that all take commands, while they crash, are cut off
-// and have full disks: what was acknowledged at one is there at any other after a
-// barrier, and what was refused never is.
+// Runs random histories in which three members propose commands during crashes, partitions and full disks.
+// After a barrier, every member must see all acknowledged commands and no rejected ones.
 func TestHistoriesOfMembers(t *testing.T) { memberHistories(t, false) }
 
-// The same holds while vnodes are split, and all members end with the same vnodes.
+// Like TestHistoriesOfMembers, but with concurrent vnode splits. All members must end with the same vnodes.
 func TestHistoriesOfVnodes(t *testing.T) { memberHistories(t, true) }
 
 func memberHistories(t *testing.T, splits bool) {
@@ -46,7 +45,7 @@ func memberHistories(t *testing.T, splits bool) {
 
 type memberHistory struct {
 	*cluster
-	sure   map[string]bool // and false for what was refused
+	sure   map[string]bool // true if acknowledged, false if rejected
 	errs   []error
 	splits bool
 }
@@ -78,8 +77,8 @@ func (h *memberHistory) run() error {
 	return nil
 }
 
-// burst has some commands proposed at any members, each followed by a barrier at
-// another one, and now and then something happens meanwhile.
+// burst proposes commands at random members, each followed by a barrier on another random member, sometimes
+// with a concurrent fault.
 func (h *memberHistory) burst() {
 	var up []*clusterNode
 	for _, n := range h.nodes {
@@ -94,7 +93,7 @@ func (h *memberHistory) burst() {
 	for range 1 + h.rng.IntN(10) {
 		h.next++
 		name := fmt.Sprint("t", h.next, strings.Repeat("x", h.rng.IntN(100)))
-		// The nodes as they are: another life has another catalog.
+		// Copy the nodes, because a restart replaces their catalogs.
 		at, other := *up[h.rng.IntN(len(up))], *up[h.rng.IntN(len(up))]
 		ctx, cancel := context.WithTimeout(context.Background(), time.Duration(h.rng.IntN(5000))*time.Millisecond)
 		wg.Go(func() {
@@ -104,7 +103,7 @@ func (h *memberHistory) burst() {
 	}
 	if h.splits {
 		at := up[h.rng.IntN(len(up))].catalog
-		wg.Go(func() { _ = grow(context.Background(), at, len(at.Vnodes())+1) }) // or somebody else ends it
+		wg.Go(func() { _ = grow(context.Background(), at, len(at.Vnodes())+1) }) // on failure, the split is completed later
 	}
 	if h.rng.IntN(3) == 0 {
 		<-time.After(time.Duration(h.rng.IntN(1000)) * time.Microsecond)
@@ -114,7 +113,7 @@ func (h *memberHistory) burst() {
 	wg.Wait()
 }
 
-// tell has one member create a topic, and looks for it at another.
+// tell creates a topic on one member and checks that it is visible on another.
 func (h *memberHistory) tell(ctx context.Context, name string, at, other *clusterNode) {
 	err := at.create(ctx, name)
 	h.mu.Lock()

@@ -18,8 +18,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// forward is a request to another node, over connections that break when one of
-// the two is cut off or gone.
+// forward implements Config.Forward. It fails if either node is partitioned or stops.
 func (l *life) forward(ctx context.Context, leader ident.StoreID, v catalog.Vnode, token consensus.Token, command []byte) error {
 	to, target := l.c.reach(l, leader)
 	if target == nil {
@@ -35,7 +34,7 @@ func (l *life) forward(ctx context.Context, leader ident.StoreID, v catalog.Vnod
 	return err
 }
 
-// reach finds who runs on another node, if the network lets one through.
+// reach returns the process running on another node, or nil if that is unreachable.
 func (c *cluster) reach(from *life, to ident.StoreID) (*control.Control, *life) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -47,7 +46,7 @@ func (c *cluster) reach(from *life, to ident.StoreID) (*control.Control, *life) 
 	return nil, nil
 }
 
-// others are the nodes but one.
+// others returns all nodes except n.
 func (c *cluster) others(n *clusterNode) []*clusterNode {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(o *clusterNode) bool { return o == n })
 }
@@ -57,7 +56,7 @@ func (n *clusterNode) create(ctx context.Context, topic string) error {
 	return err
 }
 
-// has says whether a topic is in the catalog of a node.
+// has reports whether a topic is in the node's catalog.
 func (n *clusterNode) has(topic string) (there bool) {
 	n.catalog.View(func(s *catalog.Catalog) {
 		_, there = s.Lookup(catalog.Name{Tenant: "default", Namespace: "default", Topic: topic})
@@ -65,8 +64,7 @@ func (n *clusterNode) has(topic string) (there bool) {
 	return there
 }
 
-// A command goes to whoever leads, and its answer is that of the own catalog, which
-// has the change by then.
+// A command is forwarded to the leader, and Propose returns once the local catalog has applied it.
 func TestEveryMemberTakesCommands(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		var wg sync.WaitGroup
@@ -97,8 +95,8 @@ func TestEveryMemberTakesCommands(t *testing.T) {
 	})
 }
 
-// What one member acknowledged another one has after a barrier, however late it
-// hears of it, and all who wait share a question.
+// After a barrier, a lagging member sees everything that another member acknowledged. Concurrent barriers share
+// one ReadIndex request.
 func TestABarrierWaitsForWhatOthersAcknowledged(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		leader := c.leader(control.Root)
@@ -127,7 +125,7 @@ func TestABarrierWaitsForWhatOthersAcknowledged(t *testing.T) {
 	})
 }
 
-// Who reaches no majority says so after a bound, whether it led or not.
+// A leader or follower that cannot reach a majority times out with an error.
 func TestWhoIsCutOffSaysThatItIsUnavailable(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		leader := c.leader(control.Root)
@@ -159,9 +157,8 @@ func TestWhoIsCutOffSaysThatItIsUnavailable(t *testing.T) {
 	})
 }
 
-// The leader dies while it has forwarded commands: before it proposed them, or after,
-// so that the next leader finds them in the log. Either way each is applied once, and
-// its proposer gets the answer of that one time.
+// The leader crashes while handling forwarded commands, either before proposing them or after they reached the
+// next leader's log. In both cases each command is applied once and its proposer gets the result.
 func TestForwardedCommandsOutliveTheLeader(t *testing.T) {
 	for _, proposed := range []bool{false, true} {
 		t.Run(fmt.Sprint("proposed ", proposed), func(t *testing.T) {
@@ -174,8 +171,7 @@ func TestForwardedCommandsOutliveTheLeader(t *testing.T) {
 					case !proposed:
 						leader.crash()
 					default:
-						// What comes back to the leader waits, so that it never knows more
-						// than that it has proposed.
+						// Hold the responses to the leader, so that it never learns of the commit.
 						c.hold(leader)
 						c.tasks.Go(func() {
 							<-time.After(10 * time.Millisecond)
@@ -209,8 +205,7 @@ func TestForwardedCommandsOutliveTheLeader(t *testing.T) {
 	}
 }
 
-// A store that is alone takes in others: they open with nothing, learn, and vote.
-// What they were given they still have after a crash.
+// A single store adds two empty ones, first as learners and then as voters. Their state survives a crash.
 func TestOneStoreBecomesThree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newStores(t, 1, newTally(), 1, true)
@@ -251,8 +246,8 @@ func TestOneStoreBecomesThree(t *testing.T) {
 	})
 }
 
-// A leader that ends in order is followed at once, and nothing that is under way is
-// lost or in doubt.
+// A leader that shuts down gracefully transfers leadership at once, and no command in flight is lost or
+// ambiguous.
 func TestALeaderThatEndsHandsOver(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		for round := range 3 {
@@ -275,8 +270,8 @@ func TestALeaderThatEndsHandsOver(t *testing.T) {
 	})
 }
 
-// A learner that is new, or was away, catches up while commands go on: from the log
-// after a while, and with one snapshot after a long time.
+// A new or returning learner catches up under load: from the log after a short absence, and with a single
+// snapshot after a long one.
 func TestALearnerCatchesUpUnderLoad(t *testing.T) {
 	inCluster(t, false, func(t *testing.T, c *cluster) {
 		c.keep = 1000
@@ -310,7 +305,7 @@ func TestALearnerCatchesUpUnderLoad(t *testing.T) {
 			c.must(t, learner.start(nil))
 			load(20)
 			c.must(t, c.settle())
-			if got := learner.machines[1].restored; got != away.snapshots { // the first is its own
+			if got := learner.machines[1].restored; got != away.snapshots { // the first restore is from its own log
 				t.Errorf("%d KB behind, it began with %d snapshots", away.kilobytes, got)
 			}
 		}

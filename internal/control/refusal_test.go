@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// sum is a machine that counts.
+// sum is a Machine that counts its commands.
 type sum struct{ n int }
 
 func (s *sum) Apply([]byte) (any, error) {
@@ -24,8 +24,8 @@ func (s *sum) Apply([]byte) (any, error) {
 func (s *sum) Snapshot() iter.Seq[[]byte]     { return func(func([]byte) bool) {} }
 func (s *sum) Restore(iter.Seq[[]byte]) error { return nil }
 
-// What became durable just before the disk was full is answered with yes, however
-// much it is, and only what was refused with no.
+// All commands that became durable before the disk filled up succeed, however many there are. Only the rejected
+// ones fail.
 func TestOnlyWhatWasRefusedIsAnsweredSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultfs.New(faultfs.Config{})
@@ -37,7 +37,7 @@ func TestOnlyWhatWasRefusedIsAnsweredSo(t *testing.T) {
 		cfg := Config{
 			Clock: time.Now, Groups: []consensus.GroupID{Root}, Voters: []ident.StoreID{store.Identity()},
 			Machine: func(consensus.GroupID) Machine { return m },
-			Host:    consensus.Config{MaxMessageBytes: 1000}, // a few commands are handed out at a time
+			Host:    consensus.Config{MaxMessageBytes: 1000}, // spreads the committed entries over several Readys
 		}
 		d, err := OpenDriver(store, cfg)
 		if err != nil {
@@ -52,7 +52,7 @@ func TestOnlyWhatWasRefusedIsAnsweredSo(t *testing.T) {
 			}
 			d.process()
 		}
-		answers := func(n int) { // waits until so many are in the inbox
+		answers := func(n int) { // waits until the inbox holds n items
 			for {
 				d.inbox.mu.Lock()
 				there := len(d.inbox.work)

@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// ledgerOn opens a store with one group that it is alone in.
+// ledgerOn opens a store with one single-member group.
 func ledgerOn(disk *faultfs.FS, roll int64) (*segment.Store, *control.Driver, *ledger, error) {
 	store, err := segment.Open(disk, "d", storeConfig)
 	if err != nil {
@@ -35,11 +35,10 @@ func ledgerOn(disk *faultfs.FS, roll int64) (*segment.Store, *control.Driver, *l
 	return store, d, m, nil
 }
 
-// The machine stops in place of each change that the disk sees while a log is
-// rolled, once losing all that was not synced and once keeping it: what was
-// acknowledged is there.
+// Crashes the machine at each disk operation of a log roll, once losing and once keeping the unsynced data. All
+// acknowledged commands must survive.
 func TestACrashAtAnyStepOfARollLosesNothing(t *testing.T) {
-	before := runtime.GOMAXPROCS(1) // a run is the same up to where it is stopped
+	before := runtime.GOMAXPROCS(1) // makes each run identical up to the crash
 	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
 	rolled, sites := 0, 0
 	for _, survive := range []int{0, 100} {
@@ -91,8 +90,8 @@ func TestACrashAtAnyStepOfARollLosesNothing(t *testing.T) {
 	}
 }
 
-// A member among others that a repair left without a part of its journal may have forgotten
-// what it promised: it does not come back as itself.
+// A store whose journal was truncated by a repair may have forgotten its votes, so it must not rejoin a
+// multi-member group under the same identity.
 func TestAMemberWhoseLogWasRepairedStaysAway(t *testing.T) {
 	for name, voters := range map[string]int{"alone": 1, "among others": 3} {
 		disk := faultfs.New(faultfs.Config{Seed: 1})
@@ -121,7 +120,7 @@ func TestAMemberWhoseLogWasRepairedStaysAway(t *testing.T) {
 			t.Fatal(err)
 		}
 		if voters > 1 {
-			// Another one campaigns, and this one promises it its vote.
+			// Another member campaigns, and this one votes for it.
 			vote(t, d, id, all[1])
 		}
 		d.Close()
@@ -147,7 +146,7 @@ func TestAMemberWhoseLogWasRepairedStaysAway(t *testing.T) {
 	}
 }
 
-// vote asks a driver for its vote, and waits until the disk has it.
+// vote requests a driver's vote and waits until the vote is durable.
 func vote(t *testing.T, d *control.Driver, id, other ident.StoreID) {
 	t.Helper()
 	s, _ := d.Status(1)
@@ -158,7 +157,7 @@ func vote(t *testing.T, d *control.Driver, id, other ident.StoreID) {
 	if err := d.Receive(other, frame); err != nil {
 		t.Fatal(err)
 	}
-	d.Status(1) // what came of the frame is seen by the next one
+	d.Status(1) // the next Status call sees the frame's effect
 	if s, _ = d.Status(1); s.Term != 9 {
 		t.Fatalf("%+v", s)
 	}

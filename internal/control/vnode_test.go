@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/control"
 )
 
-// grow splits vnodes until there are so many.
+// grow splits vnodes until their number reaches to.
 func grow(ctx context.Context, c *control.Control, to int) error {
 	var add catalog.AddVnodes
 	c.View(func(all *catalog.Catalog) { add.Vnodes = all.Table().Lacking(to) })
@@ -23,7 +23,7 @@ func grow(ctx context.Context, c *control.Control, to int) error {
 	return c.Follow(ctx)
 }
 
-// settleVnodes ends the splits that were begun, and compares all vnodes of all members.
+// settleVnodes completes pending splits and compares all vnodes across all members.
 func (c *cluster) settleVnodes() error {
 	first := c.nodes[0].catalog
 	if err := errors.Join(first.Barrier(context.Background()), first.Follow(context.Background())); err != nil {
@@ -43,7 +43,7 @@ func (c *cluster) createMany(t *testing.T, at *clusterNode, prefix string, n int
 	}
 }
 
-// Commands that are under way while their vnode is split go on at its child, and wait for no election timeout.
+// Commands in flight during a vnode split continue on the child without waiting for an election timeout.
 func TestNobodyNoticesThatVnodesAreSplit(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		leader := c.leader(control.Root)
@@ -85,7 +85,7 @@ func TestNobodyNoticesThatVnodesAreSplit(t *testing.T) {
 	})
 }
 
-// A member that was away while vnodes were split gets snapshots of all of them.
+// A member that was offline during vnode splits receives a snapshot of every vnode.
 func TestAMemberThatMissedSplitsCatchesUp(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		leader := c.leader(control.Root)
@@ -94,7 +94,7 @@ func TestAMemberThatMissedSplitsCatchesUp(t *testing.T) {
 		away.crash()
 		c.must(t, grow(t.Context(), leader.catalog, 3))
 		c.createMany(t, leader, "after", 400)
-		for _, n := range c.others(away) { // they forget the entries of before their snapshots
+		for _, n := range c.others(away) { // a restart drops the entries before their snapshots
 			n.leave()
 			c.must(t, n.start(nil))
 		}

@@ -37,7 +37,8 @@ func TestReachedComparesEveryBand(t *testing.T) {
 	}
 }
 
-// The end of a reading that begins in the children of where a broker takes the end to be is there.
+// If a read starts in the children of the range where the broker places the end, Later must choose the
+// children.
 func TestTheLaterPlaceOfEachBand(t *testing.T) {
 	parent := tile(nil, func(int) Place { return Place{Range: 1, Epoch: 1, Offset: 9} })
 	children := tile(halves(2), func(i int) Place { return Place{Range: ident.RangeID(2 + i), Epoch: 2, Offset: ident.Offset(i)} })
@@ -48,7 +49,8 @@ func TestTheLaterPlaceOfEachBand(t *testing.T) {
 	}
 }
 
-// What a topic that does not sync has lost is not waited for: records of a later epoch stand there.
+// A reader does not wait for unsynced records that were lost in a crash, because records of a later epoch have
+// replaced them.
 func TestALostEndIsReached(t *testing.T) {
 	at := func(epoch ident.Epoch, offset ident.Offset) Cursor {
 		return tile(nil, func(int) Place { return Place{Range: 1, Epoch: epoch, Offset: offset} })

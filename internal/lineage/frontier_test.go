@@ -11,8 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// world is a topic with all its records in memory, of which a graph says only
-// what a catalog would.
+// world models a topic with all its records in memory. Its graph exposes only what the catalog would.
 type world struct {
 	ranges []*worldRange
 	next   ident.RangeID
@@ -28,7 +27,7 @@ type worldRange struct {
 	parents []ident.RangeID
 }
 
-// record is the n-th of a sixteenth.
+// record is the n-th record of one sixteenth of the keyspace.
 type record struct{ at, n int }
 
 func position(sixteenth int) ident.Position { return ident.Position(sixteenth) << 60 }
@@ -88,7 +87,7 @@ func (w *world) append(t *rapid.T) {
 	}
 }
 
-// split splits the range that has a sixteenth before that, unless the range begins there.
+// split splits at the start of a random sixteenth, unless a range already starts there.
 func (w *world) split(t *rapid.T) {
 	at := position(rapid.IntRange(1, 15).Draw(t, "sixteenth"))
 	for _, r := range w.activeRanges() {
@@ -110,7 +109,7 @@ func (w *world) merge(t *rapid.T) {
 	w.add(keyspace.KeyRange{First: l.KeyRange.First, Last: r.KeyRange.Last}, l, r)
 }
 
-// trim lets go of the oldest records of a range that continues none with any.
+// trim removes the oldest records of a range whose ancestors have no records left.
 func (w *world) trim(t *rapid.T) {
 	r := rapid.SampledFrom(w.ranges).Draw(t, "range")
 	if w.olderKept(r) {
@@ -119,14 +118,14 @@ func (w *world) trim(t *rapid.T) {
 	r.Start = ident.Offset(rapid.IntRange(int(r.Start), len(r.records)).Draw(t, "start"))
 }
 
-// olderKept says whether a range that r continues, or one that that continues, has records.
+// olderKept reports whether any ancestor of r still has records.
 func (w *world) olderKept(r *worldRange) bool {
 	return slices.ContainsFunc(w.ranges, func(p *worldRange) bool {
 		return slices.Contains(r.parents, p.ID) && (int(p.Start) < len(p.records) || w.olderKept(p))
 	})
 }
 
-// forget drops the stub of a range whose records and parents are gone.
+// forget drops a sealed range whose records and parents are gone.
 func (w *world) forget(t *rapid.T) {
 	for i, r := range w.ranges {
 		if r.Sealed && int(r.Start) == len(r.records) && len(r.parents) == 0 {
@@ -140,13 +139,13 @@ func (w *world) forget(t *rapid.T) {
 	t.Skip("nothing to forget")
 }
 
-// reader reads from a cursor that it keeps as a token.
+// reader is a model reader that stores its cursor as a token.
 type reader struct {
 	token string
-	// next is the record that is due of each sixteenth.
+	// next is the next expected record of each sixteenth.
 	next         [16]int
 	seen, missed int
-	// unknown: a gap had no count.
+	// unknown is set once the reader has crossed a gap of unknown size.
 	unknown bool
 }
 
@@ -186,7 +185,7 @@ func (w *world) keeps(rec record) bool {
 	return slices.ContainsFunc(w.ranges, func(r *worldRange) bool { return slices.Contains(r.records[r.Start:], rec) })
 }
 
-// frontier is where a reader is, in normal form.
+// frontier returns the graph and the normalized cursor for a token.
 func (w *world) frontier(t *rapid.T, token string) (*Graph, Frontier) {
 	g := w.graph()
 	c, err := Decode(token)
@@ -213,8 +212,7 @@ type delivered struct {
 	step  Step
 }
 
-// readPart reads up to n records of a part of a range, as a broker does, and counts those that are
-// gone.
+// readPart reads up to n records of a Part as a broker would, and counts the records that were trimmed.
 func (w *world) readPart(f *Frontier, p *Part, n int) (list []delivered, missed int) {
 	at := f.Entries[p.Entry].Place
 	src := w.find(at.Range)
@@ -241,7 +239,7 @@ func (w *world) readPart(f *Frontier, p *Part, n int) (list []delivered, missed 
 	return list, missed
 }
 
-// read reads some records of one range. It says false at the end.
+// read reads some records from one range. It returns false at the end of the topic.
 func (w *world) read(t *rapid.T, r *reader) bool {
 	g, f := w.frontier(t, r.token)
 	r.unknown = r.unknown || f.Forgotten
@@ -274,7 +272,7 @@ func (w *world) read(t *rapid.T, r *reader) bool {
 	return !end
 }
 
-// readShare has somebody else read some key ranges of a reader for a while, whatever ranges they are of.
+// readShare lets another reader temporarily read some of r's key ranges, regardless of range boundaries.
 func (w *world) readShare(t *rapid.T, r *reader) {
 	_, f := w.frontier(t, r.token)
 	r.unknown = r.unknown || f.Forgotten
@@ -332,7 +330,7 @@ func TestEveryRecordIsReadOnceInOrderOrTold(t *testing.T) {
 	})
 }
 
-// A reader without a forgotten range misses exactly what its gaps count.
+// Unless a range was forgotten, the reported gaps add up to exactly the number of missed records.
 func TestGapsCountWhatWasMissed(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld()

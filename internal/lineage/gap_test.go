@@ -8,8 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// However many gaps a reader falls into, its cursor stays small and still knows of each
-// record that it missed.
+// However many gaps a reader crosses, its cursor stays small and still covers every missed record.
 func TestACursorKnowsAllGapsAndStaysSmall(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := tile(halves(rapid.SampledFrom([]int{1, 2, 4}).Draw(t, "entries")), func(int) Place { return Place{Range: 1} })

@@ -13,7 +13,7 @@ import (
 
 var topic = ident.TopicID{0xca, 0xfe, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 
-// tile makes a cursor whose key ranges end before each of the bounds, which rise.
+// tile returns a cursor whose key ranges are divided at the given ascending bounds.
 func tile(bounds []ident.Position, place func(i int) Place) Cursor {
 	c := Cursor{Topic: topic}
 	first := ident.Position(0)
@@ -28,7 +28,7 @@ func tile(bounds []ident.Position, place func(i int) Place) Cursor {
 	return c
 }
 
-// halves are the bounds of n equal key ranges; n is a power of two.
+// halves returns the bounds of n equal key ranges. n must be a power of two.
 func halves(n int) []ident.Position {
 	var bounds []ident.Position
 	for i := 1; i < n; i++ {
@@ -48,7 +48,7 @@ func golden() Cursor {
 	})
 }
 
-// goldenGaps is golden with gaps.
+// goldenGaps returns the golden cursor with gaps added.
 func goldenGaps() Cursor {
 	c := golden()
 	c.Gaps = []Gap{
@@ -58,7 +58,7 @@ func goldenGaps() Cursor {
 	return c
 }
 
-// goldenBefore is golden as version 1 could say it.
+// goldenBefore returns the golden cursor without the fields that version 1 lacks.
 func goldenBefore() Cursor {
 	c := golden()
 	for i := range c.Entries {

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// merged is a range that continues two halves, and that takes records.
+// merged returns a graph in which two halves were merged into one active range.
 func merged() *Graph {
 	return &Graph{Next: 4, Ranges: []Range{
 		{ID: 1, KeyRange: halved(0), First: 1, End: 10, Sealed: true, Children: []ident.RangeID{3}},
@@ -23,8 +23,8 @@ func halved(i int) keyspace.KeyRange {
 	return []keyspace.KeyRange{{Last: 1<<63 - 1}, {First: 1 << 63, Last: ^ident.Position(0)}}[i]
 }
 
-// Two readers came to the beginning of a merged range before and after its first epoch had ended
-// without a record. They are at one place, and whoever goes on for both reads the whole range.
+// Two readers reach the start of a merged range, one before and one after its first epoch ended without
+// records. Their entries must merge, so that a reader of both covers the whole range.
 func TestPlacesBeforeTheFirstRecordAreOneWhateverTheirEpoch(t *testing.T) {
 	c := tile(halves(2), func(i int) Place { return Place{Range: 3, Epoch: ident.Epoch(5 + i)} })
 	f, err := merged().Normalize(c)
@@ -53,7 +53,7 @@ func TestWhatAReaderReadsNext(t *testing.T) {
 	}
 }
 
-// Brokers that do not read parts would take a cursor within one for that of a whole range.
+// Older brokers would misinterpret a cursor that has read only some of a range's keys.
 func TestPartsWaitUntilAllBrokersReadThem(t *testing.T) {
 	g := merged()
 	g.Whole = true
@@ -65,7 +65,7 @@ func TestPartsWaitUntilAllBrokersReadThem(t *testing.T) {
 	}
 }
 
-// However a range is parted, each record belongs to one of the parts.
+// However a range is divided, each record belongs to one of its parts.
 func TestEveryRecordHasAPositionInItsRange(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := rapid.Uint64().Draw(t, "a"), rapid.Uint64().Draw(t, "b")
@@ -81,7 +81,7 @@ func TestEveryRecordHasAPositionInItsRange(t *testing.T) {
 	})
 }
 
-// The positions of records without a key are what cursors within a range mean: they never change.
+// Stored cursors depend on the positions of keyless records, so those must never change.
 func TestPositionsOfKeylessRecordsNeverChange(t *testing.T) {
 	var upper int
 	for offset := range ident.Offset(1000) {

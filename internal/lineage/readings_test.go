@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// deliver reads as a broker does: from every range that can be read a few records.
+// deliver models a broker's delivery, with a few records from each readable range.
 func (w *world) deliver(t *rapid.T, token string) (start, next string, list []delivered) {
 	g, f := w.frontier(t, token)
 	start = f.Encode()
@@ -19,7 +19,7 @@ func (w *world) deliver(t *rapid.T, token string) (start, next string, list []de
 	return start, f.Encode(), list
 }
 
-// end is the cursor behind all that was written.
+// end returns the cursor after the last written record.
 func (w *world) end() Cursor {
 	c := Cursor{Topic: topic}
 	for _, r := range w.activeRanges() {
@@ -28,9 +28,8 @@ func (w *world) end() Cursor {
 	return c
 }
 
-// Whoever reads again and again up to where the end was, or leaves a reading before its end, and
-// goes on from its cursor, gets every record once and in order, whatever becomes of the ranges
-// meanwhile.
+// A reader that resumes from its cursor after each bounded or abandoned read gets every record once and in
+// order, across any splits and merges.
 func TestShortReadingsGiveEveryRecordOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld()

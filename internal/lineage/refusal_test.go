@@ -39,7 +39,7 @@ func TestEveryCutOrLengthenedTokenIsRefused(t *testing.T) {
 	}
 }
 
-// reseal gives a token to bytes that Encode would not have written.
+// reseal returns a token with a valid checksum for an arbitrary body.
 func reseal(version byte, body []byte) string { return seal(append([]byte{version}, body...)) }
 
 func TestOtherFormsOfACursorAreRefused(t *testing.T) {
@@ -48,7 +48,7 @@ func TestOtherFormsOfACursorAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	head, entry := body[:16:16], body[17:] // between them the count, 1
+	head, entry := body[:16:16], body[17:] // the entry count, 1, lies between them
 	cat := slices.Concat[[]byte]
 	ones := slices.Repeat([]byte{0xff}, 10)
 	zeros := make([]byte, 5*(MaxEntries+1))
@@ -85,7 +85,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// FuzzEntries has the checksum put right, so that the fuzzer gets behind it.
+// FuzzEntries computes a valid checksum, so that the fuzzer reaches the entry decoder.
 func FuzzEntries(f *testing.F) {
 	eight := tile(halves(8), func(i int) Place { return Place{Range: ident.RangeID(i + 1)} })
 	for _, c := range []Cursor{golden(), eight} {

@@ -8,8 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// A share of many key ranges costs about as much for each of them as one of few: a queue makes one with each
-// look, and may have 500 keys that lag.
+// The cost of Share must be about linear in the number of key ranges. A queue calls it on every poll, with up
+// to 500 lagging keys.
 func TestTheCostOfAShareGrowsWithItsBands(t *testing.T) {
 	allocations := func(n int) float64 {
 		at := Cursor{Topic: topic}

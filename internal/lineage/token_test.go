@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// The tokens of all versions are read for ever.
+// Tokens of all versions must stay readable.
 func TestTokensNeverChange(t *testing.T) {
 	for version, c := range map[byte]Cursor{version1: goldenBefore(), version2: golden(), version3: goldenGaps()} {
 		want, err := os.ReadFile(fmt.Sprintf("testdata/v%d.token", version&3))
@@ -56,7 +56,7 @@ func TestTokenIsSafeInURLsAndOnCommandLines(t *testing.T) {
 const urlAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 
 func TestSizeOfTokens(t *testing.T) {
-	// What FORMAT.md says of the size of a token, in characters.
+	// These are the token sizes, in characters, that FORMAT.md documents.
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, c := range []struct{ entries, atStart, underWay, atMost int }{
 		{1, 35, 42, MaxToken},

@@ -35,7 +35,7 @@ func TestATrackerMovesTheEntriesOfTheLastDelivery(t *testing.T) {
 	})
 }
 
-// A client may be older than the broker: it reads some records again then, and misses none.
+// A client that cannot decode a newer broker's cursor rereads some records but misses none.
 func TestATrackerGoesBackToACursorThatItCannotRead(t *testing.T) {
 	for _, token := range []string{"newer", golden().Encode()} {
 		var tr Tracker

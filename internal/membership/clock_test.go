@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// A laptop that has slept over lunch goes on with retention; one whose time of day somebody
-// has set an hour ahead does not, until it is set right.
+// Retention continues after a system suspend, but stops while the wall clock is set an hour ahead.
 func TestSleepIsNoJumpOfTheClock(t *testing.T) {
 	day, passed := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC), time.Duration(0)
 	c := NewClock(func() time.Time { return day })

@@ -11,7 +11,8 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// A drained node that is removed stays connected until it has gone, for a while at most. A dead one does not.
+// A removed node stays connected until it stops or times out if it was drained, and is disconnected at once
+// otherwise.
 func TestARemovedNodeStaysConnectedUntilItHasStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l leavers
@@ -39,7 +40,7 @@ func TestARemovedNodeStaysConnectedUntilItHasStopped(t *testing.T) {
 	})
 }
 
-// Whoever asks why a node is refused hears it, however often others have said so meanwhile.
+// Every caller gets the rejection error, even while further rejections are reported concurrently.
 func TestARefusalIsToldToAll(t *testing.T) {
 	c := &Cluster{refused: make(chan error, 1), joined: make(chan struct{})}
 	c.Store, c.Context = new(segment.Store), t.Context()

@@ -10,11 +10,11 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// network is a place in memory where nodes listen and dial.
+// network is an in-memory network.
 type network struct {
 	mu        sync.Mutex
 	listeners map[string]*listener
-	// conns are what the dialers of an address got, oldest first.
+	// conns holds the dialer's end of each connection by address, oldest first.
 	conns map[string][]net.Conn
 }
 
@@ -85,7 +85,7 @@ func (n *network) breakAll(addr string) {
 	n.conns[addr] = nil
 }
 
-// member is a node of a test. What arrives goes to channels.
+// member is a test node whose Handler forwards events to channels.
 type member struct {
 	*Mesh
 	self     Remote
@@ -93,7 +93,7 @@ type member struct {
 	messages chan Message
 	ups      chan Remote
 	downs    chan ident.StoreID
-	// serve answers requests; nil gives back what was asked.
+	// serve handles requests. If it is nil, requests are echoed.
 	serve func(from Remote, m Message, answer func(Message, error))
 }
 
@@ -111,7 +111,7 @@ func (m *member) Request(from Remote, msg Message, answer func(Message, error)) 
 
 var cluster = ident.Incarnation{0xc1}
 
-// config is that of node i in a network.
+// config returns the configuration for node i.
 func config(n *network, i byte) Config {
 	return Config{
 		Self:    Remote{Store: ident.StoreID{i}, Process: ident.Incarnation{i, 1}, Name: string('a' - 1 + rune(i))},
@@ -120,7 +120,7 @@ func config(n *network, i byte) Config {
 	}
 }
 
-// join starts a node that listens at its name, until the end of the test.
+// join starts a node that listens on its name as the address until the test ends.
 func join(t testing.TB, n *network, cfg Config) *member {
 	t.Helper()
 	m := &member{
@@ -150,7 +150,7 @@ func (m *member) listen(t testing.TB, ln net.Listener) {
 	})
 }
 
-// know makes each of the members dial the others, and waits until they stand.
+// know connects all members to each other and waits until the connections are up.
 func know(members ...*member) {
 	var peers []Peer
 	for _, m := range members {
@@ -166,7 +166,7 @@ func know(members ...*member) {
 	}
 }
 
-// pair are two nodes that are connected.
+// pair returns two connected nodes.
 func pair(t testing.TB, n *network, change func(*Config)) (a, b *member) {
 	t.Helper()
 	var ms [2]*member

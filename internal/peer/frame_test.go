@@ -30,7 +30,7 @@ func frames() (names []string, all []frame) {
 
 func (f *frame) encode() []byte { return append(f.appendHead(nil, len(f.Payload)), f.Payload...) }
 
-// What nodes of a version say is never written otherwise again.
+// The wire format of a protocol version must never change.
 func TestGoldenBytes(t *testing.T) {
 	path := fmt.Sprintf("testdata/bytes-v%d.txt", Version)
 	var now strings.Builder
@@ -70,8 +70,8 @@ func TestGoldenBytes(t *testing.T) {
 	}
 }
 
-// FuzzReadFrame reads any bytes as a stream of frames: every end has its documented
-// error, and what was read is written as the bytes that it was read from.
+// FuzzReadFrame reads arbitrary bytes as a stream of frames. Every error must be a documented one, and every
+// frame must re-encode to the bytes that it was read from.
 func FuzzReadFrame(f *testing.F) {
 	var stream []byte
 	_, all := frames()

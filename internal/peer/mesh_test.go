@@ -82,7 +82,7 @@ func TestErrorsKeepTheirCodes(t *testing.T) {
 		if _, err := a.Call(t.Context(), b.self.Store, Bulk, Message{Payload: make([]byte, MaxFrame+1)}); status.CodeOf(err) != status.FrameTooLarge {
 			t.Errorf("a message that is too large: %v", err)
 		}
-		b.serve = func(Remote, Message, func(Message, error)) {} // never
+		b.serve = func(Remote, Message, func(Message, error)) {} // never responds
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := a.Call(ctx, b.self.Store, Small, Message{}); status.CodeOf(err) != status.Timeout {
@@ -117,7 +117,7 @@ func TestCallsInFlightAreBounded(t *testing.T) {
 	})
 }
 
-// Whether a call can have had an effect is told by its code.
+// A failed call's error code shows whether the request may have been delivered.
 func TestACallSaysWhetherItWasSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -128,7 +128,7 @@ func TestACallSaysWhetherItWasSent(t *testing.T) {
 		done := func(_ Message, err error) { got <- err }
 		a.Start(b.self.Store, Small, Message{}, nil, done)
 		synctest.Wait()
-		// The reader of b is stuck and its buffer is smaller than this one.
+		// b's reader is blocked, and this payload exceeds its buffer, so it cannot be sent completely.
 		a.Start(b.self.Store, Small, Message{Payload: make([]byte, 2*readBuffer)}, nil, done)
 		synctest.Wait()
 		n.breakAll(b.addr)
@@ -148,7 +148,7 @@ func TestACallSaysWhetherItWasSent(t *testing.T) {
 func TestWhatWaitsIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := pair(t, newNetwork(), func(c *Config) { c.BulkBytes = 100 << 10 })
-		b.messages = make(chan Message) // b takes nothing for now
+		b.messages = make(chan Message) // blocks b's handler
 		sent := 0
 		for a.Send(b.self.Store, Bulk, Message{Payload: make([]byte, 10<<10)}) {
 			sent++
@@ -170,7 +170,7 @@ func TestWhatWaitsIsBounded(t *testing.T) {
 	})
 }
 
-// A connection that breaks is there again at once, and Up and Down tell of it.
+// A broken connection is redialed at once, and the Handler sees Down and Up.
 func TestABrokenConnectionIsDialedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -211,7 +211,7 @@ func TestIdleConnectionsStay(t *testing.T) {
 	})
 }
 
-// mute is a connection whose other side hears nothing any more.
+// mute is a connection whose writes can be silently discarded.
 type mute struct {
 	net.Conn
 	on *atomic.Bool
@@ -242,7 +242,7 @@ func TestASilentConnectionIsCut(t *testing.T) {
 		synctest.Wait()
 		quiet.Store(true)
 		before := time.Now()
-		<-b.downs // a has cut it
+		<-b.downs // a has closed the connection
 		if d := time.Since(before); d < 2500*time.Millisecond || d > 3500*time.Millisecond {
 			t.Errorf("cut after %v", d)
 		}
@@ -251,8 +251,7 @@ func TestASilentConnectionIsCut(t *testing.T) {
 	})
 }
 
-// A process that is gone refuses connections: nobody has to wait until it has been
-// silent for long.
+// A dead process refuses connections, which is detected without waiting for the silence timeout.
 func TestAProcessThatIsGoneIsSilentSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -276,8 +275,8 @@ func TestAProcessThatIsGoneIsSilentSoon(t *testing.T) {
 	})
 }
 
-// A handler that blocks, which it must not, keeps its sender out for as long, and what
-// that tries in the meantime does not pile up.
+// While a handler blocks, in violation of its contract, the sender cannot reconnect, and its attempts do not
+// accumulate.
 func TestAHandlerThatBlocksKeepsTheOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -320,7 +319,7 @@ func TestPeersAreLetGo(t *testing.T) {
 		a.SetPeers([]Peer{{b.self.Store, b.addr}})
 		<-a.ups
 		c := join(t, n, config(n, 3))
-		a.SetPeers([]Peer{{b.self.Store, c.addr}}) // another store is there
+		a.SetPeers([]Peer{{b.self.Store, c.addr}}) // this address belongs to another store
 		<-a.downs
 		time.Sleep(time.Second)
 		if _, err := a.Call(t.Context(), b.self.Store, Small, Message{}); status.CodeOf(err) != status.Unavailable {
@@ -362,7 +361,7 @@ func TestWhoJoinsAsksOneThing(t *testing.T) {
 				t.Errorf("asked by %+v", from)
 			}
 			go func() {
-				time.Sleep(10 * time.Second) // longer than a silence
+				time.Sleep(10 * time.Second) // longer than MaxSilence
 				answer(Message{Type: 2, Payload: m.Payload}, nil)
 			}()
 		}

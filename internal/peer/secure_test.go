@@ -15,7 +15,8 @@ import (
 
 func secure(c *Config) { c.Secure = true }
 
-// A cluster goes over to TLS node by node: each one talks to each, whichever of the two dials.
+// Nodes with and without Secure can connect in both directions, so that a cluster can migrate to TLS one node
+// at a time.
 func TestNodesWithAndWithoutTLSUnderstandEachOther(t *testing.T) {
 	a, b, plain := joinTCP(t, 1, secure), joinTCP(t, 2, secure), joinTCP(t, 3, nil)
 	know(a, b, plain)
@@ -38,7 +39,7 @@ func TestNodesWithAndWithoutTLSUnderstandEachOther(t *testing.T) {
 	}
 }
 
-// between stands between two nodes. It speaks TLS to both, and hands on all that they say.
+// between is a man in the middle that terminates TLS on both sides and relays everything.
 func between(t *testing.T, l net.Listener, to string) {
 	t.Helper()
 	cfg, err := throwAway()
@@ -102,7 +103,7 @@ func TestNobodyBetweenCanHandOnTheProof(t *testing.T) {
 	}
 }
 
-// What does not speak TLS is refused by a node that wants it, on both sides.
+// A node that requires TLS rejects plaintext peers, both as dialer and as acceptor.
 func TestNobodyTalksANodeOutOfTLS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -120,7 +121,7 @@ func TestNobodyTalksANodeOutOfTLS(t *testing.T) {
 					return
 				}
 				h := &hello{Remote: Remote{Store: ident.StoreID{2}, Process: ident.Incarnation{2}}}
-				_, _ = nc.Write(h.encode()) // without the mark
+				_, _ = nc.Write(h.encode()) // without the flag that offers TLS
 				_, _ = io.Copy(io.Discard, nc)
 			}
 		}()

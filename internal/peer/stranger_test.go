@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Two nodes that must not meet say why, both of them.
+// When two nodes are incompatible, both report the reason.
 func TestNodesThatDoNotFitSayWhy(t *testing.T) {
 	other := ident.Incarnation{0xc2}
 	for name, tc := range map[string]struct {
@@ -63,7 +63,7 @@ func TestNodesThatDoNotFitSayWhy(t *testing.T) {
 	}
 }
 
-// A node of another version is told so, whichever side is the newer one.
+// A version mismatch is reported to the other node, whichever side is newer.
 func TestAnotherVersionIsToldSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -97,7 +97,7 @@ func TestAnotherVersionIsToldSo(t *testing.T) {
 		if _, err := far.Write(later); err != nil {
 			t.Error(err)
 		}
-		if _, _, err := readHello(far); status.CodeOf(err) != status.ProtocolViolation { // it has a version, and nothing else
+		if _, _, err := readHello(far); status.CodeOf(err) != status.ProtocolViolation { // the reply has a version but no hello
 			t.Errorf("a answered %v", err)
 		}
 		synctest.Wait()
@@ -108,7 +108,7 @@ func TestAnotherVersionIsToldSo(t *testing.T) {
 	})
 }
 
-// Whatever is no node costs a bounded time and is cut.
+// A connection that is not from a node is closed within a bounded time.
 func TestStrangersAreCut(t *testing.T) {
 	hello := config(newNetwork(), 2).helloFor()
 	for name, said := range map[string][]byte{
@@ -159,7 +159,7 @@ func TestStrangersAreCut(t *testing.T) {
 
 func (c Config) helloFor() []byte { return (&hello{Remote: c.Self}).encode() }
 
-// Who keeps a place without proving anything loses it to the next one.
+// Idle unauthenticated connections are evicted by newer ones.
 func TestStrangersDoNotKeepNodesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -190,7 +190,7 @@ func TestStrangersDoNotKeepNodesOut(t *testing.T) {
 	})
 }
 
-// played is a connection whose other side says what a test wants, whatever it hears.
+// played is a connection that returns scripted bytes and ignores writes.
 type played struct {
 	net.Conn
 	said *bytes.Reader
@@ -201,11 +201,11 @@ func (p played) Write(b []byte) (int, error) { return len(b), nil }
 func (p played) Close() error                { return nil }
 func (p played) SetDeadline(time.Time) error { return nil }
 
-// recordSize is about what a record of TLS has at most.
+// recordSize is an upper bound on the size of a TLS record.
 const recordSize = 17 << 10
 
-// FuzzHandshake: whatever is said to either side, nobody is believed who does not know
-// the secret, and no more is read than a handshake has, of TLS one record.
+// FuzzHandshake checks that no input authenticates to either side without the secret, and that neither side
+// reads more than a handshake or one TLS record.
 func FuzzHandshake(f *testing.F) {
 	first := config(newNetwork(), 2).helloFor()
 	f.Add(first)

@@ -15,7 +15,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// joinTCP is join on a loopback port.
+// joinTCP is like join, but listens on a loopback TCP port.
 func joinTCP(t testing.TB, i byte, change func(*Config)) *member {
 	t.Helper()
 	cfg := config(nil, i)
@@ -37,7 +37,7 @@ func joinTCP(t testing.TB, i byte, change func(*Config)) *member {
 	return m
 }
 
-// Many talk over one connection, in all sizes, and everything comes as it was sent.
+// Concurrent senders share one connection with messages of all sizes, and everything arrives intact.
 func TestEverythingArrivesOverTCP(t *testing.T) {
 	a, b := joinTCP(t, 1, nil), joinTCP(t, 2, nil)
 	know(a, b)
@@ -62,8 +62,8 @@ func TestEverythingArrivesOverTCP(t *testing.T) {
 	tasks.Wait()
 }
 
-// Messages keep their order, whether they leave from the sender's goroutine or wait
-// for others, and over connections that break none comes twice.
+// Messages stay in order on both the fast path and the queued path, and none is duplicated when connections
+// break.
 func TestOrderHoldsWhileConnectionsBreak(t *testing.T) {
 	a, b := joinTCP(t, 1, nil), joinTCP(t, 2, nil)
 	know(a, b)
@@ -75,7 +75,7 @@ func TestOrderHoldsWhileConnectionsBreak(t *testing.T) {
 				n++
 			}
 			if n%1000 == 0 {
-				_, _ = a.Call(t.Context(), b.self.Store, Small, Message{}) // the next one may leave at once
+				_, _ = a.Call(t.Context(), b.self.Store, Small, Message{}) // re-enables the fast path for the next message
 			}
 		}
 	})
@@ -101,7 +101,7 @@ func TestOrderHoldsWhileConnectionsBreak(t *testing.T) {
 	}()
 	for {
 		select {
-		case <-b.messages: // so that nobody waits to hand one over
+		case <-b.messages: // drain, so that the handler does not block
 		case <-ended:
 			return
 		}
@@ -153,7 +153,7 @@ func TestMetricsCountWhatHappens(t *testing.T) {
 	}
 }
 
-// gather gives the metrics by their names and labels.
+// gather returns the metric values by name and labels.
 func gather(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 	t.Helper()
 	families, err := reg.Gather()
@@ -173,7 +173,7 @@ func gather(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 	return got
 }
 
-// benchmark keeps window calls in flight on a lane until b is satisfied.
+// benchmark keeps window calls in flight on a lane for the duration of b.
 func benchmark(b *testing.B, l Lane, window, bytes int, answer func(Message, func(Message, error))) {
 	from, to := joinTCP(b, 1, nil), joinTCP(b, 2, nil)
 	to.serve = func(_ Remote, m Message, done func(Message, error)) { answer(m, done) }
@@ -202,14 +202,13 @@ func benchmark(b *testing.B, l Lane, window, bytes int, answer func(Message, fun
 func echo(m Message, done func(Message, error))   { done(m, nil) }
 func accept(_ Message, done func(Message, error)) { done(Message{}, nil) }
 
-// BenchmarkRoundTrip is 100 bytes there and back on loopback, one at a time and with 64
-// in flight.
+// BenchmarkRoundTrip echoes 100 bytes over loopback, with 1 and with 64 calls in flight.
 func BenchmarkRoundTrip(b *testing.B) {
 	b.Run("1", func(b *testing.B) { benchmark(b, Small, 1, 100, echo) })
 	b.Run("64", func(b *testing.B) { benchmark(b, Small, 64, 100, echo) })
 }
 
-// BenchmarkBulk is payloads of 64 KiB in one direction on loopback.
+// BenchmarkBulk sends 64 KiB payloads in one direction over loopback.
 func BenchmarkBulk(b *testing.B) {
 	b.SetBytes(64 << 10)
 	benchmark(b, Bulk, 64, 64<<10, accept)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A process that was stopped must not take all others for dead.
+// A process that was paused must not consider all other nodes dead.
 func TestTheClockStandsStillWhileTheProcessDoes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clock{began: time.Now(), patience: 300 * time.Millisecond}

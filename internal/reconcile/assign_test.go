@@ -21,7 +21,8 @@ func sorted(list []ident.StoreID) []ident.StoreID {
 	return slices.SortedFunc(slices.Values(list), func(a, b ident.StoreID) int { return slices.Compare(a[:], b[:]) })
 }
 
-// Live nodes take the places of lost ones, in zones that have none yet; a node that is only dead keeps its own.
+// Lost replicas are replaced by live nodes, preferably in unused zones. A node that is merely down keeps its
+// replica.
 func TestLostReplicasAreReplaced(t *testing.T) {
 	nodes := cluster("a", "a", "b", "b", "c")
 	nodes[1].Lost = true
@@ -38,8 +39,8 @@ func TestLostReplicasAreReplaced(t *testing.T) {
 	}
 }
 
-// A segment leaves a node that is drained, or moves to where it belongs, whatever dies meanwhile: it always stays
-// on as many stores that have all of it as before, or as its topic is to have.
+// While a segment is drained or rebalanced, and whichever nodes fail, its complete replicas never drop below
+// the smaller of their initial number and the replication factor.
 func TestSegmentsMoveWithoutLosingACopy(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := anywhere(rapid.IntRange(1, 8).Draw(t, "nodes"))
@@ -69,7 +70,7 @@ func TestSegmentsMoveWithoutLosingACopy(t *testing.T) {
 			if done {
 				break
 			}
-			if slices.Equal(next, g.Have) { // it waits for a copy
+			if slices.Equal(next, g.Have) { // waiting for a copy to finish
 				for _, s := range g.Have {
 					if !whole[s] {
 						whole[s] = true
@@ -95,7 +96,7 @@ func TestSegmentsMoveWithoutLosingACopy(t *testing.T) {
 	})
 }
 
-// Leaders go to nodes that have the open segment, as long as one of those is alive.
+// Leadership moves to a replica of the open segment whenever one is alive.
 func TestAnHeirHasTheSegment(t *testing.T) {
 	nodes := anywhere(4)
 	cr := &catalog.Range{ID: 3, Owner: catalog.Owner{Store: store(1)}, Open: &catalog.OpenSegment{Replicas: on(1, 2, 3)}}

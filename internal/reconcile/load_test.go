@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/reconcile"
 )
 
-// A load that swings every minute is busy at times, and never quiet for long: what is split for it is not merged.
+// A load that oscillates every minute is sometimes busy but never quiet for long, so its splits are not undone.
 func TestALoadThatSwingsIsNeverQuietForLong(t *testing.T) {
 	var l reconcile.Load
 	written, mostBusy, mostQuiet := uint64(0), 0, 0
@@ -27,7 +27,7 @@ func TestALoadThatSwingsIsNeverQuietForLong(t *testing.T) {
 	}
 }
 
-// Two halves of a range that is just busy enough to be split are not quiet.
+// The halves of a range that was just busy enough to split do not count as quiet.
 func TestHalvesAreNotQuiet(t *testing.T) {
 	var whole, half reconcile.Load
 	for look := range 3 {
@@ -42,7 +42,7 @@ func TestHalvesAreNotQuiet(t *testing.T) {
 	}
 }
 
-// A key that has nearly all of a load is not split off, two that have half of it each are.
+// A range with one dominant key is not split, but one with two equally hot keys is.
 func TestOneHotKeyIsNotWorthASplit(t *testing.T) {
 	for name, c := range map[string]struct {
 		load    map[ident.Position]int
@@ -66,7 +66,7 @@ func TestOneHotKeyIsNotWorthASplit(t *testing.T) {
 	}
 }
 
-// Whatever a topic's leaders begin with, they are spread in a few steps, and then stay.
+// From any initial placement, leaders are balanced in a few steps and then stop moving.
 func TestLeadersAreSpreadByLoadAndThenStay(t *testing.T) {
 	const mb = 1 << 20
 	for name, c := range map[string]struct {

@@ -12,7 +12,7 @@ import (
 
 func store(n int) ident.StoreID { return ident.StoreID{0: byte(n >> 8), 1: byte(n), 15: 7} }
 
-// cluster is nodes 1, 2, … in these zones.
+// cluster returns nodes 1, 2, … in the given zones.
 func cluster(zones ...string) (nodes []*catalog.Node) {
 	for i, z := range zones {
 		n := &catalog.Node{Store: store(i + 1)}
@@ -26,12 +26,12 @@ func cluster(zones ...string) (nodes []*catalog.Node) {
 
 func anywhere(n int) []*catalog.Node { return cluster(make([]string, n)...) }
 
-// over is a layout of so many slots, in so many zones at least.
+// over returns a layout with the given number of slots and minimum number of zones.
 func over(slots, zones int) Layout { return Layout{Slots: slots, Spread: "zone", Zones: zones} }
 
 func everybody(ident.StoreID) bool { return true }
 
-// but is everybody without some.
+// but returns a liveness function under which only the given nodes are dead.
 func but(dead ...int) func(ident.StoreID) bool {
 	return func(s ident.StoreID) bool {
 		return !slices.ContainsFunc(dead, func(n int) bool { return store(n) == s })
@@ -56,7 +56,7 @@ func TestPlaceFillsTheSlots(t *testing.T) {
 		nodes  []*catalog.Node
 		live   func(ident.StoreID) bool
 		n      Layout
-		have   []int // whatever their order, behind the first
+		have   []int // the stores after the first, in any order
 		vacant int
 	}{
 		"alone":                       {anywhere(1), everybody, over(1, 0), nil, 0},
@@ -98,8 +98,7 @@ func TestPlaceFillsTheSlots(t *testing.T) {
 	}
 }
 
-// TestANodeMoreMovesItsShare: of the slots that are not the writer's, a new node
-// takes about one in as many as there are others now, and no other slot changes.
+// A new node takes about its fair share of the slots other than the writer's, and no other slot changes.
 func TestANodeMoreMovesItsShare(t *testing.T) {
 	const keys, n = 4000, 3
 	for _, size := range []int{3, 4, 6, 12, 40} {
@@ -123,7 +122,7 @@ func TestANodeMoreMovesItsShare(t *testing.T) {
 	}
 }
 
-// TestPlacesAreAlwaysValid is what the catalog asks of slots, for any cluster.
+// For any cluster, Place returns slots that the catalog accepts.
 func TestPlacesAreAlwaysValid(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := cluster(rapid.SliceOfN(rapid.SampledFrom([]string{"", "a", "b", "c"}), 1, 12).Draw(t, "zones")...)
@@ -154,8 +153,8 @@ func TestPlacesAreAlwaysValid(t *testing.T) {
 	})
 }
 
-// TestAMajorityIsInSeveralZones: where each slot is to be in a zone of its own, no two are
-// in one, whoever is dead or missing, as long as a majority of the zones is there.
+// If a layout requires one zone per slot, no two replicas share a zone, whichever nodes are dead or missing, as
+// long as a majority of the zones exists.
 func TestAMajorityIsInSeveralZones(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := cluster(rapid.SliceOfN(rapid.SampledFrom([]string{"", "a", "b", "c", "d", "e"}), 1, 12).Draw(t, "zones")...)

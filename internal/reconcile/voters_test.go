@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// group is a membership of these nodes.
+// group returns a membership with the given voters and learners.
 func group(voters, learners []int) (m consensus.Membership) {
 	m.Next = 1
 	for _, n := range voters {
@@ -94,8 +94,7 @@ func TestVotersWaitForTheLastChange(t *testing.T) {
 	}
 }
 
-// life is a cluster whose nodes come, go and are lost, and what Voters makes of its
-// group.
+// life models a cluster whose nodes join, fail and are lost, and the Raft group that Voters maintains for it.
 type life struct {
 	nodes []*catalog.Node
 	up    map[ident.StoreID]bool
@@ -104,7 +103,7 @@ type life struct {
 
 func (l *life) live(s ident.StoreID) bool { return l.up[s] }
 
-// voters counts those that vote, and those of them that are up.
+// voters returns the number of voters and the number of live voters.
 func (l *life) voters() (all, up int) {
 	for _, r := range l.group.Members {
 		if l.group.Voter(r.ID) {
@@ -116,8 +115,8 @@ func (l *life) voters() (all, up int) {
 	return all, up
 }
 
-// TestVotersConverge has nodes come, go and be lost while the group follows. With a
-// majority up it settles after a few steps, each of which leaves a majority.
+// TestVotersConverge lets nodes join, fail and be lost. While a majority is up, the group must converge in a
+// few steps, each of which keeps a live majority.
 func TestVotersConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := &life{nodes: anywhere(1), up: map[ident.StoreID]bool{store(1): true}, group: group([]int{1}, nil)}
@@ -151,7 +150,7 @@ func anywhereAfter(nodes []*catalog.Node) []*catalog.Node {
 	return append(nodes, &catalog.Node{Store: store(len(nodes) + 1)})
 }
 
-// down takes a node down if the group can do without.
+// down stops a node, unless the group would lose its majority.
 func (l *life) down(t *rapid.T) *catalog.Node {
 	n := rapid.SampledFrom(l.nodes).Draw(t, "node")
 	was := l.up[n.Store]
@@ -163,7 +162,7 @@ func (l *life) down(t *rapid.T) *catalog.Node {
 	return n
 }
 
-// step carries out what is to change next.
+// step applies the next change from Voters and reports whether there was one.
 func (l *life) step(t *rapid.T) bool {
 	c, any := Voters(l.group, l.nodes, l.live)
 	if !any {
@@ -190,7 +189,7 @@ func (l *life) step(t *rapid.T) bool {
 	return true
 }
 
-// change does what raft does.
+// change applies a membership change as Raft would.
 func (l *life) change(c consensus.Change) {
 	m := &l.group
 	without := func(ids []uint64, id consensus.PeerID) []uint64 {
@@ -215,7 +214,7 @@ func (l *life) change(c consensus.Change) {
 	}
 }
 
-// settle steps until nothing changes, and looks whether all is as it should be.
+// settle applies changes until there are none left, and checks the final membership.
 func (l *life) settle(t *rapid.T) {
 	for steps := 0; l.step(t); steps++ {
 		if steps == 10 {

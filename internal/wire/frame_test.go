@@ -36,7 +36,7 @@ func TestFrameHasTheDocumentedBytes(t *testing.T) {
 	}
 }
 
-// The document has the example and the numbers of this code.
+// The example and constants in docs/native-protocol.md must match the code.
 func TestDocumentAgreesWithTheCode(t *testing.T) {
 	doc, err := os.ReadFile("../../docs/native-protocol.md")
 	if err != nil {
@@ -96,7 +96,7 @@ func TestFramesAreReadAsTheyWereWritten(t *testing.T) {
 	if _, err := r.Next(); err != io.EOF {
 		t.Errorf("at the end: %v, want io.EOF", err)
 	}
-	// The first payload is still what it was: it belongs to its reader.
+	// The caller owns a payload, so later reads must not overwrite it.
 	if !bytes.Equal(payloads[0], append(bytes.Clone(large[:1000]), large...)) {
 		t.Error("a payload changed when later frames were read")
 	}
@@ -181,8 +181,7 @@ func TestMalformedMessageIsAProtocolViolation(t *testing.T) {
 	}
 }
 
-// A connection with small frames is read in few calls: the reader takes what
-// is there, and takes a larger buffer when that is much.
+// Queued small frames are read in few calls, because the reader switches to a larger buffer.
 func TestQueuedFramesAreReadInFewCalls(t *testing.T) {
 	one := frame(t, TypeProduceRequest, 1, &quirev1.ProduceRequest{Topic: "orders"}, make([]byte, 300))
 	const frames = 1000
@@ -198,8 +197,7 @@ func TestQueuedFramesAreReadInFewCalls(t *testing.T) {
 	}
 }
 
-// A large payload goes from the source into its own buffer: each call of the
-// source offers the room that is left.
+// A large payload is read directly into its own buffer, bypassing the shared one.
 func TestLargePayloadIsReadIntoItsPlace(t *testing.T) {
 	whole := frame(t, TypeProduceRequest, 1, &quirev1.ProduceRequest{}, make([]byte, 1<<20))
 	src := &countingReader{r: bytes.NewReader(whole)}

@@ -10,9 +10,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// FuzzReader reads arbitrary bytes as a stream of frames: every end has its
-// documented error, and a frame that was read is written back as the bytes
-// that it was read from.
+// FuzzReader reads arbitrary bytes as a stream of frames. Every error must be a documented one, and every frame
+// must re-encode to the bytes that it was read from.
 func FuzzReader(f *testing.F) {
 	const limit = 64 << 10
 	f.Add(frame(f, TypeProduceRequest, 1, &quirev1.ProduceRequest{Topic: "orders"}, []byte("batch")))
@@ -53,7 +52,7 @@ func checkEnd(t *testing.T, err error, whole bool) {
 	}
 }
 
-// decode decodes the message, as an end does with a type that it knows.
+// decode unmarshals the frame's message if its type is known.
 func decode(t *testing.T, f Frame) {
 	t.Helper()
 	m := New(f.Type)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A parcel gives its bytes in the order in which they were added, whatever the size of the pieces.
+// A WriteBuffer returns its bytes in the order in which they were added, for any write size.
 func TestParcelGivesItsBytesInOrder(t *testing.T) {
 	for _, most := range []int{1, 2, 3, 7, 100} {
 		var p Parcel
