@@ -6,15 +6,14 @@ import (
 	"github.com/quirelog/quire/internal/leader"
 )
 
-// ProduceRequest appends one batch to a topic.
+// ProduceRequest is a request to append one batch to a topic.
 type ProduceRequest struct {
 	Topic string
-	// Batch is one encoded batch. It belongs to the broker from the call on,
-	// also when the call fails.
+	// Batch is one encoded batch. The broker takes ownership of it, even if the call fails.
 	Batch []byte
-	// KeyRanges is into how many key ranges the client cuts its batches; 0 wants no hints.
+	// KeyRanges is the number of key ranges by which the client splits its batches. 0 disables boundary hints.
 	KeyRanges int
-	// If is what must hold of the key that all records have, for any to be appended.
+	// If makes the whole append conditional on the state of a key. All records must have that key.
 	If leader.Condition
 	// Fence fences the earlier sessions of the batch's producer in all ranges before the batch is
 	// appended. Producers that called OpenProducer do not need it. Such a batch may be overtaken by later ones.
@@ -23,7 +22,7 @@ type ProduceRequest struct {
 	UploadKey string
 }
 
-// TopicInfo is what anyone may know of a topic.
+// TopicInfo is the metadata of a topic that is visible to clients.
 type TopicInfo struct {
 	Name     string
 	ID       ident.TopicID
@@ -32,21 +31,22 @@ type TopicInfo struct {
 	Created  ident.Timestamp
 }
 
-// TopicDescription is a topic as an operator sees it.
+// TopicDescription is the operator's view of a topic, including its ranges and segments.
 type TopicDescription struct {
 	TopicInfo
 	Ranges []RangeDescription
-	// Keys is of a cache or a counter whose leaders have answered, else nil.
+	// Keys is nil unless the topic is a cache or counter and the leaders of all its ranges responded.
 	Keys *KeyUsage
 }
 
-// KeyUsage says about what the bytes of a log that is read by key are worth.
+// KeyUsage estimates how much of a compacted topic's log is live data, in bytes.
 type KeyUsage struct {
-	// Live are still needed. Reclaimable are those of the Dead that are in sealed segments.
+	// Live bytes are still needed and Dead bytes are not. Reclaimable is the part of Dead that is in sealed
+	// segments.
 	Live, Dead, Reclaimable uint64
 }
 
-// Records and Bytes sum over the ranges what is readable now.
+// Records returns the number of readable records in all ranges.
 func (d *TopicDescription) Records() (n uint64) {
 	for _, r := range d.Ranges {
 		n += r.Records
@@ -54,7 +54,7 @@ func (d *TopicDescription) Records() (n uint64) {
 	return n
 }
 
-// Bytes is the sum of the ranges' bytes on disk.
+// Bytes returns the stored size of all ranges.
 func (d *TopicDescription) Bytes() (n uint64) {
 	for _, r := range d.Ranges {
 		n += r.Bytes
@@ -62,7 +62,7 @@ func (d *TopicDescription) Bytes() (n uint64) {
 	return n
 }
 
-// RangeDescription is a range as an operator sees it.
+// RangeDescription is the operator's view of a range.
 type RangeDescription struct {
 	ID          ident.RangeID
 	First, Last ident.Position
@@ -72,21 +72,22 @@ type RangeDescription struct {
 	Records    uint64
 	Bytes      uint64
 	Segments   []SegmentDescription
-	// Parents are the ranges that this one continues, Children those that
-	// continue it: a range that has any takes no more appends.
+	// Parents are the ranges that were split or merged to create this one, and Children are the ranges that
+	// replaced it. A range with children accepts no more appends.
 	Parents, Children []ident.RangeID
-	// ByLoad: a broker has split the topic where the range begins, since much was written there.
+	// ByLoad is set if the range's lower boundary was created by an automatic split due to write load.
 	ByLoad bool
 	Load
 }
 
-// SegmentDescription is a segment as an operator sees it.
+// SegmentDescription is the operator's view of a segment.
 type SegmentDescription struct {
 	ID         ident.SegmentID
 	Epoch      ident.Epoch
 	Start, End ident.Offset
 	Sealed     bool
 	Bytes      uint64
-	// Nodes have all of it, as far as somebody has looked; of an open one those that are to have it and are alive.
+	// Nodes names the nodes known to have a complete replica. For an open segment, it names the assigned
+	// replicas that are alive.
 	Nodes []string
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// whenMoved gives a channel that is closed when the range becomes something else as a
-// leader. The caller has the lock.
+// watchState returns a channel that is closed at the next change of the range's leadership state. The caller
+// must hold the range lock.
 func (r *Range) whenMoved() <-chan struct{} {
 	if r.moved == nil {
 		r.moved = make(chan struct{})
@@ -19,7 +19,8 @@ func (r *Range) whenMoved() <-chan struct{} {
 	return r.moved
 }
 
-// Await waits for a change of the range, or a while.
+// WaitForChange blocks until the channel is closed or one retry interval has passed; a nil channel waits for
+// the full interval. It returns an error if ctx is done or the broker is closed.
 func (r *Range) Await(ctx context.Context, moved <-chan struct{}) error {
 	timer := time.NewTimer(leader.Retry)
 	defer timer.Stop()
@@ -40,7 +41,8 @@ func (r *Range) Await(ctx context.Context, moved <-chan struct{}) error {
 // errLoading replaces leader.ErrNoLeader on a single broker, which has no replicas to wait for.
 var errLoading = status.New(status.Unavailable, "the range is not ready yet: the broker is still loading it, or its disk is slow")
 
-// gaveUp is why a wait for a range ended with its context.
+// waitError returns the error for a wait that was ended by ctx: leader.ErrNoLeader if that is the cause, and
+// canceled otherwise.
 func gaveUp(ctx context.Context) error {
 	if cause := context.Cause(ctx); errors.Is(cause, leader.ErrNoLeader) {
 		return leader.ErrNoLeader
@@ -48,8 +50,8 @@ func gaveUp(ctx context.Context) error {
 	return status.New(status.Canceled, "waiting for the leader of a range was canceled: %w", ctx.Err())
 }
 
-// serve returns when this process is the leader of the range and takes appends; it
-// is one of a change of the topic's ranges.
+// ensureLeader blocks until this process leads the range and accepts appends, taking leadership from another
+// broker if necessary. Splits, merges and forced rolls need this.
 func (r *Range) serve(ctx context.Context) error {
 	for {
 		part := r.lock()
@@ -66,11 +68,12 @@ func (r *Range) serve(ctx context.Context) error {
 	}
 }
 
-// Lead returns when this process leads the range.
+// EnsureLeader acquires leadership of the range, if necessary, and blocks until this process accepts appends.
 func (r *Range) Lead(ctx context.Context) error { return r.serve(ctx) }
 
-// served takes the range's lock when this process is its leader and takes appends. Unlike
-// serve it takes the range from nobody: another broker may be about to merge it.
+// lockServing waits until this process leads the range and accepts appends, and returns with the range lock
+// held. It returns leader.ErrNotLeader if the leader is remote. Unlike ensureLeader it never takes the range
+// from another broker, which may be about to merge it.
 func (r *Range) served(ctx context.Context) (*replica.Range, error) {
 	for {
 		part := r.lock()

@@ -7,8 +7,8 @@ import (
 	"github.com/quirelog/quire/internal/leader"
 )
 
-// CurrentRange returns when what is known of one range is at least as new as the call: all that was acknowledged
-// before it is seen. Of a range that has ended the catalog says everything.
+// SyncRange blocks until this broker's view of a range includes every append acknowledged before the call. For
+// a range that was split or merged, it only brings the catalog up to date.
 func (t *Topic) CurrentRange(ctx context.Context, id ident.RangeID) error {
 	if t.Refresh(); t.b.cluster == nil {
 		return nil
@@ -24,7 +24,7 @@ func (t *Topic) CurrentRange(ctx context.Context, id ident.RangeID) error {
 		if asked {
 			return nil
 		}
-		if err := t.barrier(ctx); err != nil { // others may know of ranges that this broker does not
+		if err := t.barrier(ctx); err != nil { // this broker may not know the range yet
 			return err
 		}
 		t.Refresh()

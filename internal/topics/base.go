@@ -1,8 +1,38 @@
-// Package topics serves the topics of one broker: their ranges with the leaders of those, their
-// streams, their keys, and what changes them. What decides is in other packages (leader, stream,
-// reconcile); here it is brought together with the disk, the catalog and the other brokers.
+// Package topics runs the topics of one broker. It connects the packages that make the decisions (leader,
+// stream and reconcile) to the disk, the catalog and the other brokers.
 //
-// A Base is safe for concurrent use.
+// A [Manager] holds one [Topic] per topic in the catalog. A Topic holds an immutable snapshot of its catalog
+// entry, and one [Range] per range that accepts appends. Every broker has these objects, whether or not it
+// leads or replicates the range.
+//
+// # Driving a leader
+//
+// Each Range embeds a state machine from package leader, which does no I/O and starts no goroutines. Every
+// interaction with it has the same three steps:
+//
+//   - Lock the range. The first lock attaches the state machine to the local replica.
+//   - Deliver an event, such as an append, a timer or the result of a background job.
+//   - Unlock the range, which carries out whatever the event made necessary.
+//
+// On unlock, the replica issues its pending disk writes and messages and then calls [Range.Release]. Release
+// starts the work that the state machine requested (recovery, forwarding to a remote leader, retries) and
+// publishes the new high watermark. Work that can block runs in a goroutine, which locks the range again to
+// report its result. The callbacks of completed appends run after the mutex has been released, and readers are
+// woken then too.
+//
+// # Lock order
+//
+// The range lock is the mutex of the local replica. It protects the replication state, the leader state machine
+// and the non-atomic fields of Range. Topic.refreshMu and followerIndex.mu are acquired before a range lock.
+// Manager.mu, highWatermark.mu and the catalog's lock are acquired after it.
+//
+// Code that holds a range lock must therefore not call [Topic.Refresh], and uses refreshLater instead. Splits
+// and merges lock their ranges one at a time, never two at once.
+//
+// # Splits and merges
+//
+// A split or merge freezes its ranges, commits one catalog command that seals them and opens their children,
+// and moves the queued appends to the children. See Topic.splitOrMerge for the steps.
 package topics
 
 import (
@@ -34,7 +64,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Config says what a Base is made of. It has no defaults.
+// Config holds the dependencies and limits of a Manager. It has no defaults.
 type Config struct {
 	Owner   catalog.Owner
 	Store   *segment.Store
@@ -42,10 +72,10 @@ type Config struct {
 	Clock   *membership.Clock
 	Log     *slog.Logger
 	Metrics *metrics.Metrics
-	// Needs tells what the groups and queues of a topic have to read still.
+	// RetentionHolds reports which records retention should keep for groups and queues.
 	Needs Needs
 
-	// The limits of node.Config.
+	// These limits are documented in node.Config.
 	MaxTopics           int
 	WaitingBytes        int64
 	SnapshotBytes       int64
@@ -55,11 +85,12 @@ type Config struct {
 	MaintenanceInterval time.Duration
 }
 
-// Needs tells what the groups and queues of a topic have to read still: all behind one of the
-// cursors, and the records at the places.
+// RetentionHoldFunc returns the records that the groups and queues of a topic have yet to process: everything
+// after any of the cursors, and the individual records at the given places.
 type Needs func(ctx context.Context, topic ident.TopicID) (behind []lineage.Cursor, open []keytable.Place, err error)
 
-// Base has the topics of a broker, and what they share.
+// Manager owns the topics of a broker, their shared resources and their background loops. It is safe for
+// concurrent use.
 type Base struct {
 	cfg     Config
 	owner   catalog.Owner
@@ -69,29 +100,30 @@ type Base struct {
 	log     *slog.Logger
 	metrics *metrics.Metrics
 	control *control.Control
-	// cluster is nil for a broker that is alone.
+	// cluster is nil on a single-node broker.
 	cluster *membership.Cluster
-	// replicas are the parts that this store has in ranges.
+	// replicas holds this store's replica of each range.
 	replicas *replica.Host
 
-	// waiting bounds the batches that wait for a segment.
+	// queueBudget limits the total size of the appends that are queued waiting for an open segment.
 	waiting *leader.Budget
-	// keyMemory is about what the indexes of keys take.
+	// keyMemory is the estimated size of all key indexes, in bytes.
 	keyMemory atomic.Int64
 
 	mu     sync.RWMutex
 	topics map[ident.TopicID]*Topic
-	// names is a cache of parsed names: what requests say, to the topic.
+	// names maps topic names, as spelled in requests, to topics. It avoids parsing the name for each request.
 	names map[string]*Topic
 
 	strays strays
 	// fenced has the producer sessions that this node has fenced in all ranges of their topic.
 	fenced fenceCache
-	// written are topics to which something was written, restless those that may have something to maintain.
+	// written holds the topics with new writes, and needsMaintenance the topics to visit on the next
+	// maintenance tick.
 	written, restless notes
-	// maps say where logs with a key index have their keys.
+	// maps caches the per-segment key filters of logs with a key index.
 	maps *stream.Maps
-	// compacting is held by who compacts a range.
+	// compactionSem allows one compaction job at a time on this broker.
 	compacting *semaphore.Weighted
 	changes    changes
 	retrying   retrying
@@ -101,7 +133,7 @@ type Base struct {
 	tasks      tasks.Group
 }
 
-// New is a Base that serves nothing yet.
+// New returns a Manager. Call SetControlPlane and then Serve to start it.
 func New(cfg Config) *Base {
 	b := &Base{
 		cfg: cfg, owner: cfg.Owner, store: cfg.Store, members: cfg.Members, clock: cfg.Clock, log: cfg.Log, metrics: cfg.Metrics,
@@ -117,13 +149,13 @@ func New(cfg Config) *Base {
 	return b
 }
 
-// Catalog is the control plane as the ranges of the store see it.
+// Catalog returns the interface through which the local replicas use the control plane.
 func (b *Base) Catalog() replica.Catalog { return ranges{b} }
 
-// Plane gives the Base its control plane, before anything else uses that.
+// SetControlPlane sets the control plane. It must be called before any method that uses the catalog.
 func (b *Base) Plane(c *control.Control) { b.control = c }
 
-// Serve begins to serve the topics of the catalog, and says how many there are.
+// Serve loads the topics from the catalog, starts the background loops, and returns the number of topics.
 func (b *Base) Serve(replicas *replica.Host, cluster *membership.Cluster) int {
 	b.replicas, b.cluster = replicas, cluster
 	b.control.View(func(s *catalog.Catalog) {
@@ -131,7 +163,7 @@ func (b *Base) Serve(replicas *replica.Host, cluster *membership.Cluster) int {
 			b.topics[t.ID] = newTopic(b, t)
 		}
 	})
-	topics := len(b.topics) // others have them too from here on
+	topics := len(b.topics) // read before other goroutines can access the map
 	b.metrics.Watch(b.store, func() int {
 		b.mu.RLock()
 		defer b.mu.RUnlock()
@@ -143,7 +175,7 @@ func (b *Base) Serve(replicas *replica.Host, cluster *membership.Cluster) int {
 	return topics
 }
 
-// Stream reads the log of a topic; it is nil if this broker does not serve that any more, or not yet.
+// Stream returns the reader of a topic's log, or nil if the topic is deleted or not yet known to this broker.
 func (b *Base) Stream(id ident.TopicID) *stream.Log {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
@@ -153,10 +185,10 @@ func (b *Base) Stream(id ident.TopicID) *stream.Log {
 	return nil
 }
 
-// Context ends when the broker is closed.
+// Context returns a context that is canceled when the broker is closed.
 func (b *Base) Context() context.Context { return b.ctx }
 
-// Stop ends what waits and all that goes on in the background, and refuses what comes.
+// Stop stops the background goroutines and waits for them. Queued and future appends are rejected.
 func (b *Base) Stop() {
 	b.mu.Lock()
 	b.stop()
@@ -165,12 +197,12 @@ func (b *Base) Stop() {
 	b.eachRange(func(r *Range) { r.close(errClosed) })
 }
 
-// End answers all that has no answer yet, and takes nothing more.
+// FailRanges fails all outstanding appends with err, and makes the ranges reject further ones.
 func (b *Base) End(err error) { b.eachRange(func(r *Range) { r.end(err) }) }
 
 var errClosed = membership.ErrClosed
 
-// eachRange calls f for the ranges that this process has taken part in.
+// eachRange calls f for each active range that is attached to its local replica.
 func (b *Base) eachRange(f func(*Range)) {
 	var list []*Range
 	b.mu.RLock()
@@ -181,13 +213,13 @@ func (b *Base) eachRange(f func(*Range)) {
 			}
 		}
 	}
-	b.mu.RUnlock() // whoever has a range's lock may want this one
+	b.mu.RUnlock() // f may lock the range, and range locks come before b.mu
 	for _, r := range list {
 		f(r)
 	}
 }
 
-// Led are the ranges that this process leads.
+// LedRanges returns the ranges that this process currently serves as leader.
 func (b *Base) Led() (led []*Range) {
 	b.eachRange(func(r *Range) {
 		part := r.lock()
@@ -199,7 +231,8 @@ func (b *Base) Led() (led []*Range) {
 	return led
 }
 
-// Owned are the ranges that this store leads or is to, whether or not they were needed yet.
+// OwnedRanges returns the ranges that the catalog assigns to this store, including idle ones whose leadership
+// this process has not acquired yet.
 func (b *Base) Owned() (owned []*Range) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
@@ -213,14 +246,14 @@ func (b *Base) Owned() (owned []*Range) {
 	return owned
 }
 
-// Served are all topics.
+// AllTopics returns all topics known to this broker, in no particular order.
 func (b *Base) Served() []*Topic {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	return slices.Collect(maps.Values(b.topics))
 }
 
-// Lookup finds the topic that has a name now.
+// Lookup returns the topic that currently has the given name, or topic_not_found.
 func (b *Base) Lookup(name string) (*Topic, error) {
 	b.mu.RLock()
 	t := b.names[name]
@@ -242,7 +275,8 @@ func (b *Base) Lookup(name string) (*Topic, error) {
 	return t, nil
 }
 
-// LookupName finds the topic that has a parsed name now.
+// LookupName is like Lookup for a parsed name. It syncs the catalog before it reports that a topic does not
+// exist.
 func (b *Base) LookupName(n catalog.Name) (*Topic, error) {
 	var found *catalog.Topic
 	look := func(s *catalog.Catalog) { found, _ = s.Lookup(n) }
@@ -261,10 +295,13 @@ func (b *Base) LookupName(n catalog.Name) (*Topic, error) {
 	return t, nil
 }
 
-// restTicks is how many times seldomer those topics are looked at in which nothing has happened, and nothing is due.
+// fullScanTicks is the number of maintenance ticks between two scans of all topics. Idle topics are only
+// visited by these scans.
 const restTicks = 10
 
-// maintain looks at each topic now and then: ages, retention, the clock.
+// maintenanceLoop periodically checks the clock for jumps and runs Topic.maintain. Most ticks visit only the
+// topics in needsMaintenance. All topics are visited every fullScanTicks ticks, and whenever the state of the
+// nodes has changed.
 func (b *Base) maintain() {
 	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
 	defer ticker.Stop()
@@ -295,8 +332,8 @@ func (b *Base) maintain() {
 	}
 }
 
-// deleteRetired deletes the segments that committed commands retired, and
-// confirms that.
+// deleteRetired is the background loop that deletes local segments once a committed catalog command has retired
+// them, and confirms the deletion in the catalog.
 func (b *Base) deleteRetired() {
 	for {
 		deleted := false
@@ -337,7 +374,7 @@ func (b *Base) deleteSegments(list []catalog.Retired) error {
 	return err
 }
 
-// wakeDeleter says that a command retired segments.
+// wakeDeleter notifies deleteRetired that there are newly retired segments. It does not block.
 func (b *Base) wakeDeleter() {
 	select {
 	case b.retired <- struct{}{}:
@@ -345,8 +382,8 @@ func (b *Base) wakeDeleter() {
 	}
 }
 
-// Propose runs a command and turns what only a proposer understands into an
-// error for users.
+// Propose submits a command to the catalog and waits for its result. It triggers the deletion of any segments
+// that the command retired.
 func (b *Base) Propose(ctx context.Context, cmd catalog.Command) (catalog.Result, error) {
 	res, err := b.control.Propose(ctx, cmd)
 	if len(res.Retired) > 0 {
@@ -358,31 +395,29 @@ func (b *Base) Propose(ctx context.Context, cmd catalog.Command) (catalog.Result
 	return res, err
 }
 
-// Cluster is nil for a broker that is alone.
+// Cluster returns the broker's cluster, or nil on a single-node broker.
 func (b *Base) Cluster() *membership.Cluster { return b.cluster }
 
-// Clock is the broker's time of day, and Elapsed its clock that never runs back.
+// Clock returns the broker's wall clock.
 func (b *Base) Clock() *membership.Clock { return b.clock }
 
-// Elapsed is a clock that goes on evenly and never runs back.
+// Elapsed returns the current time of the monotonic clock.
 func (b *Base) Elapsed() quorum.Instant { return b.replicas.Now() }
 
-// Nodes are those of the catalog.
+// Nodes returns the nodes registered in the catalog.
 func (b *Base) Nodes() []*catalog.Node { return b.control.Nodes() }
 
-// place chooses the slots of a range's next segment, whose key range begins at a position.
+// placeReplicas chooses the stores for the next segment of a range whose key range starts at from.
 func (b *Base) place(t *catalog.Topic, id ident.RangeID, version uint64, from ident.Position) []ident.StoreID {
 	return b.members.Place(b.Nodes(), t, id, version, from, b.owner.Store)
 }
 
-// SpawnOr runs f in a goroutine that Stop waits for, or calls otherwise when the broker
-// is closed.
+// SpawnOr is like Spawn, but calls otherwise instead of f if the broker is closed.
 func (b *Base) SpawnOr(f, otherwise func()) {
 	if !b.Spawn(f) {
 		otherwise()
 	}
 }
 
-// Spawn runs f in a goroutine that Stop waits for. It says false when the
-// broker is closed.
+// Spawn runs f in a goroutine that Stop waits for. If the broker is closed, it returns false without running f.
 func (b *Base) Spawn(f func()) bool { return b.tasks.Go(f) }

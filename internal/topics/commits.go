@@ -14,7 +14,7 @@ import (
 const (
 	// saveCommitsInterval is how often the offsets are saved while the cluster works.
 	saveCommitsInterval = 30 * time.Second
-	// cutOffSaveInterval is how often they are saved while this broker is cut off.
+	// cutOffSaveInterval is how often the offsets are saved while this broker is partitioned from the cluster.
 	cutOffSaveInterval = time.Second
 )
 

@@ -19,30 +19,35 @@ import (
 	"github.com/quirelog/quire/internal/tasks"
 )
 
-// A leader.Compaction says what is to be done about the log of a cache or a counter. The broker
-// does it here, at its rate, for one range after the other.
+// This file executes the compaction of caches and counters. The leader state machine plans the steps; the code
+// here does the I/O, for one range at a time and at no more than Config.CompactRate.
+//
+// A compaction reads the oldest sealed segments without the range lock. It then takes the lock briefly to
+// append copies of the records that are still live, so no write can come between the liveness check and the
+// copy. Once the copies are committed, the segments are trimmed from the log. The job is bound to one leader
+// epoch and is abandoned if that changes.
 
 const (
-	// readBytes is about how much is read at a time.
+	// compactionReadBytes is the approximate size of one read from a segment being compacted.
 	readBytes = 256 << 10
-	// copyTime is for how long copies are on their way into the log at the broker's rate, so that a
-	// put that is synced with them does not wait for long. They have maxCopyWindow bytes at most,
-	// and two pieces at least.
+	// copyWindowDuration limits the uncommitted copies to this much time's worth of the compaction rate, so
+	// that a put in the same group commit is not delayed for long. The window is at least two batches of copies
+	// and at most maxCopyWindow bytes.
 	copyTime      = 2500 * time.Microsecond
 	maxCopyWindow = 1 << 20
 )
 
-// compaction is what a range has going on. The range's lock is that of its fields.
+// compaction is the state of a range's background compaction job. It is protected by the range lock.
 type compaction struct {
 	running bool
-	// again: it was asked for while another one ran.
+	// rerun is set if a full compaction was requested while a job was running.
 	again bool
-	// warned is when the log was last told that it does not work.
+	// lastWarning is when a failure was last logged.
 	warned time.Time
 }
 
-// maintainKeys begins what the range's log needs. It says whether there is anything to do. The caller
-// has the lock.
+// maintainKeys starts a sweep, trim or compaction if the range needs one. It reports whether any such work is
+// running or pending. The caller must hold the range lock.
 func (r *Range) maintainKeys(t *catalog.Topic) bool {
 	if r.compaction.running {
 		return true
@@ -50,7 +55,7 @@ func (r *Range) maintainKeys(t *catalog.Topic) bool {
 	switch r.Upkeep(t) {
 	case leader.NoUpkeep:
 		return false
-	case leader.Grace: // it is looked at again
+	case leader.Grace: // checked again on the next tick
 	case leader.SweepKeys:
 		r.background(r.sweepKeys)
 	case leader.LetGo:
@@ -63,8 +68,8 @@ func (r *Range) maintainKeys(t *catalog.Topic) bool {
 	return true
 }
 
-// sweepKeys has the index let go of the keys that are another range's since a split, or have
-// left the log.
+// sweepKeys removes from the index the keys that were trimmed or that moved to another range in a split. It
+// releases the range lock between steps.
 func (r *Range) sweepKeys(context.Context) error {
 	for more := true; more; {
 		part := r.lock()
@@ -74,8 +79,8 @@ func (r *Range) sweepKeys(context.Context) error {
 	return nil
 }
 
-// compact compacts the range in the background, with what is in the open segment now if
-// roll is set. The caller has the lock.
+// compact starts a background compaction. If roll is set, the open segment is sealed first so that it is
+// included. The caller must hold the range lock.
 func (r *Range) compact(roll bool) {
 	r.background(func(ctx context.Context) error {
 		if roll {
@@ -87,7 +92,8 @@ func (r *Range) compact(roll bool) {
 	})
 }
 
-// compactNow compacts all that the range has in the background, and waits for no reader. The caller has the lock.
+// compactNow starts a background compaction of the whole range that skips the grace period for readers. The
+// caller must hold the range lock.
 func (r *Range) compactNow() {
 	r.background(func(ctx context.Context) error {
 		if err := r.rollOpen(ctx); err != nil {
@@ -100,8 +106,8 @@ func (r *Range) compactNow() {
 	})
 }
 
-// rollOpen seals the open segment, if it has anything. Unlike rollNow it does not make this
-// process the leader again if another one has become it.
+// rollOpen seals the open segment unless it is empty. Unlike rollNow, it does not reacquire leadership if
+// another process has taken over.
 func (r *Range) rollOpen(ctx context.Context) error {
 	part, err := r.lockOpen(ctx, 0)
 	if err != nil {
@@ -123,8 +129,8 @@ func (r *Range) rollOpen(ctx context.Context) error {
 	return nil
 }
 
-// background does one thing about the range's log at a time. The broker compacts one
-// range after the other. The caller has the lock.
+// runCompactionJob runs work in a goroutine, unless the range already has a job. Jobs of different ranges are
+// serialized by compactionSem. The caller must hold the range lock.
 func (r *Range) background(work func(context.Context) error) {
 	if r.compaction.running {
 		return
@@ -150,9 +156,9 @@ func (r *Range) background(work func(context.Context) error) {
 	})
 }
 
-// lockOpen takes the lock of the range when it takes appends, and gives up when this process does
-// not lead it any more, or does in another epoch than the one that is asked for, or when
-// that takes long: other ranges wait to be compacted.
+// lockWritable waits until the range accepts appends and has a key index, and returns with the range lock held.
+// It returns leader.ErrInterrupted if this process is no longer the leader, if epoch is nonzero and not the
+// current one, or after a timeout, because other ranges are waiting to be compacted.
 func (r *Range) lockOpen(ctx context.Context, epoch ident.Epoch) (*replica.Range, error) {
 	for began := time.Now(); time.Since(began) < leader.Patience; {
 		part := r.lock()
@@ -172,21 +178,21 @@ func (r *Range) lockOpen(ctx context.Context, epoch ident.Epoch) (*replica.Range
 	return nil, leader.ErrInterrupted
 }
 
-// compactor carries out one compaction of a range.
+// compactor executes one compaction of a range.
 type compactor struct {
 	*leader.Compaction
 	r      *Range
 	ctx    context.Context
-	fail   context.CancelCauseFunc // ends ctx
+	fail   context.CancelCauseFunc // cancels ctx
 	epoch  ident.Epoch
-	window *semaphore.Weighted // copies on their way into the log
+	window *semaphore.Weighted // limits the bytes of uncommitted copies
 
-	sources []keytable.Source // what was read of the log
-	began   time.Time         // when the next bytes are due
+	sources []keytable.Source // readers for the batches being copied; reused
+	began   time.Time         // earliest time that the rate limit allows for the next read
 }
 
-// compactThrough empties the sealed segments of the range and of those that it continues, up
-// to one of them.
+// compactThrough copies the live records out of the sealed segments of the range's ancestors and the range
+// itself, up to and including range last, and trims the emptied segments. If last is 0, it copies nothing.
 func (r *Range) compactThrough(ctx context.Context, last ident.RangeID) error {
 	part, err := r.lockOpen(ctx, 0)
 	if err != nil {
@@ -207,7 +213,7 @@ func (r *Range) compactThrough(ctx context.Context, last ident.RangeID) error {
 	}
 }
 
-// step does what is to be done next, and says whether there was anything.
+// step executes the next step of the compaction. It returns false when the compaction is finished.
 func (c *compactor) step() (bool, error) {
 	part, err := c.r.lockOpen(c.ctx, c.epoch)
 	if err != nil {
@@ -235,7 +241,7 @@ func (c *compactor) step() (bool, error) {
 	return next.Do != leader.Finished, err
 }
 
-// copy reads some of a segment, and has copies made of what is still needed.
+// copy reads one chunk of a sealed segment and appends copies of its live records.
 func (c *compactor) copy(next *leader.Step) error {
 	log, err := c.sealed(next)
 	if err != nil {
@@ -248,7 +254,7 @@ func (c *compactor) copy(next *leader.Step) error {
 	if err != nil {
 		return err
 	}
-	defer list.Release() // the sources have no other memory
+	defer list.Release() // the sources point into list, so release it last
 	for len(c.sources) < len(list.List) {
 		c.sources = append(c.sources, keytable.Source{})
 	}
@@ -268,7 +274,8 @@ func (c *compactor) copy(next *leader.Step) error {
 	return nil
 }
 
-// restate appends one batch of copies, when few enough are on their way.
+// appendCopies waits for space in the window, appends one batch of copies, and returns the sources that still
+// have records.
 func (c *compactor) restate(left []keytable.Source) ([]keytable.Source, error) {
 	if err := c.window.Acquire(c.ctx, leader.CopyBytes); err != nil {
 		return nil, err
@@ -290,8 +297,8 @@ func (c *compactor) restate(left []keytable.Source) ([]keytable.Source, error) {
 	return left, err
 }
 
-// sealed gives a segment to read. This broker's catalog may not know yet that it was sealed,
-// and then not how far it goes.
+// sealedSegment returns a reader for the step's segment. If the local catalog does not show the segment as
+// sealed yet, its end is unknown, so the catalog is synced first.
 func (c *compactor) sealed(next *leader.Step) (*stream.Segment, error) {
 	for asked := false; ; asked = true {
 		c.r.t.Refresh()
@@ -310,13 +317,13 @@ func (c *compactor) sealed(next *leader.Step) (*stream.Segment, error) {
 	}
 }
 
-// copyWindow is about how many bytes of copies may be on their way into the log at a time.
+// copyWindow returns the approximate limit on uncommitted copies, in bytes.
 func (b *Base) copyWindow() int64 {
 	return min(max(b.cfg.CompactRate/int64(time.Second/copyTime), 2*leader.CopyBytes), maxCopyWindow)
 }
 
-// pace waits so that no more than the broker's rate of bytes is compacted, and gives when
-// the next ones begin.
+// throttleCompaction accounts for bytes read since began and sleeps as needed to keep to Config.CompactRate. It
+// returns the start time for the next chunk.
 func (b *Base) pace(began time.Time, bytes int) time.Time {
 	b.metrics.Compacted.Add(float64(bytes))
 	next := began.Add(time.Duration(float64(bytes) / float64(b.cfg.CompactRate) * float64(time.Second)))
@@ -330,7 +337,7 @@ func (b *Base) pace(began time.Time, bytes int) time.Time {
 	return next
 }
 
-// ForgetTrimmed has the range's index forget what has left the log.
+// ForgetTrimmed refreshes the topic and tells the range's key index which segments have been trimmed.
 func (r *Range) ForgetTrimmed() {
 	r.t.Refresh()
 	part := r.lock()

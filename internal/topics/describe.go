@@ -2,8 +2,7 @@ package topics
 
 import "github.com/quirelog/quire/internal/catalog"
 
-// describeRanges shows the topic's ranges as an operator sees them, those that
-// were split or merged included.
+// describeRanges returns the operator's view of the topic's ranges, including those that were split or merged.
 func (t *Topic) describeRanges() []RangeDescription {
 	info := t.Info()
 	list := make([]RangeDescription, 0, len(info.Ranges))

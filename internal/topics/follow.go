@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// changes are what the catalog has changed and this broker has not looked at yet.
+// pendingChanges accumulates the catalog changes that catalogLoop has not processed yet.
 type changes struct {
 	mu     sync.Mutex
 	topics map[ident.TopicID]struct{}
@@ -18,7 +18,8 @@ type changes struct {
 	wake   chan struct{}
 }
 
-// note takes a change; the control plane waits for it.
+// add records a change and wakes catalogLoop. It must be fast, because the control plane calls it
+// synchronously.
 func (c *changes) note(x control.Change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -44,7 +45,8 @@ func (c *changes) take() (topics []ident.TopicID, nodes, all bool) {
 	return topics, nodes, all
 }
 
-// Changed is told of each command that changed the catalog.
+// OnCatalogChange must be called after each command that changes the catalog. The change is processed
+// asynchronously.
 func (b *Base) Changed(x control.Change) {
 	if x.Retired || x.All {
 		b.wakeDeleter()
@@ -52,7 +54,8 @@ func (b *Base) Changed(x control.Change) {
 	b.changes.note(x)
 }
 
-// follow takes over what the catalog has changed, whoever had it do so.
+// catalogLoop applies catalog changes to this broker's topics and cluster state, regardless of which broker
+// proposed them.
 func (b *Base) follow() {
 	for {
 		select {
@@ -73,7 +76,8 @@ func (b *Base) follow() {
 	}
 }
 
-// everyTopic lists the topics that the catalog has, and those that this broker knows.
+// allTopicIDs returns the IDs of the topics in the catalog and of the topics that this broker serves. It may
+// contain duplicates.
 func (b *Base) everyTopic() []ident.TopicID {
 	var ids []ident.TopicID
 	for _, t := range b.control.Topics() {
@@ -104,8 +108,7 @@ func (b *Base) followTopic(id ident.TopicID) {
 	}
 }
 
-// adopt gives the topic of the catalog's as this broker serves it, and says whether it
-// is new here.
+// getOrAddTopic returns the Topic for a catalog entry, and reports whether it had to be created.
 func (b *Base) adopt(info *catalog.Topic) (t *Topic, added bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -116,7 +119,7 @@ func (b *Base) adopt(info *catalog.Topic) (t *Topic, added bool) {
 	return t, added
 }
 
-// bury ends a topic that was deleted.
+// markDeleted removes a deleted topic from the broker, fails its outstanding appends, and wakes its readers.
 func (b *Base) bury(t *Topic) {
 	t.gone.CompareAndSwap(nil, status.New(status.CursorTopicGone, "topic %q was deleted", t.name.Short()))
 	b.mu.Lock()

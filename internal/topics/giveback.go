@@ -17,8 +17,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// trimRange has the sealed segments of a range go up to an offset, as far as all ranges that
-// continue it agree. It says whether any went.
+// trimRange removes the sealed segments of range id that end at or before to, except for those that another
+// descendant of that range still needs. It reports whether any segment was removed.
 func (r *Range) trimRange(ctx context.Context, id ident.RangeID, to ident.Offset) (bool, error) {
 	r.t.Refresh()
 	info := r.t.Info()
@@ -32,7 +32,7 @@ func (r *Range) trimRange(ctx context.Context, id ident.RangeID, to ident.Offset
 	}
 	n := leader.Before(cr, to)
 	if n == 0 || n == len(cr.Segments) && !r.t.remembers(info, cr) {
-		return false, nil // or soon
+		return false, nil // a later attempt may succeed
 	}
 	res, err := r.b.Propose(ctx, catalog.Trim{Topic: info.ID, TopicVersion: info.Version, Range: id, Through: cr.Segments[n-1].ID})
 	r.t.Refresh()
@@ -49,8 +49,9 @@ func (r *Range) trimRange(ctx context.Context, id ident.RangeID, to ident.Offset
 	return true, nil
 }
 
-// agreed is how far the other ranges that continue one let go of its log too. Those that need
-// something of it still copy that, and the last one of them trims it.
+// safeTrimOffset returns the offset, at most to, below which no other descendant of range id needs that range's
+// log. Asking a descendant also makes it copy the records that it still needs, and the last one to finish trims
+// the log.
 func (r *Range) agreed(ctx context.Context, info *catalog.Topic, id ident.RangeID, to ident.Offset) (ident.Offset, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallLimit)
 	defer cancel()
@@ -58,7 +59,7 @@ func (r *Range) agreed(ctx context.Context, info *catalog.Topic, id ident.RangeI
 	for _, other := range r.Sharers(info, id) {
 		i := slices.IndexFunc(activeRanges, func(l *Range) bool { return l.id == other })
 		if i < 0 {
-			return 0, leader.ErrInterrupted // it has moved
+			return 0, leader.ErrInterrupted // the range was split or merged
 		}
 		res, err := activeRanges[i].askToCompact(ctx, &peerpb.CompactRequest{Ancestor: uint64(id), Offset: uint64(to)})
 		if err != nil {
@@ -69,7 +70,7 @@ func (r *Range) agreed(ctx context.Context, info *catalog.Topic, id ident.RangeI
 	return to, nil
 }
 
-// askToCompact has the leader of the range answer.
+// requestCompaction sends q to the range's leader, which may be this process.
 func (r *Range) askToCompact(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
 	q.Topic, q.Range = r.t.id[:], uint64(r.id)
 	to := r.Elsewhere()
@@ -81,7 +82,9 @@ func (r *Range) askToCompact(ctx context.Context, q *peerpb.CompactRequest) (*pe
 	return &res, err
 }
 
-// compactHere answers as the leader of the range.
+// handleCompact handles a compaction request on the leader. The response always has the range's space usage. If
+// q.Begin is set, it starts a full compaction. If q.Ancestor is set, it reports how much of that ancestor's log
+// may be trimmed, and starts copying if that is less than q.Offset.
 func (r *Range) compactHere(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
 	part, err := r.served(ctx)
 	if err != nil {
@@ -108,8 +111,8 @@ func (r *Range) compactHere(ctx context.Context, q *peerpb.CompactRequest) (*pee
 	return res, nil
 }
 
-// CompactTopic begins to compact a cache or a counter, whatever there is to gain. The errors
-// are topic_not_found, wrong_topic_type and unavailable.
+// CompactTopic starts a compaction of a cache or counter, however little space it would reclaim. The errors are
+// topic_not_found, wrong_topic_type and unavailable.
 func (b *Base) CompactTopic(ctx context.Context, name string) error {
 	t, err := b.Lookup(name)
 	if err != nil {
@@ -126,8 +129,8 @@ func (b *Base) CompactTopic(ctx context.Context, name string) error {
 	return nil
 }
 
-// keyUsage asks the leaders of all ranges what the bytes of the topic's log are worth. It is
-// nil of a log that is not compacted, and if one does not answer.
+// keyUsage asks the leaders of all ranges how many of the topic's bytes are live. It returns nil if the topic
+// is not compacted or a leader does not respond.
 func (t *Topic) keyUsage(ctx context.Context, all uint64) *KeyUsage {
 	if !t.Info().Type.Compacts() {
 		return nil

@@ -16,20 +16,21 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// highWatermark is what this broker knows of how far a range may be read. It has a lock of its own, so
-// that readers and appends do not wait for each other.
+// highWatermark is this broker's view of the committed end of a range. It has its own lock so that readers and
+// appends do not block each other.
 type highWatermark struct {
 	mu sync.Mutex
 	stream.HighWatermark
-	// written counts the bytes that this broker has heard of.
+	// written is the total number of committed bytes that this broker has observed.
 	written uint64
-	// reads wait for a quorum to confirm that this process leads the range still.
+	// reads holds, by ID, the reads that are waiting for a quorum to confirm that this process is still the
+	// leader.
 	reads  map[uint64]chan bool
 	lastID uint64
 }
 
-// follow takes over what the leader here has committed, and says whether that is
-// more than before.
+// updateFromLeader advances the high watermark to the local leader's commit offset, and reports whether it
+// moved.
 func (x *highWatermark) follow(p *replica.Range) (more bool) {
 	open, t, ok := p.Committed()
 	if !ok {
@@ -38,7 +39,7 @@ func (x *highWatermark) follow(p *replica.Range) (more bool) {
 	return x.learn(stream.HighWatermark{Open: open.ID, End: t.End, Users: open.UserBefore + t.Users, Bytes: t.Bytes})
 }
 
-// learn takes over a high watermark, unless a newer one is known.
+// advance sets the high watermark unless a newer one is known, and reports whether it moved forward.
 func (x *highWatermark) learn(now stream.HighWatermark) (more bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -63,7 +64,7 @@ func (x *highWatermark) count() uint64 {
 	return x.written
 }
 
-// of is the high watermark of an open segment, as far as it is known.
+// forSegment returns the known high watermark of an open segment, or the segment's start if none is known.
 func (x *highWatermark) of(open *catalog.OpenSegment) stream.HighWatermark {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -73,7 +74,7 @@ func (x *highWatermark) of(open *catalog.OpenSegment) stream.HighWatermark {
 	return stream.HighWatermark{Open: open.ID, End: open.Base, Users: open.UserBefore}
 }
 
-// confirmed answers a read that waits for a quorum.
+// completeRead delivers the quorum's response to the read that is waiting for it.
 func (x *highWatermark) confirmed(read quorum.Read) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -83,7 +84,8 @@ func (x *highWatermark) confirmed(read quorum.Read) {
 	}
 }
 
-// ask begins such a read.
+// registerRead registers a read that needs confirmation by a quorum. It returns the read's ID and the channel
+// for the result.
 func (x *highWatermark) ask() (id uint64, answer <-chan bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -96,7 +98,7 @@ func (x *highWatermark) ask() (id uint64, answer <-chan bool) {
 	return x.lastID, ch
 }
 
-// highWatermarkOf is how far the open segment of a range may be read, as far as it is known.
+// highWatermarkOf returns the known high watermark of a range's open segment, without contacting other brokers.
 func (t *Topic) highWatermarkOf(cr *catalog.Range) stream.HighWatermark {
 	open := cr.Open
 	if open.OnlyOn(t.b.owner.Store) {
@@ -112,20 +114,20 @@ func (t *Topic) highWatermarkOf(cr *catalog.Range) stream.HighWatermark {
 	return stream.HighWatermark{Open: open.ID, End: open.Base, Users: open.UserBefore}
 }
 
-// CurrentLimit is how long a reading waits for the leaders of its ranges.
+// LeaderReadTimeout is how long a linearizable read waits for the leaders of its ranges.
 const CurrentLimit = 4 * time.Second
 
-// cutOffLimit replaces CurrentLimit while this broker cannot reach the control plane. A leader that
-// still has its majority responds well within it, and no new leader can be elected from here.
+// partitionedReadTimeout replaces LeaderReadTimeout while this broker cannot reach the control plane. A leader
+// that still has its majority responds well within it, and no new leader can be elected from here.
 const cutOffLimit = 500 * time.Millisecond
 
-// current returns when what is known of the topic's ranges is at least as new as the
-// call: all that was acknowledged before it is seen.
+// syncWatermarks blocks until the high watermarks of all ranges include every append acknowledged before the
+// call. A read that follows it is linearizable.
 func (t *Topic) current(ctx context.Context) error {
 	return t.currentIn(ctx, []keyspace.KeyRange{keyspace.Full()})
 }
 
-// currentIn is like current, but contacts only the leaders of ranges that overlap the key ranges.
+// syncWatermarksIn is like syncWatermarks, but contacts only the leaders of ranges that overlap the key ranges.
 func (t *Topic) currentIn(ctx context.Context, keyRanges []keyspace.KeyRange) error {
 	t.Refresh()
 	if t.b.cluster == nil {
@@ -148,15 +150,15 @@ func (t *Topic) currentIn(ctx context.Context, keyRanges []keyspace.KeyRange) er
 		if err := asked.Wait(); err != nil {
 			return err
 		}
-		// What was asked of a range that has ended meanwhile says nothing of its children.
+		// If a range was split or merged in the meantime, its children must be synced too.
 		if t.Refresh(); slices.Equal(activeRanges, t.state.Load().activeRanges) {
 			return nil
 		}
 	}
 }
 
-// leasedIn reports whether currentIn has nothing to wait for, because this broker holds the lease
-// or the only replica of every range that overlaps the key ranges.
+// leasedIn reports whether syncWatermarksIn has nothing to wait for, because this broker holds the lease or the
+// only replica of every range that overlaps the key ranges.
 func (t *Topic) leasedIn(keyRanges []keyspace.KeyRange) bool {
 	if t.b.cluster == nil {
 		return true
@@ -235,15 +237,15 @@ func (r *Range) replicaWatermark() (now stream.HighWatermark, ok bool) {
 	return now, err == nil
 }
 
-// LedHere reports whether the range still takes appends and no other broker is its leader. A forwarded request
-// is retried only while that holds; after a split or merge, its sender must route it again.
+// IsLedLocally reports whether the range still accepts appends and no other broker is its leader. A forwarded
+// request is retried only while that holds; after a split or merge, its sender must route it again.
 func (r *Range) LedHere() bool {
 	r.t.Refresh()
 	cr := r.catalogRange()
 	return cr.Open != nil && !r.t.Gone() && r.elsewhereOf(cr).IsZero()
 }
 
-// follow has other brokers tell this one what is new in the topic.
+// watchLeaders starts long-polling the remote leaders of the topic's ranges for new high watermarks.
 func (t *Topic) follow() {
 	if t.b.cluster == nil {
 		return
@@ -255,7 +257,7 @@ func (t *Topic) follow() {
 	}
 }
 
-// current returns when what is known of the range is at least as new as the call.
+// syncWatermark blocks until the range's high watermark includes every append acknowledged before the call.
 func (r *Range) current(ctx context.Context) error {
 	for {
 		cr := r.catalogRange()
@@ -276,13 +278,16 @@ func (r *Range) current(ctx context.Context) error {
 	}
 }
 
-// confirm makes sure that this process is the leader still, and becomes it if it is to
-// be. It says false when that has to be looked at again.
+// confirmLeadership reports whether this process is still the leader. If it should be the leader but is not
+// yet, it starts to acquire leadership. After a false result the caller should refresh the topic and retry.
 func (r *Range) confirm(ctx context.Context) (bool, error) { return r.Vouch(ctx, r.lock(), ByLease) }
 
-// Vouch is confirm for what was looked up under the range's lock, which it gives back.
-// Nothing may come between the two: another leader could have been there meanwhile, and
-// this one again.
+// ConfirmReadAndUnlock reports whether a lookup that the caller made under the range lock is linearizable,
+// using the lease or a quorum round trip. It always releases the lock. After a false result the caller must
+// repeat the lookup.
+//
+// The lock must be held continuously from the lookup to this call. Otherwise leadership could move to another
+// process and back in between, and a stale result would be confirmed.
 func (r *Range) Vouch(ctx context.Context, part *replica.Range, by Freshness) (bool, error) {
 	switch r.Currency(by == ByQuorum) {
 	case leader.NotLeading:
@@ -310,22 +315,22 @@ func (r *Range) Vouch(ctx context.Context, part *replica.Range, by Freshness) (b
 	}
 }
 
-// Freshness says what an answer rests on.
+// Freshness is the consistency level of a read.
 type Freshness uint8
 
 const (
-	// ByLease sees all that was acknowledged before the question, as long as no clock of a
-	// broker runs much faster than others.
+	// ByLease reads are served under the leader's lease. They see every write acknowledged before the read,
+	// provided that no broker's clock runs much faster than the others.
 	ByLease Freshness = iota
-	// ByQuorum needs no clock: a majority confirms that no other broker can have written.
+	// ByQuorum reads do not depend on clocks: a majority confirms that no other broker can have written.
 	ByQuorum
-	// Stale is what the broker that is asked knows, if it has a copy of the log: an answer
-	// without a leader, which may lack the newest writes.
+	// Stale reads are served from the local replica, if there is one, without a leader. They may miss recent
+	// writes.
 	Stale
 )
 
-// Reading takes the lock of a range whose keys can be looked up here. It gives none if
-// that has to be looked at again.
+// LockForRead locks the range if this process is the leader and its key index is ready. Otherwise it waits
+// briefly and returns nil without the lock, and the caller should retry unless there is an error.
 func (r *Range) Reading(ctx context.Context) (*replica.Range, error) {
 	part := r.lock()
 	if r.Keys() != nil && r.Ended() == nil {
@@ -339,7 +344,8 @@ func (r *Range) Reading(ctx context.Context) (*replica.Range, error) {
 	return nil, r.Await(ctx, moved)
 }
 
-// TickAndWait moves the log clock on to now, and waits until that is committed.
+// TickAndWait appends a record that advances the log clock to the current time, calls unlock, and waits for the
+// append to complete. The caller must hold the range lock, and should repeat its lookup afterwards.
 func (r *Range) TickAndWait(ctx context.Context, unlock func()) error {
 	done := make(chan error, 1)
 	err := r.Tick(func(err error) { done <- err })
@@ -349,7 +355,7 @@ func (r *Range) TickAndWait(ctx context.Context, unlock func()) error {
 	}
 	select {
 	case <-done:
-		return nil // whatever became of it is looked at again
+		return nil // the caller retries whether or not the append succeeded
 	case <-ctx.Done():
 		return gaveUp(ctx)
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/quirelog/quire/internal/reconcile"
 )
 
-// unneeded gives what may go of what has expired: all that no group or queue needs any more, and
-// what is over the limit of what is held for them.
+// applyRetentionHolds reduces gone, the expired segments, to those that may be deleted. A segment is kept while
+// a group or queue needs it, unless it is also in over, the segments that exceed the hold limit.
 func (t *Topic) unneeded(info *catalog.Topic, gone, over []reconcile.Expiry) ([]reconcile.Expiry, error) {
 	behind, open, err := t.b.cfg.Needs(t.b.ctx, t.id)
 	if err != nil {

@@ -10,10 +10,10 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// Host is the broker as the streams of its topics see it.
+// Host returns the interface through which package stream uses this broker.
 func (b *Base) Host() stream.Host { return host{b} }
 
-// host is a broker as the streams of its topics see it: stream.Host.
+// host implements stream.Host.
 type host struct{ b *Base }
 
 func (h host) Self() ident.StoreID                               { return h.b.owner.Store }
@@ -25,17 +25,17 @@ func (h host) Done() <-chan struct{}                             { return h.b.ct
 func (h host) Closed() error                                     { return errClosed }
 func (h host) Local(id ident.SegmentID) (*segment.Segment, bool) { return h.b.store.Segment(id) }
 
-// BarrierOf is of stream.Host.
+// BarrierOf implements stream.Host.
 func (h host) BarrierOf(ctx context.Context, n catalog.Name) error {
 	return h.b.control.BarrierOf(ctx, n)
 }
 
-// Remote is of stream.Host.
+// Remote implements stream.Host.
 func (h host) Remote(id ident.SegmentID, s ident.StoreID) stream.Copy {
 	return &distantCopy{h.b, id, s}
 }
 
-// asStream is a topic as its stream sees it: stream.Topic.
+// streamTopic implements stream.Topic.
 type asStream struct{ t *Topic }
 
 func (s asStream) State() *stream.State { return s.t.state.Load().State }

@@ -8,31 +8,32 @@ import (
 	"github.com/quirelog/quire/internal/replica"
 )
 
-// idleState says that there is nothing to maintain of a range as long as nobody takes its lock.
-// Without it most of what an idle broker did was to look after thousands of idle ranges.
+// idleState records that a range needs no maintenance. It is cleared the next time the range is locked and
+// unlocked. Skipping idle ranges matters because a broker may have thousands, and checking them would dominate
+// its idle CPU use.
 type idleState struct {
-	// topic and nodes are what the range was judged by: its topic, and the turn of the
-	// cluster's nodes.
+	// topic and nodesGeneration are the catalog entry and the membership generation at the time of the check. A
+	// change of either invalidates the state.
 	topic *catalog.Topic
 	nodes uint64
-	// until is when its segment, or a record in it, will be old.
+	// until is when the open segment is due to be rolled, or its records expire.
 	until ident.Timestamp
 }
 
-// idle says whether the range was maintained and nothing has happened since.
+// isIdle reports whether nothing has changed or become due since the range was last maintained.
 func (r *Range) idle(topic *catalog.Topic, now ident.Timestamp) bool {
 	l := r.idleState.Load()
 	return l != nil && l.topic == topic && l.nodes == r.b.members.Turn() && now < l.until
 }
 
-// due says whether something of the idle range will be old by then.
+// expiresBefore reports whether the range is idle but will need maintenance before the given time.
 func (r *Range) due(by ident.Timestamp) bool {
 	l := r.idleState.Load()
 	return l != nil && l.until < by
 }
 
-// settleDown notes that there is nothing to maintain now. It counts from when the lock is given
-// back until somebody else has it. The caller has the lock.
+// markIdle marks the range as idle, unless it has pending work, and frees its spare buffers. The mark takes
+// effect when the lock is released. The caller must hold the range lock.
 func (r *Range) settleDown(part *replica.Range, topic *catalog.Topic, nodes uint64) {
 	s := topic.Settings
 	l := &idleState{topic: topic, nodes: nodes, until: 1 << 62}
@@ -41,7 +42,7 @@ func (r *Range) settleDown(part *replica.Range, topic *catalog.Topic, nodes uint
 	case r.Busy():
 		return
 	case !serving && (part.State() != quorum.Idle || s.RetentionAge > 0):
-		return // it is on the way, or what a former process has left here may get old
+		return // leadership is changing, or a previous process's records may expire
 	case serving && r.Began() != 0:
 		l.until = r.Began() + ident.Timestamp(leader.RollAge(&s).Microseconds())
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Changes of keys whose range has its leader elsewhere.
+// This file forwards key writes to a remote leader, and handles them there.
 
-// requestOf is a change as another broker is told of it.
+// keyWriteToPB encodes a key write for forwarding.
 func requestOf(r *Range, w *leader.KeyWrite) *peerpb.WriteKeyRequest {
 	m := &peerpb.WriteKeyRequest{
 		Topic: r.t.id[:], Range: uint64(r.id), Key: w.Key, Change: uint32(w.Change), Value: w.Value, TtlUs: w.TTL.Microseconds(),
@@ -34,7 +34,7 @@ func requestOf(r *Range, w *leader.KeyWrite) *peerpb.WriteKeyRequest {
 	return m
 }
 
-// writeKey changes a key for another broker.
+// handleWriteKey handles a key write forwarded by another broker.
 func (b *Base) writeKey(m *peer.Message, answer func(peer.Message, error)) {
 	var q peerpb.WriteKeyRequest
 	if err := q.UnmarshalVT(m.Body); err != nil {
@@ -71,7 +71,7 @@ func (b *Base) writeKey(m *peer.Message, answer func(peer.Message, error)) {
 	}
 }
 
-// written reads the answer to a change that another broker made.
+// parseWriteKeyResponse decodes the response to a forwarded key write.
 func written(m *peer.Message) (res leader.Result, err error) {
 	var a peerpb.WriteKeyResponse
 	err = a.UnmarshalVT(m.Body)

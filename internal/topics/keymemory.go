@@ -1,10 +1,10 @@
 package topics
 
-// The indexes of caches, counters and logs with a key index are in memory. What all of them
-// take is kept up to date, and summed up anew each time that all topics are maintained; beyond Config.KeyIndexBytes no key
-// is taken that is new, and no log is followed that another broker serves.
+// The key indexes of caches, counters and indexed logs are held in memory. Their total size is tracked
+// incrementally and recomputed at each full maintenance scan. Once it reaches Config.KeyIndexBytes, new keys
+// are rejected and no new follower index is built in the background.
 
-// sumKeys sums up what the indexes of the topics take.
+// recomputeKeyMemory sets the total size of the key indexes from the per-range sizes, and updates the metric.
 func (b *Base) sumKeys(topics []*Topic) {
 	sum := int64(0)
 	for _, t := range topics {
@@ -16,10 +16,10 @@ func (b *Base) sumKeys(topics []*Topic) {
 	b.metrics.KeyMemory.Set(float64(sum))
 }
 
-// keysFull says whether the indexes of keys may not grow.
+// keyMemoryFull reports whether the key indexes have reached Config.KeyIndexBytes.
 func (b *Base) keysFull() bool { return b.keyMemory.Load() >= b.cfg.KeyIndexBytes }
 
-// measureKeys notes what the range's index takes. The caller has the lock.
+// measureKeys records the current size of the range's key index. The caller must hold the range lock.
 func (r *Range) measureKeys() {
 	n := int64(0)
 	if keys := r.Keys(); keys != nil {

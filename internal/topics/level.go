@@ -4,11 +4,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Level is the one that all nodes of the cluster have: what a later level added is neither
-// stored nor sent to other nodes. A broker that is alone has the newest.
+// Level returns the highest feature level that all nodes support. Features of higher levels must not be stored
+// or sent to other nodes. A single-node broker has the latest level.
 func (b *Base) Level() int { return b.members.Level() }
 
-// Needs refuses what not all nodes know yet.
+// RequireFeatureLevel returns not_supported unless all nodes support the given level. what names the feature in
+// the error message.
 func (b *Base) Needs(level int, what string) error {
 	if b.Level() >= level {
 		return nil

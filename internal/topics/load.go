@@ -9,21 +9,22 @@ import (
 	"github.com/quirelog/quire/internal/reconcile"
 )
 
-// Load is what a range's leader has measured of it.
+// Load is the write load of a range, as measured by its leader.
 type Load struct {
-	// Rate is how many bytes are written to it each second.
+	// Rate is the write rate in bytes per second.
 	Rate uint64
-	// HotKey has so much of that, in percent, that a split would not help; nil if no key has.
+	// HotKey is a key with so large a share of the writes that a split would not help, or nil. HotPercent is
+	// that share.
 	HotKey     []byte
 	HotPercent int
 }
 
-// Written are the topics to which something was written since the last call, as far as this broker has heard.
+// DrainWrittenTopics returns the topics in which this broker has observed writes since the previous call.
 func (b *Base) Written() []*Topic {
 	return b.written.take()
 }
 
-// Load is what is known of it, the zero Load if nobody has looked.
+// Load returns the last measured load, or the zero Load if there is none.
 func (r *Range) Load() Load {
 	if l := r.load.Load(); l != nil {
 		return *l
@@ -31,24 +32,24 @@ func (r *Range) Load() Load {
 	return Load{}
 }
 
-// SetLoad takes over what somebody has measured, or another broker says.
+// SetLoad records a load that was measured locally or reported by the leader.
 func (r *Range) SetLoad(l Load) {
 	if l.Rate > 0 || r.Load().Rate > 0 { // most ranges are idle
 		r.load.Store(&l)
 	}
 }
 
-// Written counts the bytes that were written to the range, as far as this broker has heard of them.
+// WrittenBytes returns the total number of bytes that this broker has seen committed to the range.
 func (r *Range) Written() uint64 { return r.highWatermark.count() }
 
-// Ask has the leader of the range say how much was written to it.
+// RefreshLoad fetches the high watermark and the load from the range's leader.
 func (r *Range) Ask(ctx context.Context) error { return r.current(ctx) }
 
-// Catalog is the range as the catalog has it.
+// Catalog returns the range's catalog entry.
 func (r *Range) Catalog() *catalog.Range { return r.catalogRange() }
 
-// SplitByLoad splits a range in two where that halves what was written to it last. If one key has nearly all of that it
-// says which, and what part of a hundred.
+// SplitByLoad splits r at the position that halves its recent writes. If one key dominates so that a split
+// would not help, it returns that key and its percentage of the writes instead.
 func (t *Topic) SplitByLoad(ctx context.Context, r *Range) (hotKey []byte, percent int, err error) {
 	cr := r.catalogRange()
 	if cr.Open == nil {
@@ -70,7 +71,7 @@ func (t *Topic) SplitByLoad(ctx context.Context, r *Range) (hotKey []byte, perce
 	}, true)
 }
 
-// MergeWithNext merges a range with the one behind it.
+// MergeWithNext merges r with the next range in key order.
 func (t *Topic) MergeWithNext(ctx context.Context, r *Range) error {
 	return t.mergeSome(ctx, func(s *topicState) []*Range {
 		for i, first := range s.activeRanges[:len(s.activeRanges)-1] {
@@ -82,13 +83,13 @@ func (t *Topic) MergeWithNext(ctx context.Context, r *Range) error {
 	})
 }
 
-// loadToPB says to another broker what this one has measured of a range that it leads.
+// loadToPB adds the range's load to a response for another broker.
 func (r *Range) loadToPB(m *peerpb.ReachResponse) {
 	l := r.Load()
 	m.Rate, m.HotKey, m.HotPercent = l.Rate, l.HotKey, uint32(l.HotPercent)
 }
 
-// loadFromPB takes that over.
+// loadFromPB records the load reported in a leader's response.
 func (r *Range) loadFromPB(m *peerpb.ReachResponse) {
 	r.SetLoad(Load{Rate: m.Rate, HotKey: m.HotKey, HotPercent: int(m.HotPercent)})
 }

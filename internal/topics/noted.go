@@ -5,16 +5,16 @@ import (
 	"sync/atomic"
 )
 
-// notes are topics with which something is to be done. What is idle is in none, and costs nothing.
+// topicSet is a set of topics that need processing. It lets background loops skip idle topics entirely.
 type notes struct {
-	// in says of a topic whether it is there.
+	// flag returns the topic's membership flag for this set.
 	in func(*Topic) *atomic.Bool
 
 	mu     sync.Mutex
 	topics []*Topic
 }
 
-// note adds a topic. Nearly always it is there already while it is busy.
+// add adds a topic. A busy topic is almost always a member already, which costs only an atomic load.
 func (n *notes) note(t *Topic) {
 	if in := n.in(t); in.Load() || in.Swap(true) {
 		return
@@ -24,7 +24,7 @@ func (n *notes) note(t *Topic) {
 	n.topics = append(n.topics, t)
 }
 
-// take gives the topics, and forgets them.
+// drain removes and returns all topics.
 func (n *notes) take() []*Topic {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -9,16 +9,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Produce appends one batch. It never blocks: done is called once, perhaps
-// before Produce returns, perhaps from another goroutine, and must be quick.
-// Two calls one after the other for one topic are appended in that order, as long
-// as its ranges keep their leaders. The errors are topic_not_found, batch_corrupt,
-// batch_too_large, record_too_large, invalid_argument (a record without a key, to a
-// cache), disk_full, overloaded and unavailable, which
-// all mean that nothing was appended, and store_failed, no_quorum and
-// unknown_outcome, which leave it unknown. Of a batch with a producer's sequences
-// they are also those of producers.Judge, and range_moved, as a *Refusal where that
-// has more to say.
+// Produce appends one batch without waiting for the result. done is called exactly once, possibly before
+// Produce returns and possibly from another goroutine, and must not block. Consecutive calls for one topic are
+// appended in order as long as its ranges keep their leaders.
+//
+// These errors mean that nothing was appended: topic_not_found, batch_corrupt, batch_too_large,
+// record_too_large, invalid_argument (such as a record without a key in a cache), disk_full, overloaded and
+// unavailable. After store_failed, no_quorum or unknown_outcome, the batch may or may not have been appended.
+//
+// A batch from an idempotent producer can also fail the deduplication checks of package producers, or fail with
+// range_moved. Such errors may carry details for the retry, such as the new range boundaries.
 func (b *Base) Produce(req ProduceRequest, done func(leader.Result, error)) {
 	t, err := b.Lookup(req.Topic)
 	if err != nil {
@@ -49,8 +49,9 @@ func (b *Base) Produce(req ProduceRequest, done func(leader.Result, error)) {
 	t.Append(a)
 }
 
-// LeadAlone calls f, which hands in writes, and on a single node runs their commit round. In a cluster a disk that hangs must not
-// hold the caller: the others may commit without it.
+// BatchWrites calls f, which submits writes, and flushes those writes together. On a single-node broker it also
+// runs the group commit on the calling goroutine. In a cluster it does not, because a hung local disk must not
+// block the caller when the other replicas can commit without it.
 func (b *Base) LeadAlone(f func()) {
 	if b.cluster != nil {
 		b.replicas.Gather(f)
@@ -59,7 +60,7 @@ func (b *Base) LeadAlone(f func()) {
 	b.store.Lead(func() { b.replicas.Gather(f) })
 }
 
-// Accept validates a batch and notes what its range has to know of it.
+// Accept validates an encoded batch and returns an append for it, ready for routing.
 func (t *Topic) Accept(raw []byte, done func(leader.Result, error)) (leader.Append, error) {
 	state := t.state.Load()
 	a, err := leader.Accept(state.Info, len(state.activeRanges) > 1, raw, t.b.replicas.Now(), done)
@@ -69,7 +70,8 @@ func (t *Topic) Accept(raw []byte, done func(leader.Result, error)) (leader.Appe
 	return a, err
 }
 
-// Append hands an append to the ranges that have its keys.
+// Append routes an append to the ranges that own its keys, splitting it if necessary. Batches without keys are
+// distributed round-robin.
 func (t *Topic) Append(a leader.Append) {
 	state := t.state.Load()
 	if len(state.activeRanges) == 1 {
@@ -96,8 +98,7 @@ func (t *Topic) appendPart(r *Range, a *leader.Append) {
 	part.UnlockAppended()
 	switch {
 	case errors.Is(err, leader.ErrMoved):
-		// The range was split or merged since it was picked; its keys are in
-		// the ranges that continue it.
+		// The range was split or merged after it was chosen. Route the append to its children.
 		t.Refresh()
 		t.Append(*a)
 	case err != nil:
@@ -105,14 +106,15 @@ func (t *Topic) appendPart(r *Range, a *leader.Append) {
 	}
 }
 
-// AppendGroup appends changes of keys that this process can append at once, see leader.Range.AppendGroup.
+// AppendGroup locks the range and appends as many of the key writes as possible in one batch. It returns the
+// writes that were not included.
 func (r *Range) AppendGroup(writes []*leader.GroupWrite, done func([]*leader.GroupWrite, leader.Result, error)) (left []*leader.GroupWrite) {
 	part := r.lock()
 	defer part.Unlock()
 	return r.Range.AppendGroup(writes, done)
 }
 
-// again has an append wait for a leader once more.
+// retryAppend queues an append again, to be retried once the range has a leader.
 func (r *Range) again(a leader.Append) {
 	part := r.lock()
 	err := r.Wait(a)
@@ -126,9 +128,9 @@ func (r *Range) again(a leader.Append) {
 	}
 }
 
-// handOver takes what waits at the ranges that have ended, in its order, to
-// those that continue them, before anybody else can append there: next is not
-// to be seen yet. What it gives is to be called when it is.
+// migrateQueuedAppends moves the queued appends of ranges that were split or merged to their children, in
+// order. It must be called before next is published, so that no new append can overtake them. The caller must
+// call the returned function after publishing next, to dispatch the appends and wake readers.
 func (t *Topic) handOver(before, next *topicState) (then func()) {
 	var refused []func()
 	begun := t.inherit(before, next)
@@ -165,10 +167,10 @@ func (t *Topic) handOver(before, next *topicState) (then func()) {
 	}
 }
 
-// inherit gives the ranges that continue others what those know of producers and keys, as
-// far as it is known here; the log has the rest. Only their last leader knows them to
-// their end, and it is the first one of their children. The ranges before take no appends
-// any more, and nobody sees next yet.
+// inheritState passes the in-memory producer state and key indexes of parent ranges to their new children, and
+// returns the children that were initialized this way. Any other child recovers its state from the log. Only
+// the last leader of a parent has its complete state, and that process is also the children's first leader. The
+// parents must be sealed, and next must not be published yet.
 func (t *Topic) inherit(before, next *topicState) (begun map[*Range]bool) {
 	begun = map[*Range]bool{}
 	ended := map[ident.RangeID]*Range{}
@@ -196,7 +198,7 @@ func (t *Topic) inherit(before, next *topicState) (begun map[*Range]bool) {
 	return begun
 }
 
-// waitFor returns what done was told, or why nobody waits for it.
+// waitFor returns the error received from done, or canceled if ctx is done first.
 func waitFor(ctx context.Context, done <-chan error) error {
 	select {
 	case err := <-done:

@@ -15,8 +15,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Range is a range that takes appends, as this broker serves it. What its leader decides, and who
-// that is, is decided by leader.Range; this is what carries that out.
+// Range is this broker's handle for a range that accepts appends. The embedded state machine tracks who the
+// leader is and makes the leader's decisions, and Range executes them. See the package comment for the locking
+// protocol.
 type Range struct {
 	*leader.Range
 	b        *Base
@@ -24,29 +25,28 @@ type Range struct {
 	id       ident.RangeID
 	keyRange keyspace.KeyRange
 
-	// part is this store's part in the range, once it is needed. Its lock is that of
-	// leader.Range and of everything below.
+	// localReplica is this store's replica of the range, attached on first use. Its mutex is the range lock,
+	// which protects the embedded state machine and the fields below that have no synchronization of their own.
 	part atomic.Pointer[replica.Range]
 
-	healed     time.Time // when it was last rolled for a better set of stores
+	healed     time.Time // last roll to move to a better replica set
 	compaction compaction
-	// moved, if somebody waits for it, is closed when the range becomes something else
-	// for this process.
+	// stateChanged is closed at the next change of leadership state. It is nil if no goroutine is waiting.
 	moved chan struct{}
 
-	// idleState says that there is nothing to maintain; settled is what it becomes when the lock is
-	// given back.
+	// idleState is non-nil while the range needs no maintenance. Each unlock replaces it with pendingIdle,
+	// which only markIdle sets.
 	idleState atomic.Pointer[idleState]
 	settled   *idleState
 
-	// highWatermark is how far the range may be read. following: another broker, which leads it,
-	// is asked what is new.
+	// highWatermark is the known committed end of the range. watchingLeader is set while a goroutine long-polls
+	// the remote leader to advance it.
 	highWatermark highWatermark
 	following     atomic.Bool
-	// load is what was measured of it last.
+	// load is the most recently measured load.
 	load   atomic.Pointer[Load]
 	shadow shadow
-	// keyMemory is about what its index of keys takes, as of when the range was maintained last.
+	// keyMemory is the estimated size of the leader's key index at the last maintenance.
 	keyMemory atomic.Int64
 }
 
@@ -60,16 +60,17 @@ func newRange(t *Topic, cr *catalog.Range) *Range {
 	return r
 }
 
-// ID is the identity of the range, Topic the one that it belongs to.
+// ID returns the range's ID.
 func (r *Range) ID() ident.RangeID { return r.id }
 
-// Topic is the one that the range belongs to.
+// Topic returns the topic that the range belongs to.
 func (r *Range) Topic() *Topic { return r.t }
 
-// Part is the part that the store has in the range, nil if it was never needed.
+// LocalReplica returns this store's replica of the range, or nil if the range has never been locked.
 func (r *Range) Part() *replica.Range { return r.part.Load() }
 
-// lock takes the range's lock and gives the part that the store has in it.
+// lock acquires the range lock and returns the local replica, through which the caller unlocks. The first call
+// attaches the leader state machine to the replica.
 func (r *Range) lock() *replica.Range {
 	p := r.part.Load()
 	if p != nil {
@@ -86,36 +87,36 @@ func (r *Range) lock() *replica.Range {
 	return p
 }
 
-// catalogRange is the range as the topic has it.
+// catalogRange returns the range's entry in the topic's current catalog snapshot. It never returns nil.
 func (r *Range) catalogRange() *catalog.Range {
 	cr, ok := r.t.Info().Range(r.id)
 	if !ok {
-		// It has ended and is forgotten already.
+		// The range was sealed and has since been removed from the catalog.
 		return &catalog.Range{ID: r.id, KeyRange: r.keyRange}
 	}
 	return cr
 }
 
-// surroundings are a broker as the leaders of its ranges see it.
+// leaderEnv implements leader.Env, the interface through which the leader state machine observes the broker.
 type surroundings struct{ r *Range }
 
-// Topic is of leader.World.
+// Topic returns the topic's current catalog snapshot.
 func (s surroundings) Topic() *catalog.Topic { return s.r.t.Info() }
 
-// Present is of leader.World.
+// Present reads the range directly from the local catalog, which may be newer than the topic's snapshot.
 func (s surroundings) Present() *catalog.Range { return s.r.b.catalogRange(s.r.t.id, s.r.id) }
 
-// Now is of leader.World.
+// Now returns the wall-clock time.
 func (s surroundings) Now() ident.Timestamp { return s.r.b.clock.Timestamp() }
 
-// Elapsed is of leader.World.
+// Elapsed returns the monotonic time.
 func (s surroundings) Elapsed() quorum.Instant { return s.r.b.replicas.Now() }
 
-// Alive is of leader.World.
+// Alive reports whether a store's node is considered alive.
 func (s surroundings) Alive(id ident.StoreID) bool { return s.r.b.members.Alive(id) }
 
-// Room refuses what this store has no room for, if it is needed: another one may lead the range, or
-// come to. What a majority has no room for is refused in any case.
+// Room returns an error if a majority of the replicas is out of disk space. A full local disk alone is an error
+// only if the range has no other live replica that could lead it.
 func (s surroundings) Room(bytes int) error {
 	b := s.r.b
 	if b.members.SomeFull() {
@@ -129,7 +130,7 @@ func (s surroundings) Room(bytes int) error {
 	return nil
 }
 
-// RoomForKeys is of leader.World.
+// RoomForKeys returns limit_reached once the key indexes have reached their memory limit.
 func (s surroundings) RoomForKeys() error {
 	b := s.r.b
 	if !b.keysFull() {
@@ -140,32 +141,35 @@ func (s surroundings) RoomForKeys() error {
 		"the indexes of this broker's keys take %d bytes, which is the most: no new key is taken", b.keyMemory.Load())
 }
 
-// Outdated is of leader.World.
+// Outdated reports whether a local segment's fsync policy differs from the topic's current setting.
 func (s surroundings) Outdated(id ident.SegmentID) bool {
 	seg, ok := s.r.b.store.Segment(id)
 	return ok && seg.Info().Durability != durabilityOf(s.r.t.Info().Settings)
 }
 
-// Level is of leader.World.
+// Level returns the cluster's feature level.
 func (s surroundings) Level() int { return s.r.b.Level() }
 
-// Refusal is of leader.World.
+// Refusal returns the reason why the local replica last rejected a write.
 func (s surroundings) Refusal() error { return s.r.part.Load().Refusal() }
 
-// Failure is of leader.World.
+// Failure returns the error that stopped the replica or the store, or errClosed if there is none.
 func (s surroundings) Failure() error {
 	return cmp.Or(s.r.part.Load().Failure(), s.r.b.store.Err(), error(errClosed))
 }
 
-// Limit is of leader.World.
+// Limit counts a hit of the named limit in the metrics.
 func (s surroundings) Limit(name string) { s.r.b.metrics.Limit(name) }
 
-// Fault is of leader.World.
+// Fault logs an unexpected error of the range.
 func (s surroundings) Fault(what string, err error) {
 	s.r.b.log.Error(what, "topic", s.r.t.name, "range", s.r.id, "err", err)
 }
 
-// Release is of replica.Primary.
+// Release is called by the local replica, with the range lock held, just before it unlocks. It updates the idle
+// state, starts the work that the leader state machine requested, and advances the high watermark. The returned
+// function, if not nil, must be called after unlocking: it runs the callbacks of completed appends and wakes
+// readers.
 func (r *Range) Release() func() {
 	if r.settled != nil || r.idleState.Load() != nil {
 		r.idleState.Store(r.settled)
@@ -197,7 +201,8 @@ func (r *Range) Release() func() {
 	}
 }
 
-// begin begins what the leader wants done. The caller has the lock.
+// dispatchWork starts the work that the leader state machine requested. Anything that can block runs in another
+// goroutine. The caller must hold the range lock.
 func (r *Range) begin(w *leader.Work) {
 	if w.Changed && r.moved != nil {
 		close(r.moved)
@@ -226,7 +231,8 @@ func (r *Range) begin(w *leader.Work) {
 	}
 }
 
-// reach says whether the control plane can be reached.
+// probeControlPlane checks whether the control plane is reachable and passes the result to the leader state
+// machine.
 func (r *Range) reach() {
 	err := r.t.barrier(r.b.ctx)
 	part := r.lock()
@@ -234,10 +240,11 @@ func (r *Range) reach() {
 	r.Reached(err == nil)
 }
 
-// Confirmed is of replica.Primary.
+// Confirmed is called by the local replica with the result of a quorum check for a read.
 func (r *Range) Confirmed(read quorum.Read) { r.highWatermark.confirmed(read) }
 
-// conclude answers an append.
+// completeAppend updates the produce metrics and calls the append's callback, unless the append has already
+// been completed.
 func (b *Base) conclude(a *leader.Answer, now quorum.Instant) {
 	m := b.metrics
 	res, err, due := a.Conclude()
@@ -257,13 +264,13 @@ func (b *Base) conclude(a *leader.Answer, now quorum.Instant) {
 	a.Done(res, err)
 }
 
-// Refuse answers an append that was not made.
+// RejectAppend completes an append that was never written, with the given error.
 func (b *Base) Refuse(a *leader.Append, err error) {
 	refused := leader.Refuse(a, err)
 	b.conclude(&refused, b.replicas.Now())
 }
 
-// HandOver has another process lead the range, and returns when this one does not any more.
+// TransferLeadership hands the range to another process, and blocks until this process is no longer the leader.
 func (r *Range) HandOver(ctx context.Context, to catalog.Owner) error {
 	for {
 		part := r.lock()
@@ -271,7 +278,7 @@ func (r *Range) HandOver(ctx context.Context, to catalog.Owner) error {
 			part.Unlock()
 			return nil
 		}
-		r.Range.HandOver(to) // unless it changes just now
+		r.Range.HandOver(to) // no effect during another state change, hence the loop
 		moved := r.whenMoved()
 		part.Unlock()
 		if err := r.Await(ctx, moved); err != nil {
@@ -280,15 +287,16 @@ func (r *Range) HandOver(ctx context.Context, to catalog.Owner) error {
 	}
 }
 
-// end ends the range: its topic was deleted, the store has failed, or the broker is closed.
+// end fails all outstanding and future appends, after the topic was deleted, the store failed or the broker was
+// closed.
 func (r *Range) end(err error) {
 	part := r.lock()
 	defer part.Unlock()
 	r.End(err)
 }
 
-// close takes no more appends, and refuses those that wait. What the log has is settled
-// when the store is closed.
+// close rejects queued and future appends. Appends that are already in the log complete when the store is
+// closed.
 func (r *Range) close(err error) {
 	part := r.lock()
 	defer part.Unlock()

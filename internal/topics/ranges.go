@@ -15,10 +15,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// ranges is the control plane as the ranges of this store see it: replica.Catalog.
+// catalogAdapter implements replica.Catalog on top of the control plane.
 type ranges struct{ b *Base }
 
-// View is of replica.Catalog.
+// View returns the range and its durability setting from the local catalog, which may be stale.
 func (c ranges) View(id ident.RangeID) (v quorum.View, d segment.Durability, ok bool) {
 	c.b.control.View(func(s *catalog.Catalog) {
 		t, there := s.TopicOf(id)
@@ -31,7 +31,8 @@ func (c ranges) View(id ident.RangeID) (v quorum.View, d segment.Durability, ok 
 	return v, d, ok
 }
 
-// Look is of replica.Catalog.
+// Look performs a linearizable read of the range's catalog entry. It returns false if the control plane is
+// unreachable.
 func (c ranges) Look(ctx context.Context, id ident.RangeID) (quorum.View, bool) {
 	if err := c.barrier(ctx, id); err != nil {
 		return quorum.View{}, false
@@ -39,7 +40,7 @@ func (c ranges) Look(ctx context.Context, id ident.RangeID) (quorum.View, bool) 
 	return c.present(id), true
 }
 
-// barrier is that of the range's vnode. A range that is not known here may be of any.
+// barrier syncs the catalog shard that holds the range, or all shards if the range is not known locally.
 func (c ranges) barrier(ctx context.Context, id ident.RangeID) error {
 	if t := c.topic(id); t != nil {
 		return c.b.control.BarrierOf(ctx, t.Name)
@@ -47,14 +48,14 @@ func (c ranges) barrier(ctx context.Context, id ident.RangeID) error {
 	return c.b.control.Barrier(ctx)
 }
 
-// topic is that of a range, or nil.
+// topic returns the topic that a range belongs to, or nil if the range is unknown.
 func (c ranges) topic(id ident.RangeID) (t *catalog.Topic) {
 	c.b.control.View(func(s *catalog.Catalog) { t, _ = s.TopicOf(id) })
 	return t
 }
 
-// present is the range as this broker has it. One that is forgotten has ended, and its log
-// has gone: its topic was deleted, or it was split long ago.
+// localView returns the range from the local catalog. A missing range is reported as sealed and fully trimmed:
+// either its topic was deleted, or it was split or merged long ago.
 func (c ranges) present(id ident.RangeID) quorum.View {
 	if v, _, ok := c.View(id); ok {
 		return v
@@ -62,12 +63,13 @@ func (c ranges) present(id ident.RangeID) quorum.View {
 	return quorum.View{Range: &catalog.Range{ID: id, Version: 1 << 62, Start: 1 << 62}}
 }
 
-// Propose is of replica.Catalog.
+// Propose submits a replica's proposal to the catalog as a Roll or Grant command, with a newly chosen replica
+// set. It returns the zero decision if the outcome is unknown.
 func (c ranges) Propose(ctx context.Context, id ident.RangeID, p quorum.Proposal) quorum.Outcome {
 	o := quorum.Outcome{Serial: p.Serial}
 	topic := c.topic(id)
 	if topic == nil {
-		return o // it is looked up
+		return o // outcome unknown; the replica will read the catalog
 	}
 	owner := c.b.owner
 	if !p.To.Process.IsZero() {
@@ -96,7 +98,7 @@ func (c ranges) Propose(ctx context.Context, id ident.RangeID, p quorum.Proposal
 	return o
 }
 
-// catalogRange is a range as the catalog has it here, or nil.
+// catalogRange returns a range's entry in the local catalog, or nil.
 func (b *Base) catalogRange(topic ident.TopicID, id ident.RangeID) (cr *catalog.Range) {
 	b.control.View(func(s *catalog.Catalog) {
 		if t, ok := s.Topic(topic); ok {
@@ -106,13 +108,13 @@ func (b *Base) catalogRange(topic ident.TopicID, id ident.RangeID) (cr *catalog.
 	return cr
 }
 
-// durabilityOf is what a topic asks of its next segment.
+// durabilityOf returns the fsync policy for new segments of a topic.
 func durabilityOf(s catalog.Settings) segment.Durability {
 	interval, _ := s.Fsync.Interval()
 	return segment.Durability{Weak: s.Fsync != catalog.FsyncAlways, Interval: interval}
 }
 
-// altered takes over changed settings.
+// onSettingsChanged makes the leader check whether the open segment still has the topic's fsync policy.
 func (r *Range) altered() {
 	if r.part.Load() == nil {
 		return
@@ -122,15 +124,15 @@ func (r *Range) altered() {
 	r.CheckDurability()
 }
 
-// retrying are the ranges that have something which waits: for a leader, or for replicas
-// that do not answer.
+// retrySet holds the ranges that need a retry timer, because they are waiting for a leader or for unresponsive
+// replicas.
 type retrying struct {
 	mu     sync.Mutex
 	ranges map[*Range]struct{}
 	wake   chan struct{}
 }
 
-// lookAgain has a range pursued again in a while.
+// scheduleRetry makes retryLoop visit the range within one retry interval.
 func (b *Base) lookAgain(r *Range) {
 	b.retrying.mu.Lock()
 	defer b.retrying.mu.Unlock()
@@ -141,7 +143,7 @@ func (b *Base) lookAgain(r *Range) {
 	}
 }
 
-// take gives the retrying ranges, of which none is left.
+// drain removes and returns all ranges.
 func (s *retrying) take() (list []*Range) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,7 +154,8 @@ func (s *retrying) take() (list []*Range) {
 	return list
 }
 
-// calm looks after the retrying ranges.
+// retryLoop delivers a timer event to the ranges in the retry set. All ranges share this one timer, which runs
+// only when a retry has been scheduled.
 func (b *Base) calm() {
 	timer := time.NewTimer(leader.Retry)
 	defer timer.Stop()
@@ -176,13 +179,14 @@ func (b *Base) calm() {
 	}
 }
 
-// patience is how long an append waits for a leader or for its replicas.
+// appendTimeout returns how long an append may wait for a leader or for its replicas.
 func (b *Base) patience() time.Duration {
 	if b.members.CutOff() {
-		return membership.CutOffAfter // another broker may find the leader
+		return membership.CutOffAfter // fail early, so that the client can try another broker
 	}
 	return leader.Patience
 }
 
-// refreshLater has a topic take over what the catalog has of it, by another goroutine.
+// refreshLater refreshes the topic in another goroutine. Unlike Refresh, it may be called with a range lock
+// held.
 func (b *Base) refreshLater(t *Topic) { b.Spawn(func() { t.Refresh() }) }

@@ -13,15 +13,16 @@ import (
 	"github.com/quirelog/quire/internal/tasks"
 )
 
-// recoverAgain is how long a range whose log cannot be read waits before it tries again.
+// recoveryRetryInterval is the delay between attempts to recover a range whose log cannot be read.
 const recoverAgain = 100 * time.Millisecond
 
-// recover reads what the range knows of producers, and of keys, from its log, until it can. The
-// caller has the lock.
+// recover starts a goroutine that rebuilds the producer state and key index from the log for a new leader. It
+// retries until it succeeds or the state machine no longer needs the result. The caller must hold the range
+// lock.
 func (r *Range) recover(epoch ident.Epoch) {
 	r.b.Spawn(func() {
 		for attempt := 0; r.b.ctx.Err() == nil; attempt++ {
-			r.t.Refresh() // what was sealed a moment ago belongs to it
+			r.t.Refresh() // include the segment that was just sealed
 			known, err := r.known()
 			if err != nil && attempt == 0 {
 				r.b.log.Error("a range takes no appends until its log can be read", "topic", r.t.name, "range", r.id, "err", err)
@@ -37,7 +38,7 @@ func (r *Range) recover(epoch ident.Epoch) {
 	})
 }
 
-// known is what a new leader has to know.
+// recoverState builds the producer state and key index that a new leader needs before it can append.
 func (r *Range) known() (known leader.Known, err error) {
 	x := r.recovery()
 	if known.Producers, err = x.Producers(); err != nil {
@@ -47,12 +48,12 @@ func (r *Range) known() (known leader.Known, err error) {
 	return known, err
 }
 
-// recovery reads the range's log as far as it is known here.
+// recovery returns a reader that recovers state from the range's log, using the current catalog snapshot.
 func (r *Range) recovery() leader.Recovery {
 	return r.Recovery(r.t.Info(), logs{r.t}, &leader.Workers{Count: runtime.GOMAXPROCS(0), Each: sideBySide})
 }
 
-// sideBySide calls work for each of so many workers, each in a goroutine of its own.
+// runParallel calls work(0) to work(count-1) concurrently, waits for all of them, and returns the first error.
 func sideBySide(count int, work func(int) error) error {
 	var working errgroup.Group
 	for i := range count {
@@ -61,11 +62,11 @@ func sideBySide(count int, work func(int) error) error {
 	return working.Wait()
 }
 
-// logs are those of a topic's ranges: leader.Segments.
+// segmentReader lets recovery read the segments of a topic, from local or remote replicas.
 type logs struct{ t *Topic }
 
-// End is of leader.Segments. A repair may have given up the end of a segment of which there is
-// no other copy.
+// End returns the readable end of a segment. It excludes a damaged tail that a repair discarded from the only
+// replica.
 func (l logs) End(in *catalog.Range, g *catalog.OpenSegment) ident.Offset {
 	end := l.t.log.Segment(in, g).End
 	if seg, here := l.t.b.store.Segment(g.ID); here && g.OnlyOn(l.t.b.owner.Store) && seg.Lost() > 0 {
@@ -74,9 +75,9 @@ func (l logs) End(in *catalog.Range, g *catalog.OpenSegment) ident.Offset {
 	return end
 }
 
-// Read is of leader.Segments.
+// Read iterates over the batches of a segment in [from, to).
 func (l logs) Read(in *catalog.Range, g *catalog.OpenSegment, from, to ident.Offset) iter.Seq2[[][]byte, error] {
 	log := l.t.log.Segment(in, g)
-	log.End = max(log.End, to) // a follower may know of more
+	log.End = max(log.End, to) // a follower's commit offset may be past the known high watermark
 	return log.Left(from, to)
 }

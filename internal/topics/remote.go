@@ -19,13 +19,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// What this broker wants of others. Who serves it is in serve.go.
+// This file contains the requests that this broker sends to other brokers. The handlers are in serve.go.
 
-// CallLimit bounds what another broker is asked, beside what it waits itself.
+// PeerCallTimeout is the timeout of a call to another broker, in addition to any wait that the request itself
+// specifies.
 const CallLimit = 5 * time.Second
 
-// Elsewhere is the other store whose broker leads the range, or is to; zero if it is this one, or
-// nobody.
+// RemoteLeader returns the store that leads the range or is expected to take it over. It returns zero if that
+// is the local store or if there is no candidate.
 func (r *Range) Elsewhere() ident.StoreID { return r.elsewhereOf(r.catalogRange()) }
 
 func (r *Range) elsewhereOf(cr *catalog.Range) ident.StoreID {
@@ -35,7 +36,7 @@ func (r *Range) elsewhereOf(cr *catalog.Range) ident.StoreID {
 	return ident.StoreID{}
 }
 
-// forward hands an append to another broker, which leads its range.
+// forward sends an append to the range's remote leader, without waiting for the response.
 func (r *Range) forward(to ident.StoreID, a leader.Append) {
 	typ, produce := membership.TypeProduce, &peerpb.ProduceRequest{Topic: r.t.id[:], Range: uint64(r.id)}
 	req := wire.Message(produce)
@@ -52,13 +53,13 @@ func (r *Range) forward(to ident.StoreID, a leader.Append) {
 		r.b.SpawnOr(func() { r.b.Refuse(&a, err) }, func() { r.b.Refuse(&a, errClosed) })
 		return
 	}
-	// The other side stamps a copy of the bytes, so that they can be sent again.
+	// The leader modifies only its own copy of the batch, so a.Batch can be sent again.
 	r.b.cluster.Start(to, peer.Bulk, peer.Message{Type: typ, Body: body, Payload: a.Batch},
 		func(m peer.Message, err error) { r.forwarded(a, m, err) })
 }
 
-// forwarded takes the answer of another broker. What had no effect there waits for the
-// next leader, and so does what would be recognized if it had.
+// onForwardResponse handles the response to a forwarded append. The append is retried if it certainly had no
+// effect, or if its outcome is unknown but a retry would be deduplicated. Otherwise it is completed.
 func (r *Range) forwarded(a leader.Append, m peer.Message, err error) {
 	answer := leader.Answer{Append: a, Err: err}
 	if err == nil {
@@ -76,7 +77,7 @@ func (r *Range) forwarded(a leader.Append, m peer.Message, err error) {
 	r.b.conclude(&answer, r.b.replicas.Now())
 }
 
-// answered reads what another broker says of an append.
+// parseForwardResponse decodes the leader's response to a forwarded append or key write.
 func answered(a *leader.Append, m *peer.Message) (leader.Result, error) {
 	if a.Write != nil {
 		return written(m)
@@ -93,8 +94,8 @@ func answered(a *leader.Append, m *peer.Message) (leader.Result, error) {
 	}, err
 }
 
-// askHighWatermark asks the leader of a range, which is elsewhere, how far it may be read. It
-// says false if that broker is not the leader.
+// fetchHighWatermark requests the high watermark from the remote leader. If the call fails, for example because
+// that broker is no longer the leader, it waits for one retry interval and returns false.
 func (r *Range) askHighWatermark(ctx context.Context, to ident.StoreID) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallLimit)
 	defer cancel()
@@ -106,8 +107,9 @@ func (r *Range) askHighWatermark(ctx context.Context, to ident.StoreID) (bool, e
 	return true, r.heard(ctx, &res)
 }
 
-// heard takes over what another broker says of the range. It returns when this one's
-// catalog has the segment that is spoken of, without which nothing of it can be read.
+// applyHighWatermark records the high watermark and load from a leader's response. If the response refers to a
+// segment that is not in the local catalog yet, it syncs the catalog first, because the segment cannot be read
+// without its entry.
 func (r *Range) heard(ctx context.Context, m *peerpb.ReachResponse) error {
 	now := stream.HighWatermark{Open: ident.SegmentID(m.Segment), End: ident.Offset(m.End), Users: m.Users, Bytes: m.Bytes}
 	if !r.knows(now.Open) {
@@ -123,15 +125,15 @@ func (r *Range) heard(ctx context.Context, m *peerpb.ReachResponse) error {
 	return nil
 }
 
-// knows says whether the catalog has a segment of the range here.
+// catalogHasSegment reports whether the local catalog has caught up with the creation of the given segment.
 func (r *Range) knows(id ident.SegmentID) bool {
 	r.t.Refresh()
 	cr := r.catalogRange()
 	return cr.Open == nil || cr.Open.ID >= id
 }
 
-// follow has the leader of a range, if that is elsewhere, tell this broker at once
-// what is appended, as long as somebody reads the topic at its end.
+// watchLeader starts a goroutine that long-polls the remote leader for new high watermarks, unless one is
+// running. It stops after a few polls during which no reader was waiting on the topic.
 func (r *Range) follow() {
 	if !r.following.CompareAndSwap(false, true) {
 		return
@@ -152,8 +154,8 @@ func (r *Range) follow() {
 	}
 }
 
-// listen waits at the leader for news of the range. It says false if this broker is
-// the leader, or nobody is.
+// pollLeader makes one long-poll request for a new high watermark. It returns false if the range has no remote
+// leader.
 func (r *Range) listen() bool {
 	const wait = time.Second
 	cr := r.catalogRange()
@@ -179,14 +181,14 @@ func (r *Range) listen() bool {
 	return true
 }
 
-// distantCopy is a copy of a segment on another store.
+// remoteReplica reads a segment's replica on another store.
 type distantCopy struct {
 	b     *Base
 	id    ident.SegmentID
 	store ident.StoreID
 }
 
-// Read is of stream.Copy.
+// Read implements stream.Replica.
 func (c *distantCopy) Read(from ident.Offset, l segment.Limit) (segment.Batches, error) {
 	ctx, cancel := context.WithTimeout(c.b.ctx, CallLimit)
 	defer cancel()
@@ -209,7 +211,7 @@ func (c *distantCopy) Read(from ident.Offset, l segment.Limit) (segment.Batches,
 	return out, nil
 }
 
-// SeekTime is of stream.Copy.
+// SeekTime implements stream.Replica.
 func (c *distantCopy) SeekTime(at ident.Timestamp, end ident.Offset) (ident.Offset, error) {
 	ctx, cancel := context.WithTimeout(c.b.ctx, CallLimit)
 	defer cancel()
@@ -218,7 +220,7 @@ func (c *distantCopy) SeekTime(at ident.Timestamp, end ident.Offset) (ident.Offs
 	return ident.Offset(res.Offset), err
 }
 
-// UserBefore is of stream.Copy.
+// UserBefore implements stream.Replica.
 func (c *distantCopy) UserBefore(at ident.Offset) (uint64, error) {
 	ctx, cancel := context.WithTimeout(c.b.ctx, CallLimit)
 	defer cancel()
@@ -227,8 +229,8 @@ func (c *distantCopy) UserBefore(at ident.Offset) (uint64, error) {
 	return res.Users, err
 }
 
-// leave gives a range up that this process cannot serve any more (R1): another store
-// that has the open segment takes it.
+// abdicate asks the other replicas of the open segment, one at a time, to take over a range that this process
+// can no longer serve, for example because its disk is full (R1).
 func (b *Base) leave(r *Range) {
 	b.Spawn(func() {
 		cr := r.catalogRange()
@@ -249,7 +251,7 @@ func (b *Base) leave(r *Range) {
 	})
 }
 
-// refusalToPB and refusalFromPB carry an error that has more to say than its code.
+// rejectionToPB encodes an error together with its retry details. rejectionFromPB decodes it.
 func refusalToPB(err error) *peerpb.ProduceResponse {
 	m := &peerpb.ProduceResponse{Code: string(status.CodeOf(err)), Message: err.Error()}
 	if r := leader.AsRefusal(err); r != nil {

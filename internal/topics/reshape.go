@@ -18,13 +18,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// SplitTopic splits a range of a topic in two: at a key, if one is given, and
-// else the largest one where that halves what was appended to it last, or at the
-// middle of its key range if nothing says where that is. Appends in flight are carried
-// over to the new ranges, readers go on with them when they have read the old
-// one. The errors are topic_not_found, invalid_argument when the range cannot
-// be split there, limit_reached, disk_full, and unavailable when the ranges
-// keep changing.
+// SplitTopic splits one range of a topic in two. If key is not nil, the split is at that key. Otherwise the
+// largest range is split at the position that halves its recent writes, or in the middle of its key range if
+// there are too few writes.
+//
+// Appends in flight move to the new ranges, and readers continue there once they have finished the old range.
+// The errors are topic_not_found, invalid_argument if the range cannot be split at that position,
+// limit_reached, disk_full, and unavailable if the ranges keep changing.
 func (b *Base) SplitTopic(ctx context.Context, name string, key []byte) error {
 	t, err := b.Lookup(name)
 	if err != nil {
@@ -51,9 +51,10 @@ func (t *Topic) split(ctx context.Context, key []byte) error {
 	}, false)
 }
 
-// splitAt splits the range that where names, if it names one, and there.
+// splitAt splits the range returned by where, at the position returned with it. If where returns nil, it fails
+// with leader.ErrMoved.
 func (t *Topic) splitAt(ctx context.Context, where func(*topicState) (*Range, ident.Position), byLoad bool) error {
-	var at ident.Position // decided before the range is frozen
+	var at ident.Position // chosen before the range is frozen
 	return t.reshape(ctx, func(state *topicState) ([]*Range, error) {
 		var r *Range
 		if r, at = where(state); r == nil {
@@ -77,8 +78,8 @@ func (t *Topic) splitAt(ctx context.Context, where func(*topicState) (*Range, id
 	})
 }
 
-// MergeTopic merges the two neighbouring ranges of a topic that have the fewest
-// bytes. The errors are those of SplitTopic.
+// MergeTopic merges the two adjacent ranges of a topic that have the smallest combined size. It returns the
+// same errors as SplitTopic.
 func (b *Base) MergeTopic(ctx context.Context, name string) error {
 	t, err := b.Lookup(name)
 	if err != nil {
@@ -87,10 +88,10 @@ func (b *Base) MergeTopic(ctx context.Context, name string) error {
 	return t.merge(ctx)
 }
 
-// merge merges ranges here: this process becomes the leader of both first.
+// merge merges the smallest pair of adjacent ranges. This process first becomes the leader of both.
 func (t *Topic) merge(ctx context.Context) error { return t.mergeSome(ctx, (*topicState).smallestPair) }
 
-// mergeSome merges the neighbours that pair names.
+// mergePair merges the two adjacent ranges returned by pair.
 func (t *Topic) mergeSome(ctx context.Context, pair func(*topicState) []*Range) error {
 	return t.reshape(ctx, func(state *topicState) ([]*Range, error) {
 		if len(state.activeRanges) == 1 {
@@ -107,9 +108,8 @@ func (t *Topic) mergeSome(ctx context.Context, pair func(*topicState) []*Range) 
 	})
 }
 
-// RestripeTopic begins a new segment in every range of a topic that takes
-// appends, where segments are placed today. Appends in flight wait for it. The
-// errors are those of SplitTopic.
+// RestripeTopic rolls the open segment of every active range, so that new records go to the stores chosen by
+// the current placement. Appends in flight wait for the roll. It returns the same errors as SplitTopic.
 func (b *Base) RestripeTopic(ctx context.Context, name string) error {
 	t, err := b.Lookup(name)
 	if err != nil {
@@ -118,7 +118,7 @@ func (b *Base) RestripeTopic(ctx context.Context, name string) error {
 	for _, r := range t.state.Load().activeRanges {
 		err := r.rollAnywhere(ctx)
 		if errors.Is(err, leader.ErrMoved) && t.over() == nil {
-			continue // what continues it is new
+			continue // the children already have new segments
 		}
 		if err != nil {
 			return err
@@ -127,7 +127,7 @@ func (b *Base) RestripeTopic(ctx context.Context, name string) error {
 	return nil
 }
 
-// rollAnywhere has the range's leader begin another segment.
+// rollOnLeader makes the range's leader, local or remote, roll the open segment.
 func (r *Range) rollAnywhere(ctx context.Context) error {
 	if to := r.Elsewhere(); !to.IsZero() {
 		return r.t.reshapeThere(ctx, to, &peerpb.ReshapeRequest{
@@ -137,15 +137,15 @@ func (r *Range) rollAnywhere(ctx context.Context) error {
 	return r.rollNow(ctx)
 }
 
-// reshapeThere has another broker change the ranges of a topic.
+// forwardReshape asks another broker to split, merge or roll ranges of the topic.
 func (t *Topic) reshapeThere(ctx context.Context, to ident.StoreID, q *peerpb.ReshapeRequest) error {
 	if _, err := t.b.cluster.Call(ctx, to, peer.Small, membership.TypeReshape, q, &peerpb.Done{}); err != nil {
 		return err
 	}
-	return t.barrier(ctx) // so that this broker knows of it
+	return t.barrier(ctx) // make the result visible in the local catalog
 }
 
-// reshapeHere does it for another broker.
+// handleReshape handles a split, merge or roll requested by another broker.
 func (b *Base) reshapeHere(ctx context.Context, q *peerpb.ReshapeRequest) error {
 	t, err := b.Lookup(q.Topic)
 	if err != nil {
@@ -162,12 +162,12 @@ func (b *Base) reshapeHere(ctx context.Context, q *peerpb.ReshapeRequest) error 
 				return r.rollNow(ctx)
 			}
 		}
-		return nil // what continues it is new
+		return nil // the range was replaced, and its children have new segments
 	}
 	return status.New(status.ProtocolViolation, "a change of ranges of kind %d", q.Change)
 }
 
-// rollNow has the range begin another segment, and waits for it.
+// rollNow acquires leadership if necessary, rolls the open segment, and waits until the new one is open.
 func (r *Range) rollNow(ctx context.Context) error {
 	open := r.catalogRange().Open
 	for {
@@ -189,9 +189,22 @@ func (r *Range) rollNow(ctx context.Context) error {
 	}
 }
 
-// reshape ends ranges and has others continue them (R4): this process becomes the
-// leader of those that pick names, freezes them and proposes the command, and when
-// the outcome is known what waited goes on, in the new ranges or in the old ones.
+// splitOrMerge replaces the ranges returned by pick with their children, using the catalog command built by
+// command. One attempt has these steps:
+//
+//  1. Acquire leadership of every range, so that one process controls both sides of a merge.
+//  2. Build the command once as a dry run, to reject invalid requests before writes are interrupted.
+//  3. Freeze each range. Its end is fixed at its commit offset, and other appends are queued.
+//  4. Propose the command. It seals the parents and opens the children atomically, and fails
+//     with a conflict if a parent has changed since it was frozen.
+//  5. Report the outcome to each range, and refresh the topic.
+//
+// On success, Refresh gives the children their parents' in-memory state and queued appends before it publishes
+// them, which preserves the order of each key's records. On failure, the parents resume. If the outcome is
+// unknown, they stay frozen until they have read it from the catalog, because the command could still be
+// applied later (R4).
+//
+// Attempts that conflict with another change are retried.
 func (t *Topic) reshape(
 	ctx context.Context, pick func(*topicState) ([]*Range, error),
 	command func([]catalog.Ending, []*catalog.Range) (catalog.Command, error),
@@ -218,7 +231,7 @@ func (t *Topic) reshape(
 	return status.New(status.Unavailable, "the topic's ranges keep changing: %w", err)
 }
 
-// ending is one try to end ranges by a command.
+// reshapeAttempt is one attempt of splitOrMerge.
 type ending struct {
 	t       *Topic
 	ranges  []*Range
@@ -253,11 +266,11 @@ func (e *ending) run(ctx context.Context) error {
 		_, err = e.t.b.Propose(ctx, cmd)
 	}
 	e.tell(err)
-	e.t.Refresh() // hands over what waits
+	e.t.Refresh() // moves the queued appends to the children
 	return err
 }
 
-// check refuses what cannot be before anything is frozen.
+// check validates the command before any range is frozen, and records the ranges' catalog entries.
 func (e *ending) check() error {
 	info := e.t.Info()
 	for _, r := range e.ranges {
@@ -279,8 +292,8 @@ func (e *ending) ends() []catalog.Ending {
 	return ends
 }
 
-// tell says what became of the command. Where that is not known, the ranges look it
-// up, and stay frozen until they know (R4).
+// reportOutcome passes the result of the command to the frozen ranges. If the outcome is unknown, they stay
+// frozen until they have read it from the catalog (R4).
 func (e *ending) tell(err error) {
 	for i, r := range e.ranges {
 		o := quorum.Outcome{Serial: e.proposals[i].Serial}
@@ -296,8 +309,8 @@ func (e *ending) tell(err error) {
 	}
 }
 
-// freeze stops the range's appends, which wait, and gives what ends it at its commit
-// offset.
+// freeze stops the range from appending and returns a proposal to seal it at its commit offset. Appends are
+// queued while the range is frozen.
 func (r *Range) freeze(ctx context.Context) (p quorum.Proposal, err error) {
 	proposed := make(chan quorum.Proposal, 1)
 	part := r.lock()
@@ -311,7 +324,7 @@ func (r *Range) freeze(ctx context.Context) (p quorum.Proposal, err error) {
 	case p := <-proposed:
 		return p, nil
 	case <-moved:
-		// Frozen, it has made its proposal.
+		// Freezing is itself a state change. In that case the proposal has already been sent.
 		select {
 		case p := <-proposed:
 			return p, nil
@@ -326,22 +339,22 @@ func (r *Range) freeze(ctx context.Context) (p quorum.Proposal, err error) {
 	}
 }
 
-// thaw goes on after an end that was not proposed.
+// thaw unfreezes a range whose proposal was never submitted.
 func (r *Range) thaw() {
 	part := r.lock()
 	defer part.Unlock()
 	r.Thaw()
 }
 
-// largest is the active range with the most bytes, of equal ones that with the widest
-// key range.
+// largest returns the active range with the most bytes. Ties go to the widest key range.
 func (s *topicState) largest() *Range {
 	return slices.MaxFunc(s.activeRanges, func(a, b *Range) int {
 		return cmp.Or(cmp.Compare(a.stored(), b.stored()), cmp.Compare(a.keyRange.Last-a.keyRange.First, b.keyRange.Last-b.keyRange.First))
 	})
 }
 
-// smallestPair are the neighbouring active ranges with the fewest bytes, of several.
+// smallestPair returns the two adjacent active ranges with the smallest combined size. There must be at least
+// two ranges.
 func (s *topicState) smallestPair() []*Range {
 	best := 0
 	sum := func(i int) uint64 { return s.activeRanges[i].stored() + s.activeRanges[i+1].stored() }
@@ -353,7 +366,7 @@ func (s *topicState) smallestPair() []*Range {
 	return s.activeRanges[best : best+2]
 }
 
-// stored sums the bytes of the range.
+// storedBytes returns the size of the range's segments.
 func (r *Range) stored() uint64 {
 	cr, ok := r.t.Info().Range(r.id)
 	if !ok {
@@ -362,9 +375,8 @@ func (r *Range) stored() uint64 {
 	return r.t.rangeBytes(cr)
 }
 
-// halving is the position that halves what was appended to a range last, by
-// bytes: the middle of its key range, if that has fewer than two keys or cannot be
-// read.
+// splitPoint returns the position that halves the bytes recently written to r. It falls back to the middle of
+// the key range if the sample has fewer than two keys or cannot be read.
 func (t *Topic) halving(r *Range) ident.Position {
 	if cr, ok := t.Info().Range(r.id); ok && cr.Open != nil {
 		if at, ok := reconcile.Halve(t.log.RecentLoad(cr).Positions); ok {
@@ -373,7 +385,7 @@ func (t *Topic) halving(r *Range) ident.Position {
 	}
 	at, ok := r.keyRange.Middle()
 	if !ok {
-		return r.keyRange.First // which no split takes
+		return r.keyRange.First // too narrow to split; splitAt rejects this position
 	}
 	return at
 }

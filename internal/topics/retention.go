@@ -16,8 +16,8 @@ import (
 	"github.com/quirelog/quire/internal/replica"
 )
 
-// maintain rolls old segments and lets go of what retention does not keep. A clock
-// that is not sound deletes nothing by age.
+// maintain runs the periodic maintenance of the topic's ranges and applies retention. Only the leader of the
+// first range trims the topic. If clockOK is false, because the clock has jumped, nothing is deleted by age.
 func (t *Topic) maintain(now ident.Timestamp, sound bool) {
 	state := t.state.Load()
 	s := state.Info.Settings
@@ -43,8 +43,8 @@ func (t *Topic) maintain(now ident.Timestamp, sound bool) {
 	}
 }
 
-// maintain answers what has waited for too long, and rolls the open segment when it is old or
-// another set of stores would keep it better (R5).
+// maintain times out queued appends and starts compaction if needed. It rolls the open segment if it is too old
+// or a better replica set is available (R5). If there is nothing to do, it marks the range as idle.
 func (r *Range) maintain(t *catalog.Topic, now ident.Timestamp, sound bool) {
 	nodes := r.b.members.Turn()
 	part := r.lock()
@@ -64,7 +64,7 @@ func (r *Range) maintain(t *catalog.Topic, now ident.Timestamp, sound bool) {
 		}
 	}
 	if part.State() == quorum.Idle && r.short(t) {
-		r.Find() // which begins a new segment
+		r.Find() // acquiring leadership opens a new segment
 		return
 	}
 	if sound && !busy {
@@ -72,13 +72,12 @@ func (r *Range) maintain(t *catalog.Topic, now ident.Timestamp, sound bool) {
 	}
 }
 
-// healEvery is how long a range keeps a set of stores at least before it is rolled for a
-// better one.
+// minHealInterval is the minimum time between two rolls of a range to a better replica set.
 const healEvery = 10 * time.Second
 
-// age rolls the open segment when it is old, and when all its records are past
-// what retention keeps, so that they can be let go of. The range's leader does it. It says
-// whether there was anything to do. The caller has the lock.
+// rollByAge rolls the open segment if it is too old, or if all its records have expired, since retention only
+// deletes sealed segments. It acts only on the range's leader, and reports whether a roll was needed. The
+// caller must hold the range lock.
 func (r *Range) age(part *replica.Range, s catalog.Settings, now ident.Timestamp) bool {
 	_, _, serving := part.Committed()
 	switch {
@@ -89,12 +88,12 @@ func (r *Range) age(part *replica.Range, s catalog.Settings, now ident.Timestamp
 	case !r.leftover(s, now):
 		return false
 	}
-	r.Find() // which seals it
+	r.Find() // acquiring leadership seals the segment
 	return true
 }
 
-// short says that this process is to lead the range, which nobody may have written to for long, and that
-// its open segment has lost a replica, or is to have more by now.
+// isUnderReplicated reports whether this store should lead the range, its open segment has too few replicas,
+// and a better replica set is available. It also works for idle ranges whose leadership has not been acquired.
 func (r *Range) short(t *catalog.Topic) bool {
 	cr := r.catalogRange()
 	if r.b.cluster == nil || cr.Open == nil || leader.Of(cr, r.b.members.Alive) != r.b.owner.Store {
@@ -104,8 +103,8 @@ func (r *Range) short(t *catalog.Topic) bool {
 	return reconcile.Short(nodes, t.Settings, cr.Open.Replicas) && r.b.members.Better(nodes, t, r.id, cr)
 }
 
-// leftover says that a former process has left an open segment here whose records are
-// past what retention keeps.
+// hasExpiredOpenSegment reports whether this store should lead the range and all records of its open segment
+// are past the retention age. It detects segments left open by a previous process.
 func (r *Range) leftover(s catalog.Settings, now ident.Timestamp) bool {
 	if s.RetentionAge == 0 {
 		return false
@@ -122,7 +121,8 @@ func (r *Range) leftover(s catalog.Settings, now ident.Timestamp) bool {
 	return tail.UserBefore != cr.Open.UserBefore && now.Sub(tail.LastTime) > s.RetentionAge
 }
 
-// trim proposes what the settings let go of, in the background.
+// trim starts a goroutine that removes the segments that exceed the retention settings, unless one is already
+// running.
 func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, sound bool) {
 	kept := t.bytes(info)
 	gone := reconcile.Expired(info, info.Settings, kept, now, sound)
@@ -140,7 +140,7 @@ func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, sound bool) {
 		}
 		for _, x := range gone {
 			if cr, ok := info.Range(x.Range); !ok || x.Through == cr.Segments[len(cr.Segments)-1].ID && !t.remembers(info, cr) {
-				return // soon
+				return // retry on a later tick
 			}
 			cmd := catalog.Trim{Topic: info.ID, TopicVersion: info.Version, Range: x.Range, Through: x.Through}
 			res, err := t.b.Propose(t.b.ctx, cmd)
@@ -161,8 +161,8 @@ func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, sound bool) {
 	}
 }
 
-// remembers says whether what a range knows of producers stands behind its sealed segments,
-// the last of which may have been the only place so far.
+// producerStateSurvivesTrim reports whether the producer state of cr has a snapshot in a later segment. Until
+// it does, cr's last sealed segment may hold the only copy and must not be trimmed.
 func (t *Topic) remembers(info *catalog.Topic, cr *catalog.Range) bool {
 	for _, keeper := range t.state.Load().activeRanges[0].Keepers(info, cr) {
 		if !t.standsAlone(keeper) {
@@ -172,7 +172,8 @@ func (t *Topic) remembers(info *catalog.Topic, cr *catalog.Range) bool {
 	return true
 }
 
-// standsAlone says that of a range that takes appends.
+// leaderHasSnapshot asks the leader of an active range whether its open segment contains a snapshot of the
+// producer state. It returns false on any error.
 func (t *Topic) standsAlone(cr *catalog.Range) bool {
 	r := t.state.Load().activeRange(cr.KeyRange.First)
 	if r.id != cr.ID {
@@ -193,7 +194,7 @@ func (t *Topic) standsAlone(cr *catalog.Range) bool {
 	return r.hasSnapshot()
 }
 
-// bytes sums what is stored of the topic.
+// bytes returns the size of one replica of all the topic's segments.
 func (t *Topic) bytes(info *catalog.Topic) uint64 {
 	n := uint64(0)
 	for _, r := range info.Ranges {
@@ -202,7 +203,7 @@ func (t *Topic) bytes(info *catalog.Topic) uint64 {
 	return n
 }
 
-// rangeBytes sums what is stored of a range.
+// rangeBytes returns the size of a range's segments, up to the known high watermark.
 func (t *Topic) rangeBytes(r *catalog.Range) uint64 {
 	n := uint64(0)
 	for i := range r.Segments {

@@ -18,9 +18,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// What other brokers want of the topics here.
+// This file contains the handlers for requests from other brokers.
 
-// Request answers another broker. What is appended is, in its order, without waiting.
+// HandlePeerRequest handles a request from another broker. Appends are submitted on the calling goroutine,
+// without blocking, which preserves their order. Other requests run in their own goroutine.
 func (b *Base) Request(m *peer.Message, answer func(peer.Message, error)) {
 	switch m.Type {
 	case membership.TypeProduce:
@@ -33,7 +34,8 @@ func (b *Base) Request(m *peer.Message, answer func(peer.Message, error)) {
 	b.Answer(b.ctx, m, answer, func(ctx context.Context) (wire.Message, []byte, error) { return b.serve(ctx, m) })
 }
 
-// Answer answers another broker by what serve gives, which may wait for leader.Patience.
+// RespondAsync runs serve in a goroutine, under the leader's append timeout, and sends its result as the
+// response to m.
 func (b *Base) Answer(
 	ctx context.Context, m *peer.Message, answer func(peer.Message, error), serve func(context.Context) (wire.Message, []byte, error),
 ) {
@@ -53,7 +55,7 @@ func (b *Base) Answer(
 	}, func() { answer(peer.Message{}, errClosed) })
 }
 
-// serve answers a request that may wait.
+// handleBlockingRequest handles the request types that may block.
 func (b *Base) serve(ctx context.Context, m *peer.Message) (wire.Message, []byte, error) {
 	switch m.Type {
 	case membership.TypeReach:
@@ -113,7 +115,7 @@ func (b *Base) serve(ctx context.Context, m *peer.Message) (wire.Message, []byte
 	return nil, nil, status.New(status.ProtocolViolation, "a request of type %d", m.Type)
 }
 
-// ask reads a request and has it answered.
+// decodeAndHandle decodes the body of m into q and passes it to f.
 func ask[M wire.Message](m *peer.Message, q M, f func(M) (wire.Message, error)) (wire.Message, []byte, error) {
 	if err := q.UnmarshalVT(m.Body); err != nil {
 		return nil, nil, err
@@ -122,8 +124,8 @@ func ask[M wire.Message](m *peer.Message, q M, f func(M) (wire.Message, error)) 
 	return res, nil, err
 }
 
-// ActiveRange finds a range that takes appends, as far as this broker knows; it looks again if
-// it does not know it.
+// ActiveRange returns the active range that a peer request refers to. If the range is unknown, it refreshes the
+// topic once and then returns leader.ErrNotLeader.
 func (b *Base) ActiveRange(topic []byte, id uint64) (*Range, error) {
 	for attempt := 0; ; attempt++ {
 		b.mu.RLock()
@@ -145,7 +147,7 @@ func (b *Base) ActiveRange(topic []byte, id uint64) (*Range, error) {
 	}
 }
 
-// produce appends for another broker.
+// handleProduce handles an append or producer fence forwarded by another broker.
 func (b *Base) produce(m *peer.Message, answer func(peer.Message, error)) {
 	var q peerpb.ProduceRequest
 	if err := q.UnmarshalVT(m.Body); err != nil {
@@ -183,15 +185,16 @@ func (b *Base) produce(m *peer.Message, answer func(peer.Message, error)) {
 	}
 }
 
-// TakeFor appends for another broker, if this one leads the range or is to.
+// SubmitFromPeer submits an append forwarded by another broker. It fails unless this broker leads the range or
+// is expected to take it over.
 func (r *Range) TakeFor(a leader.Append) error {
 	part := r.lock()
 	defer part.Unlock()
 	return r.Take(a)
 }
 
-// hasSnapshot says that the open segment of a range which is led here has what is known of its
-// producers.
+// hasSnapshot reports whether the open segment of a locally led range contains a snapshot of the producer
+// state.
 func (r *Range) hasSnapshot() bool {
 	part := r.lock()
 	defer part.Unlock()
@@ -223,8 +226,8 @@ func (b *Base) read(m *peer.Message) (wire.Message, []byte, error) {
 	return &peerpb.Done{}, bytes.Join(list.List, nil), nil
 }
 
-// reach tells another broker how far a range may be read whose leader this one is. It
-// waits for more than the other one knows.
+// handleHighWatermark returns the high watermark of a locally led range to another broker. If q.WaitMs is set,
+// it waits up to that long for the high watermark to pass the one that the caller knows.
 func (b *Base) reach(ctx context.Context, q *peerpb.ReachRequest) (wire.Message, error) {
 	r, err := b.ActiveRange(q.Topic, q.Range)
 	if err != nil {
@@ -237,7 +240,7 @@ func (b *Base) reach(ctx context.Context, q *peerpb.ReachRequest) (wire.Message,
 		if cr.Open == nil || !r.elsewhereOf(cr).IsZero() {
 			return nil, leader.ErrNotLeader
 		}
-		// A watch need not be current: it hears of what is committed here.
+		// A long poll need not be linearizable, so it proceeds even if leadership is unconfirmed.
 		if ok, err := r.confirm(ctx); err != nil || !ok && q.WaitMs == 0 {
 			return nil, errors.Join(err, leader.ErrNotLeader)
 		}

@@ -37,7 +37,7 @@ func (b *Base) OpenProducer(topic, name string) (id batch.ProducerID, session ui
 // nextSession increments the topic's session counter in the catalog.
 func (t *Topic) nextSession() (session uint64, err error) {
 	b := t.b
-	t.sessionMu.Lock() // those of this process do not get in each other's way
+	t.sessionMu.Lock() // avoid conflicts between this process's own proposals
 	defer t.sessionMu.Unlock()
 	const attempts = 10
 	for range attempts {
@@ -57,18 +57,18 @@ func (t *Topic) nextSession() (session uint64, err error) {
 	return 0, status.New(status.Unavailable, "too many producers begin: %w", err)
 }
 
-// MaxProducerName bounds the bytes of a producer's name.
+// MaxProducerName is the maximum length of a producer's name, in bytes.
 const MaxProducerName = 255
 
-// CloseProducer forgets a producer whose id nobody chose: it sends nothing more.
-// It waits for nothing, and a producer that is not known is none.
+// CloseProducer discards the deduplication state of a producer with a random ID, which must send nothing
+// further. It does not wait for the result, and ignores unknown producers.
 func (b *Base) CloseProducer(topic string, id batch.ProducerID, session uint64) error {
 	t, err := b.Lookup(topic)
 	if err != nil {
 		return err
 	}
 	if b.strays.take(id) {
-		return nil // it expires
+		return nil // keep its state until it expires
 	}
 	for _, r := range t.state.Load().activeRanges {
 		r.closeProducer(id, session)
@@ -76,14 +76,15 @@ func (b *Base) CloseProducer(topic string, id batch.ProducerID, session uint64) 
 	return nil
 }
 
-// strays are producers of which another broker may still have a batch that has arrived
-// by another way since. While a range remembers them it recognizes that.
+// ambiguousProducers holds the producers that had a forwarded batch retried after an unknown outcome. The first
+// attempt may still arrive, so CloseProducer must keep the state that deduplicates it.
 type strays struct {
 	mu  sync.Mutex
 	ids map[batch.ProducerID]struct{}
 }
 
-// maxStrays bounds them; those that are never closed are not missed.
+// maxAmbiguousProducers limits the set, which is cleared when it is full. Otherwise producers that are never
+// closed would stay in it forever.
 const maxStrays = 10_000
 
 func (s *strays) add(id batch.ProducerID) {
@@ -105,7 +106,7 @@ func (s *strays) take(id batch.ProducerID) bool {
 
 func (r *Range) closeProducer(id batch.ProducerID, session uint64) {
 	if r.part.Load() == nil {
-		return // it expires
+		return // the range is not loaded; the state will expire
 	}
 	part := r.lock()
 	defer part.Unlock()

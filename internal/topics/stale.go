@@ -12,21 +12,21 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// shadow is the index of a range as this store's copy of the log has it, while another store
-// leads the range.
+// followerIndex is a key index built from the local replica while another store leads the range. It serves
+// stale reads, and shortens recovery if this store becomes the leader.
 type shadow struct {
-	// memory is about what the index takes.
+	// memory is the estimated size of the index, in bytes.
 	memory atomic.Int64
-	// all is what the indexes of the broker take.
+	// totalMemory points to the broker's total for all key indexes.
 	all *atomic.Int64
 
 	mu sync.Mutex
 	leader.Follower
 }
 
-// FindStale looks a key up as far as this store knows it, and says whether the range is one of
-// counters. It says false if somebody else has to: this store has no copy of the range's open
-// segment, or lacks what the value stands in, or it is the leader, which has an index anyway.
+// FindStale looks up a key in the follower index, and reports whether the range holds counters. ok is false if
+// the caller must use the leader's index instead: this store is the leader, has no replica of the open segment,
+// or cannot read the log.
 func (r *Range) FindStale(key []byte, version keytable.Version) (f leader.Found, counts, ok bool) {
 	s := &r.shadow
 	s.mu.Lock()
@@ -46,12 +46,12 @@ func (r *Range) FindStale(key []byte, version keytable.Version) (f leader.Found,
 	return keys.Find(key, version, r.b.clock.Timestamp()), keys.Counter.Index != nil, true
 }
 
-// keepUp has the shadow read what is new in the log, if another store leads the range and
-// this one has a copy of it.
+// catchUpFollowerIndex applies newly committed records to the follower index in the background. It does nothing
+// on the leader, and drops the index if this store is no longer a replica.
 func (r *Range) keepUp() {
 	s, cr := &r.shadow, r.catalogRange()
 	if cr.Open == nil || cr.Owner.Store == r.b.owner.Store || !s.mu.TryLock() {
-		return // it may be at it
+		return // not a follower, or the index is in use
 	}
 	if !slices.Contains(cr.Open.Replicas, r.b.owner.Store) {
 		s.Drop()
@@ -66,19 +66,20 @@ func (r *Range) keepUp() {
 	r.b.SpawnOr(func() {
 		defer s.unlock()
 		if x := r.recovery(); x.Range.Open != nil && x.Range.Open.ID == cr.Open.ID {
-			_ = s.Follow(&x, end, r.b.maps) // it is tried again
+			_ = s.Follow(&x, end, r.b.maps) // retried on the next maintenance tick
 		}
 	}, s.unlock)
 }
 
-// unlock notes what the index takes now, and gives the lock back.
+// unlock updates the memory accounting and releases s.mu.
 func (s *shadow) unlock() {
 	n := s.Memory()
 	s.all.Add(n - s.memory.Swap(n))
 	s.mu.Unlock()
 }
 
-// lead gives what a new leader knows of its keys.
+// promote returns the key index for a new leader. It reuses the follower index if possible, and replays the log
+// otherwise.
 func (s *shadow) lead(r *Range, x *leader.Recovery) (*leader.KeyIndex, error) {
 	s.mu.Lock()
 	defer s.unlock()
@@ -93,7 +94,8 @@ func (s *shadow) lead(r *Range, x *leader.Recovery) (*leader.KeyIndex, error) {
 	return keys, err
 }
 
-// readable is how far this store may show its copy of the open segment of a range.
+// followerCommit returns the offset up to which the local replica of the open segment is known to be committed.
+// It returns false if this process is the leader or has no readable replica.
 func (r *Range) readable(cr *catalog.Range) (ident.Offset, bool) {
 	if cr.Open == nil {
 		return 0, false
@@ -124,12 +126,12 @@ func (r *Range) awaitsOpenSegment(cr *catalog.Range) bool {
 	return !serving
 }
 
-// BatchAt reads the batch that has a record which FindStale has found.
+// BatchAt reads the batch that contains a record found by FindStale.
 func (r *Range) BatchAt(p keytable.Place) (segment.Batches, error) {
 	cr := r.catalogRange()
 	end, ok := r.readable(cr)
 	if !ok || p.Range != cr.ID || p.Offset < cr.Open.Base {
-		r.t.Refresh() // it may stand in a segment that was opened a moment ago
+		r.t.Refresh() // the record may be in a segment that was just opened
 		return r.t.log.BatchAt(p)
 	}
 	log := r.t.log.Segment(cr, cr.Open)

@@ -11,27 +11,27 @@ import (
 )
 
 const (
-	// storedLimit is how long StoredBytes waits for the leaders of ranges.
+	// storedBytesTimeout is how long StoredBytes waits for the leaders of a topic's ranges.
 	storedLimit = 500 * time.Millisecond
-	// storedAtOnce is how many topics it asks about at a time.
+	// storedBytesConcurrency is the number of topics that StoredBytes queries at a time.
 	storedAtOnce = 16
 )
 
-// StoredBytes is the size of one copy of some topics. An open segment whose leader does not answer in time counts with
-// what this broker has heard of it last.
+// StoredBytes returns the total size of the given topics, counting one replica. If the leader of an open
+// segment does not respond in time, its last known size is used.
 func (b *Base) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 {
 	var sum atomic.Uint64
 	var asked errgroup.Group
 	asked.SetLimit(storedAtOnce)
 	for _, info := range list {
 		asked.Go(func() error {
-			if t, err := b.LookupName(info.Name); err == nil { // or it was deleted meanwhile
+			if t, err := b.LookupName(info.Name); err == nil { // skip topics deleted in the meantime
 				sum.Add(t.storedBytes(ctx))
 			}
 			return nil
 		})
 	}
-	_ = asked.Wait() // none fails
+	_ = asked.Wait() // the goroutines always return nil
 	return sum.Load()
 }
 

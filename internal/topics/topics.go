@@ -14,34 +14,35 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Topic is one incarnation of a topic as this broker serves it.
+// Topic is this broker's handle for a topic. A topic that is deleted and recreated gets a new ID and a new
+// Topic.
 type Topic struct {
 	b    *Base
 	id   ident.TopicID
 	name catalog.Name
-	// state is the topic as the catalog had it last. Only refresh replaces it,
-	// under refreshMu, so that it never goes back.
+	// state is the latest catalog snapshot of the topic. Only Refresh replaces it, under refreshMu, so it never
+	// regresses.
 	state     atomic.Pointer[topicState]
 	refreshMu sync.Mutex
 	sessionMu sync.Mutex
-	// gone is why the topic takes and gives nothing more; nil while it is there.
+	// gone is nil while the topic exists. After its deletion, it holds the error for readers.
 	gone atomic.Pointer[status.Error]
-	// turn goes round the ranges that take batches without keys.
+	// roundRobin selects the range for the next batch without keys.
 	turn atomic.Uint64
-	// written and restless say that it is among those of its Base.
+	// written and needsMaintenance record membership in the Manager's sets of the same names.
 	written, restless atomic.Bool
-	// trimming: retention proposes what may go.
+	// trimming is set while a retention goroutine is running.
 	trimming atomic.Bool
-	// log is the topic read as a stream.
+	// log serves reads of the topic.
 	log *stream.Log
 }
 
-// topicState is what follows from one look at the catalog.
+// topicState is an immutable snapshot of a topic, derived from one version of its catalog entry.
 type topicState struct {
 	*stream.State
-	// activeRanges take appends, in the order of their key ranges.
+	// activeRanges are the ranges that accept appends, in key order.
 	activeRanges []*Range
-	// routes say which of them takes an append.
+	// routes maps appends to indexes in activeRanges.
 	routes leader.Routes
 }
 
@@ -52,7 +53,7 @@ func newTopic(b *Base, info *catalog.Topic) *Topic {
 	return t
 }
 
-// stateOf makes the state of a topic, with the ranges that were served before.
+// stateOf builds a snapshot from a catalog entry. It reuses the Range objects in before that are still active.
 func (t *Topic) stateOf(info *catalog.Topic, before []*Range) *topicState {
 	routes := leader.RoutesOf(info)
 	s := &topicState{State: stream.StateOf(info, routes.Ranges()), routes: routes}
@@ -70,10 +71,10 @@ func (t *Topic) stateOf(info *catalog.Topic, before []*Range) *topicState {
 	return s
 }
 
-// Info is the topic as the catalog had it last.
+// Info returns the topic's catalog entry as of the last Refresh.
 func (t *Topic) Info() *catalog.Topic { return t.state.Load().Info }
 
-// over is why the topic is no more, or nil.
+// deletedErr returns an error if the topic was deleted, and nil otherwise.
 func (t *Topic) over() error {
 	if err := t.gone.Load(); err != nil {
 		return err
@@ -81,25 +82,25 @@ func (t *Topic) over() error {
 	return nil
 }
 
-// Gone says that the topic was deleted, or is not served here any more.
+// Gone reports whether the topic was deleted.
 func (t *Topic) Gone() bool { return t.over() != nil }
 
-// ActiveRange is the range that takes the appends of a position.
+// ActiveRange returns the range that accepts appends for the key position p.
 func (t *Topic) ActiveRange(p ident.Position) *Range { return t.state.Load().activeRange(p) }
 
-// ActiveRanges are the ranges that take appends, in the order of their key ranges.
+// ActiveRanges returns the ranges that accept appends, in key order. The caller must not modify the slice.
 func (t *Topic) ActiveRanges() []*Range { return t.state.Load().activeRanges }
 
-// Name is that of the topic, ID its identity and Log the topic read as a stream.
+// Name returns the topic's name in its short form.
 func (t *Topic) Name() string { return t.name.Short() }
 
-// ID is the identity of the topic.
+// ID returns the topic's ID.
 func (t *Topic) ID() ident.TopicID { return t.id }
 
-// Log is the topic read as a stream.
+// Log returns the reader of the topic's log.
 func (t *Topic) Log() *stream.Log { return t.log }
 
-// activeRange is the range that takes the appends of a position.
+// activeRange returns the range that accepts appends for the key position p.
 func (s *topicState) activeRange(p ident.Position) *Range { return s.activeRanges[s.routes.Find(p)] }
 
 func (t *Topic) describe() TopicInfo {
@@ -109,10 +110,9 @@ func (t *Topic) describe() TopicInfo {
 	}
 }
 
-// CreateTopic creates a topic. Settings that are not named have their
-// defaults. The errors are invalid_name, invalid_argument, topic_exists,
-// not_supported for types that this version does not serve, limit_reached,
-// disk_full.
+// CreateTopic creates a topic. Omitted settings get their defaults. The errors are invalid_name,
+// invalid_argument, topic_exists, not_supported if the cluster cannot provide the type or settings,
+// limit_reached and disk_full.
 func (b *Base) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
 	n, err := catalog.ParseName(name)
 	if err != nil {
@@ -121,7 +121,7 @@ func (b *Base) CreateTopic(ctx context.Context, name string, typ catalog.TopicTy
 	return b.Create(ctx, n, typ, settings)
 }
 
-// Create creates a topic of a parsed name, which may be one of the broker's own.
+// Create is like CreateTopic for a parsed name, and can also create internal topics.
 func (b *Base) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
 	parsed, err := catalog.ParseSettings(settings)
 	if err != nil {
@@ -151,8 +151,7 @@ func (b *Base) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType
 	return t.describe(), nil
 }
 
-// supports refuses settings that this cluster cannot keep, or that a topic of a type must not
-// have.
+// validateSettings rejects settings that the cluster cannot provide or that are invalid for the topic's type.
 func (b *Base) supports(typ catalog.TopicType, s catalog.Settings) error {
 	if err := b.Needs(s.Level(), "the setting duplicate-window, split-rate or split-bytes"); err != nil {
 		return err
@@ -169,7 +168,8 @@ func (b *Base) supports(typ catalog.TopicType, s catalog.Settings) error {
 	return nil
 }
 
-// DescribeTopic shows a topic as an operator sees it.
+// DescribeTopic returns the operator's view of a topic. If a leader is unreachable, it uses the last known high
+// watermark.
 func (b *Base) DescribeTopic(ctx context.Context, name string) (TopicDescription, error) {
 	t, err := b.Lookup(name)
 	if err != nil {
@@ -189,8 +189,7 @@ func (b *Base) AlterTopic(ctx context.Context, name string, changes map[string]s
 	if len(changes) == 0 {
 		return TopicInfo{}, status.New(status.InvalidArgument, "no setting is named")
 	}
-	// Another change may come between the reading and the command; the
-	// command then conflicts and is decided anew.
+	// The command conflicts if the topic changes after it was read. Read it again and retry.
 	const attempts = 10
 	var err error
 	for range attempts {
@@ -224,9 +223,11 @@ func (b *Base) AlterTopic(ctx context.Context, name string, changes map[string]s
 	return TopicInfo{}, status.New(status.Overloaded, "topic %q keeps changing: %w", name, err)
 }
 
-// Refresh takes the topic's present state from the catalog, and says whether that is
-// another. What a command answered is not taken over instead: answers to two commands
-// may be looked at in another order than they were applied.
+// Refresh reloads the topic from the local catalog and reports whether it changed. After a split or merge, it
+// also moves state and queued appends to the new ranges. The caller must not hold a range lock.
+//
+// Callers use Refresh rather than installing the result of their own command, because the results of concurrent
+// commands may be processed in a different order than they were applied.
 func (t *Topic) Refresh() bool {
 	if t.present() == t.Info() {
 		return false
@@ -248,13 +249,13 @@ func (t *Topic) Refresh() bool {
 	}
 	for _, old := range before.Info.Ranges {
 		if _, ok := info.Range(old.ID); !ok {
-			t.b.replicas.Drop(old.ID) // it has ended, and nothing is left of its log
+			t.b.replicas.Drop(old.ID) // the range is sealed and fully trimmed
 		}
 	}
 	return true
 }
 
-// present is the topic as the catalog has it now; as it had it last if it was deleted.
+// latestInfo returns the topic's entry in the local catalog, or the last snapshot if the topic was deleted.
 func (t *Topic) present() *catalog.Topic {
 	info := t.Info()
 	t.b.control.View(func(s *catalog.Catalog) {
@@ -265,10 +266,10 @@ func (t *Topic) present() *catalog.Topic {
 	return info
 }
 
-// barrier returns nil when the catalog here has all that was decided about the topic before the call.
+// barrier blocks until the local catalog includes all changes to the topic that were committed before the call.
 func (t *Topic) barrier(ctx context.Context) error { return t.b.control.BarrierOf(ctx, t.name) }
 
-// altered takes over changed settings.
+// onTopicChanged refreshes the topic and applies any changed settings to its ranges.
 func (t *Topic) altered() {
 	t.Refresh()
 	for _, r := range t.state.Load().activeRanges {

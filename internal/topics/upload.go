@@ -20,7 +20,7 @@ import (
 type Upload struct {
 	// Request is the template for all requests. Its Batch is ignored.
 	Request ProduceRequest
-	// Produce is Base.Produce, behind the client's permissions and quotas.
+	// Produce is Manager.Produce, wrapped in the client's permission and quota checks.
 	Produce func(ProduceRequest, func(leader.Result, error))
 	// Cuts are the boundaries of the topic's ranges, as in leader.Result. Rejections correct them.
 	Cuts []ident.Position
@@ -38,7 +38,7 @@ type Upload struct {
 // progress by a concurrent attempt of the same upload.
 const maxUploadRounds = 1000
 
-// uploadPart is the share of one range in a batch, and its outcome.
+// uploadPart is the portion of a batch that belongs to one range, and its outcome.
 type uploadPart struct {
 	batch []byte
 	res   leader.Result
@@ -77,7 +77,7 @@ func (u *Upload) send(parts [][]byte) []uploadPart {
 	for _, b := range parts {
 		req := u.Request
 		req.Fence = req.Fence || u.renewalDue()
-		req.Batch = bytes.Clone(b) // the broker takes it over, and b may have to be divided again
+		req.Batch = bytes.Clone(b) // the broker takes ownership, and b may have to be divided again
 		u.Produce(req, func(res leader.Result, err error) { done <- uploadPart{b, res, err} })
 	}
 	sent := make([]uploadPart, len(parts))
@@ -103,7 +103,7 @@ func (u *Upload) renewalDue() bool {
 	return true
 }
 
-// settle processes the outcome of a part, and returns the batches to send in its place.
+// handleOutcome processes the outcome of a part, and returns the batches to send in its place.
 func (u *Upload) settle(p *uploadPart) (retry [][]byte, err error) {
 	refusal := leader.AsRefusal(p.err)
 	switch {
