@@ -11,16 +11,16 @@ import (
 	"github.com/quirelog/quire/internal/lineage"
 )
 
-// ahead is a stretch of a range that lies before a reader.
+// unreadSpan is a run of offsets in one range that a reader has yet to read.
 type ahead struct {
 	cr       *catalog.Range
 	from, to ident.Offset
-	// width is how many positions of the range's key range the reader reads there; 0 is all that
-	// there are.
+	// width is the number of key positions that the reader covers in this span. 0 means the whole key space.
 	width uint64
 }
 
-// own is about how many of n records of the stretch are the reader's, at least one of some.
+// readerShare estimates how many of n records in the span belong to the reader, assuming evenly distributed
+// keys. It returns at least 1 if n is positive.
 func (a *ahead) own(n uint64) uint64 {
 	if a.width == positions(a.cr.KeyRange) {
 		return n
@@ -32,19 +32,19 @@ func (a *ahead) own(n uint64) uint64 {
 	return min(n, hi+1)
 }
 
-// positions is how many a key range has; 0 is all that there are.
+// keyRangeWidth returns the number of positions in a key range. It wraps to 0 for the whole key space.
 func positions(b keyspace.KeyRange) uint64 { return uint64(b.Last-b.First) + 1 }
 
-// eachAhead calls f for the stretches of each range that lie before a reader. Who reads parts
-// of a range from different places has several there.
+// eachUnread calls f for each unread span of each range. A range has several spans if the cursor is at
+// different offsets for different parts of its key range.
 func (l *Log) eachAhead(c lineage.Cursor, f func(ahead)) {
 	state := l.topic.State()
 	var stretches []ahead
 	for _, cr := range state.Info.Ranges {
 		end := l.Committed(cr).Offset
 		stretches = stretches[:0]
-		// Where the reader is in the key range of the range decides: in the range, before it, or
-		// past it.
+		// Each overlapping cursor entry is in an earlier range (all is unread), in this range, or in a later
+		// one (nothing is unread).
 		for i := range c.Entries {
 			e := &c.Entries[i]
 			both, ok := e.KeyRange.Intersect(cr.KeyRange)
@@ -73,15 +73,14 @@ func (l *Log) eachAhead(c lineage.Cursor, f func(ahead)) {
 	}
 }
 
-// ahead counts the records that lie before a reader, by their offsets: those of
-// the broker's own that stand between the users' are in it.
+// countUnread estimates the number of unread records from offsets alone, so it includes internal records.
 func (l *Log) ahead(c lineage.Cursor) (n uint64) {
 	l.eachAhead(c, func(a ahead) { n += a.own(uint64(a.to - a.from)) })
 	return n
 }
 
-// usersAhead counts the users' records that lie before a reader. It is not exact
-// if some cannot be read, or if the reader reads only a part of a range.
+// countUnreadUser returns the number of unread user records. The count is an estimate if a segment cannot be
+// read or the cursor covers only part of a range.
 func (l *Log) usersAhead(c lineage.Cursor) (n uint64, exact bool) {
 	exact = true
 	l.eachAhead(c, func(a ahead) {
@@ -97,7 +96,8 @@ func (l *Log) usersAhead(c lineage.Cursor) (n uint64, exact bool) {
 	return n, exact
 }
 
-// usersBefore counts the users' records of a range before an offset.
+// usersBefore returns the number of user records in a range before an offset, and whether it could be
+// determined.
 func (l *Log) usersBefore(cr *catalog.Range, at ident.Offset) (uint64, bool) {
 	open, ok := cr.Find(at)
 	if !ok {

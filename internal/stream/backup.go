@@ -7,20 +7,20 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Stored is a stretch of a segment as it is stored.
+// RawChunk is a part of a segment in its stored format, as read for a backup.
 type Stored struct {
-	// Gone: the catalog does not have the segment any more.
+	// Gone is set if the segment is no longer in the catalog.
 	Gone bool
-	// End is how far the segment may be read.
+	// End is the offset up to which the segment may be read.
 	End ident.Offset
-	// Batches are whole ones, one behind the other.
+	// Batches holds whole batches, concatenated.
 	Batches []byte
-	// Lost: nobody has the records from here to the end any more.
+	// Lost is set if no replica has the records from the requested offset to End.
 	Lost bool
 }
 
-// ReadStored reads a segment from an offset on: about so many bytes, up to an end that an earlier call
-// gave, or as far as is known to be committed.
+// ReadStored reads approximately the given number of bytes of a segment, starting at from. It stops at end,
+// which should be the End of an earlier result, or at the known committed end if end is 0.
 func (l *Log) ReadStored(ctx context.Context, in ident.RangeID, id ident.SegmentID, from, end ident.Offset, bytes int) (s Stored, err error) {
 	seg, err := l.stored(ctx, in, id)
 	if err != nil || seg == nil {
@@ -44,14 +44,14 @@ func (l *Log) ReadStored(ctx context.Context, in ident.RangeID, id ident.Segment
 	return s, nil
 }
 
-// unread says what it means that a segment cannot be read from an offset on, or from somewhere behind it.
+// classifyReadError turns a failed read into a partial result, a Gone or Lost result, or an error.
 func (l *Log) unread(ctx context.Context, s Stored, in ident.RangeID, id ident.SegmentID, from ident.Offset, err error) (Stored, error) {
 	if len(s.Batches) > 0 {
-		return s, nil // who asks for the rest is told
+		return s, nil // the next call will hit the error
 	}
 	l.topic.Refresh() // the segment may have been deleted since the topic was last looked up
 	if now, e := l.stored(ctx, in, id); now == nil && e == nil {
-		return Stored{Gone: true}, nil // its copies were deleted meanwhile
+		return Stored{Gone: true}, nil // the segment was deleted during the read
 	}
 	cr, ok := l.info().Range(in)
 	s.Lost = errors.Is(err, errLost) || ok && l.lostAt(cr, from) != nil
@@ -61,7 +61,8 @@ func (l *Log) unread(ctx context.Context, s Stored, in ident.RangeID, id ident.S
 	return s, err
 }
 
-// stored finds a segment. It is nil if a current look at the catalog does not find it.
+// findSegment returns a reader for a segment, or nil if the segment does not exist even after syncing the
+// catalog.
 func (l *Log) stored(ctx context.Context, in ident.RangeID, id ident.SegmentID) (*Segment, error) {
 	for asked := false; ; asked = true {
 		if cr, ok := l.info().Range(in); ok {

@@ -11,12 +11,12 @@ import (
 // that they are the last ones.
 const confirmTimeout = 250 * time.Millisecond
 
-// readConfirmed is like read, but sets atEnd only if the end is current.
+// readConfirmed is like read, but sets atEnd only if the leaders have confirmed the end.
 //
-// A broker that does not lead a range learns its high watermark on demand, so the end that it knows
-// can be arbitrarily old. A read that reaches that end therefore asks the leaders and, if they have
-// more, reads again. If they do not respond in time, it delivers the records that the local replicas
-// know to be committed, and marks the stretch as unconfirmed.
+// A broker that does not lead a range learns its high watermark on demand, so the end that it knows can be
+// arbitrarily old. A read that reaches that end therefore asks the leaders and, if they have more, reads again.
+// If they do not respond in time, it delivers the records that the local replicas know to be committed, and
+// marks the result as unconfirmed.
 //
 // current records that the leaders have responded. It is kept across the reads of one request.
 func (l *Log) readConfirmed(ctx context.Context, at lineage.Cursor, b bounds, f Filter, current *bool) (stretch, error) {
@@ -44,7 +44,7 @@ func (l *Log) readConfirmed(ctx context.Context, at lineage.Cursor, b bounds, f 
 	return s, err
 }
 
-// release frees the memory of a stretch that will not be delivered.
+// release frees the memory of a result that will not be delivered.
 func (s *stretch) release() {
 	for i := range s.memory {
 		s.memory[i].Release()

@@ -28,9 +28,9 @@ func (f Filter) check() error {
 	return nil
 }
 
-// Fetch reads a stretch of a topic; it waits up to req.Wait for a first
-// record. The errors are cursor_invalid, cursor_topic_gone,
-// invalid_argument, data_corrupt, unavailable, and canceled when ctx ends.
+// Fetch reads records from req.Start onwards. If there are none, it waits up to req.Wait for the first one. The
+// errors are cursor_invalid, cursor_topic_gone, invalid_argument, data_corrupt, unavailable, and canceled if
+// ctx is done.
 func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 	began := time.Now()
 	if err := req.Filter.check(); err != nil {
@@ -87,9 +87,10 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 	}
 }
 
-// lateFor is when a reader that has gone past records of others is to hear of it, though there is none for
-// itself: a member of a group tells the others how far it is. The smaller its share is, the more readers
-// there are, and all together are told about 50 times a second. Who reads everything is not told.
+// progressTimer returns a timer that ends a long poll which has only skipped other readers' records, so that a
+// group member can report its progress. A smaller share of the key space implies more readers and gets a longer
+// delay, which keeps the group as a whole at about 50 such responses per second. It returns nil for a cursor
+// that covers all keys.
 func lateFor(at *lineage.Cursor) <-chan time.Time {
 	const all, each = 1 << 32, 20 * time.Millisecond
 	width := uint64(0)

@@ -11,16 +11,20 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// What streams show of a log that was compacted (K5): a copy if its original had gone when
-// the reader came there. The reader's cursor knows of the gaps as long as copies may follow.
+// This file handles records that were trimmed or lost before a reader reached them.
+//
+// Compaction copies live records to the end of the log before it trims them. A reader sees such a copy only if
+// it missed the original (K5). To tell which copies those are, the cursor remembers each gap until no more
+// copies from it can follow.
 
-// missing is the gap of a reader that was at one place of a key range and goes on at another.
+// newCursorGap returns the gap for a reader that jumps from at to on within a key range.
 func missing(keyRange keyspace.KeyRange, at, on lineage.Place) lineage.Gap {
 	return lineage.Gap{KeyRange: keyRange, Epoch: at.Epoch, Offset: at.Offset, To: on.Range, ToEpoch: on.Epoch, ToOffset: on.Offset}
 }
 
-// missesStart notes the gaps of a reader that begins with the first records that are left.
-// Of a later place it wants nothing from before: from a time on, for example.
+// addStartGaps records a gap for each cursor entry that starts at the first retained record of a compacted
+// topic, so that the reader sees copies of the trimmed records. An entry that starts later, for example at a
+// timestamp, gets no gap.
 func (l *Log) missesStart(c *lineage.Cursor) {
 	info := l.info()
 	if !info.Type.Compacts() {
@@ -33,7 +37,8 @@ func (l *Log) missesStart(c *lineage.Cursor) {
 	}
 }
 
-// missesForgotten notes the gaps of a reader whose ranges are not remembered any more.
+// addForgottenGaps records gaps for cursor entries that were moved because their ranges are no longer in the
+// catalog.
 func (l *Log) missesForgotten(before []lineage.Entry, c *lineage.Cursor) {
 	if !l.info().Type.Compacts() {
 		return
@@ -47,8 +52,8 @@ func (l *Log) missesForgotten(before []lineage.Entry, c *lineage.Cursor) {
 	}
 }
 
-// overGaps moves the reader of parts over what is gone at their places, and says whether anything
-// is.
+// skipGaps advances each part past trimmed or lost records at its current offset, and reports whether any part
+// moved.
 func (l *Log) overGaps(s *stretch, parts []rangePart) (moved bool) {
 	for i := range parts {
 		p := &parts[i]
@@ -67,10 +72,9 @@ func (l *Log) overGaps(s *stretch, parts []rangePart) (moved bool) {
 	return moved
 }
 
-// overTrimmed moves all entries of a range over what has left the log. Of a log that is
-// compacted, the reader gets copies of what was still needed. Who had read all that users
-// wrote there has missed nothing, and is told nothing. Who reads only a part of the range is
-// told the most that it can be.
+// skipTrimmed moves all cursor entries in the part's range to the first retained offset. In a compacted topic
+// it records the gap in the cursor, so that the reader gets copies of the live records. No Gap is reported if
+// only internal records were skipped. For a reader of part of a range, the reported count is an upper bound.
 func (l *Log) overTrimmed(s *stretch, p *rangePart) {
 	cr := p.cr
 	to := lineage.Place{Range: cr.ID, Epoch: cr.EpochAt(cr.Start), Offset: cr.Start, Hidden: uint64(cr.Start) - cr.UserBefore}
@@ -98,9 +102,9 @@ func (l *Log) overTrimmed(s *stretch, p *rangePart) {
 	}
 }
 
-// firstEpoch is the one in which a range began: above those of the ranges that it continues. It is
-// that of none of its segments if those have left the log. What continues nothing that is
-// remembered may have begun with the first.
+// firstEpoch returns the epoch in which a range began, which is above the epochs of its parents. The range's
+// own segments cannot be used for this, because they may have been trimmed. It returns 0 if no parent is in the
+// catalog.
 func (l *Log) firstEpoch(cr *catalog.Range) (first ident.Epoch) {
 	for _, id := range cr.Parents {
 		if parent, ok := l.info().Range(id); ok {
@@ -110,7 +114,7 @@ func (l *Log) firstEpoch(cr *catalog.Range) (first ident.Epoch) {
 	return first
 }
 
-// plus makes one gap of two; the first one's reason stands.
+// merge combines two gaps, either of which may be nil. The result has the reason of the first.
 func (g *Gap) plus(other *Gap) *Gap {
 	switch {
 	case g == nil:
@@ -125,12 +129,12 @@ func (g *Gap) plus(other *Gap) *Gap {
 	return &sum
 }
 
-// boundless says that nobody knows even how many records are missing at most.
+// sizeUnknown reports whether the gap has no record count, not even an upper bound.
 func (g *Gap) boundless() bool { return !g.Known && g.Records == 0 }
 
-// passes takes a control batch, behind which the reader may know of fewer gaps. A stretch
-// that has records ends before such a one, since its reader may go on from each of them with
-// the gaps that it began with. It says false then.
+// applyControlBatch removes from the cursor the gaps that a control batch closes. If that would change the gaps
+// of a result that already has records, it returns false and the result must end before the batch. A client may
+// resume after any record of a delivery, and does so with the gaps of the delivery's start cursor.
 func (s *stretch) passes(raw []byte, p *rangePart) (bool, error) {
 	if len(s.next.Gaps) == 0 {
 		return true, nil
@@ -151,7 +155,7 @@ func (s *stretch) passes(raw []byte, p *rangePart) (bool, error) {
 	if s.records > 0 {
 		return false, nil
 	}
-	// Nothing was picked on the way: whoever goes on begins here.
+	// The result is still empty, so its start cursor can move up to here.
 	s.next.Gaps = gaps
 	s.from.Entries, s.from.Gaps = slices.Clone(s.next.Entries), gaps
 	return true, nil

@@ -12,15 +12,15 @@ import (
 
 // Lag is how far a reader is behind the end of a topic.
 type Lag struct {
-	// Records counts those of users.
+	// Records is the number of unread user records.
 	Records uint64
-	// Oldest is when the first of them was appended, 0 if there is none.
+	// Oldest is the append time of the oldest unread record, or 0 if there is none.
 	Oldest ident.Timestamp
-	// Estimated says that Records is not exact, as for a reader of a part of a range.
+	// Estimated is set if Records is not exact, for example for a reader of part of a range.
 	Estimated bool
 }
 
-// Lag says how far a reader with a cursor is behind all that was acknowledged before the call.
+// Lag returns the lag of a cursor, counting all records acknowledged before the call.
 func (l *Log) Lag(ctx context.Context, c lineage.Cursor) (lag Lag, err error) {
 	if err := l.topic.Current(ctx); err != nil {
 		return lag, err
@@ -39,8 +39,8 @@ func (l *Log) Lag(ctx context.Context, c lineage.Cursor) (lag Lag, err error) {
 	return lag, err
 }
 
-// Behind counts the records of users that lie before each of some readers, as far as they were
-// acknowledged before the call.
+// LagRecords returns the number of unread user records for each cursor, counting all records acknowledged
+// before the call.
 func (l *Log) Behind(ctx context.Context, readers []lineage.Cursor) ([]uint64, error) {
 	if err := l.topic.Current(ctx); err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (l *Log) Behind(ctx context.Context, readers []lineage.Cursor) ([]uint64, e
 	return records, nil
 }
 
-// firstWritten is when the first record of users in a stretch of a range was appended.
+// firstAppendTime returns the append time of the first user record in [from, to), or 0 if there is none.
 func (l *Log) firstWritten(cr *catalog.Range, from, to ident.Offset) (ident.Timestamp, error) {
 	for _, open := range cr.All() {
 		seg := l.Segment(cr, &open)
@@ -69,7 +69,7 @@ func (l *Log) firstWritten(cr *catalog.Range, from, to ident.Offset) (ident.Time
 	return 0, nil
 }
 
-// Resolve is the cursor at which a reading begins, in normal form.
+// Resolve returns the normalized cursor for a start position.
 func (l *Log) Resolve(ctx context.Context, s Start) (lineage.Cursor, error) {
 	at, _, err := l.resolve(ctx, s)
 	if err != nil {
@@ -79,14 +79,15 @@ func (l *Log) Resolve(ctx context.Context, s Start) (lineage.Cursor, error) {
 	return f.Cursor, err
 }
 
-// Normalize is the cursor with which a reading goes on.
+// Normalize returns the canonical form of a cursor for the topic's current ranges.
 func (l *Log) Normalize(c lineage.Cursor) (lineage.Cursor, error) {
 	l.topic.Refresh()
 	f, err := l.graph(l.topic.State()).Normalize(c)
 	return f.Cursor, err
 }
 
-// EachAhead calls f for the stretches of each range that lie before a reader.
+// EachUnread calls f with the start of each run of records that the cursor has yet to read. A range can occur
+// more than once.
 func (l *Log) EachAhead(c lineage.Cursor, f func(cr *catalog.Range, from ident.Offset)) {
 	l.eachAhead(c, func(a ahead) { f(a.cr, a.from) })
 }

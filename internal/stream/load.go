@@ -8,24 +8,23 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// What a range's load is judged by: so many of its newest records, in at most so
-// many bytes.
+// RecentLoad samples the newest sampleRecords records of a range, and reads at most sampleBytes.
 const (
 	sampleRecords = 20_000
 	sampleBytes   = 4 << 20
 )
 
-// Load is what was written to a range last.
+// Load is the key distribution of a range's recent writes.
 type Load struct {
-	// Positions have the bytes of the records by the positions of their keys, and Keyless those without a key.
+	// Positions maps key positions to bytes written. Keyless is the number of bytes in records without a key.
 	Positions map[ident.Position]int
 	Keyless   int
-	// HotKey has the most bytes of all keys: Hot.
+	// HotKey is the key with the most bytes, and Hot is that number of bytes.
 	HotKey []byte
 	Hot    int
 }
 
-// RecentLoad sums the newest records of a range. It is empty if they cannot be read.
+// RecentLoad samples the newest records of a range. It returns an empty Load if they cannot be read.
 func (l *Log) RecentLoad(cr *catalog.Range) Load {
 	end := l.Committed(cr).Offset
 	from := max(cr.Start, end-min(end, sampleRecords))
@@ -41,7 +40,7 @@ func (l *Log) RecentLoad(cr *catalog.Range) Load {
 			return Load{}
 		}
 		if records.Header().Kind != batch.Data {
-			continue // the broker's own: their keys are in no range
+			continue // internal records do not count as load
 		}
 		for records.Next() {
 			load.add(records.Record().Key, len(records.Record().Key)+len(records.Record().Value))
@@ -50,7 +49,7 @@ func (l *Log) RecentLoad(cr *catalog.Range) Load {
 	return load
 }
 
-// Total is the sum of all.
+// Total returns the number of bytes in the sample.
 func (l *Load) Total() int {
 	n := l.Keyless
 	for _, size := range l.Positions {

@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// lostGap is a stretch that a repair had to give up, and where it ends.
+// lostGap is a run of permanently lost records, and the location at which reading resumes.
 type lostGap struct {
 	Gap
 	epoch  ident.Epoch
@@ -15,9 +15,8 @@ type lostGap struct {
 	hidden uint64
 }
 
-// lostAt gives the stretch at the end of a segment that nobody has any more, if that is
-// where the offset is: what a repair of the only copy gave up, or what a power cut took
-// from all copies of a topic that does not sync (R11).
+// lostAt returns the lost tail of a segment if offset lies in it, and nil otherwise. A tail is lost when a
+// repair truncates the only replica, or when a power failure drops unsynced writes from all replicas (R11).
 func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 	open, ok := cr.Find(offset)
 	if !ok {
@@ -40,7 +39,7 @@ func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 	}
 }
 
-// goneForEver says that all nodes are lost that were to have a segment.
+// allReplicasLost reports whether every node that had a replica of the segment is marked as permanently lost.
 func (l *Log) goneForEver(g *catalog.OpenSegment) bool {
 	gone := false
 	l.host.View(func(s *catalog.Catalog) {

@@ -12,11 +12,12 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// Maps are the maps of segments in which keys are looked for, of logs with a key
-// index. A leader has those of all that its ranges have, from its own appends or from
-// when it read their log. Another broker learns them from what it reads for the first
-// time. What was used least is forgotten at the limit, and learned again. Beside them are the batches
-// that several readers go through at the same time.
+// Cache holds the broker-wide read caches: the key maps of segments, and the unpacked batches that several
+// readers share. It is safe for concurrent use.
+//
+// A key map lets a read of one key skip most of a segment, in topics with a key index. A leader builds the maps
+// while it appends or recovers, and other brokers build them when they first read a segment. At the size limit
+// the least recently used map is evicted, to be rebuilt by a later read.
 type Maps struct {
 	limit  int64
 	passes passes
@@ -27,11 +28,11 @@ type Maps struct {
 	turn  uint64
 }
 
-// NewMaps are maps of so many bytes at most.
+// NewCache returns a Cache whose key maps use at most limit bytes.
 func NewMaps(limit int64) *Maps { return &Maps{limit: limit} }
 
 type segmentMap struct {
-	used uint64 // when, in turns; with size under the lock of Maps
+	used uint64 // Cache.clock at last use; used and size are protected by Cache.mu
 	size int64
 
 	mu     sync.Mutex
@@ -39,7 +40,7 @@ type segmentMap struct {
 	*history.Map
 }
 
-// of gives the map of a segment that begins at an offset.
+// getOrCreate returns the key map of a segment whose first offset is base, and marks it as recently used.
 func (h *Maps) of(id ident.SegmentID, base ident.Offset) *segmentMap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -56,10 +57,10 @@ func (h *Maps) of(id ident.SegmentID, base ident.Offset) *segmentMap {
 	return m
 }
 
-// Begin is of leader.SegmentMaps.
+// Begin creates the key map for a new segment, so that Append can extend it.
 func (h *Maps) Begin(id ident.SegmentID, base ident.Offset) { h.of(id, base) }
 
-// Append takes a batch that a segment was given, if there is a map of it.
+// Append adds a newly appended batch to the segment's key map. It does nothing if the map is not cached.
 func (h *Maps) Append(id ident.SegmentID, b []byte) error {
 	h.mu.Lock()
 	m := h.maps[id]
@@ -74,7 +75,8 @@ func (h *Maps) Append(id ident.SegmentID, b []byte) error {
 	return h.add(id, m, b)
 }
 
-// add takes batches that continue a segment. Others change nothing.
+// add extends a key map and evicts maps if the cache is over its limit. Batches that do not start at the map's
+// end are ignored.
 func (h *Maps) add(id ident.SegmentID, m *segmentMap, batches ...[]byte) error {
 	size, err := m.add(batches)
 	h.mu.Lock()
@@ -107,7 +109,7 @@ func (m *segmentMap) add(batches [][]byte) (size int64, err error) {
 	return int64(m.Size()), err
 }
 
-// forget drops the map that was used least.
+// evictOldest removes the least recently used key map. The caller must hold h.mu.
 func (h *Maps) forget() {
 	var least ident.SegmentID
 	for id, m := range h.maps {
@@ -119,7 +121,7 @@ func (h *Maps) forget() {
 	delete(h.maps, least)
 }
 
-// Cut forgets what left the log of a segment again.
+// Cut rolls back a segment's key map after the log was truncated at from.
 func (h *Maps) Cut(id ident.SegmentID, from ident.Offset) {
 	h.mu.Lock()
 	m := h.maps[id]
@@ -131,7 +133,8 @@ func (h *Maps) Cut(id ident.SegmentID, from ident.Offset) {
 	}
 }
 
-// sought is the position of the key that a filter picks, if the topic finds its keys.
+// indexedKey returns the position of the filter's key, or nil unless the filter selects one key and the topic
+// has a key index.
 func (l *Log) sought(f Filter) *ident.Position {
 	if f.Key == nil || !l.info().Settings.KeyIndex {
 		return nil
@@ -140,8 +143,8 @@ func (l *Log) sought(f Filter) *ident.Position {
 	return &at
 }
 
-// readSought reads on from a place. If one key is sought, and is not there, the place moves
-// to where it may be instead, and nothing is read.
+// readOrSkip reads the batches at the given place. If a single key is being read and the key map shows that it
+// is not there, it reads nothing, advances at to the next candidate, and sets moved.
 func (l *Log) readSought(cr *catalog.Range, s *stretch, at *lineage.Place, limit segment.Limit) (list segment.Batches, moved bool, err error) {
 	open, ok := cr.Find(at.Offset)
 	if s.sought == nil || !ok {

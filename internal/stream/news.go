@@ -7,14 +7,14 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// News wake those who wait for a change. The zero value is ready.
+// Notifier broadcasts changes to waiting goroutines. The zero value is ready to use.
 type News struct {
 	mu      sync.Mutex
 	changed chan struct{}
 	watched atomic.Bool
 }
 
-// Tell wakes those who wait.
+// Notify wakes all waiters. It costs one atomic load if there are none.
 func (n *News) Tell() {
 	if !n.watched.Load() {
 		return
@@ -28,8 +28,8 @@ func (n *News) Tell() {
 	}
 }
 
-// Watch gives a channel that is closed at the next change. It is taken before
-// a reader looks, so that no change is missed.
+// Watch returns a channel that is closed by the next Notify. Call it before checking the state, so that no
+// change is missed.
 func (n *News) Watch() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -40,14 +40,13 @@ func (n *News) Watch() <-chan struct{} {
 	return n.changed
 }
 
-// Watched says whether somebody waits.
+// HasWaiters reports whether Watch has been called since the last Notify.
 func (n *News) Watched() bool { return n.watched.Load() }
 
-// HighWatermark is how far the open segment of a range may be read.
+// HighWatermark is the committed end of a range's open segment. Readers do not see records at or after End.
 type HighWatermark struct {
 	Open ident.SegmentID
 	End  ident.Offset
-	// Users counts the users' records of the range before End, Bytes those of the
-	// segment's batches.
+	// Users is the number of user records in the range before End. Bytes is the size of the segment's batches.
 	Users, Bytes uint64
 }

@@ -8,23 +8,23 @@ import (
 	"github.com/quirelog/quire/internal/lineage"
 )
 
-// partsLevel is the level from which on all brokers read a part of a range.
+// partsLevel is the feature level from which all brokers can read part of a range.
 const partsLevel = 2
 
-// graph is the lineage by which cursors go on.
+// graph returns the topic's range lineage, configured for the cluster's feature level.
 func (l *Log) graph(s *State) *lineage.Graph {
 	g := s.Graph
 	g.Whole = l.host.Level() < partsLevel
 	return &g
 }
 
-// rangePart is what a stretch reads next of a range.
+// rangePart is a group of cursor entries that are at the same offset of one range and are read together.
 type rangePart struct {
 	lineage.Part
 	cr *catalog.Range
 }
 
-// parts are those that a frontier can read now.
+// parts returns the parts of a normalized cursor that can be read now.
 func (s *State) parts(g *lineage.Graph, c *lineage.Cursor) []rangePart {
 	list := g.Parts(c)
 	parts := make([]rangePart, len(list))
@@ -35,18 +35,17 @@ func (s *State) parts(g *lineage.Graph, c *lineage.Cursor) []rangePart {
 	return parts
 }
 
-// place is where the entries of a part are.
+// place returns the current location of a part, which is stored in its first cursor entry.
 func (s *stretch) place(p *rangePart) *lineage.Place { return &s.next.Entries[p.Entry].Place }
 
-// join brings the other entries of a part to where the first one is.
+// syncEntries copies the location of a part's first entry to its other entries.
 func (s *stretch) join(p *rangePart) {
 	for _, i := range p.More {
 		s.next.Entries[i].Place = *s.place(p)
 	}
 }
 
-// entryOf gives the entry of a part to which a record belongs, as its number in the part: 0 is the
-// first, and -1 is none of them.
+// entryOf returns the index, within the part, of the entry that covers a record, or -1 if none does.
 func (s *stretch) entryOf(p *rangePart, key []byte, offset ident.Offset) int {
 	if p.Whole {
 		return 0
@@ -54,7 +53,7 @@ func (s *stretch) entryOf(p *rangePart, key []byte, offset ident.Offset) int {
 	return s.entryAt(p, lineage.Position(p.cr.KeyRange, key, offset))
 }
 
-// entryAt gives the entry that has a position, in the same way. They are in order.
+// entryAt is like entryOf for a key position. It relies on the entries being sorted.
 func (s *stretch) entryAt(p *rangePart, at ident.Position) int {
 	n := sort.Search(len(p.More)+1, func(n int) bool { return at <= s.next.Entries[p.entry(n)].KeyRange.Last })
 	if n <= len(p.More) && s.next.Entries[p.entry(n)].KeyRange.Contains(at) {
@@ -63,7 +62,7 @@ func (s *stretch) entryAt(p *rangePart, at ident.Position) int {
 	return -1
 }
 
-// entry is the entry of the cursor that has a number in the part.
+// entry converts an index within the part to an index into the cursor's entries.
 func (p *rangePart) entry(n int) int {
 	if n == 0 {
 		return p.Entry

@@ -13,27 +13,27 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// The members of a group read each a part of a range, and all of them go through the same batches.
-// Whoever comes to some first reads and unpacks them for all. They stay in memory for a moment, up to
-// a limit for the whole broker: a member that is far behind the others goes through the log by itself.
+// The members of a consumer group each read part of a range's keys, so they all scan the same batches. To avoid
+// repeating that work, the first member to reach a batch reads and unpacks it into a broker-wide cache. The
+// cache is small and short-lived: a member that lags far behind reads the log on its own.
 
 const (
-	// passBytes is how much memory all such batches may take.
+	// maxSharedBytes is the memory limit of the cache.
 	passBytes = 32 << 20
-	// passFor is how long a batch stays that nobody reads.
+	// sharedExpiryInterval is how often unused batches are evicted.
 	passFor = 5 * time.Second
 )
 
-// passes has the batches that several readers go through. The zero value is ready.
+// sharedBatchCache caches unpacked batches for concurrent readers of a range. The zero value is ready to use.
 type passes struct {
 	mu     sync.Mutex
 	ranges map[passedRange][]*passed
-	// order are the same batches as they came, which is the order in which they go.
+	// order lists all cached batches in insertion order, which is also the eviction order.
 	order []*passed
 	bytes int
-	// reading are the places at which somebody reads on.
+	// inFlight has a channel for each offset that is being loaded. It is closed when the load finishes.
 	reading map[passedPlace]chan struct{}
-	// expiring: a timer runs, at which those go that were not used since the one before.
+	// expiring is set while the expiry timer is running.
 	expiring bool
 }
 
@@ -47,7 +47,7 @@ type passedPlace struct {
 	at ident.Offset
 }
 
-// passed is a batch that was unpacked, if it has records of users.
+// sharedBatch is a cached batch. Unpacked is nil unless the batch holds user records.
 type passed struct {
 	in     passedRange
 	header batch.Header
@@ -62,14 +62,14 @@ func (p *passed) size() int {
 	return p.Size()
 }
 
-// batch gives the batch that has an offset of a range. If nobody has read it, read gives it with those
-// that follow; there may be none.
+// getOrLoad returns the batch that contains an offset, or nil at the end of the range. On a miss it waits for a
+// concurrent load of the same offset, or calls read, which returns that batch and the following ones.
 func (p *passes) batch(in passedRange, at ident.Offset, read func() ([]*passed, error)) (*passed, error) {
 	place := passedPlace{in, at}
 	found, others := p.look(place)
 	if others != nil {
 		<-others
-		// Nothing may have come of it: there was nothing to read, or it failed.
+		// The other load may have failed or found nothing.
 		found, _ = p.look(place)
 	}
 	if found != nil {
@@ -91,8 +91,9 @@ func (p *passes) batch(in passedRange, at ident.Offset, read func() ([]*passed, 
 	return list[0], err
 }
 
-// look gives the batch that has an offset. If there is none, and somebody else reads it, others is closed
-// when that is over. Otherwise the caller is to read it.
+// lookup returns the cached batch that contains an offset. If another goroutine is loading it, lookup returns a
+// channel that is closed when that load finishes. If both results are nil, the caller is registered as the
+// loader.
 func (p *passes) look(at passedPlace) (found *passed, others <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -112,12 +113,12 @@ func (p *passes) look(at passedPlace) (found *passed, others <-chan struct{}) {
 	return nil, nil
 }
 
-// keep takes a batch in, and lets go of the oldest ones if there are too many. The caller has the lock.
+// insert adds a batch and evicts the oldest ones if the cache is over its limit. The caller must hold p.mu.
 func (p *passes) keep(b *passed) {
 	list := p.ranges[b.in]
 	i := sort.Search(len(list), func(i int) bool { return list[i].header.End() > b.header.Base })
 	if i < len(list) && list[i].header.Base < b.header.End() {
-		return // others have read it at the same time
+		return // already added by a concurrent load
 	}
 	if p.ranges == nil {
 		p.ranges = map[passedRange][]*passed{}
@@ -137,7 +138,7 @@ func (p *passes) keep(b *passed) {
 	}
 }
 
-// drop forgets a batch, which the caller takes out of the order. The caller has the lock.
+// remove removes a batch from p.ranges. The caller must hold p.mu and remove the batch from p.order.
 func (p *passes) drop(b *passed) {
 	list := p.ranges[b.in]
 	i := sort.Search(len(list), func(i int) bool { return list[i].header.Base >= b.header.Base })
@@ -147,7 +148,7 @@ func (p *passes) drop(b *passed) {
 	p.bytes -= b.size()
 }
 
-// expire lets go of what nobody has used since the last time.
+// expire evicts the batches that were not used since the previous call.
 func (p *passes) expire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -163,13 +164,14 @@ func (p *passes) expire() {
 	}
 }
 
-// readsTogether says whether a part is read with those of others. What was committed of a topic that
-// does not sync each write may be lost, and its offsets be those of other records then.
+// canShareRead reports whether a part should be read through the shared cache. Topics that do not fsync every
+// write are excluded: a crash can lose their committed records, and the offsets are then reused for different
+// ones.
 func (l *Log) readsTogether(s *stretch, p *rangePart) bool {
 	return !p.Whole && s.match == nil && len(s.next.Gaps) == 0 && !l.info().Settings.Weak()
 }
 
-// readShared is readNext for a part that is read with those of others.
+// readShared is the variant of readNext that uses the shared cache.
 func (l *Log) readShared(s *stretch, p *rangePart, b bounds) (some, done bool, err error) {
 	at := s.place(p).Offset
 	next, err := l.maps.passes.batch(passedRange{l.id, p.cr.ID}, at, func() ([]*passed, error) { return l.unpack(p.cr, at) })
@@ -191,7 +193,7 @@ func (l *Log) readShared(s *stretch, p *rangePart, b bounds) (some, done bool, e
 	return true, s.pass(h, p, skip, passed, n, b), nil
 }
 
-// unpack reads batches of a range from an offset on.
+// unpack reads and unpacks batches of a range for the shared cache, starting at the given offset.
 func (l *Log) unpack(cr *catalog.Range, at ident.Offset) ([]*passed, error) {
 	batches, err := l.ReadRange(cr, at, segment.Limit{Bytes: pickBytes})
 	if err != nil {

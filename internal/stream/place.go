@@ -10,11 +10,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// ErrCompacted: the record at a place has left the log since that was looked up. What is
-// needed of it stands elsewhere by now.
+// ErrCompacted means that a record was trimmed after its location was looked up. If it was still live,
+// compaction has copied it, and the caller should look it up again.
 var ErrCompacted = errors.New("the place of a key has left the log")
 
-// BatchAt reads the batch that has a record.
+// BatchAt reads the batch that contains the record at p. The result is empty if p is beyond the known high
+// watermark.
 func (l *Log) BatchAt(p keytable.Place) (segment.Batches, error) {
 	cr, ok := l.info().Range(p.Range)
 	if !ok || p.Offset < cr.Start {
@@ -23,7 +24,7 @@ func (l *Log) BatchAt(p keytable.Place) (segment.Batches, error) {
 	list, err := l.ReadRange(cr, p.Offset, segment.Limit{Records: 1})
 	gone := errors.Is(err, segment.ErrOutOfRange)
 	if err == nil && len(list.List) == 0 {
-		// The range may have ended, and its last segment left the log, since it was looked up.
+		// The range may have been sealed and its last segment trimmed since the lookup.
 		gone = l.Trimmed(p.Range, p.Offset)
 	}
 	if gone {
@@ -33,9 +34,10 @@ func (l *Log) BatchAt(p keytable.Place) (segment.Batches, error) {
 	return list, err
 }
 
-// CommittedAt reads the batch that has a record which is committed, though this reader of the log may not have heard of that.
+// CommittedAt is like BatchAt for a record that the caller knows to be committed. It syncs the high watermarks
+// if they do not cover the record yet.
 func (l *Log) CommittedAt(ctx context.Context, p keytable.Place) (segment.Batches, error) {
-	l.topic.Refresh() // it may stand in a segment that was opened a moment ago
+	l.topic.Refresh() // the record may be in a segment that was just opened
 	list, err := l.BatchAt(p)
 	if err != nil || len(list.List) > 0 {
 		return list, err
@@ -46,7 +48,7 @@ func (l *Log) CommittedAt(ctx context.Context, p keytable.Place) (segment.Batche
 	return l.BatchAt(p)
 }
 
-// ReadAt has the next record of a reader be the one at a place, which is in the first batch.
+// ReadAt positions r so that its next record is the one at p, which must be in the first batch of list.
 func ReadAt(r *batch.Reader, list segment.Batches, p keytable.Place) error {
 	if len(list.List) == 0 {
 		return status.New(status.DataCorrupt, "the record of a key is missing at %v of range %v", p.Offset, p.Range)
@@ -58,8 +60,8 @@ func ReadAt(r *batch.Reader, list segment.Batches, p keytable.Place) error {
 	return nil
 }
 
-// RecordsAt reads records at their places, which were read before, maybe by another
-// broker. It calls f for each that is there still: it may keep nothing of v.
+// RecordsAt rereads the records at the given places, which this or another broker has read before. It calls f
+// for each record that has not been trimmed. f must not retain v or its contents.
 func (l *Log) RecordsAt(ctx context.Context, places []keytable.Place, f func(i int, h *batch.Header, v *batch.View)) error {
 	l.topic.Refresh()
 	for i, p := range places {
@@ -82,9 +84,8 @@ func (l *Log) RecordsAt(ctx context.Context, places []keytable.Place, f func(i i
 	return nil
 }
 
-// knownAt reads the batch that has a record which somebody has read, though this broker may not
-// have heard that it is committed. It is gone only if the catalog says so, and not because the
-// copies that can be reached lack it.
+// existingBatchAt is like CommittedAt, but returns ErrCompacted only if the catalog confirms that the record
+// was trimmed. If the reachable replicas merely lack it, the error is unavailable.
 func (l *Log) knownAt(ctx context.Context, p keytable.Place) (segment.Batches, error) {
 	list, err := l.CommittedAt(ctx, p)
 	if errors.Is(err, ErrCompacted) && !l.Trimmed(p.Range, p.Offset) {

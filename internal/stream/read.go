@@ -12,50 +12,48 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// Bounds of a reading.
+// Limits of one read.
 const (
 	maxFetchRecords = 10_000
-	// MaxFetchBytes is also the most that one node reads for another at a time.
+	// MaxFetchBytes limits a fetch, and also one read on behalf of another node.
 	MaxFetchBytes = 8 << 20
-	// maxUnpacked is how much the batches of an answer unpack to before it ends, and maxAnswer
-	// how large it may get by its last batch, so that it fits into a frame.
+	// A response ends once its batches uncompress to maxUnpackedBytes. maxResponseBytes is the hard limit on
+	// its size, including the last batch, so that it fits into a frame.
 	maxUnpacked = MaxFetchBytes
 	maxAnswer   = 15 << 20
-	// maxScan bounds how much one fetch goes through for a filter that picks
-	// nothing, unpacked.
+	// maxScanBytes limits the uncompressed bytes that one fetch scans, in case a filter matches nothing.
 	maxScan = 64 << 20
-	// pickBytes is how much is read at a time where not all is taken.
+	// filterReadBytes is the size of one segment read when only some of the records are wanted.
 	pickBytes = 1 << 20
-	// leastShare is the least that a reading of several ranges takes of one
-	// before it goes on to the next.
+	// minPartBytes is the minimum byte budget of each part in a read of several ranges.
 	leastShare = 64 << 10
 )
 
-// bounds of one stretch.
+// readLimits are the maximum number of records and bytes of one read.
 type bounds struct{ records, bytes int }
 
-// stretch is what one look at the log gave.
+// readResult accumulates the records, the gap and the new cursor of one read.
 type stretch struct {
 	slices   []Slice
-	memory   []segment.Batches // what slices are in
+	memory   []segment.Batches // buffers that slices point into
 	records  int
 	bytes    int
-	unpacked int    // bytes that the slices have when they are unpacked
-	scanned  int    // bytes that were looked at
-	shared   int    // those of them that were unpacked for several readers, and counted then
-	passed   uint64 // records that were, also those that a filter left out
-	// from is before the first record and after the gap.
+	unpacked int    // uncompressed size of the slices
+	scanned  int    // bytes examined
+	shared   int    // part of scanned that came from the shared cache, which counts it in the metrics
+	passed   uint64 // records moved past, including those that were filtered out
+	// from is the cursor after the gap and before the first record.
 	from lineage.Cursor
 	next lineage.Cursor
 	gap  *Gap
-	// match, if not nil, says which keys are read. sought, if not nil, is where the one key is
-	// that is read, in a topic that finds it.
+	// match, if not nil, filters records by key. indexedKey, if not nil, is the position of the single key
+	// being read from a topic with a key index.
 	match  matcher
 	sought *ident.Position
-	picked []batch.Picked // memory for take
+	picked []batch.Picked // scratch space for copyMatching
 	atEnd  bool
-	// unconfirmed is set instead of atEnd when the stretch reaches the end that this broker knows of,
-	// but no leader has confirmed that end.
+	// unconfirmed is set instead of atEnd when the read reaches the end that this broker knows of, but no
+	// leader has confirmed that end.
 	unconfirmed bool
 }
 
@@ -87,7 +85,12 @@ func (g GapReason) String() string {
 	return "unknown"
 }
 
-// read gives records from a cursor on, over as many ranges and segments as fit.
+// read returns the committed records that follow a cursor, from as many ranges and segments as the limits
+// allow. It does not wait for new records.
+//
+// Each iteration normalizes the cursor, which moves it from finished ranges to their children, skips any gaps,
+// and reads the parts that are now readable. It stops as soon as it has records, so a gap can only come before
+// the first record of a result.
 func (l *Log) read(at lineage.Cursor, b bounds, f Filter) (stretch, error) {
 	s := stretch{next: at, match: f.match(), sought: l.sought(f)}
 	defer func() { l.metrics.Scanned.Add(float64(s.scanned - s.shared)) }()
@@ -105,7 +108,7 @@ func (l *Log) read(at lineage.Cursor, b bounds, f Filter) (stretch, error) {
 		s.next = f.Cursor
 		parts := state.parts(graph, &s.next)
 		if l.overGaps(&s, parts) {
-			continue // entries may have met
+			continue // normalize again, since entries may now be at the same place
 		}
 		s.from = lineage.Cursor{Topic: l.id, Entries: slices.Clone(s.next.Entries), Gaps: s.next.Gaps}
 		went, err := l.round(parts, &s, b)
@@ -117,7 +120,7 @@ func (l *Log) read(at lineage.Cursor, b bounds, f Filter) (stretch, error) {
 		}
 	}
 	if s.records == 0 {
-		// Nothing was picked on the way: whoever goes on begins behind it.
+		// No record matched, so the start cursor can move past everything that was scanned.
 		s.from.Entries, s.from.Gaps = slices.Clone(s.next.Entries), s.next.Gaps
 	}
 	if s.atEnd && s.records == 0 {
@@ -126,13 +129,13 @@ func (l *Log) read(at lineage.Cursor, b bounds, f Filter) (stretch, error) {
 	return s, nil
 }
 
-// round reads each part in turn, beginning with another one each time: first a share of
-// what is wanted, then whatever the others left. It says whether it got on anywhere, and
-// sets atEnd when there is no more.
+// readRoundRobin reads from all parts fairly, starting with a different one on each call. The first pass gives
+// each part an equal share of the byte limit, and the second distributes what is left. It reports whether any
+// part advanced, and sets s.atEnd if all parts have reached the end of an open range.
 func (l *Log) round(parts []rangePart, s *stretch, b bounds) (went bool, err error) {
 	n := len(parts)
 	if s.atEnd = n == 0; s.atEnd {
-		return false, nil // others read it, or have to get on first
+		return false, nil // the keys belong to other readers, or wait for them to finish a parent range
 	}
 	first := int(l.turn.Add(1) % uint64(n))
 	share := b.bytes
@@ -166,25 +169,25 @@ func (l *Log) round(parts []rangePart, s *stretch, b bounds) (went bool, err err
 	return went, nil
 }
 
-// full says whether a stretch has all that it may.
+// full reports whether the result has reached one of its limits.
 func (s *stretch) full(b bounds) bool {
 	return s.records >= b.records || s.records > 0 && (s.bytes >= b.bytes || s.unpacked >= maxUnpacked) || s.scanned >= maxScan
 }
 
-// readPart reads a part of a range until the bounds, a gap, the place of other entries, or
-// the end of what there is, and says whether that is where it stands.
+// readPart reads one part until it reaches the limits, a gap, p.Until (the offset of other cursor entries in
+// the range), or the committed end. It reports whether it reached the committed end.
 func (l *Log) readPart(s *stretch, p *rangePart, b bounds) (end bool, err error) {
 	const attempts = 10
 	stale := 0
 	at := s.place(p)
 	for !s.full(b) {
 		if p.Until > 0 && at.Offset >= p.Until || at.Offset < p.cr.Start || l.lostAt(p.cr, at.Offset) != nil {
-			return false, nil // a gap is told with the next stretch
+			return false, nil // a gap is reported by the next read
 		}
 		some, done, err := l.readNext(s, p, b)
 		switch {
 		case errors.Is(err, segment.ErrOutOfRange) && stale < attempts:
-			// The segment was rolled or trimmed between the two looks.
+			// The segment was rolled or trimmed after the catalog snapshot was taken.
 			l.topic.Refresh()
 			now, ok := l.info().Range(p.cr.ID)
 			if !ok {
@@ -199,9 +202,9 @@ func (l *Log) readPart(s *stretch, p *rangePart, b bounds) (end bool, err error)
 				return false, err
 			}
 			l.lost.Store(open.ID, at.Offset)
-			return false, nil // told with the next stretch
+			return false, nil // the gap is reported by the next read
 		case err != nil:
-			return false, cmp.Or(l.topic.Over(), err) // the files of a deleted topic are gone as well
+			return false, cmp.Or(l.topic.Over(), err) // deleting a topic also deletes its files, so report the deletion
 		case !some:
 			return true, nil
 		case done:
@@ -211,8 +214,8 @@ func (l *Log) readPart(s *stretch, p *rangePart, b bounds) (end bool, err error)
 	return false, nil
 }
 
-// readNext takes the records of a part out of the next batches of its range. There are none at the end.
-// It is done when the bounds are reached, or the place of other entries.
+// readNext reads the next batches of a part's range and adds the part's records to s. some is false at the end
+// of the range. done is true if the limits or p.Until were reached.
 func (l *Log) readNext(s *stretch, p *rangePart, b bounds) (some, done bool, err error) {
 	if l.readsTogether(s, p) {
 		return l.readShared(s, p, b)
@@ -233,13 +236,13 @@ func (l *Log) readNext(s *stretch, p *rangePart, b bounds) (some, done bool, err
 	if whole {
 		s.memory = append(s.memory, batches)
 	} else {
-		batches.Release() // what was picked is a copy
+		batches.Release() // the matching records were copied
 	}
 	return true, done, err
 }
 
-// ReadRange reads in the segment that holds the offset, as far as it is committed;
-// nothing at the end of the range.
+// ReadRange reads committed batches from the segment that contains offset. The result is empty at the end of
+// the range.
 func (l *Log) ReadRange(cr *catalog.Range, offset ident.Offset, limit segment.Limit) (segment.Batches, error) {
 	open, ok := cr.Find(offset)
 	if !ok {
@@ -247,7 +250,7 @@ func (l *Log) ReadRange(cr *catalog.Range, offset ident.Offset, limit segment.Li
 	}
 	list, err := l.readOpen(cr, &open, offset, limit)
 	if err != nil && l.Trimmed(cr.ID, offset) {
-		err = segment.ErrOutOfRange // its files are being deleted
+		err = segment.ErrOutOfRange // the segment was trimmed during the read
 	}
 	return list, err
 }
@@ -259,14 +262,14 @@ func (l *Log) readOpen(cr *catalog.Range, open *catalog.OpenSegment, offset iden
 		case there:
 			return seg.Read(offset, limit)
 		case cr.Open != nil && open.ID == cr.Open.ID:
-			return segment.Batches{}, nil // granted, not made yet: nothing is in it
+			return segment.Batches{}, nil // in the catalog but not yet created on disk, so it is empty
 		}
 		return segment.Batches{}, segment.ErrOutOfRange
 	}
 	return l.Segment(cr, open).Read(offset, limit)
 }
 
-// Segment reads a segment of a range as far as it is committed.
+// Segment returns a reader for the committed part of a segment.
 func (l *Log) Segment(cr *catalog.Range, open *catalog.OpenSegment) *Segment {
 	end := cr.End()
 	if cr.Open != nil && open.ID == cr.Open.ID {

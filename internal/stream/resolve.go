@@ -13,8 +13,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// resolve finds the cursor at which a reading begins, and the gap before it. All that was
-// acknowledged before the call counts.
+// resolve converts a start position to a cursor, and returns the gap before it, if any. It takes into account
+// all records acknowledged before the call.
 func (l *Log) resolve(ctx context.Context, s Start) (lineage.Cursor, *Gap, error) {
 	l.topic.Refresh()
 	switch s.Kind {
@@ -59,8 +59,8 @@ func (l *Log) atOpenEnd(e lineage.Entry) bool {
 	return ok && cr.Open != nil && e.Place.Offset >= l.Committed(cr).Offset
 }
 
-// start is the cursor before the first records that are kept. What has gone before them is no gap
-// for who begins there, also where it was in several ranges.
+// start returns the cursor before the first retained records. Earlier records are not reported as a gap, even
+// if they spanned several ranges.
 func (l *Log) start() (lineage.Cursor, error) {
 	state := l.topic.State()
 	graph := l.graph(state)
@@ -83,7 +83,7 @@ func (l *Log) start() (lineage.Cursor, error) {
 	return s.next, nil
 }
 
-// end is the cursor behind everything that may be read.
+// end returns the cursor at the known high watermarks of the active ranges.
 func (l *Log) end() lineage.Cursor {
 	state := l.topic.State()
 	c := lineage.Cursor{Topic: l.id}
@@ -93,7 +93,7 @@ func (l *Log) end() lineage.Cursor {
 	return c
 }
 
-// Committed is the end of what may be read of a range.
+// Committed returns the known committed end of a range.
 func (l *Log) Committed(cr *catalog.Range) lineage.Place {
 	p := lineage.Place{Range: cr.ID, Epoch: cr.Epoch, Offset: cr.End(), Hidden: hiddenAtEnd(cr)}
 	if cr.Open == nil {
@@ -106,8 +106,7 @@ func (l *Log) Committed(cr *catalog.Range) lineage.Place {
 	return p
 }
 
-// hiddenAtEnd counts the broker's own records in the sealed segments of a range
-// and before them.
+// hiddenAtEnd returns the number of internal records in a range up to the end of its last sealed segment.
 func hiddenAtEnd(cr *catalog.Range) uint64 {
 	if n := len(cr.Segments); n > 0 {
 		last := &cr.Segments[n-1]
@@ -116,12 +115,12 @@ func hiddenAtEnd(cr *catalog.Range) uint64 {
 	return uint64(cr.Start) - cr.UserBefore
 }
 
-// hiddenAt counts them before the end of a segment. What was lost is taken for
-// users'.
+// hiddenAt returns the number of internal records in a range up to the end of a local segment. Lost records
+// count as user records.
 func hiddenAt(info *segment.Info) uint64 { return uint64(info.Tail.Base) - info.Tail.UserBefore }
 
-// setOffset moves a place within its range. Where the records before cannot be
-// counted, it hides as many as it did.
+// setOffset moves p to another offset of its range. If the internal records before that offset cannot be
+// counted, p keeps its previous count.
 func (l *Log) setOffset(cr *catalog.Range, p *lineage.Place, to ident.Offset) {
 	p.Epoch, p.Offset = cr.EpochAt(to), to
 	if users, ok := l.usersBefore(cr, to); ok {
@@ -130,9 +129,8 @@ func (l *Log) setOffset(cr *catalog.Range, p *lineage.Place, to ident.Offset) {
 	p.Hidden = min(p.Hidden, uint64(to))
 }
 
-// seekTime finds, in each range that reading comes to, the first record that
-// was appended at or after a time. A child's records are never older than its
-// parents', so a range that ended before is passed over.
+// seekTime returns the cursor before the first records appended at or after a time. A child's records are never
+// older than its parents', so it skips sealed ranges that ended earlier and continues with their children.
 func (l *Log) seekTime(at ident.Timestamp) (lineage.Cursor, error) {
 	state := l.topic.State()
 	graph := l.graph(state)
@@ -187,9 +185,8 @@ func (l *Log) seekIn(cr *catalog.Range, open *catalog.OpenSegment, at ident.Time
 	return p, err
 }
 
-// resolveCursor finds the places that a token names, or the gaps behind them. Another
-// broker may have issued it a moment ago: no answer is negative before all brokers'
-// knowledge counts (S3).
+// resolveCursor decodes and validates a cursor token, and returns any gap caused by lost records. Another
+// broker may have just issued the token, so it is rejected only after syncing with the cluster (S3).
 func (l *Log) resolveCursor(ctx context.Context, token string) (lineage.Cursor, *Gap, error) {
 	c, err := decodeCursor(token)
 	if err != nil {
@@ -224,7 +221,8 @@ func (l *Log) locate(ctx context.Context, find func() (lineage.Cursor, *Gap, err
 	return find()
 }
 
-// places checks those of a cursor of this topic.
+// validateCursor checks each entry of a cursor of this topic. It returns a copy of the cursor that is corrected
+// for lost records.
 func (l *Log) places(c lineage.Cursor) (lineage.Cursor, *Gap, error) {
 	c.Entries = slices.Clone(c.Entries)
 	state := l.topic.State()
@@ -236,7 +234,7 @@ func (l *Log) places(c lineage.Cursor) (lineage.Cursor, *Gap, error) {
 		e := &c.Entries[i]
 		cr, ok := state.Info.Range(e.Place.Range)
 		if !ok {
-			continue // forgotten: reading tells the gap
+			continue // no longer in the catalog; the read reports the gap
 		}
 		lost, err := l.checkPlace(cr, e)
 		if err != nil {
@@ -247,8 +245,8 @@ func (l *Log) places(c lineage.Cursor) (lineage.Cursor, *Gap, error) {
 	return c, gap, nil
 }
 
-// checkPlace refuses a place that the range never had, and moves one that a
-// weak topic lost in a crash to where its epoch was sealed.
+// validatePlace rejects a location that the range never had. If the location was in an unsynced tail that was
+// lost in a crash, it moves the entry back to the end of its epoch and returns the gap.
 func (l *Log) checkPlace(cr *catalog.Range, e *lineage.Entry) (*Gap, error) {
 	if both, ok := e.KeyRange.Intersect(cr.KeyRange); !ok || both != e.KeyRange {
 		return nil, status.New(status.CursorInvalid, "the cursor names a place that topic %q never had", l.name.Short())
@@ -269,8 +267,7 @@ func (l *Log) checkPlace(cr *catalog.Range, e *lineage.Entry) (*Gap, error) {
 	return &Gap{Reason: GapLost, Records: at.Users() - min(at.Users(), e.Place.Users()), Known: true}, nil
 }
 
-// sealedBelow gives the end of the place's epoch if that was sealed below the
-// place, else the place's own offset.
+// sealedBelow returns the offset at which the epoch of at ended, or at.Offset if that is lower.
 func sealedBelow(cr *catalog.Range, at lineage.Place) ident.Offset {
 	for _, g := range cr.All() {
 		if g.Epoch > at.Epoch {
@@ -288,7 +285,8 @@ func decodeCursor(token string) (lineage.Cursor, error) {
 	return c, err
 }
 
-// foreignCursor says why a cursor of another topic id is refused.
+// foreignCursorError returns the error for a cursor whose topic ID is not the requested topic's. It
+// distinguishes other topics, deleted topics and unknown ones.
 func foreignCursor(host Host, id ident.TopicID, name catalog.Name) error {
 	var other *catalog.Topic
 	var grave catalog.Tombstone
@@ -310,8 +308,8 @@ func foreignCursor(host Host, id ident.TopicID, name catalog.Name) error {
 	return status.New(status.CursorInvalid, "the cursor is of a topic that this broker never had")
 }
 
-// Outlives gives a better reason than topic_not_found when the start is
-// a cursor of a topic that was deleted.
+// RefineNotFound replaces a topic_not_found error with cursor_topic_gone if s is a cursor of a deleted topic.
+// It returns other errors unchanged.
 func (s Start) Outlives(host Host, err error) error {
 	if s.Kind != StartCursor || status.CodeOf(err) != status.TopicNotFound {
 		return err

@@ -12,29 +12,29 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Segment reads a segment up to an offset before which all is committed, in this
-// store or through the broker of another one that has a copy. A copy may lack the end,
-// and have more than what is committed.
+// Segment reads one segment up to End, a committed offset, from whichever replica has the data. It prefers the
+// local replica. An individual replica may end before End, or contain uncommitted records after it.
 type Segment struct {
 	l    *Log
 	open *catalog.OpenSegment
 	End  ident.Offset
-	// Elsewhere leaves out the copy of this store.
+	// RemoteOnly excludes the local replica.
 	Elsewhere bool
 }
 
-// Copy is one store's copy of a segment.
+// Replica is one store's replica of a segment.
 type Copy interface {
-	// Read is that of segment.Segment.
+	// Read returns batches starting at an offset, like segment.Segment.Read.
 	Read(ident.Offset, segment.Limit) (segment.Batches, error)
-	// SeekTime is the offset of the first record that was appended at or after a time, of a
-	// copy that has all before end.
+	// SeekTime returns the offset of the first record appended at or after t. It fails if the replica ends
+	// before end.
 	SeekTime(t ident.Timestamp, end ident.Offset) (ident.Offset, error)
-	// UserBefore counts the users' records of the range before an offset that the copy has.
+	// UserBefore returns the number of user records in the range before an offset, which the replica must have
+	// reached.
 	UserBefore(ident.Offset) (uint64, error)
 }
 
-// Read gives batches as segment.Segment does, none at the end.
+// Read returns committed batches, starting with the one that contains from. The result is empty at End.
 func (r *Segment) Read(from ident.Offset, l segment.Limit) (out segment.Batches, err error) {
 	if from >= r.End {
 		return out, nil
@@ -53,7 +53,7 @@ func (r *Segment) Read(from ident.Offset, l segment.Limit) (out segment.Batches,
 	return out, err
 }
 
-// SeekTime gives the offset of the first record that was appended at or after a time.
+// SeekTime returns the offset of the first record appended at or after t, or End if there is none.
 func (r *Segment) SeekTime(t ident.Timestamp) (at ident.Offset, err error) {
 	if r.End <= r.open.Base {
 		return r.open.Base, nil
@@ -65,7 +65,7 @@ func (r *Segment) SeekTime(t ident.Timestamp) (at ident.Offset, err error) {
 	return min(at, r.End), err
 }
 
-// UserBefore counts the users' records of the range before an offset.
+// UserBefore returns the number of user records in the range before an offset.
 func (r *Segment) UserBefore(at ident.Offset) (n uint64, err error) {
 	if at <= r.open.Base {
 		return r.open.UserBefore, nil
@@ -77,11 +77,11 @@ func (r *Segment) UserBefore(at ident.Offset) (n uint64, err error) {
 	return n, err
 }
 
-// ErrShort: a copy does not have what is asked for.
+// ErrShortReplica means that a replica ends before the requested offset.
 var ErrShort = errors.New("the copy of the segment ends before that")
 
-// try asks one copy after the other until one has what f wants: that of this store, then
-// those of others in turn.
+// tryReplicas calls f for one replica after another until it succeeds: first the local one, then the live
+// remote ones in round-robin order. The error wraps errLost if all replicas are too short or permanently lost.
 func (r *Segment) try(f func(Copy) error) error {
 	var first error
 	short := 0
@@ -117,14 +117,15 @@ func (r *Segment) try(f func(Copy) error) error {
 	return first
 }
 
-// errLost: every store that has a copy was asked, and none has that of the segment.
+// errLost means that no replica has the requested records any more.
 var errLost = errors.New("no copy has what was sealed")
 
 func errNoCopy(id ident.SegmentID) *status.Error {
 	return status.New(status.Unavailable, "no store that has segment %v can be reached", id)
 }
 
-// Scan goes over the batches that hold the offsets from one up to another.
+// Scan iterates over the batches that contain the offsets [from, to). A batch is valid only during its
+// iteration.
 func (r *Segment) Scan(from, to ident.Offset) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for list, err := range r.Windows(from, to) {
@@ -141,7 +142,7 @@ func (r *Segment) Scan(from, to ident.Offset) iter.Seq2[[]byte, error] {
 	}
 }
 
-// Windows goes over the same batches, about 1 MiB of them at a time.
+// Windows is like Scan, but yields about 1 MiB of batches at a time.
 func (r *Segment) Windows(from, to ident.Offset) iter.Seq2[[][]byte, error] {
 	const window = 1 << 20
 	return func(yield func([][]byte, error) bool) {
@@ -165,7 +166,8 @@ func (r *Segment) Windows(from, to ident.Offset) iter.Seq2[[][]byte, error] {
 	}
 }
 
-// Left is Windows, but of a segment that no node has any more there is nothing.
+// SurvivingWindows is like Windows, but ends without an error if all nodes that had the segment are permanently
+// lost.
 func (r *Segment) Left(from, to ident.Offset) iter.Seq2[[][]byte, error] {
 	return func(yield func([][]byte, error) bool) {
 		for list, err := range r.Windows(from, to) {
@@ -176,7 +178,7 @@ func (r *Segment) Left(from, to ident.Offset) iter.Seq2[[][]byte, error] {
 	}
 }
 
-// before cuts a list of batches at an offset, which is an end of a batch.
+// truncateBatches drops the batches after end, which must be a batch boundary.
 func before(list [][]byte, end ident.Offset) ([][]byte, error) {
 	for i := len(list); i > 0; i-- {
 		h, err := batch.ParseHeader(list[i-1])
@@ -190,10 +192,10 @@ func before(list [][]byte, end ident.Offset) ([][]byte, error) {
 	return nil, nil
 }
 
-// LocalCopy is that of this store.
+// LocalReplica implements Replica for a segment in the local store.
 type LocalCopy struct{ *segment.Segment }
 
-// SeekTime is of Copy.
+// SeekTime implements Replica.
 func (c LocalCopy) SeekTime(t ident.Timestamp, end ident.Offset) (ident.Offset, error) {
 	if info := c.Info(); info.End() < end {
 		return 0, ErrShort
@@ -201,7 +203,7 @@ func (c LocalCopy) SeekTime(t ident.Timestamp, end ident.Offset) (ident.Offset, 
 	return c.Segment.SeekTime(t)
 }
 
-// UserBefore is of Copy.
+// UserBefore implements Replica.
 func (c LocalCopy) UserBefore(at ident.Offset) (uint64, error) {
 	if info := c.Info(); info.End() < at {
 		return 0, ErrShort

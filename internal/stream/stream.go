@@ -1,9 +1,30 @@
-// Package stream reads the log of a topic as a stream: from a cursor on, over all of its ranges and
-// whatever segments, copies and nodes they are on, as far as it is committed. It tells what a reader
-// misses, and pushes to subscribers. What is committed, and how a topic's ranges follow one another,
-// its host says.
+// Package stream reads the committed records of a topic from a cursor onwards, across ranges, segments and
+// replicas. [Log.Fetch] serves pull reads and long polls, and [Log.Subscribe] serves push reads with flow
+// control. Any broker can serve a read. The package learns about the catalog and the high watermarks through
+// the [Host] and [Topic] interfaces.
 //
-// A Log is safe for concurrent use.
+// # The read path
+//
+// A cursor has one entry per key range, and each entry names a range and an offset in it. A read takes these
+// steps:
+//
+//  1. Resolve the start (beginning, end, time, version or token) to a cursor. A token may be
+//     newer than this broker's state, so it is rejected only after syncing with the cluster.
+//  2. Normalize the cursor. An entry moves on to a child range only when the parent has been
+//     read to its end, which preserves the order of each key across splits and merges.
+//  3. Skip records that were trimmed or lost, and report them as a [Gap].
+//  4. Read the ranges round-robin, up to their high watermarks. Each segment is read from the
+//     local replica if that has the data, and from a remote one otherwise.
+//  5. If the read reached the known end, confirm that end with the leaders, because the high
+//     watermark of a remote range may be stale. This is free for a range leased locally.
+//  6. If there is nothing to deliver, wait on [Log.Notifier] and repeat from step 2.
+//
+// Batches are normally delivered as they are stored, without decoding, together with the indexes of the records
+// that count. Records are copied into new batches only if the reader wants some of them: it has a key filter,
+// reads part of a range, needs copies made by compaction, or asked for a small part of a large batch.
+//
+// Two caches reduce the cost of such reads. Key maps let a read of one key skip most of a segment, and the
+// members of a consumer group share unpacked batches. See [Cache].
 package stream
 
 import (
@@ -21,64 +42,65 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// Host is the broker at which a topic is read.
+// Host is the broker that serves the reads.
 type Host interface {
-	// Self is its store. Alive says whether the process of a store is taken to be there.
+	// Self returns the ID of the local store. Alive reports whether a store's node is considered alive.
 	Self() ident.StoreID
 	Alive(ident.StoreID) bool
-	// Local gives this store's copy of a segment, Remote that of another store.
+	// Local returns the local replica of a segment, and Remote a client for another store's replica.
 	Local(ident.SegmentID) (*segment.Segment, bool)
 	Remote(ident.SegmentID, ident.StoreID) Copy
-	// Level is the one that all nodes have.
+	// Level returns the feature level that all nodes support.
 	Level() int
-	// View looks at the catalog. Barrier returns when that is at least as new as the call.
+	// View runs a function on the local catalog. Barrier blocks until that catalog includes all changes
+	// committed before the call, and BarrierOf does so for one topic.
 	View(func(*catalog.Catalog))
 	Barrier(context.Context) error
 	BarrierOf(context.Context, catalog.Name) error
-	// Done is closed when the broker is closed, which Closed is the error for.
+	// Done returns a channel that is closed when the broker closes. Closed returns the error to report then.
 	Done() <-chan struct{}
 	Closed() error
 }
 
-// Topic is what the host knows of a topic.
+// Topic provides the host's view of one topic.
 type Topic interface {
-	// State is the topic as the catalog had it last. Refresh looks again, and says whether it has
-	// changed.
+	// State returns the current catalog snapshot of the topic. Refresh reloads it from the local catalog and
+	// reports whether it changed.
 	State() *State
 	Refresh() bool
-	// Over is why the topic takes and gives nothing more, or nil.
+	// Err returns an error if the topic was deleted, and nil otherwise.
 	Over() error
-	// HighWatermark is how far the open segment of a range may be read, as far as that is known here. Current
-	// returns when that is at least as new as the call.
+	// HighWatermark returns the locally known high watermark of a range's open segment. SyncWatermarks blocks
+	// until all high watermarks include every append acknowledged before the call.
 	HighWatermark(*catalog.Range) HighWatermark
 	Current(context.Context) error
-	// CurrentIn is Current for the ranges that overlap the given key ranges.
+	// SyncWatermarksIn is like SyncWatermarks for the ranges that overlap the given key ranges.
 	CurrentIn(context.Context, []keyspace.KeyRange) error
 	// LeasedIn reports, without blocking, whether the high watermarks of those ranges are current already.
 	LeasedIn([]keyspace.KeyRange) bool
 	// LearnFromReplicas raises the high watermarks to the commit offsets of the local replicas.
 	LearnFromReplicas()
-	// Follow has the leaders of the topic's ranges, if they are elsewhere, tell what is new.
+	// WatchLeaders subscribes to high watermark updates from the remote leaders of the topic's ranges.
 	Follow()
 }
 
-// State is what follows from one look at the catalog.
+// State is an immutable snapshot of a topic, derived from one version of its catalog entry.
 type State struct {
 	Info  *catalog.Topic
 	Graph lineage.Graph
-	// ActiveRanges are those that take appends, in the order of their key ranges.
+	// ActiveRanges are the ranges that accept appends, in key order.
 	ActiveRanges []*catalog.Range
 }
 
-// Metrics measure what is read.
+// Metrics are the metrics of the read path.
 type Metrics struct {
 	Fetch                   prometheus.Observer
 	Records, Bytes, Scanned prometheus.Counter
-	// Gaps has the label reason.
+	// Gaps counts skipped records, labeled by reason.
 	Gaps *prometheus.CounterVec
 }
 
-// Log is the log of one topic.
+// Log reads the log of one topic. It is safe for concurrent use.
 type Log struct {
 	id      ident.TopicID
 	name    catalog.Name
@@ -87,23 +109,23 @@ type Log struct {
 	maps    *Maps
 	metrics *Metrics
 
-	// News wake those who wait for more.
+	// Notifier wakes the readers that are waiting for new records.
 	News News
-	// turn goes round the ranges and the copies, so that reads do not begin with the same.
+	// roundRobin rotates the range and the remote replica that a read starts with.
 	turn atomic.Uint64
-	// lost are the segments whose end nobody has any more: from which offset on, by id.
+	// lost maps the ID of each segment whose tail no replica has to the first lost offset.
 	lost sync.Map
 }
 
-// New is the log of a topic.
+// New returns a reader for a topic's log.
 func New(info *catalog.Topic, host Host, topic Topic, maps *Maps, metrics *Metrics) *Log {
 	return &Log{id: info.ID, name: info.Name, host: host, topic: topic, maps: maps, metrics: metrics}
 }
 
-// info is the topic as the catalog had it last.
+// info returns the topic's catalog entry from the current snapshot.
 func (l *Log) info() *catalog.Topic { return l.topic.State().Info }
 
-// StateOf is what follows from a look at the catalog, without the active ranges.
+// StateOf builds a State, including the lineage graph, from a catalog entry and its active ranges.
 func StateOf(info *catalog.Topic, activeRanges []*catalog.Range) *State {
 	g := lineage.Graph{Next: info.Ranges[len(info.Ranges)-1].ID + 1}
 	for _, cr := range info.Ranges {
@@ -120,7 +142,7 @@ func StateOf(info *catalog.Topic, activeRanges []*catalog.Range) *State {
 	return &State{Info: info, Graph: g, ActiveRanges: activeRanges}
 }
 
-// readable is the range of a frontier's entry, if it can be read now.
+// readable returns the range of a normalized cursor entry, or nil if the entry cannot be read yet.
 func (s *State) readable(e *lineage.Entry) *catalog.Range {
 	if !s.Graph.Readable(e) {
 		return nil
@@ -129,11 +151,11 @@ func (s *State) readable(e *lineage.Entry) *catalog.Range {
 	return cr
 }
 
-// barrierLimit is how long the control plane has for an answer without which it goes on as well.
+// barrierTimeout limits a best-effort catalog sync.
 const barrierLimit = time.Second
 
-// Trimmed says whether an offset of a range has left the log, maybe a moment ago. It is for
-// those who could not read there.
+// Trimmed reports whether an offset of a range has been trimmed. It may sync the catalog, so it is meant for
+// diagnosing a failed read.
 func (l *Log) Trimmed(id ident.RangeID, at ident.Offset) bool {
 	gone := func() bool {
 		l.topic.Refresh()
@@ -143,7 +165,7 @@ func (l *Log) Trimmed(id ident.RangeID, at ident.Offset) bool {
 	if gone() {
 		return true
 	}
-	// Other stores may have heard of it, and deleted their copies, before this one.
+	// Other stores may have applied the trim and deleted their replicas before this one learned of it.
 	ctx, cancel := context.WithTimeout(context.Background(), barrierLimit)
 	defer cancel()
 	return l.host.BarrierOf(ctx, l.name) == nil && gone()

@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	// maxQueue bounds the records that may wait for a slow subscriber before
-	// its overflow policy acts.
+	// maxQueue is the default and maximum backlog of a subscriber, in records, before its overflow policy
+	// applies.
 	maxQueue = 10_000
-	// pushBytes is about how much one delivery pushes.
+	// pushBytes is the approximate maximum size of one delivery.
 	pushBytes = 1 << 20
 )
 
-// Subscription pushes a topic to one reader. What waits for the reader is not
-// held in memory: it is a stretch of the log, which the overflow policy
-// shortens when the reader's window stays shut.
+// Subscription pushes a topic to one reader, with credit-based flow control. The reader's backlog is not
+// buffered in memory: it is simply the part of the log after the cursor. If the backlog exceeds its limit while
+// the reader has no credit, the overflow policy applies.
 type Subscription struct {
 	l        *Log
 	filter   Filter
@@ -29,9 +29,9 @@ type Subscription struct {
 	// Owned by the caller of Next.
 	at  lineage.Cursor
 	gap *Gap
-	// shut: the window was found shut since the last delivery.
+	// stalled is set when Next finds no credit, and cleared when the overflow policy is applied.
 	shut bool
-	// dropped is what drop-newest leaves out once the reader gets there.
+	// dropped is the span that OverflowDropNewest will skip when the reader reaches it.
 	dropped *hole
 	// current records that the leaders have confirmed an end since the subscription began.
 	current bool
@@ -45,14 +45,14 @@ type Subscription struct {
 	closed    chan struct{}
 }
 
-// hole is a stretch that a reader skips, after so many more records.
+// pendingSkip is a scheduled jump: after that many more records, the reader continues at to.
 type hole struct {
 	after uint64
 	to    lineage.Cursor
 }
 
-// Subscribe begins to push a topic. Nothing is delivered before Grant.
-// The errors are those of Fetch.
+// Subscribe creates a subscription. Nothing is delivered before the first Grant. It returns the same errors as
+// Fetch.
 func (l *Log) Subscribe(ctx context.Context, req SubscribeRequest) (*Subscription, error) {
 	if err := req.Filter.check(); err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (l *Log) Subscribe(ctx context.Context, req SubscribeRequest) (*Subscriptio
 	}, nil
 }
 
-// Grant lets the broker push so many more records and bytes. It never blocks.
+// Grant adds flow-control credit for the given number of records and bytes. It never blocks.
 func (s *Subscription) Grant(records, bytes uint64) {
 	const most = 1 << 40
 	s.mu.Lock()
@@ -83,7 +83,7 @@ func (s *Subscription) Grant(records, bytes uint64) {
 	}
 }
 
-// credit gives what the window admits; zero when it is shut.
+// credit returns the limits for the next delivery, or zero if the credit is exhausted.
 func (s *Subscription) credit() bounds {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,8 +93,7 @@ func (s *Subscription) credit() bounds {
 	return bounds{int(min(s.records, maxFetchRecords)), int(min(s.bytes, pushBytes))}
 }
 
-// spend takes a delivery off the window. A batch is delivered whole, so the
-// bytes may go below zero.
+// spend deducts a delivery from the credit. Batches are delivered whole, so the byte credit may go negative.
 func (s *Subscription) spend(records, bytes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,10 +101,9 @@ func (s *Subscription) spend(records, bytes int) {
 	s.bytes -= int64(bytes)
 }
 
-// Next waits for records and for room in the window, and gives what is to be
-// pushed. One caller at a time. It ends with canceled when ctx ends or the
-// subscription is closed, with slow_consumer if the policy says so, and with
-// cursor_topic_gone when the topic is deleted.
+// Next waits until there are both records and credit, and returns the next delivery. It must not be called
+// concurrently. The errors include canceled if ctx is done or the subscription is closed, slow_consumer under
+// OverflowDisconnect, and cursor_topic_gone if the topic is deleted.
 func (s *Subscription) Next(ctx context.Context) (Delivery, error) {
 	for {
 		changed := s.l.News.Watch()
@@ -137,8 +135,8 @@ func (s *Subscription) Next(ctx context.Context) (Delivery, error) {
 	}
 }
 
-// windowShut notes that the reader has no room, and disconnects it if that is
-// its policy and its queue is full.
+// onStall records that the reader has no credit. Under OverflowDisconnect it returns slow_consumer if the
+// backlog is over its limit.
 func (s *Subscription) windowShut() error {
 	if err := s.l.topic.Over(); err != nil {
 		return err
@@ -152,8 +150,8 @@ func (s *Subscription) windowShut() error {
 
 func (s *Subscription) waiting() uint64 { return s.l.ahead(s.at) }
 
-// push reads what the window admits, if there is anything. A filter may have left out all
-// that one look goes through: then more follows.
+// push reads one delivery within the given limits. If a filter rejected everything that was scanned but the log
+// has more, the delivery is empty and more is true.
 func (s *Subscription) push(ctx context.Context, room bounds) (d Delivery, more bool, err error) {
 	began := time.Now()
 	s.drop()
@@ -183,7 +181,7 @@ func (s *Subscription) push(ctx context.Context, room bounds) (d Delivery, more 
 	return s.l.delivery(&st), false, nil
 }
 
-// drop applies the overflow policy once the window opens again.
+// applyOverflowPolicy drops excess backlog when a stalled reader gets credit again.
 func (s *Subscription) drop() {
 	if !s.shut {
 		return
@@ -204,7 +202,7 @@ func (s *Subscription) drop() {
 	}
 }
 
-// skipTo moves the reader on, which makes a gap.
+// skipTo advances the cursor and records the skipped records as an overflow gap.
 func (s *Subscription) skipTo(to lineage.Cursor) {
 	if s.l.ahead(s.at) <= s.l.ahead(to) {
 		return

@@ -6,8 +6,8 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// take takes the records of whole batches that belong to a part. It says true when the
-// bounds are reached, or the place of other entries.
+// addBatches adds the part's records from stored batches to the result. It returns true if the limits or
+// p.Until were reached.
 func (s *stretch) take(batches [][]byte, p *rangePart, b bounds) (bool, error) {
 	for _, raw := range batches {
 		h, err := batch.ParseHeader(raw)
@@ -41,7 +41,7 @@ func (s *stretch) take(batches [][]byte, p *rangePart, b bounds) (bool, error) {
 	return false, nil
 }
 
-// span is how many records of a batch the reader has had, and how many it may have now.
+// span returns how many records of a batch precede the part's offset, and how many follow it before p.Until.
 func (s *stretch) span(h *batch.Header, p *rangePart) (skip, n int) {
 	if at := s.place(p).Offset; at > h.Base {
 		skip = int(at - h.Base)
@@ -53,8 +53,8 @@ func (s *stretch) span(h *batch.Header, p *rangePart) (skip, n int) {
 	return skip, n
 }
 
-// pass moves behind so many of the n records of a batch that it may have now, and says whether that is
-// all: the bounds are reached, or the place of other entries.
+// advance moves the part past the first passed of the n available records of a batch. It returns true if the
+// limits or p.Until were reached.
 func (s *stretch) pass(h *batch.Header, p *rangePart, skip, passed, n int, b bounds) bool {
 	at := s.place(p)
 	s.passed += uint64(h.Base + ident.Offset(skip+passed) - at.Offset)
@@ -64,8 +64,8 @@ func (s *stretch) pass(h *batch.Header, p *rangePart, skip, passed, n int, b bou
 	return passed < n || p.Until > 0 && at.Offset >= p.Until || s.full(b)
 }
 
-// few says that so many records are only a small part of a large batch. They are copied: whoever
-// reads a few at a time would get the whole batch with each of them.
+// shouldCopy reports whether the wanted records are a small fraction of a large batch. Copying them avoids
+// sending the whole batch repeatedly to a reader that fetches a few records at a time.
 func few(h *batch.Header, records int) bool { return h.Size > leastShare && records < int(h.Count)/4 }
 
 func (s *stretch) give(slice Slice) {
@@ -74,8 +74,8 @@ func (s *stretch) give(slice Slice) {
 	s.bytes += len(slice.Batch)
 }
 
-// pick copies the records of a batch that the reader is to see, and says how many it has
-// passed. What is compressed may unpack to much more than was read: that is what counts.
+// copyMatching copies the records of a batch that the reader should see, and returns the number of records
+// examined. The byte limit applies to the uncompressed size, which can be much larger than the stored batch.
 func (s *stretch) pick(raw []byte, h *batch.Header, skip, n int, p *rangePart, records int) (passed int, err error) {
 	picked, gaps := s.room(p), keytable.Gaps(s.next.Gaps)
 	room := batch.Room{Records: records, Bytes: maxAnswer - s.bytes}
@@ -89,7 +89,7 @@ func (s *stretch) pick(raw []byte, h *batch.Header, skip, n int, p *rangePart, r
 	return passed, err
 }
 
-// room has a place for the records of each entry of a part.
+// pickBuffers returns one reusable output buffer for each entry of a part.
 func (s *stretch) room(p *rangePart) []batch.Picked {
 	for len(s.picked) <= len(p.More) {
 		s.picked = append(s.picked, batch.Picked{})

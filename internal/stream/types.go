@@ -11,19 +11,19 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Start says where a reading begins. The zero value is the start of the topic.
+// Start specifies where a read begins. The zero value is the beginning of the topic.
 type Start struct {
 	Kind StartKind
-	// Time is for StartTime: the first record appended at or after it.
+	// Time is used with StartTime. The read begins at the first record appended at or after it.
 	Time ident.Timestamp
-	// Cursor is for StartCursor.
+	// Cursor is the token used with StartCursor.
 	Cursor string
 	// Position and Version are for StartVersion; see StartAtVersion.
 	Position ident.Position
 	Version  keytable.Version
 }
 
-// StartOf is a start as a client says it.
+// StartOf converts a start position from its protocol message.
 func StartOf(m *quirev1.Start) Start {
 	switch at := m.GetAt().(type) {
 	case *quirev1.Start_End:
@@ -36,10 +36,10 @@ func StartOf(m *quirev1.Start) Start {
 	return Start{}
 }
 
-// StartKind is one of the ways to begin.
+// StartKind selects how a Start is interpreted.
 type StartKind uint8
 
-// The ways to begin.
+// The kinds of start position.
 const (
 	StartBeginning StartKind = iota
 	StartEnd
@@ -48,23 +48,22 @@ const (
 	StartVersion
 )
 
-// Filter picks records by key. The zero value picks all.
+// Filter selects records by key. The zero value selects all records.
 type Filter struct {
-	// Key, if not nil, picks the records that have exactly this key.
+	// Key, if not nil, selects the records with exactly this key.
 	Key []byte
-	// Prefix, if not nil, picks the records whose key begins with it. At most
-	// one of Key and Prefix is set.
+	// Prefix, if not nil, selects the records whose key begins with it. At most one of Key and Prefix may be
+	// set.
 	Prefix []byte
 }
 
-// FetchRequest reads a stretch of a topic.
+// FetchRequest holds the parameters of Fetch.
 type FetchRequest struct {
 	Topic  string
 	Start  Start
 	Filter Filter
-	// MaxRecords and MaxBytes bound the answer; 0 is the default (10,000 and
-	// 8 MiB), which is also the most. The first record is delivered whatever
-	// its size.
+	// MaxRecords and MaxBytes limit the response. 0 selects the defaults, 10,000 and 8 MiB, which are also the
+	// maximums. The first record is delivered regardless of its size.
 	MaxRecords int
 	MaxBytes   int
 	// Wait is how long to wait for a first record when there is none; at most
@@ -72,10 +71,10 @@ type FetchRequest struct {
 	Wait time.Duration
 }
 
-// MaxWait bounds a long poll.
+// MaxWait is the maximum duration of a long poll.
 const MaxWait = 5 * time.Minute
 
-// Delivery is a stretch of records on their way to a reader.
+// Delivery is the result of one fetch, or one push of a subscription.
 type Delivery struct {
 	// Slices are the batches, in reading order. Their bytes are shared and
 	// must not be changed.
@@ -84,7 +83,7 @@ type Delivery struct {
 	// the one after the last. Start is set when there are slices or a gap.
 	Start  string
 	Cursor string
-	// Gap, if not nil, lies before the first record.
+	// Gap, if not nil, describes records that are missing before the first record.
 	Gap *Gap
 	// AtEnd reports that Cursor is past every record that was acknowledged before
 	// the fetch or the subscription began, at any broker.
@@ -93,16 +92,16 @@ type Delivery struct {
 	memory []segment.Batches
 }
 
-// Release gives back the memory of the slices, which must not be touched any
-// more. It may be called more than once, also of copies, and need not be
-// called at all.
+// Release frees the memory of the slices, which must not be used afterwards. Calling it is optional, and it is
+// safe to call more than once, even on copies of the Delivery.
 func (d *Delivery) Release() {
 	for i := range d.memory {
 		d.memory[i].Release()
 	}
 }
 
-// Each calls f for each record, which r reads, with the entry of the start cursor that it moves.
+// Each decodes the delivery with r and calls f for each record, with the index of the start cursor's entry that
+// the record advances.
 func (d *Delivery) Each(r *batch.Reader, f func(v *batch.View, entry int) error) error {
 	damaged := func(err error) error { return status.New(status.DataCorrupt, "a batch is damaged: %w", err) }
 	for i := range d.Slices {
@@ -141,7 +140,7 @@ type Slice struct {
 	Entry int
 }
 
-// GapReason says why records are missing from a reading.
+// GapReason is the reason why a reader missed records.
 type GapReason uint8
 
 // The reasons for a gap.
@@ -150,45 +149,44 @@ const (
 	GapRetention GapReason = iota + 1
 	// GapOverflow: the subscriber was too slow and its policy dropped them.
 	GapOverflow
-	// GapLost: a weak topic lost its unsynced tail in a crash.
+	// GapLost: the records were permanently lost, for example with an unsynced tail in a crash.
 	GapLost
-	// GapCompaction: newer values of the same keys have taken their place. Copies of those
-	// that are still the newest follow.
+	// GapCompaction: compaction removed the records. Copies of those that are still live follow later in the
+	// log.
 	GapCompaction
 )
 
-// Gap is a stretch of records that a reader does not get.
+// Gap describes a run of records that a reader missed.
 type Gap struct {
 	Reason GapReason
-	// Records is how many, or if that is not Known the most that it can be, and 0
-	// without even that.
+	// Records is the exact number of missed records if Known is set. Otherwise it is an upper bound, or 0 if
+	// there is none.
 	Records uint64
 	Known   bool
 }
 
-// Overflow says what becomes of a subscriber whose window stays shut while
-// more records than its queue holds are waiting.
+// Overflow is the policy for a subscriber whose backlog exceeds QueueRecords while it has no credit.
 type Overflow uint8
 
 // The overflow policies.
 const (
-	// OverflowBlock leaves the records where they are: the reader falls behind.
+	// OverflowBlock drops nothing, and lets the reader fall behind.
 	OverflowBlock Overflow = iota
-	// OverflowDropOldest skips to the newest records that the queue holds.
+	// OverflowDropOldest skips ahead to the newest QueueRecords records.
 	OverflowDropOldest
-	// OverflowDropNewest keeps the queue and skips what came while it was full.
+	// OverflowDropNewest delivers the oldest QueueRecords records and skips the rest of the backlog.
 	OverflowDropNewest
 	// OverflowDisconnect ends the subscription with slow_consumer.
 	OverflowDisconnect
 )
 
-// SubscribeRequest pushes a topic to a reader.
+// SubscribeRequest holds the parameters of Subscribe.
 type SubscribeRequest struct {
 	Topic    string
 	Start    Start
 	Filter   Filter
 	Overflow Overflow
-	// QueueRecords bounds how many records may wait before Overflow acts;
-	// 0 is 10,000, which is also the most.
+	// QueueRecords is the backlog above which Overflow applies. 0 selects the default of 10,000, which is also
+	// the maximum.
 	QueueRecords int
 }
