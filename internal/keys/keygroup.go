@@ -8,9 +8,10 @@ import (
 	"github.com/quirelog/quire/internal/topics"
 )
 
-// WriteGroup changes different keys of a cache with one batch for each range that this broker leads. A change that it
-// cannot make so ends with unavailable and had no effect: another broker has its range, its condition does not hold, or
-// there is no room. WriteKey makes it, or says why not. landed is called when all have ended.
+// WriteGroup is a fast path that writes distinct keys of a cache with one batch per locally led range. A write
+// that cannot take this path, for example because its leader is remote, its condition fails or there is no
+// capacity, completes with unavailable and has no effect. The caller should retry it with WriteKey, which
+// performs it or returns the real error. allDone is called once every write has completed.
 func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, landed func()) {
 	t, err := k.base.Lookup(topic)
 	if err != nil {
@@ -20,7 +21,7 @@ func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, landed func
 	}
 	info, level := t.Info(), k.base.Level()
 	groups, last := map[*topics.Range][]*leader.GroupWrite{}, (*topics.Range)(nil)
-	group := make([]*leader.GroupWrite, 0, len(writes)) // of the last range
+	group := make([]*leader.GroupWrite, 0, len(writes)) // writes for the range last
 	for i, w := range writes {
 		if w.Check(info.Type, &info.Settings) != nil || w.Change == leader.KeyTouch || level < 2 && w.NeedsLevel2(info.Type) != "" {
 			leader.LeaveGroup(writes[i : i+1])
@@ -54,10 +55,11 @@ func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, landed func
 	end()
 }
 
-// wrote answers changes that were made together. What was written is often read next.
+// completeGroup completes writes that were appended in one batch. It caches the new values, because they are
+// often read next.
 func (k *Keys) wrote(r *topics.Range, writes []*leader.GroupWrite, res leader.Result, err error) {
 	for _, w := range writes {
-		if err == nil && w.Change == leader.KeyPut && cache.ShortOf(w.Value, w.Expiry) == 0 { // else the index has it
+		if err == nil && w.Change == leader.KeyPut && cache.ShortOf(w.Value, w.Expiry) == 0 { // short values are stored in the index itself
 			id := valueOf(r.Topic(), keyspace.PositionOf(w.Key), w.Version)
 			k.values.put(id, &KeyValue{Value: w.Value, Expiry: w.Expiry, Written: res.AppendTime})
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/topics"
 )
 
-// recordAt reads the record of a key at its place.
+// recordAt reads the value of v.Key from the committed record at p.
 func (k *Keys) recordAt(ctx context.Context, t *topics.Topic, p keytable.Place, v *KeyValue) error {
 	list, err := t.Log().CommittedAt(ctx, p)
 	if err != nil {
@@ -27,7 +27,7 @@ func (k *Keys) recordAt(ctx context.Context, t *topics.Topic, p keytable.Place, 
 	return v.read(list, p)
 }
 
-// read takes the value from the record at a place, which is in the first batch.
+// read fills in v from the record at p, which must be in the first batch of list.
 func (v *KeyValue) read(list segment.Batches, p keytable.Place) error {
 	var r batch.Reader
 	if err := stream.ReadAt(&r, list, p); err != nil {
@@ -36,10 +36,10 @@ func (v *KeyValue) read(list segment.Batches, p keytable.Place) error {
 	return v.take(&r)
 }
 
-// take takes the value from the next record.
+// decodeNext fills in v from the next record of r. It clears v.Found if that record is not a value of v.Key.
 func (v *KeyValue) take(r *batch.Reader) error {
 	if !r.Next() || !bytes.Equal(r.Record().Key, v.Key) {
-		v.Found = false // the version that was asked for is another key's
+		v.Found = false // the requested version belongs to another key
 		return r.Err()
 	}
 	rec := r.Record()
@@ -52,8 +52,8 @@ func (v *KeyValue) take(r *batch.Reader) error {
 	return nil
 }
 
-// recordsAt reads the values of keys at their places, in the order of the log: each batch
-// is read once, however many of them it has.
+// recordsAt reads the values of the listed keys. It visits them in log order, so that each batch is read only
+// once.
 func (k *Keys) recordsAt(ctx context.Context, t *topics.Topic, items []keytable.Listed) ([]KeyValue, error) {
 	values := make([]KeyValue, len(items))
 	order := make([]int, len(items))
@@ -67,7 +67,7 @@ func (k *Keys) recordsAt(ctx context.Context, t *topics.Topic, items []keytable.
 	var r batch.Reader
 	var list segment.Batches
 	defer func() { list.Release() }()
-	next := keytable.Place{} // that of the next record of r
+	next := keytable.Place{} // location of the next record of r
 	for _, i := range order {
 		p := items[i].Place
 		if p.Range == next.Range && p.Offset < r.Header().End() {
@@ -90,7 +90,7 @@ func (k *Keys) recordsAt(ctx context.Context, t *topics.Topic, items []keytable.
 	return values, nil
 }
 
-// sumsOf are the counters of a page. The index has all that there is to tell of them.
+// sumsOf converts index entries to counter values. The index holds the sums, so the log is not read.
 func sumsOf(items []keytable.Listed) (sums []KeyValue) {
 	for i := range items {
 		e := &items[i].Entry
@@ -99,7 +99,7 @@ func sumsOf(items []keytable.Listed) (sums []KeyValue) {
 	return sums
 }
 
-// keysOf are the keys of a page without their values.
+// keysOf converts index entries to results without values.
 func keysOf(items []keytable.Listed) (keys []KeyValue) {
 	for i := range items {
 		e := &items[i].Entry
@@ -108,36 +108,37 @@ func keysOf(items []keytable.Listed) (keys []KeyValue) {
 	return keys
 }
 
-// KeyScan lists the keys of a cache or a counter, or those of a log with a key index and their newest records.
+// KeyScan is a request to list the keys of a cache, a counter, or a log with a key index. For a log, the value
+// of a key is its newest record.
 type KeyScan struct {
 	Topic  string
 	Prefix []byte
-	// After is the Next of the page before; nil begins.
+	// After is the Next of the previous page, or nil for the first page.
 	After []byte
-	// Limit bounds the keys of the page; 0 is 10,000, which is the most.
+	// Limit is the maximum number of keys in the page. 0 selects 10,000, which is also the maximum.
 	Limit int
-	// Sums asks for the sums of counters, and not for the values of a cache.
+	// Sums must be set if and only if the topic is a counter.
 	Sums bool
-	// KeysOnly says that the values of a cache are not needed; other brokers may give them all the same.
+	// KeysOnly allows the values of a cache to be omitted. Ranges with a remote leader still return them.
 	KeysOnly bool
 }
 
-// KeyPage is a part of a scan, in the order of the keys.
+// KeyPage is one page of a scan, in key order.
 type KeyPage struct {
-	// Items may be few or none, also if there are more.
+	// Items may be short or empty even if more pages follow.
 	Items []KeyValue
-	// Next is where the next page begins, nil at the end.
+	// Next is the After for the next page, or nil on the last page.
 	Next []byte
 }
 
-// Bounds of a page.
+// Limits of one page.
 const (
 	maxScanKeys  = 10_000
 	maxScanBytes = 4 << 20
 )
 
-// ScanKeys lists keys with their values. Each page is of one moment for each range, and
-// the next one of a later one. The errors are those of ReadKey.
+// ScanKeys lists keys with their values. Within a page, the keys of each range are a consistent snapshot, but
+// different ranges and later pages may reflect later writes. It returns the same errors as ReadKey.
 func (k *Keys) ScanKeys(ctx context.Context, q KeyScan) (KeyPage, error) {
 	t, err := k.base.Lookup(q.Topic)
 	if err != nil {
@@ -171,8 +172,8 @@ func (k *Keys) scan(ctx context.Context, t *topics.Topic, q KeyScan) (KeyPage, e
 	}
 }
 
-// scanKeys asks each range for a page, and makes one of them. It says false when a range
-// has another leader.
+// scanKeys gets a page from each range and merges them. It returns false if the scan must be retried, for
+// example because a leader changed.
 func (k *Keys) scanKeys(ctx context.Context, t *topics.Topic, q *KeyScan) (page KeyPage, ok bool, err error) {
 	activeRanges := t.ActiveRanges()
 	pages, oks := make([]KeyPage, len(activeRanges)), make([]bool, len(activeRanges))
@@ -191,7 +192,7 @@ func (k *Keys) scanKeys(ctx context.Context, t *topics.Topic, q *KeyScan) (page 
 	if err := asked.Wait(); err != nil || slices.Contains(oks, false) {
 		return page, false, err
 	}
-	// What lies behind the end of a page that has more is not known yet.
+	// The merged page is complete only up to the smallest Next, so it must end there.
 	for _, p := range pages {
 		if p.Next != nil && (page.Next == nil || bytes.Compare(p.Next, page.Next) < 0) {
 			page.Next = p.Next
@@ -214,7 +215,7 @@ func (k *Keys) scanKeys(ctx context.Context, t *topics.Topic, q *KeyScan) (page 
 	return page, true, nil
 }
 
-// scanHere lists keys of a range whose leader this process is.
+// scanLocal returns a page of a locally led range. It returns false if the scan must be retried.
 func (k *Keys) scanHere(ctx context.Context, r *topics.Range, q *KeyScan) (out KeyPage, ok bool, err error) {
 	part, err := r.Reading(ctx)
 	if part == nil || err != nil {
@@ -224,7 +225,7 @@ func (k *Keys) scanHere(ctx context.Context, r *topics.Range, q *KeyScan) (out K
 	if page.Tick {
 		return out, false, r.TickAndWait(ctx, part.Unlock)
 	}
-	// Vouch releases the lock, after which a split may take the index away.
+	// Confirming the read releases the lock, after which a split may take the index away.
 	counters, cache := r.Keys().Counter.Index != nil, r.Keys().Cache.Index != nil
 	if current, err := r.Vouch(ctx, part, topics.ByLease); !current || err != nil {
 		return out, false, err

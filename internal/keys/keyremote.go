@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Keys whose range has its leader elsewhere.
+// This file forwards reads and scans to a remote leader, and handles them there.
 
 func (k *Keys) readThere(ctx context.Context, r *topics.Range, to ident.StoreID, q *KeyRead) (KeyValue, bool, error) {
 	var res peerpb.KeyValue
@@ -41,8 +41,8 @@ func (k *Keys) scanThere(ctx context.Context, r *topics.Range, to ident.StoreID,
 	return page, true, nil
 }
 
-// elsewhereAgain waits a moment if another leader may answer what this one did not, and
-// gives the error otherwise.
+// backOffIfTransient waits for one retry interval if err may go away with a new leader, and returns nil so that
+// the caller retries. Other errors are returned unchanged.
 func (k *Keys) elsewhereAgain(ctx context.Context, r *topics.Range, err error) error {
 	switch status.CodeOf(err) {
 	case status.Unavailable, status.Unknown, status.Timeout:
@@ -51,13 +51,14 @@ func (k *Keys) elsewhereAgain(ctx context.Context, r *topics.Range, err error) e
 	return err
 }
 
-// topicOf is the identity of a range's topic as messages carry it.
+// topicIDBytes returns the ID of the range's topic in the form used in peer messages.
 func topicOf(r *topics.Range) []byte {
 	id := r.Topic().ID()
 	return id[:]
 }
 
-// Request answers another broker, if it wants to read keys here. It does not look further.
+// HandlePeerRequest handles a key read or scan from another broker, asynchronously. It returns false for other
+// message types. Requests are never forwarded a second time.
 func (k *Keys) Request(m *peer.Message, answer func(peer.Message, error)) bool {
 	var serve func(context.Context) (wire.Message, error)
 	switch m.Type {

@@ -1,5 +1,9 @@
-// Package keys reads and writes the keys of caches and counters: their values and sums, wherever the
-// leader of a key's range is.
+// Package keys implements key-value reads and writes on caches and counters. Any broker can serve them: a
+// request is forwarded to the leader of the key's range.
+//
+// The leader's index maps a key to the location of its newest record. A read looks the key up under the range
+// lock, confirms that the broker is still the leader, and then gets the value from an in-memory cache or from
+// the log.
 package keys
 
 import (
@@ -19,24 +23,24 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Keys are those of a broker's topics. They are safe for concurrent use.
+// Keys provides key-value access to a broker's topics. It is safe for concurrent use.
 type Keys struct {
 	base   *topics.Base
 	values values
-	// touching is the room for values that are written again.
+	// touchSem limits the memory used by concurrent touches.
 	touching *semaphore.Weighted
 }
 
-// New reads and writes keys, and keeps values of so many bytes in memory.
+// New returns a Keys that caches up to valueBytes of values in memory.
 func New(base *topics.Base, valueBytes int64) *Keys {
 	return &Keys{base: base, values: values{limit: valueBytes}, touching: semaphore.NewWeighted(touchBytes)}
 }
 
-// KeyResult is the answer to a change of a key that was made.
+// KeyResult is the result of a successful key write.
 type KeyResult struct {
-	// Version names the new value of the key.
+	// Version identifies the key's new value.
 	Version string
-	// Sum includes the delta of an add.
+	// Sum is the counter's value after an add.
 	Sum int64
 	// Repeated is set if the write was a duplicate. Version and Sum are then those of the first attempt.
 	Repeated bool
@@ -44,19 +48,19 @@ type KeyResult struct {
 	ShortWindow time.Duration
 }
 
-// KeyRead asks for the value or the sum of a key.
+// KeyRead is a request for the value of a cache key or the sum of a counter.
 type KeyRead struct {
 	Topic string
 	Key   []byte
-	// Version, if not empty, asks for that value of a cache, as long as it is there.
+	// Version, if not empty, selects that version of a cache key, provided that it is still in the log.
 	Version string
-	// Sum asks for the sum of a counter, and not for the value of a cache.
+	// Sum must be set if and only if the topic is a counter.
 	Sum bool
-	// By is how much the answer may be relied on.
+	// By is the consistency level of the read.
 	By topics.Freshness
 }
 
-// check refuses a read that is not of the topic's type.
+// check returns wrong_topic_type unless the topic is the cache or counter that the request expects.
 func (q *KeyRead) check(typ catalog.TopicType) error {
 	if q.Sum == (typ == catalog.Counter) && typ != catalog.Log {
 		return nil
@@ -64,7 +68,8 @@ func (q *KeyRead) check(typ catalog.TopicType) error {
 	return status.New(status.WrongTopicType, "topic %q is of type %v", q.Topic, typ)
 }
 
-// checkTopic refuses a read that the topic does not answer. A log that finds its keys tells the newest record of one.
+// checkTopic is like check, but also accepts a log with a key index, where a read returns the key's newest
+// record.
 func (q *KeyRead) checkTopic(t *catalog.Topic) error {
 	if t.Type == catalog.Log && t.Settings.KeyIndex && !q.Sum {
 		return nil
@@ -72,27 +77,27 @@ func (q *KeyRead) checkTopic(t *catalog.Topic) error {
 	return q.check(t.Type)
 }
 
-// KeyValue is a key with its value, or its sum. That of a counter which is not there is zero.
+// KeyValue is a key with its value or sum. A counter that does not exist has the sum 0.
 type KeyValue struct {
 	Key     []byte
 	Found   bool
 	Value   []byte
 	Sum     int64
 	Version string
-	// Expiry is zero for none.
+	// Expiry is zero if the key does not expire.
 	Expiry ident.Timestamp
-	// Written is when the value was, by the broker's clock.
+	// Written is the time at which the broker appended the value.
 	Written ident.Timestamp
 }
 
-// count takes the sum of a counter.
+// setSum fills in v from the index entry of a counter.
 func (v *KeyValue) count(f *leader.Found) {
 	v.Found, v.Sum, v.Version, v.Expiry = f.Found, f.Sum, f.Version.String(), f.Expiry
 }
 
-// ReadKey gives the value of a key, or its sum, as of all that was acknowledged before the
-// call. The errors are topic_not_found, wrong_topic_type, unavailable, data_corrupt, and
-// canceled when ctx ends.
+// ReadKey returns the value or sum of a key. Unless q.By is Stale, it reflects all writes acknowledged before
+// the call. The errors are topic_not_found, wrong_topic_type, unavailable, data_corrupt, and canceled if ctx is
+// done.
 func (k *Keys) ReadKey(ctx context.Context, q KeyRead) (KeyValue, error) {
 	t, err := k.base.Lookup(q.Topic)
 	if err != nil {
@@ -142,7 +147,7 @@ func refresh(t *topics.Topic) error {
 	return nil
 }
 
-// ReadKeyNow answers ReadKey if that needs neither another broker nor the disk.
+// TryReadKey is the fast path of ReadKey. It returns false if the read would need the disk or another broker.
 func (k *Keys) ReadKeyNow(q KeyRead) (KeyValue, bool) {
 	t, err := k.base.Lookup(q.Topic)
 	if err != nil || q.Version != "" || q.By != topics.ByLease || q.checkTopic(t.Info()) != nil {
@@ -173,8 +178,8 @@ func (k *Keys) ReadKeyNow(q KeyRead) (KeyValue, bool) {
 	return v, ok
 }
 
-// VersionNow is the version of the newest record of a key, empty if there is none, if that needs neither another broker
-// nor the disk.
+// TryVersion returns the version of a key's newest record, or "" if there is none. It returns false if that
+// would need the disk or another broker.
 func (k *Keys) VersionNow(topic string, key []byte) (version string, ok bool) {
 	t, err := k.base.Lookup(topic)
 	if err != nil {
@@ -193,7 +198,7 @@ func (k *Keys) VersionNow(topic string, key []byte) (version string, ok bool) {
 	return f.Version.String(), !f.Tick
 }
 
-// readStale reads a key as far as this store knows it, without asking anybody else.
+// readStale reads a key from the local follower index. It returns false if that is not possible.
 func (k *Keys) readStale(r *topics.Range, key []byte, version keytable.Version) (v KeyValue, ok bool) {
 	v.Key = key
 	f, counts, ok := r.FindStale(key, version)
@@ -201,7 +206,7 @@ func (k *Keys) readStale(r *topics.Range, key []byte, version keytable.Version) 
 	case !ok:
 		return v, false
 	case counts:
-		if !f.Tick { // else it has expired by now
+		if !f.Tick { // Tick means that the counter has expired
 			v.count(&f)
 		}
 		return v, true
@@ -217,8 +222,8 @@ func (k *Keys) readStale(r *topics.Range, key []byte, version keytable.Version) 
 	return v, err == nil
 }
 
-// readHere reads a key here. It says false if this process does not lead the range, or
-// not any more.
+// readLocal reads a key of a locally led range. It returns false if the read must be retried, for example
+// because this process is not the leader.
 func (k *Keys) readHere(ctx context.Context, r *topics.Range, key []byte, version keytable.Version, by topics.Freshness) (KeyValue, bool, error) {
 	v := KeyValue{Key: key}
 	part, err := r.Reading(ctx)

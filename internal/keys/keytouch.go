@@ -9,14 +9,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The value of a cache and its expiry are one record. To change the expiry alone, the value is
-// written again, if nobody else has written the key meanwhile: whoever reads the log, a released
-// broker or client as well, sees a put like any other.
+// A cache stores a value and its expiry in one record. A touch, which changes only the expiry, therefore reads
+// the value and writes it again with a compare-and-set. Readers of the log, including older brokers and
+// clients, see an ordinary put.
 
-// touchBytes bounds the values that are written again at the same time.
+// maxTouchBytes limits the total size of the values that concurrent touches may hold.
 const touchBytes = 64 << 20
 
-// touch gives the value of a key another expiry.
+// touch changes the expiry of a cache key asynchronously.
 func (k *Keys) touch(t *topics.Topic, w leader.KeyWrite, done func(KeyResult, error)) {
 	k.base.SpawnOr(func() {
 		ctx, cancel := context.WithTimeoutCause(k.base.Context(), topics.CurrentLimit, leader.ErrNoLeader)
@@ -31,7 +31,8 @@ func (k *Keys) touch(t *topics.Topic, w leader.KeyWrite, done func(KeyResult, er
 	}, func() { done(KeyResult{}, membership.ErrClosed) })
 }
 
-// writeAgain writes the value that a key has until nobody was faster.
+// rewriteValue writes the key's current value again with the new expiry. If a concurrent write intervenes, it
+// retries, unless the caller specified a version.
 func (k *Keys) writeAgain(ctx context.Context, t *topics.Topic, w leader.KeyWrite) (KeyResult, error) {
 	for {
 		v, err := k.readKey(ctx, t, KeyRead{Key: w.Key})
@@ -44,7 +45,7 @@ func (k *Keys) writeAgain(ctx context.Context, t *topics.Topic, w leader.KeyWrit
 		put := w
 		put.Change, put.Value = leader.KeyPut, v.Value
 		if w.IfVersion == "" {
-			put.IfVersion = v.Version // else the range recognizes a repetition, or refuses
+			put.IfVersion = v.Version // a caller's own version is left for the leader to deduplicate or reject
 		}
 		res, err := k.writeAndWait(t, put)
 		switch {

@@ -7,10 +7,12 @@ import (
 	"github.com/quirelog/quire/internal/topics"
 )
 
-// WriteKey changes a key. It never blocks: done is called once, perhaps before it
-// returns, and must be quick. The errors are those of Produce, and wrong_topic_type,
-// condition_failed when a condition does not hold or a sum would leave 64 bits, and
-// key_not_found of a touch, all of which change nothing. w.Number is not read once done was called.
+// WriteKey writes a key without waiting for the result. done is called exactly once, possibly before WriteKey
+// returns, and must not block. w.Number is not accessed after done has been called.
+//
+// In addition to the errors of Produce, it can fail with wrong_topic_type, with condition_failed if a condition
+// does not hold, with sum_overflow if a sum would overflow int64, and with key_not_found for a touch. These
+// errors leave the key unchanged.
 func (k *Keys) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
 	t, err := k.base.Lookup(w.Topic)
 	if err != nil {
@@ -20,7 +22,7 @@ func (k *Keys) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
 	k.writeKey(t, w, true, done)
 }
 
-// writeKey is WriteKey of a topic. With cached a value that is put stays in memory.
+// writeKey implements WriteKey. If cached is set, a value without an expiry is also added to the value cache.
 func (k *Keys) writeKey(t *topics.Topic, w leader.KeyWrite, cached bool, done func(KeyResult, error)) {
 	info := t.Info()
 	err := w.Check(info.Type, &info.Settings)
@@ -35,7 +37,7 @@ func (k *Keys) writeKey(t *topics.Topic, w leader.KeyWrite, cached bool, done fu
 	case cached && w.Change == leader.KeyPut && w.TTL == 0 && !w.KeepTTL: // only the leader knows when a value expires
 		key, value := w.Key, w.Value
 		t.AppendFenced(w.Append(k.base.Elapsed(), func(res leader.Result, err error) {
-			if err == nil && !res.Repeated { // what was written is often read next
+			if err == nil && !res.Repeated { // a value is often read soon after it is written
 				k.values.put(valueOf(t, keyspace.PositionOf(key), res.Version), &KeyValue{Value: value, Written: res.AppendTime})
 			}
 			done(resultOf(&res), err)

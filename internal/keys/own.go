@@ -13,10 +13,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Change gives a key a value, or none if that is nil.
+// Change sets a key to a value, or deletes the key if Value is nil.
 type Change struct{ Key, Value []byte }
 
-// HasOwnKeys says whether there is a cache of the broker's own of a name.
+// HasInternalCache reports whether the named internal cache exists.
 func (k *Keys) HasOwnKeys(name string) bool {
 	n, err := catalog.ParseInternalName(name)
 	if err == nil {
@@ -25,7 +25,7 @@ func (k *Keys) HasOwnKeys(name string) bool {
 	return err == nil
 }
 
-// OwnKeys gives the keys of the broker's own cache of a name, which it creates if there is none.
+// OpenInternalCache returns the named internal cache, creating its topic if necessary.
 func (k *Keys) OwnKeys(ctx context.Context, name string) (*OwnKeys, error) {
 	n, err := catalog.ParseInternalName(name)
 	if err != nil {
@@ -46,20 +46,21 @@ func (k *Keys) OwnKeys(ctx context.Context, name string) (*OwnKeys, error) {
 	}
 }
 
-// OwnKeys are those of a cache that brokers have for themselves.
+// InternalCache is a cache topic in which the brokers store their own state.
 type OwnKeys struct {
 	all *Keys
 	t   *topics.Topic
 }
 
-// Change changes a key, for a caller that waits for the answer. That comes within leader.Patience.
+// Change writes one key, and calls done within the leader's append timeout. It may run the commit on the
+// calling goroutine, so it is meant for callers that wait for the result.
 func (o *OwnKeys) Change(w leader.KeyWrite, done func(KeyResult, error)) {
 	w.Topic = o.t.Name()
 	o.all.base.LeadAlone(func() { o.all.writeKey(o.t, w, false, done) })
 }
 
-// ChangeEach is Change for many keys, which share a commit round. done is called once for each write, with its
-// index, and may be called concurrently.
+// ChangeEach is like Change for many keys, which share a group commit. done is called once for each write, with
+// its index, and may be called concurrently.
 func (o *OwnKeys) ChangeEach(writes []leader.KeyWrite, done func(int, KeyResult, error)) {
 	o.all.base.LeadAlone(func() {
 		for i, w := range writes {
@@ -69,7 +70,7 @@ func (o *OwnKeys) ChangeEach(writes []leader.KeyWrite, done func(int, KeyResult,
 	})
 }
 
-// ChangeAll makes all changes in one batch for each range.
+// ChangeAll applies the changes unconditionally, with one batch per range.
 func (o *OwnKeys) ChangeAll(changes []Change, done func(error)) {
 	b := batch.NewBuilder(batch.Options{})
 	for i := range changes {
@@ -91,12 +92,12 @@ func (o *OwnKeys) ChangeAll(changes []Change, done func(error)) {
 	o.t.Append(a)
 }
 
-// Value gives the value of a key.
+// Value returns the current value of a key.
 func (o *OwnKeys) Value(ctx context.Context, key []byte) (KeyValue, error) {
 	return o.all.readKey(ctx, o.t, KeyRead{Key: key})
 }
 
-// Page lists keys.
+// Page returns one page of a scan. q.Topic is ignored.
 func (o *OwnKeys) Page(ctx context.Context, q KeyScan) (KeyPage, error) {
 	q.Topic = o.t.Name()
 	return o.all.scan(ctx, o.t, q)
@@ -104,14 +105,15 @@ func (o *OwnKeys) Page(ctx context.Context, q KeyScan) (KeyPage, error) {
 
 func (o *OwnKeys) rangeOf(key []byte) *topics.Range { return o.t.ActiveRange(keyspace.PositionOf(key)) }
 
-// Home is the store that leads the range of a key; zero if it is this one.
+// Home returns the store that leads the key's range, or zero if there is no remote leader.
 func (o *OwnKeys) Home(key []byte) ident.StoreID {
 	o.t.Refresh()
 	r := o.rangeOf(key)
 	return r.Elsewhere()
 }
 
-// LeaderEpoch names the time for which this process has led the range of a key without a break, or is 0.
+// LeaderEpoch returns the epoch in which this process leads the key's range, or 0 if it does not hold a valid
+// lease. Leadership is uninterrupted within an epoch.
 func (o *OwnKeys) LeaderEpoch(key []byte) ident.Epoch {
 	part := o.rangeOf(key).Part()
 	if part == nil {

@@ -13,20 +13,22 @@ import (
 	"github.com/quirelog/quire/internal/topics"
 )
 
-// Peeked is a key of a cache, and what it has if that is Known.
+// PeekResult is one lookup of Peek. The caller sets Key. The other fields are valid only if Known is set.
 type Peeked struct {
 	Key          []byte
 	Known, Found bool
-	// Value is not to be changed.
+	// Value is shared and must not be modified.
 	Value   []byte
 	Version keytable.Version
 	Expiry  ident.Timestamp
-	// Head is that of the range's index then.
+	// Head is the head of the range's index at the time of the lookup. No key has changed as long as the head
+	// is the same.
 	Head  keytable.Version
 	short cache.Short
 }
 
-// Peek reads up to keytable.PrefetchKeys keys of a cache, as far as that needs neither another broker nor the disk.
+// Peek looks up at most keytable.PrefetchKeys keys of a cache in memory. It leaves Known unset for keys that
+// would need the disk or another broker.
 func (k *Keys) Peek(topic string, list []Peeked) {
 	t, err := k.base.Lookup(topic)
 	if err != nil || t.Info().Type != catalog.Cache {
@@ -66,7 +68,7 @@ func (k *Keys) Peek(topic string, list []Peeked) {
 	}
 }
 
-// peek fills in the values of keys at some positions.
+// peek fills in the values of list from the cache, and clears Known on a miss. at holds the keys' positions.
 func (c *values) peek(t *topics.Topic, list []*Peeked, at []ident.Position) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -78,7 +80,7 @@ func (c *values) peek(t *topics.Topic, list []*Peeked, at []ident.Position) {
 	}
 }
 
-// peekIndex finds the versions of keys of one range.
+// peekIndex looks up keys of one range in its index, provided that this process holds the lease.
 func peekIndex(r *topics.Range, list []*Peeked) {
 	part := lockLeased(r)
 	if part == nil {
@@ -93,7 +95,8 @@ func peekIndex(r *topics.Range, list []*Peeked) {
 	}
 }
 
-// lockLeased takes the lock of a range whose index is current without a question to others. It gives nil for any other.
+// lockLeased locks the range if this process holds its lease and has a key index, so that lookups are
+// linearizable. Otherwise it returns nil without the lock.
 func lockLeased(r *topics.Range) *replica.Range {
 	part := r.Part()
 	if part == nil {
@@ -107,7 +110,8 @@ func lockLeased(r *topics.Range) *replica.Range {
 	return part
 }
 
-// prefetch loads the buckets of some keys and then their values, as keytable.Index.Prefetch does. The caller has the lock.
+// prefetch loads the buckets and then the values of several keys into the CPU cache, so that their memory
+// latencies overlap. The caller must hold c.mu.
 func (c *values) prefetch(t *topics.Topic, at []ident.Position) {
 	if len(at) < 2 {
 		return

@@ -12,58 +12,63 @@ import (
 	"github.com/quirelog/quire/internal/topics"
 )
 
-// values are those of caches that were written or read lately. Each is kept with an id that names one
-// record for ever, so that nothing in here is ever out of date.
+// valueCache caches recently written or read values. Each is stored with a valueID that identifies one
+// immutable record, so entries never need to be invalidated.
 //
-// They stand one behind the other in chunks, of which the oldest goes first, and a hash table has the newest of
-// each key. Neither has pointers: a map of values cost a third of a write, in allocations and collections.
+// Values are appended to chunks, and the oldest chunk is evicted first. A value that is read shortly before its
+// eviction is appended again. A hash table points to the newest value of each key. Neither the chunks nor the
+// table contain pointers: with a Go map, allocation and garbage collection accounted for a third of the cost of
+// a write.
 type values struct {
 	limit int64
 
 	mu      sync.Mutex
 	buckets []bucket
-	// chunks are only appended to, so that readers keep values without a copy. dropped counts those before them.
+	// chunks are append-only, so readers can keep a value without copying it. dropped is the number of evicted
+	// chunks.
 	chunks  [][]byte
 	dropped uint32
 	bytes   int64
-	// late are the slots of the newest values, which are not in their buckets yet.
+	// pending holds the slots of the newest values, which have not been written to their buckets yet.
 	late []lateSlot
 }
 
-// lateSlot waits for others: to write one waits for memory, and several can wait at once.
+// pendingSlot is a deferred bucket update. Each update is likely to miss the CPU cache, and applying several
+// together overlaps the misses.
 type lateSlot struct {
 	in *bucket
 	slot
 }
 
-// valueID names a record, also after compaction has moved it: keys of one position are in the same ranges, and
-// have no version in common.
+// valueID identifies a record by topic, key position and version, and stays valid when compaction moves the
+// record. Two keys with the same position are always in the same range, so they never share a version.
 type valueID [4]uint64
 
 func valueOf(t *topics.Topic, key ident.Position, v keytable.Version) valueID {
-	topic := t.ID() // which is drawn at random
+	topic := t.ID() // random, so 8 bytes suffice
 	return valueID{binary.LittleEndian.Uint64(topic[:]), uint64(key), uint64(v.Epoch), uint64(v.Offset)}
 }
 
-// bucket is one line of the processor's cache. A new key takes the slot of the oldest value.
+// bucket is a hash bucket that fills one CPU cache line. A new key replaces the slot with the oldest value.
 type bucket [8]slot
 
-// slot says where the value of a key is.
+// slot is the location of a cached value.
 type slot struct {
-	chunk  uint32 // from 1
+	chunk  uint32 // numbered from 1; 0 is an empty slot
 	offset uint16
-	tag    uint16 // of the key's hash
+	tag    uint16 // 16 bits of the key's hash
 }
 
 const (
 	chunkBytes = 1 << 16
-	// valueHead stands before a value: its id, its expiry and time with 8 bytes each, and its length with 4.
+	// valueHeaderBytes is the size of the header before each value: ID (32 bytes), expiry (8), write time (8)
+	// and length (4).
 	valueHead = 52
-	// bucketBytes is for how much of the limit there is a bucket, which takes a sixteenth of that.
+	// bucketBytes is the cache capacity per bucket. The table thus takes one sixteenth of the limit.
 	bucketBytes = 1 << 10
 )
 
-// find gives the slot that a key has, or is to have.
+// find returns the key's slot, or the slot that the key would replace.
 func (c *values) find(id valueID) *slot {
 	if len(c.late) > 0 {
 		c.writeSlots()
@@ -89,7 +94,7 @@ func (c *values) bucket(id valueID) (*bucket, uint16) {
 	if c.buckets == nil || c.dropped > math.MaxUint32/2 {
 		c.buckets, c.chunks, c.dropped, c.bytes = make([]bucket, c.limit/bucketBytes+1), nil, 0, c.limit/16
 	}
-	hash := (id[0] + id[1]) * 0x9e3779b97f4a7c15 // the keys of a range have their high bits in common
+	hash := (id[0] + id[1]) * 0x9e3779b97f4a7c15 // mix the bits, since the keys of a range share their high bits
 	return &c.buckets[hash>>32*uint64(len(c.buckets))>>32], uint16(hash >> 16)
 }
 
@@ -105,7 +110,7 @@ func (b *bucket) find(tag uint16) *slot {
 	return oldest
 }
 
-// get fills in a value with its times. Its bytes are not to be changed.
+// get fills in v from the cache and reports whether the value was found. v.Value must not be modified.
 func (c *values) get(id valueID, v *KeyValue) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -124,13 +129,13 @@ func (c *values) read(id valueID, v *KeyValue) bool {
 	}
 	v.Found, v.Expiry, v.Written = true, ident.Timestamp(le.Uint64(b[32:])), ident.Timestamp(le.Uint64(b[40:]))
 	v.Value = slices.Clip(b[valueHead:][:le.Uint32(b[48:])])
-	if c.bytes > c.limit*3/4 && chunk < len(c.chunks)/4 { // it would go soon
+	if c.bytes > c.limit*3/4 && chunk < len(c.chunks)/4 { // about to be evicted, so move it to the newest chunk
 		c.keep(id, v)
 	}
 	return true
 }
 
-// put keeps a copy of a value.
+// put adds a copy of a value, unless it is larger than an eighth of the cache.
 func (c *values) put(id valueID, v *KeyValue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

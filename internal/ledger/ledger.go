@@ -1,6 +1,6 @@
-// Package ledger keeps what coordinators of groups and queues have to remember: as the values of keys
-// in caches that brokers have for themselves. What it says is certain: an outcome that is not known is
-// read back.
+// Package ledger is the state store of the group and queue coordinators. It keeps their state as keys of
+// internal cache topics. When the outcome of a conditional write is unknown, it reads the key back to resolve
+// it.
 package ledger
 
 import (
@@ -18,14 +18,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Ledger is a cache of the broker's own.
+// Ledger is a key-value store backed by an internal cache topic.
 type Ledger struct{ keys Keys }
 
-// New is a ledger over any keys.
+// New returns a Ledger that stores its data in keys.
 func New(keys Keys) *Ledger { return &Ledger{keys} }
 
-// Keys are those of a cache as a Ledger needs them. A broker has its own, and a simulation others.
-// keys.Change and ChangeAll answer in bounded time, maybe without knowing whether anything is made.
+// Keys is the storage under a Ledger, implemented by the broker's internal caches and by simulations. The write
+// methods must call done within a bounded time, if necessary with an unknown outcome.
 type Keys interface {
 	Change(w leader.KeyWrite, done func(keys.KeyResult, error))
 	ChangeEach(writes []leader.KeyWrite, done func(int, keys.KeyResult, error))
@@ -35,20 +35,22 @@ type Keys interface {
 	Holder
 }
 
-// Holder says who is to coordinate what a key stands for, see the methods of Ledger.
+// Locator finds the coordinator of a key. See Ledger.Home and Ledger.LeaderEpoch.
 type Holder interface {
 	Home(key []byte) ident.StoreID
 	LeaderEpoch(key []byte) ident.Epoch
 }
 
-// ErrDeposed: somebody else has written a key since.
+// ErrDeposed means that another writer has changed the key, so the caller is no longer its coordinator.
 var ErrDeposed = errors.New("another broker has taken over")
 
-// Put gives a key a value if it has the version that the caller knows, which is empty for no
-// value, and says the new one. An outcome that is not known is read back, so the answer is yes
-// or, with ErrDeposed, no. It is unknown_outcome if ctx ends, or if somebody else has written since,
-// who may have found the value: then it is ErrDeposed too. It is disk_full if there is no space for the
-// value. Each value of a key has to be another one.
+// Put is a compare-and-set. It stores value if the key is at the given version, or absent if version is empty,
+// and returns the new version. After a failed attempt it reads the key back and compares the value, so
+// successive values of a key must differ.
+//
+// It returns ErrDeposed if another writer has changed the key, and disk_full if there is no space. It returns
+// unknown_outcome if ctx is done, or if another writer changed the key after an ambiguous attempt and may have
+// seen the value. In the latter case the error also wraps ErrDeposed.
 func (l *Ledger) Put(ctx context.Context, key, value []byte, version string) (string, error) {
 	w := leader.KeyWrite{Key: key, Value: value, IfVersion: version, IfAbsent: version == ""}
 	type answer struct {
@@ -75,15 +77,15 @@ func (l *Ledger) Put(ctx context.Context, key, value []byte, version string) (st
 		case now.Version != version:
 			return "", ErrDeposed
 		case status.CodeOf(a.err) == status.DiskFull:
-			return "", a.err // for as long as nobody frees space
+			return "", a.err // retrying is pointless until space is freed
 		}
 		tasks.Pause(ctx, leader.Retry)
 	}
 }
 
-// Write makes changes, whatever the keys have, and returns when they are durable. It tries that once,
-// and an error leaves open which of them are made: whoever may have been deposed meanwhile has to look
-// before the next try.
+// Write applies changes unconditionally and returns once they are durable. It tries only once, and after an
+// error any subset may have been applied. A caller that may have been deposed must check that before it
+// retries.
 func (l *Ledger) Write(changes ...keys.Change) error {
 	var writing errgroup.Group
 	for len(changes) > 0 {
@@ -102,7 +104,7 @@ func (l *Ledger) Write(changes ...keys.Change) error {
 	return writing.Wait()
 }
 
-// Delete takes the values of keys away, whatever they are. To do that twice does no harm.
+// Delete removes keys unconditionally, retrying transient errors until ctx is done. It is idempotent.
 func (l *Ledger) Delete(ctx context.Context, gone ...[]byte) error {
 	changes := make([]keys.Change, len(gone))
 	for i, key := range gone {
@@ -120,7 +122,7 @@ func (l *Ledger) Delete(ctx context.Context, gone ...[]byte) error {
 	}
 }
 
-// Get gives the value of a key.
+// Get returns the value of a key. A reserved key is reported as absent.
 func (l *Ledger) Get(ctx context.Context, key []byte) (keys.KeyValue, error) {
 	v, err := l.keys.Value(ctx, key)
 	if IsReservation(v.Value) {
@@ -129,17 +131,17 @@ func (l *Ledger) Get(ctx context.Context, key []byte) (keys.KeyValue, error) {
 	return v, err
 }
 
-// Scan lists the keys with a prefix, as Broker.ScanKeys does.
+// Scan returns one page of the keys with a prefix, omitting reserved keys. See keys.KeyScan for the parameters.
 func (l *Ledger) Scan(ctx context.Context, prefix, after []byte, limit int) (keys.KeyPage, error) {
 	page, err := l.keys.Page(ctx, keys.KeyScan{Prefix: prefix, After: after, Limit: limit})
 	page.Items = slices.DeleteFunc(page.Items, func(v keys.KeyValue) bool { return IsReservation(v.Value) })
 	return page, err
 }
 
-// Home is the broker that has to coordinate what a key stands for: the leader of its range.
-// It is zero if that is this one.
+// Home returns the store that coordinates a key, which is the leader of the key's range. It returns zero for
+// the local store.
 func (l *Ledger) Home(key []byte) ident.StoreID { return l.keys.Home(key) }
 
-// LeaderEpoch names the time for which this broker has been that without a break, as far as it can
-// be sure now; otherwise it is 0. Only in another epoch may somebody else have coordinated.
+// LeaderEpoch returns the epoch in which this broker coordinates a key, or 0 if it cannot be sure that it does.
+// As long as the epoch is unchanged, no other broker has coordinated the key.
 func (l *Ledger) LeaderEpoch(key []byte) ident.Epoch { return l.keys.LeaderEpoch(key) }

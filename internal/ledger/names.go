@@ -6,11 +6,12 @@ import (
 	"github.com/quirelog/quire/internal/reading/queue"
 )
 
-// Readers is the ledger with the states of groups, of whole queues, and of the first parts of the others.
+// Readers is the name of the ledger that holds the state of groups, of unsharded queues, and of the first shard
+// of sharded queues.
 const Readers = "_quire.readers"
 
-// States names the ledgers with states, by the number of the parts that each has. All but the first are
-// created when a queue is cut.
+// StateTopics returns the names of the ledgers, indexed by queue shard. All but the first are created when a
+// queue is sharded.
 func States() []string {
 	names := []string{Readers}
 	for number := 1; number < queue.MaxParts; number++ {

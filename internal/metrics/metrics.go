@@ -1,5 +1,4 @@
-// Package metrics has what a broker measures of itself. What each metric says stands in its help, which
-// the registry shows.
+// Package metrics defines the broker's Prometheus metrics. Each metric is documented by its help text.
 package metrics
 
 import (
@@ -14,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// Metrics are the broker's measurements. It is the store's observer.
+// Metrics holds the broker's metrics. It implements segment.Observer.
 type Metrics struct {
 	registry *prometheus.Registry
 
@@ -22,7 +21,7 @@ type Metrics struct {
 	ProduceRecords prometheus.Counter
 	ProduceBytes   prometheus.Counter
 	ProduceErrors  prometheus.Counter
-	// produceRepeated counts batches, not records, as ProduceErrors does.
+	// ProduceRepeated counts duplicate batches. Like ProduceErrors, it does not count individual records.
 	ProduceRepeated prometheus.Counter
 	Stream          stream.Metrics
 	syncs           map[segment.SyncKind]prometheus.Observer
@@ -37,11 +36,11 @@ type Metrics struct {
 	KeyMemory       prometheus.Gauge
 
 	log *slog.Logger
-	// toldFull is when the log last said that the disk is full, in seconds.
+	// lastDiskFullLog is the Unix time at which a full disk was last logged.
 	toldFull atomic.Int64
 }
 
-// New registers them.
+// New creates the metrics and registers them with r.
 func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
 	seconds := prometheus.ExponentialBuckets(20e-6, 2, 20)
 	histogram := func(name, help string, buckets []float64) prometheus.Histogram {
@@ -98,7 +97,7 @@ func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
 	return m
 }
 
-// Watch adds the gauges that are read when they are asked for.
+// RegisterGauges registers the gauges that are computed at scrape time.
 func (m *Metrics) Watch(store *segment.Store, topics func() int) {
 	gauge := func(name, help string, f func() float64) {
 		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, f))
@@ -127,7 +126,7 @@ func (m *Metrics) Watch(store *segment.Store, topics func() int) {
 	})
 }
 
-// Round is of segment.Observer.
+// Round records the statistics of one group commit, for segment.Observer.
 func (m *Metrics) Round(r segment.RoundStats) {
 	m.round.Observe(r.Took.Seconds())
 	if r.Appends > 0 {
@@ -136,13 +135,13 @@ func (m *Metrics) Round(r segment.RoundStats) {
 	}
 }
 
-// Synced is of segment.Observer.
+// Synced records the duration of one fsync, for segment.Observer.
 func (m *Metrics) Synced(k segment.SyncKind, took time.Duration) { m.syncs[k].Observe(took.Seconds()) }
 
-// Damaged counts a damage that a scrub found.
+// Damaged counts one corruption found by a scrub.
 func (m *Metrics) Damaged() { m.damage.Inc() }
 
-// Limit counts what has hit a limit. Of a full disk the log speaks as well, once a minute.
+// Limit counts a hit of the named limit. A full disk is also logged, at most once a minute.
 func (m *Metrics) Limit(name string) {
 	m.limits.WithLabelValues(name).Inc()
 	now, last := time.Now().Unix(), m.toldFull.Load()

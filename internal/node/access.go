@@ -8,16 +8,16 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// AccessEntries are those of who may do what, with the token of their last change, and a channel that is closed when
-// there may be another.
+// AccessEntries returns the access control entries, the token of their last change, and a channel that is
+// closed when they may have changed again.
 func (b *Broker) AccessEntries() (entries []*catalog.Access, token ident.Incarnation, changed <-chan struct{}) {
 	changed = b.access.Watch()
 	b.control.ViewRoot(func(s *catalog.State) { entries, token = s.Access() })
 	return entries, token, changed
 }
 
-// PutAccess changes an entry of who may do what. It is a catalog.ErrConflict if before is not the token of the last
-// change.
+// PutAccess changes an access control entry. It fails with catalog.ErrConflict unless before is the token of
+// the last change.
 func (b *Broker) PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error {
 	if err := b.Needs(2, "who may do what"); err != nil {
 		return err
@@ -26,7 +26,7 @@ func (b *Broker) PutAccess(ctx context.Context, entry catalog.Access, before ide
 	return err
 }
 
-// catalogChanged is told of each command that changed the catalog.
+// catalogChanged is the control plane's callback for each command that changes the catalog.
 func (b *Broker) catalogChanged(x control.Change) {
 	b.Changed(x)
 	if x.Nodes || x.All {

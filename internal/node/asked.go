@@ -10,22 +10,22 @@ import (
 	"github.com/quirelog/quire/internal/peer"
 )
 
-// asked are the requests about groups and queues that other brokers have forwarded, and may give
-// up: nobody may be given a record who has stopped waiting.
+// forwardedRequests tracks the group and queue requests that other brokers have forwarded to this one, so that
+// the sender can cancel them. Otherwise a record could be delivered to a client that has stopped waiting.
 type asked struct {
 	mu sync.Mutex
-	// last is the number of this broker's last own one.
+	// last is the ID of the last request that this broker forwarded.
 	last  uint64
 	given map[forwarded]context.CancelFunc
 }
 
-// forwarded is a request by who forwarded it, and its number there.
+// forwardedID identifies a forwarded request by its sender and the sender's sequence number.
 type forwarded struct {
 	by     ident.StoreID
 	number uint64
 }
 
-// number gives one for a request to another broker.
+// nextID returns the encoded ID for a request that this broker forwards.
 func (a *asked) number() []byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -33,7 +33,8 @@ func (a *asked) number() []byte {
 	return binary.LittleEndian.AppendUint64(nil, a.last)
 }
 
-// begin gives the context of a request, which is to be ended.
+// register returns a context that is canceled if the sender cancels the request. The caller must call the
+// returned function when the request is finished.
 func (a *asked) begin(ctx context.Context, by ident.StoreID, m *peer.Message) (context.Context, context.CancelFunc) {
 	if m.Type != membership.TypeCoordinate || len(m.Payload) != 8 {
 		return ctx, func() {}
@@ -54,7 +55,7 @@ func (a *asked) begin(ctx context.Context, by ident.StoreID, m *peer.Message) (c
 	}
 }
 
-// giveUp ends a request of another broker, or all of them.
+// cancelFrom cancels one request of another broker, or all of its requests if number is not a valid ID.
 func (a *asked) giveUp(by ident.StoreID, number []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// backupBytes is how much of a segment one answer has, and about how much of the catalog.
+	// backupBytes is the approximate amount of segment or catalog data in one response.
 	backupBytes = 4 << 20
-	// sealedBytes is about what the catalog has to say of a segment.
+	// catalogBytesPerSegment is the estimated size of a segment's catalog entry.
 	sealedBytes = 100
 )
 
-// BackupCatalog tells a backup what the catalog has of topics.
+// BackupCatalog returns the catalog entry of one topic, or a page of the entries of all topics, for a backup.
 func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error) {
 	name, err := catalog.Name{}, error(nil)
 	if text := q.Topic + q.After; text != "" {
@@ -52,7 +52,7 @@ func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequ
 		}
 		excerpt = s.Excerpt(topics)
 	})
-	// A topic has to fit into one answer, and may have some hundred thousand segments.
+	// Compress, because a topic must fit into one response and may have hundreds of thousands of segments.
 	packer, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequ
 	return answer, nil
 }
 
-// BackupRecords reads a segment as it is stored, here or at other brokers.
+// BackupRecords reads part of a segment in its stored format, from a local or remote replica.
 func (b *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequest) (*quirev1.BackupRecordsResponse, error) {
 	var id ident.TopicID
 	if len(q.Topic) != len(id) {

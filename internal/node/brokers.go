@@ -2,19 +2,18 @@ package node
 
 import "github.com/quirelog/quire/internal/catalog"
 
-// Brokers says where clients reach the brokers of a cluster. Addresses are
-// host:port.
+// Brokers lists the client addresses of a cluster's brokers, as host:port.
 type Brokers struct {
-	// Cluster is the identity of the cluster; empty for a broker that is alone.
+	// Cluster is the cluster ID. It is empty on a single-node broker.
 	Cluster string
-	// Self is this broker; empty if it does not know how clients see it.
+	// Self is this broker's address, or empty if it is not known.
 	Self string
-	// Others are the other ones, the most useful first. Clients are told 64.
+	// Others are the addresses of the other brokers. Clients receive at most the first 64.
 	Others []string
 }
 
-// Brokers gives the brokers of the cluster, and a channel that is closed when they have
-// changed. A broker that is alone has no such channel.
+// Brokers returns the cluster's brokers and a channel that is closed when they change. The channel is nil on a
+// single-node broker.
 func (b *Broker) Brokers() (Brokers, <-chan struct{}) {
 	if b.cluster == nil {
 		return Brokers{}, nil

@@ -18,24 +18,24 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Coordination is what a broker knows of its coordinator.
+// CoordinatorHooks are the callbacks through which the broker uses its group and queue coordinator.
 type Coordination struct {
-	// Answer answers what other brokers ask about groups and queues with Forward.
+	// Handle handles a group or queue request that another broker sent with Forward.
 	Answer func(ctx context.Context, part queue.Part, request wire.Message) (wire.Message, error)
-	// Needs is what retention asks.
+	// RetentionHolds reports which records groups and queues still need.
 	Needs topics.Needs
-	// HandOver gives the groups and queues away, and calls move, which has others lead the ranges where
-	// their states are.
+	// HandOver releases the groups and queues that this broker coordinates. It calls move to transfer
+	// leadership of the ranges that store their state.
 	HandOver func(ctx context.Context, move func(context.Context))
 }
 
-// Coordinate gives the broker its coordinator. Before, others are told that it has none.
+// SetCoordinator installs the coordinator. Until then, forwarded requests are rejected.
 func (b *Broker) Coordinate(c Coordination) { b.coordinate.Store(&c) }
 
-// TypeQueuePart stands for a peerpb.QueuePartRequest. No request of a client has this type.
+// TypeQueuePart is the request type of a peerpb.QueuePartRequest. No client request has this type.
 const TypeQueuePart wire.Type = 0
 
-// messagesOf gives an empty request of a type, and an empty answer.
+// messagesOf returns an empty request and an empty response for a request type.
 func messagesOf(t wire.Type) (request, answer wire.Message) {
 	if t == TypeQueuePart {
 		return &peerpb.QueuePartRequest{}, &peerpb.QueuePartResponse{}
@@ -43,7 +43,9 @@ func messagesOf(t wire.Type) (request, answer wire.Message) {
 	return wire.New(t), wire.New(t + 1)
 }
 
-// Forward has another broker answer a request of a type, maybe for a part of a queue. It has leader.Patience for that.
+// Forward sends a group or queue request to the broker that coordinates it and returns the response. part
+// selects the shard of a sharded queue. If ctx is done or the call times out, the request is canceled on the
+// other broker.
 func (b *Broker) Forward(ctx context.Context, to ident.StoreID, part queue.Part, t wire.Type, request wire.Message) (wire.Message, error) {
 	message, err := membership.Marshal(request)
 	if err != nil {
@@ -61,7 +63,7 @@ func (b *Broker) Forward(ctx context.Context, to ident.StoreID, part queue.Part,
 	return answer, err
 }
 
-// coordinated answers another broker.
+// handleCoordinate passes a forwarded request to the local coordinator.
 func (b *Broker) coordinated(ctx context.Context, q *peerpb.CoordinateRequest) (wire.Message, error) {
 	h := b.coordinate.Load()
 	request, _ := messagesOf(wire.Type(q.Type))
@@ -76,7 +78,7 @@ func (b *Broker) coordinated(ctx context.Context, q *peerpb.CoordinateRequest) (
 
 var errNoCoordinator = errors.New("this broker does not know its groups and queues yet")
 
-// needs is topics.Needs.
+// retentionHolds is the broker's topics.RetentionHoldFunc. It fails until a coordinator is installed.
 func (b *Broker) needs(ctx context.Context, topic ident.TopicID) ([]lineage.Cursor, []keytable.Place, error) {
 	h := b.coordinate.Load()
 	if h == nil {
@@ -85,10 +87,10 @@ func (b *Broker) needs(ctx context.Context, topic ident.TopicID) ([]lineage.Curs
 	return h.Needs(ctx, topic)
 }
 
-// HasLedger says whether there is a cache of the broker's own of a name.
+// HasLedger reports whether the named ledger exists.
 func (b *Broker) HasLedger(name string) bool { return b.HasOwnKeys(name) }
 
-// Ledger gives the broker's own cache of a name, which it creates if there is none.
+// Ledger returns the named ledger, creating its internal topic if necessary.
 func (b *Broker) Ledger(ctx context.Context, name string) (*ledger.Ledger, error) {
 	keys, err := b.OwnKeys(ctx, name)
 	if err != nil {
@@ -97,10 +99,10 @@ func (b *Broker) Ledger(ctx context.Context, name string) (*ledger.Ledger, error
 	return ledger.New(keys), nil
 }
 
-// requests are those of other brokers: membership.Requests.
+// peerHandler implements membership.Requests by dispatching messages from other brokers.
 type requests struct{ b *Broker }
 
-// Message is of membership.Requests.
+// Message handles a one-way message. The only valid kind cancels a forwarded request.
 func (q requests) Message(from peer.Remote, m *peer.Message) error {
 	if m.Type != membership.TypeGiveUp {
 		return status.New(status.ProtocolViolation, "a message of type %d", m.Type)
@@ -109,10 +111,10 @@ func (q requests) Message(from peer.Remote, m *peer.Message) error {
 	return nil
 }
 
-// Down is of membership.Requests.
+// Down cancels all requests forwarded by a store whose connection was lost.
 func (q requests) Down(s ident.StoreID) { q.b.asked.giveUp(s, nil) }
 
-// Request is of membership.Requests.
+// Request routes a request to the repairer, the coordinator, or the keys or topics package.
 func (q requests) Request(from peer.Remote, m peer.Message, answer func(peer.Message, error)) {
 	b := q.b
 	if m.Type == membership.TypeMissing {

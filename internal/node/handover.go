@@ -12,11 +12,12 @@ import (
 	"github.com/quirelog/quire/internal/topics"
 )
 
-// atATime bounds how many ranges are handed over at once.
+// maxConcurrentTransfers limits the number of leadership transfers in flight.
 const atATime = 32
 
-// HandOver has other nodes lead what this one leads, before it stops: nobody has to notice first that it is gone,
-// and appends wait for one command of the catalog only. What no other node can lead stays.
+// HandOver transfers this node's ranges, groups and queues to other nodes before a shutdown. This avoids the
+// delay of failure detection: appends wait for only one catalog command. Ranges that no other node can lead
+// stay here.
 func (b *Broker) HandOver(ctx context.Context) {
 	if h := b.coordinate.Load(); h != nil {
 		h.HandOver(ctx, b.handOverAll)
@@ -29,7 +30,7 @@ func (b *Broker) handOverAll(ctx context.Context) {
 	if b.cluster == nil {
 		return
 	}
-	// First those with the states of groups and queues, and all caches of the broker's own: many wait for them.
+	// Transfer internal topics first. They hold the state of groups and queues, on which many requests wait.
 	var own, others []*topics.Range
 	for _, r := range b.Led() {
 		if r.Topic().Info().Name.IsInternal() {
@@ -42,7 +43,7 @@ func (b *Broker) handOverAll(ctx context.Context) {
 	b.log.Info("other nodes lead the ranges of this one", "ranges", moved, "left", len(own)+len(others)-moved)
 }
 
-// handOver says how many of the ranges others lead then.
+// transferRanges transfers leadership of the ranges concurrently and returns how many were transferred.
 func (b *Broker) handOver(ctx context.Context, ranges []*topics.Range) int {
 	nodes := b.Nodes()
 	var moved atomic.Int64
@@ -56,7 +57,7 @@ func (b *Broker) handOver(ctx context.Context, ranges []*topics.Range) int {
 		moving.Go(func() error {
 			if err := r.HandOver(ctx, heir); err != nil {
 				b.log.Warn("a range is not handed over", "topic", r.Topic().Name(), "range", r.ID(), "err", err)
-				return nil // the others go on
+				return nil // continue with the other ranges
 			}
 			moved.Add(1)
 			return nil
@@ -66,7 +67,8 @@ func (b *Broker) handOver(ctx context.Context, ranges []*topics.Range) int {
 	return int(moved.Load())
 }
 
-// heir is who can lead a range after this node, if anybody can.
+// transferTarget chooses a live node with free disk space to take over a range. It returns false if there is
+// none.
 func (b *Broker) heir(nodes []*catalog.Node, r *topics.Range) (heir catalog.Owner, any bool) {
 	cr, ok := r.Topic().Info().Range(r.ID())
 	if !ok {

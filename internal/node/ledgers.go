@@ -12,15 +12,15 @@ import (
 	"github.com/quirelog/quire/internal/topics"
 )
 
-// What a coordinator needs to spread a queue over the nodes.
+// This file contains the methods that a coordinator uses to spread the shards of a queue over the nodes.
 
-// BusyQueueRate is that of the Config.
+// BusyQueueRate returns Config.BusyQueueRate, or its default.
 func (b *Broker) BusyQueueRate() int { return cmp.Or(b.cfg.BusyQueueRate, 20_000) }
 
-// NodeCount is how many nodes stay in the cluster.
+// NodeCount returns the number of nodes that are not leaving the cluster. It is at least 1.
 func (b *Broker) NodeCount() int { return max(reconcile.Remaining(b.Nodes()), 1) }
 
-// NodeName is that of this node. It is empty if there is no other one.
+// NodeName returns this node's name, or "" if it is the only node.
 func (b *Broker) NodeName() string {
 	nodes := b.Nodes()
 	if len(nodes) < 2 {
@@ -29,8 +29,9 @@ func (b *Broker) NodeName() string {
 	return membership.NameOf(nodes, b.owner.Store)
 }
 
-// PlanMove looks for a node that leads at least two fewer of some ledgers than this one. If there is one and
-// this node leads ledgers[which], it gives what hands that over, and otherwise nil.
+// PlanMove balances the leadership of ledgers. If this node leads ledgers[which], and another node leads at
+// least two fewer of the ledgers, it returns a function that transfers that ledger there. Otherwise it returns
+// nil.
 func (b *Broker) PlanMove(ledgers []string, which int) func(context.Context) {
 	r := b.ledgerRange(ledgers[which])
 	if r == nil || !r.Elsewhere().IsZero() {
@@ -57,11 +58,11 @@ func (b *Broker) PlanMove(ledgers []string, which int) func(context.Context) {
 	}
 }
 
-// ledgerRange is the one range of a ledger, or nil if this broker does not know it.
+// ledgerRange returns the only range of a ledger, or nil if the ledger is not in the local catalog.
 func (b *Broker) ledgerRange(name string) *topics.Range {
 	n, err := catalog.ParseInternalName(name)
 	known := false
-	if err == nil { // LookupName would ask the other nodes about one that is not there
+	if err == nil { // check locally first, since LookupName syncs the catalog on a miss
 		b.control.View(func(s *catalog.Catalog) { _, known = s.Lookup(n) })
 	}
 	if !known {

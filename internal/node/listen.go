@@ -8,8 +8,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// CheckListen refuses an address, HOST:PORT, that others than this host can reach, unless
-// that is meant: whoever reaches a broker may do everything there.
+// CheckListen rejects a HOST:PORT address that is reachable from other hosts, unless insecure is set. Without
+// authentication, any client that can connect has full access.
 func CheckListen(addr string, insecure bool) error {
 	private, err := IsLoopback(addr)
 	if err == nil && !private && !insecure {
@@ -19,8 +19,8 @@ func CheckListen(addr string, insecure bool) error {
 	return err
 }
 
-// IsLoopback says whether a listener on addr, HOST:PORT, can be reached from
-// this host only. A name must resolve to loopback addresses alone.
+// IsLoopback reports whether a listener on addr, HOST:PORT, is reachable only from this host. A host name must
+// resolve exclusively to loopback addresses.
 func IsLoopback(addr string) (bool, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || port == "" {
@@ -46,10 +46,10 @@ func IsLoopback(addr string) (bool, error) {
 	return true, nil
 }
 
-// resolveLimit bounds the resolving of a listener's name.
+// resolveTimeout limits the DNS lookup of a listen address.
 const resolveLimit = 5 * time.Second
 
-// Listen listens on an address that was checked.
+// Listen opens a TCP listener. It does not validate addr; see CheckListen.
 func Listen(addr string) (net.Listener, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {

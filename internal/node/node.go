@@ -1,5 +1,6 @@
-// Package node composes a broker: the store, the catalog that control drives, the other nodes and
-// the topics. It is the only place where all parts meet, and it imports no front: those call it.
+// Package node assembles a broker from its components: the segment store, the control plane with its catalog,
+// cluster membership, replication and the topics. It is the only package that wires them together. The protocol
+// servers call it, and it imports none of them.
 //
 // A Broker is safe for concurrent use.
 package node
@@ -31,59 +32,61 @@ import (
 	"github.com/quirelog/quire/internal/topics"
 )
 
-// Config says how to open a broker. The zero value of a field is its default.
+// Config configures a broker. A zero field selects its default.
 type Config struct {
 	// Dir is the data directory.
 	Dir string
-	// FS is where it lies. Default: the operating system's.
+	// FS is the file system that contains Dir. Default: the operating system's.
 	FS vfs.FS
-	// Clock tells the time of day. Default time.Now.
+	// Clock returns the wall-clock time. Default time.Now.
 	Clock func() time.Time
-	// Log gets the story. Default: dropped.
+	// Log receives log messages. Default: they are discarded.
 	Log *slog.Logger
-	// Registry gets the metrics. Default: one of its own.
+	// Registry receives the metrics. Default: a private registry.
 	Registry *prometheus.Registry
-	// Store tunes the disk.
+	// Store configures the segment store.
 	Store segment.Config
-	// Exposed says that others reach the broker without TLS and without a login, for whoever looks after it.
+	// Exposed is set if other hosts can reach the broker without TLS or authentication. It is reported in the
+	// cluster status.
 	Exposed bool
-	// Cluster has the broker work with others; nil is a broker that is alone.
+	// Cluster makes the broker a member of a cluster. If it is nil, the broker runs as a single node.
 	Cluster *ClusterConfig
-	// MaxTopics bounds the topics. Default 1,000,000.
+	// MaxTopics is the maximum number of topics. Default 1,000,000.
 	MaxTopics int
 	// VnodeTopics is the number of topics at which a vnode is split. Default 25,000.
 	VnodeTopics int
 	// VnodeSnapshotBytes is the size that the snapshot of a vnode must stay below. The vnode is split at a quarter of it,
 	// and reported at half. Default 256 MiB, the largest snapshot that a node receives.
 	VnodeSnapshotBytes int64
-	// WaitingBytes bounds the batches that wait for a segment to be opened,
-	// over all topics. Default 64 MiB.
+	// WaitingBytes limits the total size of the batches, across all topics, that are queued waiting for an open
+	// segment. Default 64 MiB.
 	WaitingBytes int64
-	// SnapshotBytes is after how many bytes of a segment what a range knows of its
-	// producers is written into it again, so that little is read of it after a
-	// start. Default 64 MiB, and at least 16 times what is written.
+	// SnapshotBytes is the number of log bytes between two snapshots of a range's producer state, which limits
+	// how much a new leader must replay. The interval is at least 16 times the size of the snapshot. Default 64
+	// MiB.
 	SnapshotBytes int64
-	// ValueCacheBytes bounds the values of caches that are kept in memory. Default 64 MiB.
+	// ValueCacheBytes is the size of the in-memory cache for the values of cache topics. Default 64 MiB.
 	ValueCacheBytes int64
-	// HistoryBytes bounds what is remembered of where logs with a key index have their
-	// keys, at about two bytes a record. Default 256 MiB.
+	// HistoryBytes limits the memory for the per-segment key filters of logs with a key index, which take about
+	// two bytes per record. Default 256 MiB.
 	HistoryBytes int64
-	// KeyIndexBytes is about how much memory the indexes of keys may take, which is 56 bytes
-	// a key beside the key. Default 4 GiB; what is there already stays.
+	// KeyIndexBytes is the approximate memory limit of the key indexes, which take about 64 bytes per key plus
+	// the key itself. At the limit, new keys are rejected and existing ones are kept. Default 4 GiB.
 	KeyIndexBytes int64
-	// BalanceInterval is how often it is looked at what is written to the ranges. Default 5 s.
+	// BalanceInterval is how often the write load of the ranges is sampled. Default 5 s.
 	BalanceInterval time.Duration
-	// BusyQueueRate is how many records a queue hands out in a second before several brokers serve it. Default 20,000.
+	// BusyQueueRate is the delivery rate, in records per second, above which a queue is sharded across brokers.
+	// Default 20,000.
 	BusyQueueRate int
-	// MaintenanceInterval is how often retention and ages are looked at. Default 1 s.
+	// MaintenanceInterval is how often retention and segment ages are checked. Default 1 s.
 	MaintenanceInterval time.Duration
-	// CompactRate bounds how much is read of the logs of caches and counters to compact them,
-	// in bytes a second. Default 32 MiB, at which puts hardly notice.
+	// CompactRate limits the read rate of compaction, in bytes per second. Default 32 MiB, which barely affects
+	// puts.
 	CompactRate int64
-	// ScrubInterval is how long the broker rests between two readings of all
-	// that is stored; negative is never. Default 24 h.
+	// ScrubInterval is the pause between two scrubs, which verify all stored data. A negative value disables
+	// scrubbing. Default 24 h.
 	ScrubInterval time.Duration
-	// ScrubRate bounds them, in bytes a second. Default 64 MiB.
+	// ScrubRate limits the read rate of a scrub, in bytes per second. Default 64 MiB.
 	ScrubRate int64
 }
 
@@ -142,7 +145,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Broker is a node's broker. What it does with topics is topics.Base.
+// Broker is the broker of one node. It gets its topic operations from the embedded topics.Manager, and its
+// key-value operations from keys.Keys.
 type Broker struct {
 	*topics.Base
 	*keys.Keys
@@ -156,16 +160,15 @@ type Broker struct {
 	clock    *membership.Clock
 	metrics  *metrics.Metrics
 
-	// cluster is this broker's part among others; nil if it is alone. news wake those who tell
-	// clients of them.
+	// cluster is nil on a single-node broker. brokersChanged fires when the list returned by Brokers changes.
 	cluster *membership.Cluster
 	news    stream.News
-	// access wakes those who look at who may do what.
+	// accessChanged fires when the access control entries may have changed.
 	access stream.News
-	// repairer makes good what the store lacks; nil as well.
+	// repairer restores missing and damaged segments. It is nil on a single-node broker.
 	repairer *repair.Repairer
 
-	// coordinate answers for the groups and queues that this broker coordinates.
+	// coordinator is nil until SetCoordinator is called.
 	coordinate atomic.Pointer[Coordination]
 	asked      asked
 	sizes      vnodeSizes
@@ -174,9 +177,9 @@ type Broker struct {
 	closeErr  error
 }
 
-// Open opens the data directory and recovers. Errors are *status.Error with
-// the codes data_locked, data_corrupt, data_newer, data_read_only, disk_full, and
-// invalid_argument for the directory of a cluster's member without Config.Cluster.
+// Open opens the data directory, recovers its contents and starts the broker. Errors are *status.Error with the
+// codes data_locked, data_corrupt, data_newer, data_read_only and disk_full, or invalid_argument if the
+// directory belongs to a cluster member and Config.Cluster is nil.
 func Open(cfg Config) (*Broker, error) {
 	cfg = cfg.withDefaults()
 	b := &Broker{cfg: cfg, log: cfg.Log, metrics: metrics.New(cfg.Registry, cfg.Log), clock: membership.NewClock(cfg.Clock)}
@@ -242,7 +245,7 @@ func Open(cfg Config) (*Broker, error) {
 	return b, nil
 }
 
-// join makes this broker's part in a cluster.
+// newCluster creates the broker's cluster membership. Open starts it later.
 func (b *Broker) join(cfg ClusterConfig) (*membership.Cluster, error) {
 	return membership.New(membership.Broker{
 		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
@@ -250,34 +253,33 @@ func (b *Broker) join(cfg ClusterConfig) (*membership.Cluster, error) {
 	}, cfg, b.news.Tell)
 }
 
-// ClusterConfig has a broker work with others.
+// ClusterConfig configures a broker's membership in a cluster.
 type ClusterConfig = membership.Config
 
-// Log and Registry are those of the configuration.
+// Log returns the broker's logger.
 func (b *Broker) Log() *slog.Logger { return b.log }
 
-// Registry has the metrics.
+// Registry returns the broker's metrics registry.
 func (b *Broker) Registry() prometheus.Registerer { return b.cfg.Registry }
 
-// Now is the time of day by the broker's clock.
+// Now returns the broker's wall-clock time.
 func (b *Broker) Now() ident.Timestamp { return b.clock.Timestamp() }
 
-// Lead calls f, which writes what the caller waits for, and has the caller do the work of the
-// disk, see segment.Store.Lead. A disk that hangs holds it.
+// Lead calls f, which submits writes that the caller will wait for, and then runs the store's group commit on
+// the calling goroutine. A hung disk therefore blocks the caller.
 func (b *Broker) Lead(f func()) { b.store.Lead(f) }
 
-// Recovery says what opening the store found and did.
+// Recovery returns the statistics of the store's recovery at startup.
 func (b *Broker) Recovery() segment.Recovery { return b.store.Recovery() }
 
-// Done is closed when the store has failed for ever; Err says why.
+// Done returns a channel that is closed when the store has failed permanently. Err returns the cause.
 func (b *Broker) Done() <-chan struct{} { return b.store.Done() }
 
-// Err is why the broker stopped; nil while it works.
+// Err returns the error that stopped the store, or nil while it is running.
 func (b *Broker) Err() error { return b.store.Err() }
 
-// Joined returns when the broker stands in its cluster, which one that is alone does from
-// the beginning; or with why it will not: the cluster refuses it, the store has failed,
-// the broker is closed, or ctx has ended.
+// Joined blocks until the broker has joined its cluster, and returns immediately on a single node. It returns
+// an error if the cluster rejects the broker, the store fails, the broker is closed, or ctx is done.
 func (b *Broker) Joined(ctx context.Context) error {
 	if b.cluster == nil {
 		return nil
@@ -285,7 +287,8 @@ func (b *Broker) Joined(ctx context.Context) error {
 	return b.cluster.Joined(ctx)
 }
 
-// Refused has why the broker is none of its cluster any more, or never was. It is nil for one that is alone.
+// Refused returns a channel that receives an error if the cluster rejects or removes this broker. It is nil on
+// a single node.
 func (b *Broker) Refused() <-chan error {
 	if b.cluster == nil {
 		return nil
@@ -293,7 +296,7 @@ func (b *Broker) Refused() <-chan error {
 	return b.cluster.Refused()
 }
 
-// Ready says why the broker does not serve, or nil.
+// Ready returns nil if the broker can serve requests, and the reason otherwise.
 func (b *Broker) Ready() error {
 	if b.Context().Err() != nil {
 		return membership.ErrClosed
@@ -317,8 +320,7 @@ func (b *Broker) ClientAddresses() []string {
 	return append(brokers.Others, b.cluster.Cofounders()...)
 }
 
-// Close ends what waits, writes what was handed in, and releases the data
-// directory. It is idempotent.
+// Close fails queued requests, flushes submitted writes, and releases the data directory. It is idempotent.
 func (b *Broker) Close() error {
 	b.closeOnce.Do(func() {
 		b.Stop()
@@ -331,7 +333,7 @@ func (b *Broker) Close() error {
 	return b.closeErr
 }
 
-// endWithTheStore ends all ranges when the store has failed.
+// watchStoreFailure fails all ranges if the store fails.
 func (b *Broker) endWithTheStore() {
 	select {
 	case <-b.Context().Done():
@@ -340,8 +342,8 @@ func (b *Broker) endWithTheStore() {
 	}
 }
 
-// scrub reads all that is stored now and then, and reports what is damaged. A cluster copies a damaged
-// sealed segment from other nodes; on a broker that is alone it stays as it is, and reads answer data_corrupt.
+// scrub periodically verifies all stored data and reports corruption. In a cluster, a damaged sealed segment is
+// restored from other nodes. On a single node it stays damaged, and reads of it return data_corrupt.
 func (b *Broker) scrub() {
 	timer := time.NewTimer(b.cfg.ScrubInterval)
 	defer timer.Stop()

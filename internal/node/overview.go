@@ -14,22 +14,22 @@ import (
 	"github.com/quirelog/quire/internal/topics"
 )
 
-// ClusterStatus is how the cluster is, as one of its brokers sees it.
+// ClusterStatus is one broker's view of the state of the cluster.
 type ClusterStatus struct {
-	// Cluster is its identity; empty for a broker that is alone, which has no nodes.
+	// Cluster is the cluster ID. On a single-node broker, both Cluster and Nodes are empty.
 	Cluster string
 	Nodes   []NodeStatus
-	// Led: the control plane has a leader, and so takes commands.
+	// Led is set if the control plane has a leader and can accept commands.
 	Led bool
 	// VotersWanted is how many nodes should vote in the control plane.
 	VotersWanted int
-	// Topics counts all of them, internal ones too. Unhealthy are those that lack
-	// something, the worst first, at most 1,000; UnhealthyTopics counts them.
+	// Topics is the number of topics, including internal ones, and UnhealthyTopics the number with a
+	// replication problem. Unhealthy lists up to 1,000 of the latter, worst first.
 	Topics, UnhealthyTopics int
 	Unhealthy               []TopicHealth
-	// Rebalancing: sealed segments are moved to where new ones would be.
+	// Rebalancing is set while sealed segments are being moved to match the current placement.
 	Rebalancing bool
-	// Exposed are the nodes that others reach without TLS and without a login.
+	// Exposed names the nodes that other hosts can reach without TLS or authentication.
 	Exposed []string
 	// Vnodes are the shards of the catalog, the root first.
 	Vnodes []VnodeStatus
@@ -37,22 +37,22 @@ type ClusterStatus struct {
 	Warnings []string
 }
 
-// Role is what a node is in the control plane.
+// Role is a node's Raft role in the control plane.
 type Role uint8
 
 // The roles.
 const (
-	// RoleNone is that of a node which is not a member yet.
+	// RoleNone means that the node is not a member of the Raft group yet.
 	RoleNone Role = iota
 	RoleLearner
 	RoleVoter
 	RoleLeader
 )
 
-// String is the name of the role.
+// String returns the name of the role.
 func (r Role) String() string { return [...]string{"none", "learner", "voter", "leader"}[r] }
 
-// NodeStatus is one node.
+// NodeStatus is the status of one node.
 type NodeStatus struct {
 	Name               string
 	Store              ident.StoreID
@@ -60,43 +60,46 @@ type NodeStatus struct {
 	Attributes         map[string]string
 	Alive              bool
 	Role               Role
-	// DiskFull: its disk has no room for appends.
+	// DiskFull is set if the node has no disk space for appends.
 	DiskFull bool
-	// Draining: it gives away what it leads and holds.
+	// Draining is set while the node's ranges and replicas are being moved to other nodes.
 	Draining bool
-	// Leads counts the ranges that it leads, Copies the segments that it is to hold, open ones too, and Missing
-	// those of them that it has yet to copy.
+	// Leads is the number of ranges that the node leads. Copies is the number of segment replicas assigned to
+	// it, including open ones, and Missing the number that it has yet to fetch. CopyBytes and MissingBytes are
+	// their sizes, for sealed segments only.
 	Leads, Copies, CopyBytes, Missing, MissingBytes uint64
-	// Written is how far its store has written: of two copies of its directory the one with more is newer.
+	// Written is the write position of the node's store. Of two copies of a data directory, the one with the
+	// higher value is newer.
 	Written uint64
 }
 
-// TopicHealth counts what a topic lacks.
+// TopicHealth summarizes the replication state of a topic.
 type TopicHealth struct {
 	Topic string
-	// Ranges take records, but for the Blocked ones: of those no majority of the copies
-	// is alive and has room on its disk. UnderReplicated ones have fewer live copies than the topic is to have.
+	// Ranges is the number of active ranges. Blocked counts those that cannot accept appends because they have
+	// no majority of live replicas with free disk space. UnderReplicated counts those with fewer live replicas
+	// than wanted.
 	Ranges, Blocked, UnderReplicated int
-	// Segments are sealed, and UnderReplicatedSegments have fewer replicas as well.
+	// Segments is the number of sealed segments, and UnderReplicatedSegments the number with too few replicas.
 	Segments, UnderReplicatedSegments int
-	// Copies is the least that there is of any range or segment, Wanted what is to be.
+	// Copies is the lowest replica count of any range or segment, and Wanted is the target.
 	Copies, Wanted int
-	// TooFewZones counts the ranges that have live replicas in fewer zones than the topic asks for: ZonesWanted.
-	// Zones is the least of any range, and 0 if it asks for none.
+	// TooFewZones is the number of ranges whose live replicas span fewer than ZonesWanted zones. Zones is the
+	// lowest zone count of any range, or 0 if the topic has no zone requirement.
 	TooFewZones, Zones, ZonesWanted int
 }
 
-// leaderLimit is how long the leader of the control plane has for its answer.
+// statusTimeout is how long a status request waits for the control plane and the other nodes.
 const leaderLimit = time.Second
 
-// ClusterStatus looks at all nodes and topics. It works without a leader too.
+// ClusterStatus reports the state of all nodes and topics. It works even if the control plane has no leader.
 func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	limited, cancel := context.WithTimeout(ctx, leaderLimit)
 	defer cancel()
 	s := ClusterStatus{Vnodes: b.vnodes(limited), Warnings: b.sizes.currentWarnings()}
 	s.Led = s.Vnodes[catalog.Root].Led
 	nodes := b.Nodes()
-	// Without a leader nobody says who is alive but the connections of this broker.
+	// Without a leader there is no liveness information, so use this broker's own connections.
 	alive := b.members.Alive
 	if !s.Led && b.cluster != nil {
 		present := b.cluster.Present(nodes)
@@ -118,7 +121,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	}
 	s.VotersWanted = reconcile.Electorate(max(len(nodes), 1))
 	slices.SortFunc(s.Nodes, func(x, y NodeStatus) int { return cmp.Compare(x.Name, y.Name) })
-	all := b.control.Topics() // the inventory comes afterwards, so that it knows of their segments
+	all := b.control.Topics() // list topics first, so that the inventory covers all their segments
 	if s.Topics = len(all); b.cluster != nil {
 		b.control.ViewRoot(func(state *catalog.State) {
 			s.Cluster, s.Rebalancing = state.Cluster().String(), state.Rebalancing() > 0
@@ -140,7 +143,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	return s, nil
 }
 
-// DescribeTopic shows a topic as an operator sees it. The errors are those of topics.Base.
+// DescribeTopic extends topics.Manager.DescribeTopic with the nodes that hold each segment.
 func (b *Broker) DescribeTopic(ctx context.Context, name string) (topics.TopicDescription, error) {
 	d, err := b.Base.DescribeTopic(ctx, name)
 	if err != nil || b.cluster == nil {
@@ -175,7 +178,7 @@ func (b *Broker) DescribeTopic(ctx context.Context, name string) (topics.TopicDe
 	return d, nil
 }
 
-// loads are the nodes by their stores.
+// nodeLoads indexes node statuses by store, for accumulating their load.
 type loads map[ident.StoreID]*NodeStatus
 
 func loadsOf(nodes []NodeStatus) loads {
@@ -186,7 +189,7 @@ func loadsOf(nodes []NodeStatus) loads {
 	return l
 }
 
-// add counts what the nodes have of a topic.
+// add adds a topic's leaders and replicas to the counts of their nodes.
 func (l loads) add(t *catalog.Topic, has repair.Holds) {
 	for _, r := range t.Ranges {
 		for i := range r.Segments {
@@ -218,7 +221,7 @@ func (l loads) add(t *catalog.Topic, has repair.Holds) {
 	}
 }
 
-// role is that of a store's node.
+// role returns a store's role in the root Raft group.
 func (b *Broker) role(store ident.StoreID, led bool) Role {
 	leader, _ := b.control.Root().Leader()
 	return roleIn(b.control.Root().Membership(), store, led && leader == store)
@@ -237,7 +240,7 @@ func roleIn(m consensus.Membership, store ident.StoreID, leads bool) Role {
 	return RoleLearner
 }
 
-// health counts the copies of a topic on these nodes.
+// health computes the replication state of a topic.
 func health(t *catalog.Topic, nodes []*catalog.Node, alive, full func(ident.StoreID) bool, has repair.Holds) TopicHealth {
 	h := TopicHealth{
 		Topic: t.Name.Short(), Wanted: reconcile.Replicas(t.Settings.Replicas, max(reconcile.Remaining(nodes), 1)), ZonesWanted: int(t.Settings.SpreadMin),
@@ -247,7 +250,7 @@ func health(t *catalog.Topic, nodes []*catalog.Node, alive, full func(ident.Stor
 		for i := range r.Segments {
 			g := &r.Segments[i].OpenSegment
 			if !slices.ContainsFunc(nodes, func(n *catalog.Node) bool { return g.On(n.Store) }) {
-				continue // lost for ever, as somebody has accepted
+				continue // permanently lost, and an operator has accepted the loss
 			}
 			h.Segments++
 			n := copies(g, func(s ident.StoreID) bool { return has(s, g.ID) })
@@ -278,7 +281,7 @@ func health(t *catalog.Topic, nodes []*catalog.Node, alive, full func(ident.Stor
 	return h
 }
 
-// copies counts the stores of a segment of which something is so.
+// countReplicas returns the number of a segment's replicas that satisfy match.
 func copies(g *catalog.OpenSegment, so func(ident.StoreID) bool) (n int) {
 	for _, s := range g.Replicas {
 		if !s.IsZero() && so(s) {

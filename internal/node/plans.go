@@ -13,8 +13,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// DrainNode has a node give away what it leads and holds, or stay. It is stored, and goes on whatever starts
-// again. The errors are invalid_argument, node_needed if nobody could take it, not_supported and unavailable.
+// DrainNode starts or cancels moving a node's ranges and replicas to other nodes. The request is stored in the
+// catalog and survives restarts. The errors are invalid_argument, node_needed if no other node could take over,
+// not_supported and unavailable.
 func (b *Broker) DrainNode(ctx context.Context, name string, drain bool) error {
 	if b.cluster == nil {
 		return errNoNodes
@@ -40,8 +41,8 @@ func (b *Broker) DrainNode(ctx context.Context, name string, drain bool) error {
 	return err
 }
 
-// Rebalance has all sealed segments moved to where new ones would be, or stay where they are. It is stored, and
-// ends by itself.
+// Rebalance starts or cancels moving all sealed segments to the nodes that the current placement would choose.
+// The request is stored in the catalog and is cleared when the moves are complete.
 func (b *Broker) Rebalance(ctx context.Context, begin bool) error {
 	if b.cluster == nil {
 		return errNoNodes
@@ -66,7 +67,7 @@ func noNode(name string) error {
 	return status.New(status.InvalidArgument, "there is no node %q: see `quire cluster nodes`", name)
 }
 
-// drain has others lead what this node leads, as long as it is drained.
+// drainLoop keeps transferring this node's ranges to other nodes while the node is marked as draining.
 func (b *Broker) drain() {
 	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
 	defer ticker.Stop()
@@ -89,15 +90,15 @@ func (b *Broker) drain() {
 		}
 		var leading errgroup.Group
 		leading.SetLimit(atATime)
-		for _, r := range owned { // also those that nobody has written to for long
+		for _, r := range owned { // an idle range must be acquired before it can be transferred
 			leading.Go(func() error { return r.Lead(b.Context()) })
 		}
-		_ = leading.Wait() // one that has moved meanwhile is somebody else's
+		_ = leading.Wait() // a range that has moved in the meantime needs no transfer
 		b.HandOver(b.Context())
 	}
 }
 
-// self is this node as the catalog has it, nil before it does.
+// self returns this node's catalog entry, or nil if it has not registered yet.
 func (b *Broker) self() (self *catalog.Node) {
 	b.control.View(func(s *catalog.Catalog) { self, _ = s.Root().Node(b.owner.Store) })
 	return self

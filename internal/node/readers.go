@@ -14,9 +14,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// What coordinators of groups and queues need to know of a topic beside its records.
+// This file contains the read and metadata methods that the servers and the group and queue coordinators use.
 
-// QueueTopic is the identity of a topic that can be read as a queue.
+// QueueTopic returns the ID of a topic, with wrong_topic_type if the topic cannot be read as a queue.
 func (b *Broker) QueueTopic(name string) (ident.TopicID, error) {
 	t, err := b.Lookup(name)
 	if err != nil {
@@ -28,7 +28,7 @@ func (b *Broker) QueueTopic(name string) (ident.TopicID, error) {
 	return t.ID(), nil
 }
 
-// Ranges is how many ranges of a topic take records.
+// Ranges returns the number of active ranges of a topic.
 func (b *Broker) Ranges(topic string) (int, error) {
 	t, err := b.Lookup(topic)
 	if err != nil {
@@ -37,7 +37,7 @@ func (b *Broker) Ranges(topic string) (int, error) {
 	return len(t.ActiveRanges()), nil
 }
 
-// TopicID is the identity of a topic.
+// TopicID returns the ID of the named topic.
 func (b *Broker) TopicID(name string) (ident.TopicID, error) {
 	t, err := b.Lookup(name)
 	if err != nil {
@@ -46,20 +46,20 @@ func (b *Broker) TopicID(name string) (ident.TopicID, error) {
 	return t.ID(), nil
 }
 
-// Deletions counts the topics that were deleted, as far as this broker has heard.
+// Deletions returns the number of topic deletions in the local catalog.
 func (b *Broker) Deletions() (n uint64) {
 	b.control.View(func(s *catalog.Catalog) { n = s.Deletions() })
 	return n
 }
 
-// Deleted says of a topic that it was deleted. It is false of one that this broker does not know.
+// Deleted reports whether the local catalog has a tombstone for the topic. It returns false for an unknown ID.
 func (b *Broker) Deleted(id ident.TopicID) (gone bool) {
 	b.control.View(func(s *catalog.Catalog) { _, gone = s.Deleted(id) })
 	return gone
 }
 
-// RecordsAt reads records of a topic at their places, which were read before, maybe by another
-// broker. It calls f for each that is there still: it may keep nothing of v.
+// RecordsAt rereads the records at the given places, which this or another broker has read before. It calls f
+// for each record that has not been trimmed. f must not retain v or its contents.
 func (b *Broker) RecordsAt(ctx context.Context, topic string, places []keytable.Place, f func(i int, h *batch.Header, v *batch.View)) error {
 	t, err := b.Lookup(topic)
 	if err != nil {
@@ -68,7 +68,7 @@ func (b *Broker) RecordsAt(ctx context.Context, topic string, places []keytable.
 	return t.Log().RecordsAt(ctx, places, f)
 }
 
-// Fetch reads a stretch of a topic, see stream.Log. It is topic_not_found if there is none.
+// Fetch reads records from a topic; see stream.Log.Fetch. It can also fail with topic_not_found.
 func (b *Broker) Fetch(ctx context.Context, req stream.FetchRequest) (stream.Delivery, error) {
 	t, err := b.Lookup(req.Topic)
 	if err != nil {
@@ -77,7 +77,7 @@ func (b *Broker) Fetch(ctx context.Context, req stream.FetchRequest) (stream.Del
 	return t.Log().Fetch(ctx, req)
 }
 
-// Subscribe begins to push a topic, see stream.Log. It is topic_not_found if there is none.
+// Subscribe creates a subscription to a topic; see stream.Log.Subscribe. It can also fail with topic_not_found.
 func (b *Broker) Subscribe(ctx context.Context, req stream.SubscribeRequest) (*stream.Subscription, error) {
 	t, err := b.Lookup(req.Topic)
 	if err != nil {
@@ -86,7 +86,7 @@ func (b *Broker) Subscribe(ctx context.Context, req stream.SubscribeRequest) (*s
 	return t.Log().Subscribe(ctx, req)
 }
 
-// Resolve is the cursor at which a reading begins, in normal form. The errors are those of Fetch.
+// Resolve returns the normalized cursor for a start position. It returns the same errors as Fetch.
 func (b *Broker) Resolve(ctx context.Context, topic string, s stream.Start) (lineage.Cursor, error) {
 	t, err := b.Lookup(topic)
 	if err != nil {
@@ -95,7 +95,7 @@ func (b *Broker) Resolve(ctx context.Context, topic string, s stream.Start) (lin
 	return t.Log().Resolve(ctx, s)
 }
 
-// Normalize is the cursor with which a reading goes on.
+// Normalize returns the canonical form of a cursor for the topic's current ranges.
 func (b *Broker) Normalize(topic string, c lineage.Cursor) (lineage.Cursor, error) {
 	t, err := b.Lookup(topic)
 	if err != nil {
@@ -104,7 +104,7 @@ func (b *Broker) Normalize(topic string, c lineage.Cursor) (lineage.Cursor, erro
 	return t.Log().Normalize(c)
 }
 
-// Lag says how far a reader with a cursor is behind all that was acknowledged before the call.
+// Lag returns the lag of a cursor, counting all records acknowledged before the call.
 func (b *Broker) Lag(ctx context.Context, topic string, c lineage.Cursor) (stream.Lag, error) {
 	t, err := b.Lookup(topic)
 	if err != nil {
@@ -113,7 +113,7 @@ func (b *Broker) Lag(ctx context.Context, topic string, c lineage.Cursor) (strea
 	return t.Log().Lag(ctx, c)
 }
 
-// Behind counts the records that lie before some readers of a topic, and says its name.
+// Behind returns the topic's name and the number of unread records for each cursor.
 func (b *Broker) Behind(ctx context.Context, topic ident.TopicID, readers []lineage.Cursor) (name string, records []uint64, err error) {
 	var info *catalog.Topic
 	b.control.View(func(s *catalog.Catalog) { info, _ = s.Topic(topic) })
@@ -128,12 +128,12 @@ func (b *Broker) Behind(ctx context.Context, topic ident.TopicID, readers []line
 	return info.Name.Short(), records, err
 }
 
-// maxList is the most topics that one listing gives.
+// maxList is the maximum number of topics in one listing.
 const maxList = 1000
 
-// ListTopics lists topics whose names come after the given one, in order; at
-// most limit of them (0: 1,000, which is the most). It says whether there are
-// more. Internal topics are listed only if asked for.
+// ListTopics returns up to limit topics whose names sort after the given one, and reports whether there are
+// more. A limit of 0 selects 1,000, which is also the maximum. Internal topics are included only if internal is
+// set.
 func (b *Broker) ListTopics(ctx context.Context, internal bool, after string, limit int) ([]topics.TopicInfo, bool, error) {
 	var from catalog.Name
 	if after != "" {
@@ -145,7 +145,8 @@ func (b *Broker) ListTopics(ctx context.Context, internal bool, after string, li
 	return b.ListTopicsOf(ctx, "", from, limit, func(n catalog.Name) bool { return internal || !n.IsInternal() })
 }
 
-// ListTopicsOf is ListTopics for some of the topics of a tenant, or of all tenants if that is empty.
+// ListTopicsOf is like ListTopics, but lists only the tenant's topics for which shown returns true. An empty
+// tenant selects all tenants.
 func (b *Broker) ListTopicsOf(ctx context.Context, tenant string, from catalog.Name, limit int, shown func(catalog.Name) bool) ([]topics.TopicInfo, bool, error) {
 	if limit <= 0 || limit > maxList {
 		limit = maxList

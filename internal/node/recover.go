@@ -17,17 +17,19 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Recovered is what a cluster goes on with after Recover.
+// RecoveryReport describes the cluster after Recover.
 type Recovered struct {
-	// Node is the one whose directory it was, Left are the others that may come back, and Lost those that may not.
+	// Node is the owner of the recovered directory. Left names the other nodes that may rejoin, and Lost the
+	// nodes that were removed.
 	Node       string
 	Left, Lost []string
-	// Topics may have lost records that were acknowledged.
+	// Topics names the topics that may have lost acknowledged records.
 	Topics []string
 }
 
-// Recover has a cluster go on that has lost a majority of its nodes for ever (R13): with what is in this data
-// directory, which no broker has open, and on the nodes that are not named. What only the lost nodes had is lost.
+// Recover restores service after the permanent loss of a majority of nodes (R13). It removes the nodes named in
+// lost from the catalog in dir, which must not be in use by a broker. The cluster continues with the data in
+// dir and on the remaining nodes. Data that only the lost nodes had is lost.
 func Recover(fs vfs.FS, dir string, lost []string) (out Recovered, err error) {
 	store, err := segment.Open(fs, dir, segment.Config{})
 	if err != nil {
@@ -70,12 +72,14 @@ func Recover(fs vfs.FS, dir string, lost []string) (out Recovered, err error) {
 	return out, plane.Follow(ctx)
 }
 
-// mayLose says whether too few replicas of a segment are left to be sure that one has its end.
+// mayLose reports whether less than a majority of a segment's replicas survives, so that acknowledged records
+// may be missing from all of them.
 func mayLose(g *catalog.OpenSegment, lost map[ident.StoreID]bool) bool {
 	return copies(g, func(s ident.StoreID) bool { return !lost[s] }) <= len(g.Replicas)/2
 }
 
-// checkLost looks at the catalog of a directory, and changes nothing. It gives the stores of the nodes that are named.
+// checkLost validates the names of the lost nodes against the store's catalog, without modifying it, and
+// returns their store IDs.
 func checkLost(store *segment.Store, lost []string) (map[ident.StoreID]bool, error) {
 	state, err := control.Look(store)
 	if err != nil {

@@ -9,13 +9,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// RemoveNode gives up a node that is dead and will not come back, or was drained. The errors are invalid_argument if there is
-// none of the name, node_needed, not_supported and unavailable.
+// RemoveNode permanently removes a dead or fully drained node. The errors are invalid_argument if no node has
+// that name, node_needed if the node is still in use or data would be lost, not_supported and unavailable.
 func (b *Broker) RemoveNode(ctx context.Context, name string) error {
 	return b.removeNode(ctx, name, false)
 }
 
-// RemoveNodeAndLose gives up a dead node whatever it has. Ranges without a majority go on with what is left (R13).
+// ForceRemoveNode is like RemoveNode, but accepts the loss of data. Ranges that lose their majority continue
+// with the remaining replicas (R13).
 func (b *Broker) RemoveNodeAndLose(ctx context.Context, name string) error {
 	return b.removeNode(ctx, name, true)
 }
@@ -34,7 +35,7 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 	at := named(false)
 	switch {
 	case at < 0 && named(true) >= 0:
-		return b.control.Follow(ctx) // it is removed
+		return b.control.Follow(ctx) // already removed
 	case at < 0:
 		return noNode(name)
 	case !b.members.Alive(nodes[at].Store):
@@ -53,10 +54,10 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 	if _, err := b.Propose(ctx, catalog.RemoveNode{Store: nodes[at].Store, Process: nodes[at].Process, AcceptLoss: acceptLoss}); err != nil {
 		return err
 	}
-	return b.control.Follow(ctx) // C4
+	return b.control.Follow(ctx) // wait until every vnode knows of the removal (C4)
 }
 
-// holds says whether a store is to hold anything.
+// hasAssignedSegments reports whether the catalog assigns any segment replica to the store.
 func (b *Broker) holds(store ident.StoreID) bool {
 	return slices.ContainsFunc(b.control.Topics(), func(t *catalog.Topic) bool {
 		return slices.ContainsFunc(t.Ranges, func(r *catalog.Range) bool {
@@ -65,8 +66,9 @@ func (b *Broker) holds(store ident.StoreID) bool {
 	})
 }
 
-// onlyOn names a topic that loses records with a dead store, if there is one: no live node has a sealed
-// segment whole, or no majority has what an open one holds.
+// topicDependingOn returns the name of a topic that could lose records if the dead store were removed, or "".
+// That is the case if no live node has a complete replica of a sealed segment, or if an open segment has no
+// live majority.
 func (b *Broker) onlyOn(ctx context.Context, nodes []*catalog.Node, dead ident.StoreID) (topic string) {
 	alive := b.members.Alive
 	topics := b.control.Topics()

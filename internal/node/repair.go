@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// repairs has the broker of a cluster make good what its store lacks.
+// startRepairer starts the background job that fetches missing and damaged segments from other nodes.
 func (b *Broker) repairs() {
 	b.repairer = repair.New(repair.Config{
 		Self: b.owner.Store, Store: b.store, Control: b.control, Members: b.members, Propose: b.Propose, Forget: b.replicas.Forget,
@@ -33,14 +33,14 @@ func (b *Broker) repairs() {
 	b.Spawn(func() { b.repairer.Run(b.Context()) })
 }
 
-// askMissing has another broker say what it lacks.
+// fetchMissing asks another broker which of its assigned segments it lacks.
 func (b *Broker) askMissing(ctx context.Context, store ident.StoreID) ([]byte, error) {
 	return b.cluster.Call(ctx, store, peer.Bulk, membership.TypeMissing, &peerpb.Done{}, &peerpb.Done{})
 }
 
-// missing answers another broker that asks so.
+// handleMissing returns the list of segments that this store lacks.
 func (b *Broker) missing(ctx context.Context) (wire.Message, []byte, error) {
-	// Whoever asks knows of all that was decided before.
+	// Sync first, so that the response covers every segment that the caller knows of.
 	if err := b.control.Barrier(ctx); err != nil {
 		return nil, nil, err
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// CreateTopic creates a topic, see topics.Base. It is tenant_not_found unless the tenant exists.
+// CreateTopic extends topics.Manager.CreateTopic to fail with tenant_not_found if the topic's tenant does not
+// exist.
 func (b *Broker) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error) {
 	if n, err := catalog.ParseName(name); err == nil && !n.InDefault() {
 		if err := b.checkTenant(ctx, n.Tenant); err != nil {
@@ -35,10 +36,10 @@ func (b *Broker) checkTenant(ctx context.Context, tenant string) error {
 	return nil
 }
 
-// SyncCatalog returns when this node knows all changes of the catalog that were made before the call.
+// SyncCatalog blocks until the local catalog includes all changes committed before the call.
 func (b *Broker) SyncCatalog(ctx context.Context) error { return b.control.Barrier(ctx) }
 
-// TopicsOf lists the topics of a tenant, in order, without the broker's own.
+// TopicsOf returns a tenant's topics in name order, excluding internal ones.
 func (b *Broker) TopicsOf(tenant string) (list []*catalog.Topic) {
 	b.control.View(func(s *catalog.Catalog) {
 		for t := range s.After(catalog.Name{Tenant: tenant}) {

@@ -13,23 +13,24 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// VnodeStatus is one shard of the catalog.
+// VnodeStatus is the status of a vnode, which is one shard of the catalog.
 type VnodeStatus struct {
 	Number int
-	// Parts says how much of all names it has: one of so many equal parts.
+	// Parts gives the vnode's share of the topic name space, which is 1/Parts.
 	Parts          int
 	Topics, Ranges int
-	// Led: a majority of its voters answers. Splitting: the vnode table has a child of it that is not there yet.
+	// Led is set if a majority of the vnode's voters responds. Splitting is set if the vnode table lists a
+	// child that has not been created yet.
 	Led, Splitting bool
-	// Leader and Voters are names of nodes. A broker that is alone has none.
+	// Leader and Voters are node names. They are empty on a single-node broker.
 	Leader string
 	Voters []string
 }
 
-// vnodes looks at all of them. It works without their leaders too.
+// vnodeStatuses returns the status of all vnodes, including those without a leader.
 func (b *Broker) vnodes(ctx context.Context) (list []VnodeStatus) {
 	var led [catalog.MaxVnodes]bool
-	for asked := 0; asked != len(b.control.Vnodes()); { // the answers may show further ones
+	for asked := 0; asked != len(b.control.Vnodes()); { // syncing may reveal more vnodes
 		vnodes := b.control.Vnodes()
 		var asking sync.WaitGroup
 		for _, v := range vnodes {
@@ -64,8 +65,8 @@ func (b *Broker) vnodes(ctx context.Context) (list []VnodeStatus) {
 	return list
 }
 
-// GrowVnodes splits the largest vnodes until there are so many. Once that is stored it goes on whatever starts
-// again. The errors are invalid_argument, not_supported, disk_full, unavailable and unknown_outcome.
+// GrowVnodes splits the largest vnodes until their number reaches to. Once the request is stored, it survives
+// restarts. The errors are invalid_argument, not_supported, disk_full, unavailable and unknown_outcome.
 func (b *Broker) GrowVnodes(ctx context.Context, to int) error {
 	return b.addVnodes(ctx, func(t catalog.Table) ([]catalog.Vnode, error) {
 		if to < t.Len() || to > catalog.MaxVnodes {
@@ -75,7 +76,8 @@ func (b *Broker) GrowVnodes(ctx context.Context, to int) error {
 	})
 }
 
-// SplitVnode has a new vnode take half of the names of one. The errors are those of GrowVnodes, and limit_reached.
+// SplitVnode moves half of a vnode's name space to a new vnode. It returns the errors of GrowVnodes, and
+// limit_reached.
 func (b *Broker) SplitVnode(ctx context.Context, number int) error {
 	return b.addVnodes(ctx, func(t catalog.Table) ([]catalog.Vnode, error) {
 		if number < 0 || number >= catalog.MaxVnodes || !t.Has(catalog.Vnode(number)) {
@@ -89,7 +91,7 @@ func (b *Broker) SplitVnode(ctx context.Context, number int) error {
 	})
 }
 
-// addVnodes enters the vnodes that are chosen into the table, and returns when they are there.
+// addVnodes adds the vnodes returned by choose to the vnode table, and waits until they have been created.
 func (b *Broker) addVnodes(ctx context.Context, choose func(catalog.Table) ([]catalog.Vnode, error)) error {
 	if err := b.mayAddVnodes(ctx); err != nil {
 		return err
@@ -110,7 +112,7 @@ func (b *Broker) addVnodes(ctx context.Context, choose func(catalog.Table) ([]ca
 	return nil
 }
 
-// mayAddVnodes says why this is no time for that.
+// checkCanAddVnodes returns an error if the feature level is too low, a disk is full, or a vnode has no leader.
 func (b *Broker) mayAddVnodes(ctx context.Context) error {
 	if err := b.Needs(catalog.VnodeLevel, "a further vnode"); err != nil {
 		return err
@@ -129,7 +131,8 @@ func (b *Broker) mayAddVnodes(ctx context.Context) error {
 	return nil
 }
 
-// maintainVnodes has the vnodes that this node leads follow the root, and the root's leader split large ones.
+// maintainVnodes periodically applies the root's decisions to the vnodes that this node leads. On the root's
+// leader, it also splits vnodes that have grown too large.
 func (b *Broker) maintainVnodes() {
 	ctx := b.Context()
 	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
