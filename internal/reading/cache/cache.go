@@ -1,24 +1,23 @@
-// Package cache reads the log of a range as a cache: the newest value of each
-// key, until it expires. It is pure: the broker gives it each batch, and asks it
-// before it writes; values stay in the log, and answers say where.
+// Package cache interprets the log of a range as a key-value cache: each key has its newest value until that
+// expires. The package does no I/O. Values stay in the log, and lookups return their location.
 //
-// How a broker drives it, under the lock of the range:
+// The leader drives a State as follows, under the range lock:
 //
-//   - begin: Child or Merge of the parents' states; or New or Load, then Begin for
-//     each segment of the lineage that is left, with Replay for each of its batches.
-//     Begin again when a segment is opened
-//   - write: Judge the condition at a time, append the record with that time to the
-//     log and here, answer when it is committed. A control batch is appended here too
-//   - Commit and Discard as the log goes
-//   - read: Get, At and Scan, then the record at its place
-//   - compact: Sweep; while Oldest gives an extent and Usage says that it is worth
-//     it, Restate each of its batches; append what Emptied gives; let the segments
-//     go that Free names in every range that continues theirs, and tell all of
-//     these by Trim
+//   - Initialize: derive it from the parents with Child or keytable.Merge, or call New and
+//     replay the retained log with BeginExtent for each segment and Replay for each batch.
+//     Call BeginExtent again whenever a segment is opened.
+//   - Write: Evaluate the condition at some time, append the record with that time to the log
+//     and to the State, and respond once it is committed. Control batches are appended too.
+//   - Replicate: call Commit when the commit offset advances, and Discard on truncation.
+//   - Read: call Get, At or Scan, and read the record at the returned location.
+//   - Compact: call Sweep. While Oldest returns an extent and Usage shows enough garbage, call
+//     CopyLive for each of its batches. Append EmptiedRecord. Delete a segment once Trimmable
+//     returns it in every descendant of its range, and then call Trim on all of them.
 //
-// An answer whose Tick is set rests on an expiry that the log does not have yet:
-// the broker commits a control batch at that time and asks again, so that nobody
-// is told what a later reader under a slower clock would see undone (K6, I20).
+// Expiry is measured by the log clock, the highest append time in the log. A result with Tick set depends on an
+// expiry that the log clock has not reached. The leader must then commit a control batch with the current time
+// and repeat the operation. Otherwise a later leader with a slower clock could bring an expired value back (K6,
+// I20).
 package cache
 
 import (
@@ -28,25 +27,26 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// State is a range read as a cache. Its Index has the log's side: what is
-// appended, committed, compacted, split and merged.
+// State is the cache view of a range. The embedded Index tracks appends, commits, compaction, splits and
+// merges.
 type State struct{ *keytable.Index }
 
-// New is the state of a range of which nothing has been replayed.
+// New returns the empty state of a range.
 func New(id ident.RangeID, keyRange keyspace.KeyRange) State {
 	return State{keytable.New(id, keyRange, reading{})}
 }
 
-// reading says what the records of a cache mean.
+// semantics implements keytable.Semantics for caches.
 type reading struct{}
 
 func (reading) Takes(k batch.RecordKind) bool { return k == batch.Value || k == batch.Tombstone }
 
-// Replaces is true of all but copies, which may be of an older version than the key has (K1).
+// Replaces is true except for copies made by compaction, whose version may be older than the key's current one
+// (K1).
 func (reading) Replaces(v *batch.View) bool { return v.Original.Epoch == 0 }
 
-// Next keeps the highest version. A copy has that of its original, and moves the
-// entry to where it stands itself.
+// Next keeps the entry with the highest version. A copy has the version of its original, so it only changes the
+// entry's location.
 func (reading) Next(before, next *keytable.Entry, v *batch.View) keytable.Entry {
 	if next.Version.Compare(before.Version) < 0 {
 		return *before
@@ -58,12 +58,12 @@ func (reading) Next(before, next *keytable.Entry, v *batch.View) keytable.Entry 
 	return *next
 }
 
-// Item is a key that has a value.
+// Item describes the value of a key.
 type Item struct {
 	Version keytable.Version
-	// Place is where the record stands now.
+	// Place is the current location of the record.
 	Place keytable.Place
-	// Expiry is zero for none.
+	// Expiry is zero if the value does not expire.
 	Expiry ident.Timestamp
 	Short  Short
 }
@@ -72,17 +72,17 @@ func (s State) item(e *keytable.Entry) Item {
 	return Item{e.Version, s.PlaceOf(e), e.Expiry, Short(e.Number)}
 }
 
-// Answer is what Get says of a key.
+// GetResult is the result of Get.
 type Answer struct {
 	Item  Item
 	Found bool
-	// Tick: the value expires between the log clock and now. Commit a control
-	// batch at now, and ask again.
+	// Tick is set if the value has expired by now, but not yet by the log clock. The caller must commit a
+	// control batch with the current time and retry.
 	Tick bool
 }
 
-// Get looks a key up in the committed log. Now is the time by which an expiry
-// has to be in the log; a reader that may be stale shows no Item with Tick.
+// Get looks up a key in the committed log. now is used only to set Tick. A stale read, which cannot append,
+// should treat a result with Tick as not found.
 func (s State) Get(key []byte, now ident.Timestamp) Answer {
 	e := s.Index.Get(key)
 	if !e.Live(s.Clock()) {
@@ -91,10 +91,9 @@ func (s State) Get(key []byte, now ident.Timestamp) Answer {
 	return Answer{Item: s.item(&e), Found: true, Tick: e.Expired(now)}
 }
 
-// At finds one version of a key: the newest wherever it stands now, even if it
-// has expired, or an older one that is still where it was written. The record at
-// that place has to be compared: a version that a user made up may name another
-// key's.
+// At returns the location of one version of a key. It finds the newest version even if that was moved or has
+// expired, and an older version only at its original location. The caller must check the key of the record
+// there, because a version supplied by a client may belong to another key.
 func (s State) At(key []byte, v keytable.Version) (keytable.Place, bool) {
 	if e := s.Index.Get(key); e.Version == v && e.Size > 0 {
 		return s.PlaceOf(&e), true

@@ -5,31 +5,29 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Condition is what must hold of a key for a put or a delete. The zero value is
-// none.
+// Condition is a precondition of a put or delete. The zero value always holds.
 type Condition struct {
-	// Absent: the key has no value.
+	// Absent requires that the key has no value.
 	Absent bool
-	// Version, if not zero: the key has the value of this version.
+	// Version, if not zero, requires that the key's value has this version.
 	Version keytable.Version
 }
 
-// Verdict is what Judge says.
+// Decision is the result of Evaluate.
 type Verdict struct {
-	// Holds: the record may be appended, with the time that was judged.
+	// Holds is set if the record may be appended. It must get the time at which the condition was evaluated.
 	Holds bool
-	// Current is the version that the key has, zero if it has none, and Expiry that of its
-	// value: what a put keeps that changes the value alone.
+	// Current is the key's version, or zero if it has no value. Expiry is the value's expiry, for puts that
+	// keep it.
 	Current keytable.Version
 	Expiry  ident.Timestamp
-	// Tick: the refusal rests on an expiry that is not in the log. Append a
-	// control batch at the time that was judged, and judge again.
+	// Tick is set if the condition failed because of an expiry that the log clock has not reached. The caller
+	// must append a control batch with the evaluation time and evaluate again.
 	Tick bool
 }
 
-// Judge says whether a condition holds at a time for what is to be appended next.
-// It sees all that is appended, committed or not (K7). A refusal is answered
-// when the log is committed up to End at the time of the judgement (I13).
+// Evaluate checks a condition at the given time for the next append. It sees uncommitted appends too (K7), so a
+// rejection must not be sent until the log is committed up to the current End (I13).
 func (s State) Judge(key []byte, c Condition, at ident.Timestamp) Verdict {
 	at = max(at, s.AppendedClock())
 	e := s.Latest(key)

@@ -7,9 +7,8 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Restate adds copies of the values of a source that are still needed to b, see
-// keytable.Index.Restate. A copy keeps version, times and expiry of its original
-// (K2). Deleted and expired keys are not copied (K3).
+// CopyLive adds copies of the source's live values to b; see keytable.Index.CopyLive. A copy keeps the version,
+// timestamps and expiry of its original (K2). Deleted and expired keys are not copied (K3).
 func (s State) Restate(from *keytable.Source, b *batch.Builder, budget int) (more bool, err error) {
 	return s.Index.Restate(from, b, budget, func(e *keytable.Entry, v *batch.View) error {
 		v.Original = batch.Original{Epoch: e.Version.Epoch, Offset: e.Version.Offset, AppendTime: v.AppendTime}
@@ -17,8 +16,7 @@ func (s State) Restate(from *keytable.Source, b *batch.Builder, budget int) (mor
 	})
 }
 
-// Child gives the state of a range that continues this one in a part of its
-// key range, see keytable.Index.Child.
+// Child returns the state of a child range that covers part of this range's keys; see keytable.Index.Child.
 func (s State) Child(id ident.RangeID, keyRange keyspace.KeyRange) (State, error) {
 	x, err := s.Index.Child(id, keyRange)
 	return State{x}, err

@@ -6,13 +6,16 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// MaxShort is how long a value may be that the index has itself. Numbers and flags fit, and are read without a second look-up.
+// MaxShort is the maximum length of a value that is stored inline in the index. Small numbers and flags fit,
+// and are read without a second lookup.
 const MaxShort = 7
 
-// Short is such a value: its bytes, and above them its length plus one. Zero stands for any other.
+// Short is an inline value. The low 7 bytes hold the value and the high byte its length plus one. Zero means
+// that the value is not inline.
 type Short uint64
 
-// ShortOf is zero for a value that expires: the index knows only roughly when.
+// ShortOf returns the inline form of a value, or zero if the value is too long or has an expiry. The index
+// stores only a rounded expiry, so such values must be read from their record.
 func ShortOf(value []byte, expiry ident.Timestamp) Short {
 	if len(value) > MaxShort || expiry != 0 {
 		return 0
@@ -22,7 +25,7 @@ func ShortOf(value []byte, expiry ident.Timestamp) Short {
 	return Short(binary.LittleEndian.Uint64(b[:]))
 }
 
-// Append appends the value of a Short that is not zero.
+// Append appends the value to b. s must not be zero.
 func (s Short) Append(b []byte) []byte {
 	return binary.LittleEndian.AppendUint64(b, uint64(s))[:len(b)+int(s>>(8*MaxShort))-1]
 }

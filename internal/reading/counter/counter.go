@@ -1,9 +1,9 @@
-// Package counter reads the log of a range as counters: the sum of the deltas of
-// each key. It is pure, and driven as package cache is; see there.
+// Package counter interprets the log of a range as counters: the value of a key is the sum of its deltas. The
+// package does no I/O, and is driven in the same way as package cache.
 //
-// What always holds: the sum of a key is that of the accepted deltas since it was
-// deleted or expired last, however much of the log has been replaced by checkpoints,
-// and a delta that would carry it out of 64 bits is refused and changes nothing (I12).
+// A key's sum always equals the sum of the deltas accepted since the key was last deleted or expired,
+// regardless of how many of them compaction has replaced with checkpoints. A delta that would overflow int64 is
+// rejected and has no effect (I12).
 package counter
 
 import (
@@ -17,40 +17,40 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// State is a range read as counters. Its Index has the log's side: what is
-// appended, committed, compacted, split and merged.
+// State is the counter view of a range. The embedded Index tracks appends, commits, compaction, splits and
+// merges.
 type State struct{ *keytable.Index }
 
-// New is the state of a range of which nothing has been replayed.
+// New returns the empty state of a range.
 func New(id ident.RangeID, keyRange keyspace.KeyRange) State {
 	return State{keytable.New(id, keyRange, reading{})}
 }
 
-// AppendNumber writes a delta or a sum as records carry it: a varint with the
-// sign in the lowest bit (0, −1, 1, −2 are 0, 1, 2, 3).
+// AppendNumber appends a delta or sum to b as a zigzag varint, the encoding used in records.
 func AppendNumber(b []byte, n int64) []byte { return varint.AppendDifference(b, uint64(n), 0) }
 
-// ParseNumber reads what AppendNumber wrote.
+// ParseNumber decodes a number written by AppendNumber, and reports whether b was valid.
 func ParseNumber(b []byte) (int64, bool) {
 	in := varint.Scanner{Rest: b}
 	n := int64(in.Difference(0))
 	return n, !in.Bad && len(in.Rest) == 0
 }
 
-// reading says what the records of counters mean.
+// semantics implements keytable.Semantics for counters.
 type reading struct{}
 
 func (reading) Takes(k batch.RecordKind) bool { return k != batch.Value }
 
 func (reading) Replaces(*batch.View) bool { return false }
 
-// Next adds a delta, and takes a checkpoint for all that was appended before it
-// (K4); one behind a delta that is not in it says nothing. A tombstone takes the counter away,
-// and so does its expiry, which each record says anew: the next delta begins at zero. What the
-// log must keep of a key begins with its checkpoint, or with its first delta. Of a log that begins
-// behind some deltas, sums are wrong until the checkpoint, and may wrap.
+// Next applies one record to a counter. A delta adds to the sum. A checkpoint replaces the sum (K4), unless it
+// is older than the last delta. After a tombstone or expiry, the next delta starts from zero. Every record sets
+// the expiry.
+//
+// The entry keeps pointing to the oldest record that the sum depends on: the last checkpoint, or else the first
+// delta. When a trimmed log is replayed, a sum is wrong, and may wrap, until its checkpoint is reached.
 func (reading) Next(before, next *keytable.Entry, v *batch.View) keytable.Entry {
-	n, _ := ParseNumber(v.Value) // Judge has seen it
+	n, _ := ParseNumber(v.Value) // validated before it was appended
 	if next.Version.Compare(before.Version) < 0 {
 		return *before
 	}
@@ -69,18 +69,18 @@ func (reading) Next(before, next *keytable.Entry, v *batch.View) keytable.Entry 
 	return *next
 }
 
-// Sum is a counter at one moment. One that was never added to is zero.
+// Sum is the state of a counter at one point in time. An unused counter has the zero value.
 type Sum struct {
 	Sum int64
-	// Version is that of its last change.
+	// Version is the version of the last change.
 	Version keytable.Version
-	// Found: it was added to, and has neither been deleted nor expired since.
+	// Found is set if the counter exists, that is, it was added to and has not been deleted or expired since.
 	Found bool
-	// Expiry is zero for none.
+	// Expiry is zero if the counter does not expire.
 	Expiry ident.Timestamp
 }
 
-// sumOf is what an entry says at a time of the log.
+// sumOf returns the counter for an entry at the given log time.
 func sumOf(e *keytable.Entry, at ident.Timestamp) Sum {
 	if !e.Live(at) {
 		return Sum{Version: e.Version}
@@ -88,28 +88,28 @@ func sumOf(e *keytable.Entry, at ident.Timestamp) Sum {
 	return Sum{e.Number, e.Version, true, e.Expiry}
 }
 
-// Tick says that the counter expires between the log clock and now: commit a control batch at
-// now, and ask again, see package cache.
+// Tick reports whether the counter has expired by now, although not by the log clock. The caller must then
+// commit a control batch with the current time and retry; see package cache.
 func (s *Sum) Tick(now ident.Timestamp) bool { return s.Expiry != 0 && s.Expiry <= now }
 
-// Get gives the sum of the committed deltas of a key.
+// Get returns the sum of a key's committed deltas.
 func (s State) Get(key []byte) Sum {
 	e := s.Index.Get(key)
 	return sumOf(&e, s.Clock())
 }
 
-// Present gives a counter with all that is appended, committed or not (K7), at the time of what
-// is to be appended next.
+// LatestSum returns a counter as the next append would see it at the given time, including uncommitted deltas
+// (K7).
 func (s State) Present(key []byte, at ident.Timestamp) Sum {
 	e := s.Latest(key)
 	return sumOf(&e, max(at, s.AppendedClock()))
 }
 
-// Plus is the sum after a delta, or why there is none.
+// Plus returns the sum after adding delta, or sum_overflow.
 func (s *Sum) Plus(delta int64) (int64, error) { return plus(s.Sum, delta) }
 
-// Sum says what the sum of a key will be after a delta, if that is appended next at the time that
-// the log has, or why it may not be. See Judge.
+// Sum returns the sum that a key would have if delta were appended next at the current log time, or
+// sum_overflow. See Evaluate.
 func (s State) Sum(key []byte, delta int64) (int64, error) {
 	now := s.Present(key, 0)
 	return now.Plus(delta)
@@ -122,11 +122,11 @@ func plus(sum, delta int64) (int64, error) {
 	return sum + delta, nil
 }
 
-// Judge says what the sums will be after each delta of the batch that r was reset
-// to, if it is appended next, at the time that the log has, or why it may not be. It sees all that is
-// appended, committed or not (K7); either answer is given when the log is
-// committed, a refusal up to End at the time of the judgement (I13). It reads r
-// to its end.
+// Evaluate returns the sum after each delta of the batch in r, as if the batch were appended next at the
+// current log time. It fails if a record is not a valid delta or a sum would overflow. It consumes r.
+//
+// It sees uncommitted appends too (K7), so even a rejection must not be sent until the log is committed up to
+// the current End (I13).
 func (s State) Judge(r *batch.Reader) ([]int64, error) {
 	sums := make([]int64, 0, r.Header().Count)
 	here := map[string]int64{}
@@ -150,9 +150,8 @@ func (s State) Judge(r *batch.Reader) ([]int64, error) {
 	return sums, r.Err()
 }
 
-// Restate adds to b checkpoints of the keys of which the log still needs a record
-// of the source, see keytable.Index.Restate. A checkpoint has the version of the
-// last delta in it.
+// CopyLive adds a checkpoint to b for each counter that still depends on a record of the source; see
+// keytable.Index.CopyLive. A checkpoint has the version of the last delta that it includes.
 func (s State) Restate(from *keytable.Source, b *batch.Builder, budget int) (more bool, err error) {
 	now := s.AppendedClock()
 	return s.Index.Restate(from, b, budget, func(e *keytable.Entry, v *batch.View) error {
@@ -163,8 +162,7 @@ func (s State) Restate(from *keytable.Source, b *batch.Builder, budget int) (mor
 	})
 }
 
-// Child gives the state of a range that continues this one in a part of its
-// key range, see keytable.Index.Child.
+// Child returns the state of a child range that covers part of this range's keys; see keytable.Index.Child.
 func (s State) Child(id ident.RangeID, keyRange keyspace.KeyRange) (State, error) {
 	x, err := s.Index.Child(id, keyRange)
 	return State{x}, err

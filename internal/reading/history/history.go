@@ -1,10 +1,8 @@
-// Package history reads the log of a range that keeps all records of its keys, as
-// event sourcing does. It is pure.
+// Package history indexes logs that keep every record of each key, as in event sourcing. It does no I/O.
 //
-// A State knows the newest record of each key, by which an append may have a
-// condition. A Map knows about where in a segment a key has records, so that the
-// history of one is read without the rest: it takes about two bytes a record, and
-// no record has to name the one before it. Neither is more than a replay of the log.
+// A State tracks the newest record of each key, for conditional appends. A Map tracks approximately where in a
+// segment each key occurs, so that one key's history can be read without scanning the rest. It takes about two
+// bytes per record, and records need no back pointers. Both can be rebuilt by replaying the log.
 package history
 
 import (
@@ -14,16 +12,16 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// State is the log of a range, of which the newest record of each key is known. Its
-// Index has the log's side: what is appended, committed, split and merged.
+// State tracks the newest record of each key in a range. The embedded Index tracks appends, commits, splits and
+// merges.
 type State struct{ *keytable.Index }
 
-// New is the state of a range of which nothing has been replayed.
+// New returns the empty state of a range.
 func New(id ident.RangeID, keyRange keyspace.KeyRange) State {
 	return State{keytable.New(id, keyRange, reading{})}
 }
 
-// reading says what the records of a log mean: each is one of its key.
+// semantics implements keytable.Semantics for logs: every record becomes the newest record of its key.
 type reading struct{}
 
 func (reading) Takes(batch.RecordKind) bool { return true }
@@ -32,18 +30,19 @@ func (reading) Replaces(*batch.View) bool { return true }
 
 func (reading) Next(_, next *keytable.Entry, _ *batch.View) keytable.Entry { return *next }
 
-// Condition is what must hold of a key for an append. One of the two is set.
+// Condition is a precondition of an append. Exactly one field must be set.
 type Condition struct {
-	// Absent: the log has no record of the key.
+	// Absent requires that the log has no record of the key.
 	Absent bool
-	// Version: the newest record of the key has it.
+	// Version requires that the key's newest record has this version.
 	Version keytable.Version
 }
 
-// Judge says whether a condition holds for what is to be appended next, and the version
-// that the key has, zero if it has none. It sees all that is appended, committed or not
-// (K7); a refusal is answered when the log is committed up to End at the time of the
-// judgement (I13). Kept says whether retention has left the record at a place.
+// Evaluate checks a condition for the next append, and returns the key's current version, or zero if it has
+// none. kept reports whether a record is still retained.
+//
+// It sees uncommitted appends too (K7), so a rejection must not be sent until the log is committed up to the
+// current End (I13).
 func (s State) Judge(key []byte, c Condition, kept func(keytable.Place) bool) (current keytable.Version, holds bool) {
 	e := s.Latest(key)
 	if e.Version != (keytable.Version{}) && kept(s.PlaceOf(&e)) {

@@ -10,51 +10,49 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// Map says in which stretches of a segment the records of a key may be. It may name a
-// stretch that has none, about one of a thousand, and passes over none that has one.
-// It is not safe for concurrent use.
+// Map divides a segment into blocks and keeps a Bloom filter of the keys in each. It has about one false
+// positive per thousand blocks, and no false negatives. It is not safe for concurrent use.
 type Map struct {
-	// end is up to where the segment has been added.
+	// end is the end of the last batch that was added.
 	end       Point
 	stretches []stretch
-	// open are the keys of the last stretch if that still grows, and bytes what it has.
+	// open holds the keys of the last block until that is full, and bytes is the block's size so far.
 	open  []ident.Position
 	bytes int
 	size  int
 }
 
-// Point is a place in a range, and how many of the records before it are not the users'.
+// Point is an offset in a range, together with the number of internal records before it.
 type Point struct {
 	Offset ident.Offset
 	Hidden uint64
 }
 
-// stretch is some batches in a row, up to the next one.
+// block is a run of consecutive batches. It ends where the next block starts.
 type stretch struct {
 	from Point
-	keys filter // nil while it grows
+	keys filter // nil until the block is full
 }
 
 const (
-	// StretchBytes is how much of the log a stretch has at least.
+	// BlockBytes is the minimum size of a full block.
 	StretchBytes = 64 << 10
-	// stretchSize is what one takes in memory beside its filter.
+	// blockOverheadBytes is the memory used by a block, excluding its filter.
 	stretchSize = 40
-	// nextStep is how many stretches one Next looks at.
+	// maxBlocksPerNext limits the number of blocks that one call of Next checks.
 	nextStep = 1000
 )
 
-// NewMap is that of a segment that begins at an offset.
+// NewMap returns an empty Map for a segment whose first offset is base.
 func NewMap(base ident.Offset) *Map { return &Map{end: Point{Offset: base}} }
 
-// End is up to where the segment has been added.
+// End returns the offset up to which the segment has been added.
 func (m *Map) End() ident.Offset { return m.end.Offset }
 
-// Size is about how many bytes of memory the map takes.
+// Size returns the approximate memory use of the map, in bytes.
 func (m *Map) Size() int { return m.size + 8*cap(m.open) }
 
-// Add takes the next batch of the segment, to which r was reset, and reads r to its end.
-// One that does not begin at End changes nothing.
+// Add adds the batch in r to the map and consumes r. A batch that does not start at End is ignored.
 func (m *Map) Add(r *batch.Reader) error {
 	h := r.Header()
 	if h.Base != m.end.Offset {
@@ -82,8 +80,8 @@ func (m *Map) Add(r *batch.Reader) error {
 	return r.Err()
 }
 
-// Cut forgets what left the log again, from an offset on, and the stretch that it was in:
-// End is then before it.
+// Truncate removes the offsets at and after from. It removes whole blocks, so End may be less than from
+// afterwards.
 func (m *Map) Cut(from ident.Offset) {
 	for m.end.Offset > from {
 		last := len(m.stretches) - 1
@@ -94,10 +92,9 @@ func (m *Map) Cut(from ident.Offset) {
 	}
 }
 
-// Next goes from a point on to where the key at a position may have its next record, and
-// not beyond end. It stays where it is if the segment has not been added so far. It looks
-// at some stretches only, so that nobody waits for it for long, and says if there is more
-// to look at from where it got to.
+// Next skips ahead to the first point, at or after from and not beyond end, where the key may have a record. It
+// returns from if the map does not extend that far. To keep each call short it checks a limited number of
+// blocks, and sets more if it stopped for that reason.
 func (m *Map) Next(from Point, end ident.Offset, key ident.Position) (to Point, more bool) {
 	if from.Offset >= m.end.Offset {
 		return from, false
@@ -129,8 +126,7 @@ func (m *Map) Next(from Point, end ident.Offset, key ident.Position) (to Point, 
 	return m.end, false
 }
 
-// filter is a Bloom filter of positions: each sets some bits, which are where a hash
-// and multiples of another one lead to.
+// bloomFilter is a Bloom filter of key positions that uses double hashing.
 type filter []uint64
 
 const (
@@ -151,7 +147,7 @@ func newFilter(keys []ident.Position) filter {
 	return f
 }
 
-// has says whether the filter may have a position.
+// mayContain reports whether the filter may contain k. It is false for a nil filter.
 func (f filter) has(k ident.Position) bool {
 	if f == nil {
 		return false
@@ -166,14 +162,14 @@ func (f filter) has(k ident.Position) bool {
 	return true
 }
 
-// begin gives two hashes of a position. Those of a range have their first bits in common,
-// so that the last ones come first here.
+// hashes returns the two hashes of a position. It reverses the bits because the positions in one range share
+// their high bits.
 func (f filter) begin(k ident.Position) (at, step uint64) {
 	at = bits.Reverse64(uint64(k))
 	return at, at*0x9e3779b97f4a7c15 | 1
 }
 
-// bit is where in the filter a hash leads to.
+// bit maps a hash to a word index and a bit mask.
 func (f filter) bit(hash uint64) (word int, bit uint64) {
 	i, _ := bits.Mul64(hash, uint64(len(f)*64))
 	return int(i / 64), 1 << (i % 64)

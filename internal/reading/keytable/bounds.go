@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// bounds are the first keys of neighbouring stretches, in their order. Beside
-// each stands a number of what follows their common start, so that a search
-// reads a few neighbouring words and hardly a key.
+// separators holds the sorted lower bounds of the children of a tree node. For each bound, heads has the 8
+// bytes after the common prefix as an integer, so a search reads a few adjacent words and rarely compares a
+// full key.
 type bounds struct {
 	lows  []string
 	heads []uint64
-	skip  int // the length of the common start
+	skip  int // length of the common prefix
 }
 
 func newBounds(lows []string) bounds {
@@ -23,8 +23,8 @@ func newBounds(lows []string) bounds {
 
 func (b *bounds) clone() bounds { return bounds{slices.Clone(b.lows), slices.Clone(b.heads), b.skip} }
 
-// number writes the heads. What the second and the last key have in common, all between
-// them have. The first one is never searched for, and may be the empty key.
+// computeHeads recomputes the common prefix and the heads. The bounds are sorted, so the prefix shared by the
+// second and the last is shared by all in between. The first bound is never compared, and may be empty.
 func (b *bounds) number() {
 	first, last := b.lows[min(1, len(b.lows)-1)], b.lows[len(b.lows)-1]
 	b.skip = 0
@@ -36,7 +36,7 @@ func (b *bounds) number() {
 	}
 }
 
-// head orders keys by their first eight bytes.
+// head returns the first 8 bytes of a key, zero-padded, as an integer that sorts like the key.
 func head[K string | []byte](key K) uint64 {
 	if len(key) >= 8 {
 		return binary.BigEndian.Uint64([]byte(key[:8]))
@@ -46,8 +46,7 @@ func head[K string | []byte](key K) uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// find is the stretch that a key belongs to: the last one that does not begin
-// behind it, or the first.
+// find returns the index of the last bound that is not greater than key, or 0 if there is none.
 func (b *bounds) find(key []byte) int {
 	if len(b.lows) == 1 {
 		return 0
@@ -62,7 +61,7 @@ func (b *bounds) find(key []byte) int {
 		}
 	}
 	h := head(key[b.skip:])
-	// The last head that is not above h, without a branch: the processor would guess each second one wrong.
+	// Find the last head <= h. The search is branchless because half of the branches would be mispredicted.
 	last := 0
 	for n := len(b.heads); n > 1; n -= n / 2 {
 		_, above := bits.Sub64(h, b.heads[last+n/2], 0)
@@ -93,8 +92,7 @@ func (b *bounds) insert(i int, low string) {
 	}
 }
 
-// remove takes a stretch out. What is left may have a longer common start, and
-// does as well with the shorter one.
+// remove deletes a bound. The common prefix may now be longer, but the old one is still correct.
 func (b *bounds) remove(i int) {
 	b.lows, b.heads = slices.Delete(b.lows, i, i+1), slices.Delete(b.heads, i, i+1)
 }

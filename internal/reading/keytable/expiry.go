@@ -7,14 +7,14 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// expiryStep is what expiries are rounded up to, so that reads of keys that
-// expire one after the other cost at most ten ticks a second.
+// expiryStep is the granularity of expiry times. Reading an expired key can force an append to advance the log
+// clock, and rounding limits those appends to ten per second.
 const expiryStep = ident.Timestamp(100 * time.Millisecond / time.Microsecond)
 
-// ExpiryOf is the expiry of an entry whose record has one, or zero.
+// ExpiryOf rounds a record's expiry up to the granularity of the index. Zero, for no expiry, stays zero.
 func ExpiryOf(t ident.Timestamp) ident.Timestamp {
 	if t <= 0 {
-		return min(t, 0) // none, or long ago
+		return min(t, 0) // no expiry, or one before 1970
 	}
 	if t > math.MaxInt64-expiryStep {
 		return math.MaxInt64
@@ -22,8 +22,8 @@ func ExpiryOf(t ident.Timestamp) ident.Timestamp {
 	return (t + expiryStep - 1) / expiryStep * expiryStep
 }
 
-// Expired says whether the entry means nothing any more at a time of the log.
+// Expired reports whether the entry has expired at the given log time.
 func (e *Entry) Expired(at ident.Timestamp) bool { return e.Expiry != 0 && e.Expiry <= at }
 
-// Live says whether the key has something at a time of the log.
+// Live reports whether the entry is neither deleted nor expired at the given log time.
 func (e *Entry) Live(at ident.Timestamp) bool { return e.Size > 0 && !e.Expired(at) }

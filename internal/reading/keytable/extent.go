@@ -10,32 +10,31 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// Extent is a stretch of the log of a range under one epoch: a segment.
+// Extent is the index's record of one segment, which belongs to one range and one epoch.
 type Extent struct {
 	Range ident.RangeID
-	// KeyRange is that of the extent's range.
+	// KeyRange is the key range of Range.
 	KeyRange keyspace.KeyRange
 	Epoch    ident.Epoch
-	// Base and End are its offsets as far as they are committed.
+	// Base and End delimit the committed offsets, [Base, End).
 	Base, End ident.Offset
-	// Bytes are those of its batches.
+	// Bytes is the size of the committed batches.
 	Bytes uint64
-	// LastTime is the log clock at the last of them.
+	// LastTime is the log clock after the last batch.
 	LastTime ident.Timestamp
-	// Live is about how many of them the index still needs, for how many Keys.
-	// Of an extent that was inherited it may be too much until Sweep is done.
+	// Live is the approximate number of bytes that the index still refers to, and Keys the number of keys that
+	// they belong to. For an inherited extent, both may be too high until Sweep has finished.
 	Live, Keys uint64
-	// Emptied says that a committed control record of the range's own log tells so,
-	// see Emptied.
+	// Emptied is set once a committed control record in the range's own log has declared that all live records
+	// were copied. See Index.EmptiedRecord.
 	Emptied bool
-	// Gone says that it has left the log.
+	// Gone is set once the segment has been trimmed.
 	Gone bool
 }
 
-// Begin begins a segment, of which Range, KeyRange, Epoch and Base say which. They
-// come in the order of their ranges, which is that of the lineage, and of their
-// offsets, and what was appended before is committed or discarded. One without
-// records is replaced by the next.
+// BeginExtent starts a new segment, identified by the Range, KeyRange, Epoch and Base of e. Segments must be
+// added in order of range ID, which puts parents first, and then of offset. All earlier appends must have been
+// committed or discarded. An empty last segment of the same range is replaced.
 func (x *Index) Begin(e Extent) error {
 	n := len(x.extents)
 	if n > 0 && x.extents[n-1].Range == e.Range && x.extents[n-1].End == x.extents[n-1].Base {
@@ -49,12 +48,12 @@ func (x *Index) Begin(e Extent) error {
 	return nil
 }
 
-// compare orders extents: ranges are numbered behind those that they continue.
+// compare orders extents by range ID and offset. A child range has a higher ID than its parents.
 func (e *Extent) compare(f *Extent) int {
 	return cmp.Or(cmp.Compare(e.Range, f.Range), cmp.Compare(e.Base, f.Base))
 }
 
-// follows says whether a batch continues the log.
+// checkContiguous returns ErrLog unless the batch directly continues the last extent and fits into it.
 func (x *Index) follows(h *batch.Header) error {
 	n := len(x.extents)
 	if n == 0 || x.extents[n-1].Epoch != h.Epoch || x.End() != h.Base {
@@ -66,7 +65,7 @@ func (x *Index) follows(h *batch.Header) error {
 	return nil
 }
 
-// passed counts a committed batch.
+// commitBatch updates the last extent, the log clock and the compaction markers for a committed batch.
 func (x *Index) passed(f flight) {
 	e := &x.extents[len(x.extents)-1]
 	e.End, e.LastTime, x.clock = f.end, f.clock, f.clock
@@ -79,7 +78,7 @@ func (x *Index) passed(f flight) {
 	}
 }
 
-// count adds a live entry to its extent, or takes it away.
+// account adds (sign 1) or subtracts (sign -1) an entry from the live counts of its extent.
 func (x *Index) count(e *Entry, sign int) {
 	if e.Size == 0 {
 		return
@@ -90,7 +89,7 @@ func (x *Index) count(e *Entry, sign int) {
 	}
 }
 
-// extentOf is the extent in which the record of an entry stands.
+// extentOf returns the extent that contains an entry's record.
 func (x *Index) extentOf(e *Entry) *Extent {
 	if e.extent < x.dropped {
 		return &Extent{Gone: true}
@@ -98,7 +97,7 @@ func (x *Index) extentOf(e *Entry) *Extent {
 	return &x.extents[e.extent-x.dropped]
 }
 
-// drop forgets the first extents if they have left the log, and no entry names them.
+// dropGoneExtents removes leading extents that have been trimmed. No entry may refer to them any more.
 func (x *Index) drop() {
 	n := 0
 	for n < len(x.extents)-1 && x.extents[n].Gone {
@@ -108,14 +107,14 @@ func (x *Index) drop() {
 	x.replaced = slices.Delete(x.replaced, 0, min(n, len(x.replaced)))
 }
 
-// PlaceOf is where the record of an entry stands.
+// PlaceOf returns the location of an entry's record.
 func (x *Index) PlaceOf(e *Entry) Place {
 	at := x.extentOf(e)
 	return Place{at.Range, at.Base + ident.Offset(e.behind)}
 }
 
-// PlaceOfVersion is where an older version of a key stands, if that is still in
-// the log. Versions come from users: the record there may have another key.
+// PlaceOfVersion returns the original location of a version of a key, if that is still in the log. Versions
+// come from clients, so the record there may have a different key.
 func (x *Index) PlaceOfVersion(key []byte, v Version) (Place, bool) {
 	at := keyspace.PositionOf(key)
 	for i := range x.extents {
@@ -127,20 +126,19 @@ func (x *Index) PlaceOfVersion(key []byte, v Version) (Place, bool) {
 	return Place{}, false
 }
 
-// Extents gives what is left of the log, in the order of Begin.
+// Extents returns the extents that have not been trimmed, oldest first.
 func (x *Index) Extents() []Extent {
 	left := slices.DeleteFunc(slices.Clone(x.extents), func(e Extent) bool { return e.Gone })
 	slices.SortFunc(left, func(a, b Extent) int { return a.compare(&b) })
 	return left
 }
 
-// Free gives the extents that may leave the log, from the oldest on. A segment
-// goes when every range that continues its own has named it.
+// Trimmable returns the extents that this index no longer needs, oldest first. A segment may be deleted once it
+// is trimmable in every descendant of its range.
 //
-// A record that deletes its key, or has expired, is not copied. It has to stay
-// until no older one of the key is left, copies included (K3), and all of those
-// stand before it. So the log goes from its beginning only, and that of a range
-// not before those that it continues are gone.
+// Tombstones and expired records are not copied. They must stay until all older records of their key, including
+// copies, are gone, or a replay would bring the key back (K3). Those records all come earlier in the log. The
+// log is therefore trimmed only from its start, and a range only after its ancestors.
 func (x *Index) Free() []Extent {
 	left := x.Extents()
 	for i := range left {
@@ -151,7 +149,7 @@ func (x *Index) Free() []Extent {
 	return nil
 }
 
-// Trim says that the log of a range has lost what is before an offset.
+// Trim records that the log of range id was trimmed up to an offset. Sweep later frees the affected entries.
 func (x *Index) Trim(id ident.RangeID, to ident.Offset) {
 	for i := range x.extents {
 		if e := &x.extents[i]; e.Range == id && e.End <= to && i < len(x.extents)-1 && !e.Gone {

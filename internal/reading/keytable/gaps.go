@@ -8,17 +8,16 @@ import (
 	"github.com/quirelog/quire/internal/lineage"
 )
 
-// Gaps are what one reader of a log has missed, for as long as copies of records
-// from there may follow. They belong to the reader's cursor.
+// Gaps are the parts of a compacted log that one reader has missed. They stay in the reader's cursor as long as
+// copies of their records may follow.
 //
-// Each live record is shown once: itself, or the first copy of it behind the gap
-// that it lies in (K5). A checkpoint is a copy of all the deltas in it. A reader that
-// falls into a second gap before it has read all copies from the first may be shown a
-// copy twice, and misses none.
+// The reader sees each live record once: either the original, or the first copy after the gap that contained it
+// (K5). A checkpoint counts as a copy of all its deltas. A reader that hits a second gap before it has read all
+// copies from the first may see a copy twice, but misses none.
 type Gaps []lineage.Gap
 
-// Shows says whether the reader is to be shown a record of the batch with the
-// header h.
+// Visible reports whether the reader should see record v of the batch with header h. Control records are never
+// visible, and a copy only if its original is in a gap.
 func (g Gaps) Shows(h *batch.Header, v *batch.View) bool {
 	if h.Kind != batch.Restated {
 		return h.Kind != batch.Control
@@ -26,15 +25,17 @@ func (g Gaps) Shows(h *batch.Header, v *batch.View) bool {
 	version, at := VersionOf(h, v), keyspace.PositionOf(v.Key)
 	return slices.ContainsFunc(g, func(gap lineage.Gap) bool {
 		from, to := Version{gap.Epoch, gap.Offset}, Version{gap.ToEpoch, gap.ToOffset}
-		// A checkpoint behind the gap may have deltas from there in its sum.
+		// A checkpoint with a version after the gap may still include deltas from the gap.
 		return gap.KeyRange.Contains(at) && version.Compare(from) >= 0 && (version.Compare(to) < 0 || v.Kind == batch.Checkpoint)
 	})
 }
 
-// Pass gives the gaps that are left behind a control record in the log of a range over a
-// key range. One that Emptied made says that all copies from before a place stand before it.
-// The gaps in a key range go together: a copy from the first may have stood in the second, and
-// been copied from there.
+// AfterControl returns the gaps that remain after the reader has passed control record v in the given key
+// range. A record from Index.EmptiedRecord declares that all copies of records before some location precede it,
+// which closes the gaps before that location.
+//
+// The gaps of a key range are closed together or not at all, because a copy from the first gap may have been in
+// the second, and been copied again from there.
 func (g Gaps) Pass(keyRange keyspace.KeyRange, v *batch.View) Gaps {
 	end, ok := through(v)
 	if !ok {

@@ -9,46 +9,47 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// Index is what a range knows of its keys. It is not safe for concurrent use.
+// Index is the key index of one range. It is not safe for concurrent use.
 type Index struct {
 	id       ident.RangeID
 	keyRange keyspace.KeyRange
 	reading  Reading
-	table    *Table // of the committed log
+	table    *Table // committed entries
 	extents  []Extent
-	// dropped is how many extents there were before the first that is kept.
+	// dropped is the number of extents that were removed from the front of extents.
 	dropped uint32
-	// replaced is for the first extents.
+	// replaced holds bitmaps of dead records for the first few extents.
 	replaced []replaced
-	clock    ident.Timestamp // of the committed log
+	clock    ident.Timestamp // log clock of the committed log
 	tail     tail
-	// prefetched is the number behind the changes of the tail that Commit has prefetched.
+	// prefetched is the number of the first change in tail that Commit has not prefetched.
 	prefetched int
-	// told is the last place that a control record of Emptied's has named.
+	// copiedThrough is the highest location named by a committed EmptiedRecord, in this range's log or an
+	// ancestor's.
 	told Place
-	// unswept says that the table has keys that are not the range's any more,
-	// from the key sweep on.
+	// unswept is set while the table may contain keys that were trimmed or belong to another range. sweep is
+	// the key at which Sweep continues.
 	unswept bool
 	sweep   []byte
-	// part are the keys that it has, see Parts.
+	// part restricts the keys that are indexed during a parallel replay; see Parts.
 	part stretch
-	// before and next are what the reading is shown, here so that they are not allocated for each record.
+	// before and next are the arguments of Semantics.Next. Keeping them here avoids an allocation per record.
 	before, next Entry
 }
 
-// New is the index of a range of which nothing has been replayed.
+// New returns an empty index for a range.
 func New(id ident.RangeID, keyRange keyspace.KeyRange, r Reading) *Index {
 	return &Index{id: id, keyRange: keyRange, reading: r, table: NewTable(), tail: newTail()}
 }
 
-// Memory is about how many bytes the committed part of the index takes.
+// Memory returns the approximate size of the committed entries, in bytes.
 func (x *Index) Memory() int64 { return x.table.Memory() }
 
-// Clock is the log clock: the greatest append time in the committed log. The log
-// of a child begins no earlier.
+// Clock returns the log clock, which is the highest append time in the committed log. A child range starts with
+// its parents' clock.
 func (x *Index) Clock() ident.Timestamp { return x.clock }
 
-// AppendedClock is the log clock with what is not committed yet.
+// AppendedClock is like Clock, but includes uncommitted batches.
 func (x *Index) AppendedClock() ident.Timestamp {
 	if n := len(x.tail.batches); n > 0 {
 		return x.tail.batches[n-1].clock
@@ -56,8 +57,8 @@ func (x *Index) AppendedClock() ident.Timestamp {
 	return x.clock
 }
 
-// End is the end of the log with what is not committed yet. What an answer
-// from Latest says holds when the log is committed up to here (I13).
+// End returns the end of the log, including uncommitted batches. A result of Latest may be shown to a client
+// only once the log is committed up to this offset (I13).
 func (x *Index) End() ident.Offset {
 	if n := len(x.tail.batches); n > 0 {
 		return x.tail.batches[n-1].end
@@ -68,7 +69,8 @@ func (x *Index) End() ident.Offset {
 	return 0
 }
 
-// Head is the version of the next record, and zero while something is not committed. As long as it stays, no key has changed.
+// Head returns the version that the next record will get, or zero if there are uncommitted batches. As long as
+// it returns the same nonzero version, no key has changed.
 func (x *Index) Head() Version {
 	if len(x.tail.batches) > 0 || len(x.extents) == 0 {
 		return Version{}
@@ -77,8 +79,7 @@ func (x *Index) Head() Version {
 	return Version{last.Epoch, last.End}
 }
 
-// Append takes the batch that r was reset to: it was appended, and may be
-// discarded again. It reads r to its end.
+// Append adds the batch in r as uncommitted, to be followed by Commit or Discard. It consumes r.
 func (x *Index) Append(r *batch.Reader) error {
 	h := r.Header()
 	if err := x.follows(h); err != nil {
@@ -101,7 +102,7 @@ func (x *Index) Append(r *batch.Reader) error {
 	return r.Err()
 }
 
-// Replay takes the committed batch that r was reset to, as Append and Commit do.
+// Replay adds the committed batch in r, like Append followed by Commit. There must be no uncommitted batches.
 func (x *Index) Replay(r *batch.Reader) error {
 	h := r.Header()
 	if len(x.tail.batches) > 0 {
@@ -125,11 +126,11 @@ func (x *Index) Replay(r *batch.Reader) error {
 	return r.Err()
 }
 
-// Commit says that the log is committed up to an offset. Seen, if not nil, is
-// told each change in its order.
+// Commit applies the uncommitted batches that end at or before to. If seen is not nil, it is called for each
+// change, in log order.
 func (x *Index) Commit(to ident.Offset, seen func(key string, e *Entry)) {
 	for len(x.tail.batches) > 0 && x.tail.batches[0].end <= to {
-		first, ahead := x.tail.first, x.tail.changes // also of later batches, which may have a change each
+		first, ahead := x.tail.first, x.tail.changes // prefetch across batches, which may have only one change each
 		f, changes := x.tail.pop()
 		for i := range changes {
 			c := &changes[i]
@@ -146,13 +147,11 @@ func (x *Index) Commit(to ident.Offset, seen func(key string, e *Entry)) {
 	}
 }
 
-// Discard takes back what was appended at an offset and behind it, because it
-// left the log again uncommitted.
+// Discard rolls back the uncommitted batches at and after an offset, when the log is truncated.
 func (x *Index) Discard(from ident.Offset) { x.tail.discard(from) }
 
-// Latest gives the entry of a key with what is not committed yet, which is what
-// conditions and adds see (K7). It is zero if there is none; a deleted or dead
-// one is there.
+// Latest returns a key's entry including uncommitted changes, as needed by conditions and adds (K7). It returns
+// the zero Entry for an unknown key. Deleted and expired entries are returned too; see Entry.Live.
 func (x *Index) Latest(key []byte) Entry { return x.latest(key, keyspace.PositionOf(key)) }
 
 func (x *Index) latest(key []byte, at ident.Position) Entry {
@@ -162,17 +161,17 @@ func (x *Index) latest(key []byte, at ident.Position) Entry {
 	return x.get(key, at)
 }
 
-// Get gives the entry of a key in the committed log, as Latest does.
+// Get is like Latest, but sees only committed changes.
 func (x *Index) Get(key []byte) Entry { return x.get(key, keyspace.PositionOf(key)) }
 
 func (x *Index) get(key []byte, at ident.Position) Entry {
 	if !x.keyRange.Contains(at) {
-		return Entry{} // what an unswept table says of it is of no use
+		return Entry{} // an unswept table may still have an outdated entry
 	}
 	return x.seen(x.table.Get(key, at))
 }
 
-// seen is an entry of the table, zero if what it stood for has left the log.
+// loadEntry returns a copy of a table entry, or the zero Entry if p is nil or its record was trimmed.
 func (x *Index) seen(p *Entry) Entry {
 	if p == nil || p.Version == (Version{}) || x.extentOf(p).Gone {
 		return Entry{}
@@ -182,14 +181,14 @@ func (x *Index) seen(p *Entry) Entry {
 	return e
 }
 
-// concerns says whether a record changes a key of the range. Keys of its own log
-// lie in its key range.
+// affectsIndex reports whether a record changes a key of this index. Only records of ancestor ranges can be
+// outside the key range, so only their keys are hashed.
 func (x *Index) concerns(h *batch.Header, v *batch.View) bool {
 	return h.Kind != batch.Control && v.Key != nil && x.reading.Takes(v.Kind) && x.part.has(v.Key) &&
 		(x.extents[len(x.extents)-1].Range == x.id || x.keyRange.Contains(keyspace.PositionOf(v.Key)))
 }
 
-// entry is that of a record which stands at the end of the log.
+// newEntry returns the entry for a record in the last extent.
 func (x *Index) entry(h *batch.Header, v *batch.View) Entry {
 	n := len(x.extents) - 1
 	return Entry{
@@ -198,10 +197,11 @@ func (x *Index) entry(h *batch.Header, v *batch.View) Entry {
 	}
 }
 
-// recordSize is about what a record takes beside its key and its value.
+// recordSize is the approximate size of a stored record, excluding its key and value.
 const recordSize = 12
 
-// apply changes an entry of the table to what a committed record has made of it.
+// apply stores e, the result of a committed record, in p. If e does not point to that record, the record is
+// marked as dead.
 func (x *Index) apply(p *Entry, record spot, e Entry) {
 	if e.spot() != record {
 		x.replace(record)
@@ -209,7 +209,7 @@ func (x *Index) apply(p *Entry, record spot, e Entry) {
 	x.put(p, e)
 }
 
-// put changes an entry of the table.
+// put overwrites a table entry, and updates the live counts and the dead-record bitmaps.
 func (x *Index) put(p *Entry, e Entry) {
 	if p.Size > 0 && p.spot() != e.spot() {
 		x.replace(p.spot())
@@ -220,8 +220,8 @@ func (x *Index) put(p *Entry, e Entry) {
 	*p = e
 }
 
-// From goes over the keys of the committed log from one on, in their order,
-// deleted and dead ones included. The index is not to be written to meanwhile.
+// From iterates in key order over the committed entries at or after key, including deleted and expired ones.
+// The index must not be modified during the iteration.
 func (x *Index) From(key []byte) iter.Seq2[[]byte, Entry] {
 	return func(yield func([]byte, Entry) bool) {
 		for key, p := range x.table.From(key) {

@@ -1,16 +1,23 @@
-// Package keytable is the index of a range whose log is read by key: for each key
-// the version of its newest record and where that stands, not its value. It is
-// what caches and counters have in common, and it is pure.
+// Package keytable implements the in-memory key index shared by caches, counters and indexed logs. For each key
+// it stores the version and location of the newest record, while values stay in the log. The package does no
+// I/O.
 //
-// An Index is a replay over the committed log of its range and of those that the
-// range continues. What is appended and not yet committed is kept beside it:
-// conditions and adds see it, gets do not (K7), and Discard takes back what left
-// the log. A range begins as its parents' Index, cut to its key range, or as the replay
-// of their logs, or as a snapshot: the three are equal.
+// An Index is the result of replaying the committed log of a range and its ancestors. Uncommitted appends are
+// kept separately: conditions and adds see them, gets do not (K7), and Discard rolls them back. A new range can
+// derive its Index from its parents' indexes or replay their logs, with the same result.
 //
-// What always holds: no change of a key has a lower version than the one before
-// it; an extent of the log that Free names has nothing that a replay of what is
-// left would miss; nothing depends on a clock but the one of the log.
+// # Compaction
+//
+// The index counts the live bytes of each segment. To empty the oldest one, the leader appends copies of its
+// live records (CopyLive), which keep their original versions. When the copies are committed, it appends a
+// control record that marks the segment as emptied (EmptiedRecord). Only then may the segment be trimmed
+// (Trimmable).
+//
+// # Invariants
+//
+//   - The version of a key never decreases.
+//   - Deleting an extent returned by Trimmable does not change the live keys of a replay.
+//   - Committed state depends only on the log clock, never on the wall clock.
 package keytable
 
 import (
@@ -21,25 +28,23 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// ErrLog is wrapped by errors about a log that is not given batch by batch, each
-// once and in order.
+// ErrLog is wrapped by the errors returned when batches or segments are skipped, repeated or out of order.
 var ErrLog = errors.New("the log is not read in its order")
 
-// Version names one record of a key for ever. Versions of a key grow with each
-// change, also along the lineage of ranges: the first epoch of a child exceeds
-// those of its parents (K1).
+// Version permanently identifies one record of a key. A key's version increases with each change, even across
+// splits and merges, because a child's first epoch is higher than its parents' epochs (K1).
 type Version struct {
 	Epoch  ident.Epoch
 	Offset ident.Offset
 }
 
-// Compare orders versions.
+// Compare returns -1, 0 or +1 if v is older than, equal to or newer than w.
 func (v Version) Compare(w Version) int {
 	return cmp.Or(cmp.Compare(v.Epoch, w.Epoch), cmp.Compare(v.Offset, w.Offset))
 }
 
-// VersionOf is the version of a record of the batch with the header h: its
-// place, or that of its original if it is a copy (K2).
+// VersionOf returns the version of record v in the batch with header h. That is its epoch and offset, or the
+// original's if the record is a copy made by compaction (K2).
 func VersionOf(h *batch.Header, v *batch.View) Version {
 	if v.Original.Epoch != 0 {
 		return Version{v.Original.Epoch, v.Original.Offset}
@@ -47,48 +52,45 @@ func VersionOf(h *batch.Header, v *batch.View) Version {
 	return Version{h.Epoch, v.Offset}
 }
 
-// Place is where a record can be read.
+// Place is the location of a record.
 type Place struct {
 	Range  ident.RangeID
 	Offset ident.Offset
 }
 
-// before orders places along the lineage: ranges are numbered behind those that
-// they continue.
+// before reports whether p precedes q. A child range has a higher ID than its parents.
 func (p Place) before(q Place) bool {
 	return p.Range < q.Range || p.Range == q.Range && p.Offset < q.Offset
 }
 
-// Entry is what is known of a key, in 48 bytes.
+// Entry is the index entry of one key. It takes 48 bytes.
 type Entry struct {
-	// Version is that of the newest record.
+	// Version is the version of the key's newest record.
 	Version Version
-	// Number is the sum of a counter, or a short value of a cache.
+	// Number is the sum of a counter, or the inline value of a cache key.
 	Number int64
-	// Expiry is from when on the entry means nothing, as the log counts time; zero is never.
+	// Expiry is the log time at which the entry expires, or zero for never.
 	Expiry ident.Timestamp
-	// extent and behind are where the record stands: behind so many others in an
-	// extent of the log.
+	// extent and relOffset locate the record: the number of its extent, and its offset from the extent's base.
 	extent, behind uint32
-	// Size is about what the record takes in the log, and 0 if the key is
-	// deleted.
+	// Size is the approximate size of the record, or 0 if the key is deleted.
 	Size uint32
-	// keyEnd is where the key ends among those of its leaf.
+	// keyEnd is the end of the key's bytes in leaf.keys.
 	keyEnd uint32
 }
 
-// StayAt leaves the place as it was before: what a counter needs of the log
-// begins with its first delta behind a checkpoint.
+// KeepPlace makes e point to the same record as before. A counter uses it to keep pointing to the oldest record
+// that its sum depends on.
 func (e *Entry) StayAt(before *Entry) { e.extent, e.behind = before.extent, before.behind }
 
-// Reading says what records mean to an index.
+// Semantics defines how records change index entries. Each topic type has an implementation.
 type Reading interface {
-	// Takes says whether records of a kind change their keys.
+	// Accepts reports whether records of the given kind affect their keys.
 	Takes(batch.RecordKind) bool
-	// Replaces says that Next need not know what the key of v had before.
+	// Replaces reports whether the result of Next for v is independent of the previous entry, which saves a
+	// lookup.
 	Replaces(v *batch.View) bool
-	// Next gives the entry of a key after the record v. The entry next has the
-	// version, the place and the size of the record; before is zero if the key
-	// is new.
+	// Next returns a key's entry after record v. next is prefilled with the record's version, location and
+	// size. before is the previous entry, or zero for a new key.
 	Next(before, next *Entry, v *batch.View) Entry
 }

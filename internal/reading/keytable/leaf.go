@@ -5,17 +5,16 @@ import (
 	"slices"
 )
 
-// maxLeaf is how many keys a leaf has at most.
+// maxLeaf is the maximum number of keys in a leaf.
 const maxLeaf = 64
 
-// leaf has the neighbouring keys of one stretch, in the order in which they
-// came: to put them in order is left to those who split or walk it. Its memory
-// has next to no pointers, and grows in small steps.
+// leaf holds the keys between two separators, in insertion order. They are sorted only for a split or an
+// iteration. Its arrays contain no pointers and grow in small steps.
 type leaf struct {
 	owner *owner
-	tags  [maxLeaf]byte // one byte of each key's position, looked at first
+	tags  [maxLeaf]byte // one hash byte per key, compared before the key
 	cells []Entry
-	keys  []byte // the keys, one behind the other
+	keys  []byte // all keys, concatenated
 }
 
 func (l *leaf) key(i int) []byte {
@@ -26,8 +25,8 @@ func (l *leaf) key(i int) []byte {
 	return l.keys[start:l.cells[i].keyEnd]
 }
 
-// has says whether a key is at a place. Keys are often of one length. Their bytes are then loaded together with the cell, since the
-// processor guesses that the comparison holds.
+// has reports whether cell i holds key. It first assumes that all keys have the same length, which is common.
+// The CPU can then speculatively load the key's bytes in parallel with the cell.
 func (l *leaf) has(i int, key []byte) bool {
 	start, end := i*len(key), (i+1)*len(key)
 	if i > 0 && int(l.cells[i-1].keyEnd) == start && int(l.cells[i].keyEnd) == end {
@@ -36,7 +35,7 @@ func (l *leaf) has(i int, key []byte) bool {
 	return bytes.Equal(l.key(i), key)
 }
 
-// find is the place of a key, or -1.
+// find returns the index of a key's cell, or -1.
 func (l *leaf) find(tag byte, key []byte) int {
 	for from := 0; ; from++ {
 		i := bytes.IndexByte(l.tags[from:len(l.cells)], tag)
@@ -49,7 +48,7 @@ func (l *leaf) find(tag byte, key []byte) int {
 	}
 }
 
-// add takes a new key, and gives the place of its entry.
+// add appends a new key and returns a pointer to its entry.
 func (l *leaf) add(tag byte, key []byte, e Entry) *Entry {
 	l.tags[len(l.cells)] = tag
 	l.keys = append(room(l.keys, len(key)), key...)
@@ -58,7 +57,8 @@ func (l *leaf) add(tag byte, key []byte, e Entry) *Entry {
 	return &l.cells[len(l.cells)-1]
 }
 
-// room makes room for n more, and for a quarter: to double would waste as much.
+// reserve ensures capacity for n more elements. It grows by a quarter, because doubling would waste too much
+// memory.
 func room[T any](s []T, n int) []T {
 	if cap(s)-len(s) >= n {
 		return s
@@ -66,7 +66,7 @@ func room[T any](s []T, n int) []T {
 	return append(make([]T, 0, len(s)+n+len(s)/4), s...)
 }
 
-// order gives the places of the keys in their order.
+// sortedIndexes returns the cell indexes in key order, reusing places.
 func (l *leaf) order(places []int) []int {
 	places = places[:0]
 	for i := range l.cells {
@@ -76,7 +76,7 @@ func (l *leaf) order(places []int) []int {
 	return places
 }
 
-// pick gives a leaf of the keys at some places.
+// subset returns a new leaf with the cells at the given indexes.
 func (l *leaf) pick(o *owner, places []int) *leaf {
 	size := 0
 	for _, i := range places {
@@ -90,7 +90,7 @@ func (l *leaf) pick(o *owner, places []int) *leaf {
 	return p
 }
 
-// copy gives a leaf of its own to an owner, with room for one more.
+// copy returns a copy of the leaf for a new owner, with capacity for one more cell.
 func (l *leaf) copy(o *owner) *leaf {
 	return &leaf{o, l.tags, room(slices.Clip(l.cells), 1), room(slices.Clip(l.keys), 1)}
 }

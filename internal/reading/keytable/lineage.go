@@ -8,9 +8,9 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// Child gives the index of a range that continues this one in a part of its
-// key range. That takes next to no time: the two share their memory, and keys outside
-// of the key range are left to Sweep. The parent's log is committed to its end.
+// Child returns the index of a child range that covers part of this range's keys. It is cheap: the two share
+// their table copy-on-write, and Sweep later removes the keys outside the child's range. The parent must have
+// no uncommitted batches.
 func (x *Index) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*Index, error) {
 	if both, some := x.keyRange.Intersect(keyRange); !some || both != keyRange || len(x.tail.batches) > 0 {
 		return nil, fmt.Errorf("a child of the index of %s for %s: outside, or the log has no end yet", x.keyRange, keyRange)
@@ -23,8 +23,7 @@ func (x *Index) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*Index, err
 	return c, nil
 }
 
-// sealed are the extents of a log that has ended. A last segment without records
-// is none of them.
+// sealed returns a copy of the extents for a child range, without an empty last one.
 func (x *Index) sealed() []Extent {
 	n := len(x.extents)
 	if n > 0 && x.extents[n-1].Base == x.extents[n-1].End {
@@ -33,16 +32,15 @@ func (x *Index) sealed() []Extent {
 	return slices.Clone(x.extents[:n])
 }
 
-// unmark forgets what was emptied: another log says it anew.
+// clearEmptied clears the Emptied flags, because a child range must record them in its own log.
 func (x *Index) unmark() {
 	for i := range x.extents {
 		x.extents[i].Emptied = false
 	}
 }
 
-// Sweep frees the memory of keys that are not in the key range, or whose record has
-// left the log, in about as many steps of 64 keys. It says whether there is more
-// to do.
+// Sweep removes the entries whose keys are outside the key range or whose records were trimmed. It processes at
+// most steps leaves of up to 64 keys, and reports whether work remains.
 func (x *Index) Sweep(steps int) bool {
 	for ; x.unswept && steps > 0; steps-- {
 		x.sweep, x.unswept = x.table.Sweep(x.sweep, func(key []byte, e *Entry) bool {
@@ -62,9 +60,9 @@ func (x *Index) Sweep(steps int) bool {
 	return x.unswept
 }
 
-// Merge gives the index of the range that two neighbours become. It takes the
-// time of the smaller one; they stay as they are, but for a Sweep. Their logs are
-// committed to their ends.
+// Merge returns the index of the range that results from merging two adjacent ranges. It first sweeps both
+// inputs, which are otherwise unchanged, and then takes time proportional to the smaller one. Neither may have
+// uncommitted batches.
 func Merge(lower, upper *Index, id ident.RangeID) (*Index, error) {
 	if lower.keyRange.Last+1 != upper.keyRange.First || upper.keyRange.First == 0 || len(lower.tail.batches)+len(upper.tail.batches) > 0 {
 		return nil, fmt.Errorf("merge the indexes of %s and %s: no neighbours, or a log has no end yet", lower.keyRange, upper.keyRange)
@@ -89,8 +87,8 @@ func Merge(lower, upper *Index, id ident.RangeID) (*Index, error) {
 	return m, nil
 }
 
-// adopt takes the extents of another index, and gives the numbers that they have
-// here. Both may have inherited the same ones.
+// mergeExtents adds the extents of another index and returns their positions in x.extents. Extents that both
+// inherited from a common ancestor are not duplicated.
 func (x *Index) adopt(extents []Extent) (numbers []uint32) {
 	for _, e := range extents {
 		n := slices.IndexFunc(x.extents, func(f Extent) bool { return f.compare(&e) == 0 })

@@ -5,22 +5,21 @@ import (
 	"slices"
 )
 
-// stretch are the keys from one on and below another; an empty end is no end.
+// keySpan is the key interval [from, to). An empty to means no upper bound.
 type stretch struct{ from, to []byte }
 
 func (s *stretch) has(key []byte) bool {
 	return bytes.Compare(key, s.from) >= 0 && (len(s.to) == 0 || bytes.Compare(key, s.to) < 0)
 }
 
-// Parts gives indexes that replay the same log side by side, each by a goroutine of its own:
-// each batch goes to all of them, and a part takes the keys from one of the bounds on, up to
-// the next one. Join makes one Index of them. The bounds are in order and not empty, and x
-// has replayed nothing; it is the first part.
+// Parts splits x into indexes that can replay the same log in parallel, one goroutine each. Every batch must be
+// passed to all parts, and each part indexes the keys between two consecutive bounds. Join combines the
+// results. The bounds must be sorted and nonempty. x must be empty, and becomes the first part.
 func (x *Index) Parts(bounds [][]byte) []*Index {
 	parts := []*Index{x}
 	for _, from := range bounds {
 		p := New(x.id, x.keyRange, x.reading)
-		// The table that they become owns what each of them makes.
+		// Share one owner, so that the joined table can modify all nodes without copying them.
 		p.table.adopt(x.table.owner)
 		p.part.from, parts[len(parts)-1].part.to = from, from
 		parts = append(parts, p)
@@ -28,8 +27,8 @@ func (x *Index) Parts(bounds [][]byte) []*Index {
 	return parts
 }
 
-// Join puts the Parts together again, in the first of them, when all have replayed the same
-// log. It takes next to no time.
+// Join combines the indexes returned by Parts into the first one, after all have replayed the same log. It
+// copies no entries.
 func Join(parts []*Index) {
 	x := parts[0]
 	for _, p := range parts[1:] {
@@ -42,13 +41,13 @@ func Join(parts []*Index) {
 	x.part = stretch{}
 }
 
-// adopt makes an empty table another one's.
+// setOwner changes the owner of an empty table.
 func (t *Table) adopt(o *owner) {
 	t.owner, t.nodes[0].owner, t.nodes[0].leaves[0].owner = o, o, o
 }
 
-// follow takes over a table with the same owner whose keys all come behind those of t, from
-// one on.
+// concat appends the nodes of another table with the same owner. All its keys must be at or after from, and all
+// keys of t before from.
 func (t *Table) follow(behind *Table, from string) {
 	lows := slices.Clone(behind.bounds.lows)
 	lows[0] = from

@@ -11,12 +11,13 @@ import (
 const PrefetchKeys = 16
 
 const (
-	// smallTable is how many keys stay in the processor's cache by themselves.
+	// smallTable is the number of keys below which a table fits into the CPU cache and needs no hints.
 	smallTable = 2048
 	hintCount  = 2048
 )
 
-// hint is where a key stood when it was prefetched or read, which spares its next look-ups the search. It may be wrong in any way.
+// hint caches where a key was last found, so that the next lookup can skip the search. It may be stale or
+// belong to another key, and must always be verified.
 type hint struct {
 	check, node, leaf uint16
 	cell              uint8
@@ -24,7 +25,8 @@ type hint struct {
 
 func checkOf(at ident.Position) uint16 { return uint16(at / hintCount) }
 
-// takesHints says whether the table is large enough to gain by them, and sees to their memory.
+// enableHints allocates the hints once the table is large enough to benefit, and reports whether they are in
+// use.
 func (t *Table) takesHints() bool {
 	if t.hints == nil && t.len >= smallTable {
 		t.hints = new([hintCount]hint)
@@ -32,7 +34,7 @@ func (t *Table) takesHints() bool {
 	return t.hints != nil
 }
 
-// hinted gives a cell of the table that may be that of a position, or a nil leaf.
+// hinted returns the leaf and cell that the hint for a key position points to, or a nil leaf.
 func (t *Table) hinted(at ident.Position) (*leaf, int) {
 	if l := t.hintedLeaf(at); l != nil {
 		if cell := int(t.hints[at%hintCount].cell); cell < len(l.cells) {
@@ -53,8 +55,8 @@ func (t *Table) hintedLeaf(at ident.Position) *leaf {
 	return t.nodes[h.node].leaves[h.leaf]
 }
 
-// Prefetch brings what the look-ups of the first PrefetchKeys of some keys will read into the processor's cache. A look-up waits for
-// memory three times in a row. Here each of those steps is done for all keys, so that their waits overlap.
+// Prefetch loads the memory needed to look up the first PrefetchKeys of count keys into the CPU cache. A lookup
+// has three dependent cache misses. Performing each step for all keys at once makes the misses overlap.
 func (x *Index) Prefetch(count int, keyOf func(int) []byte) {
 	t := x.table
 	if count < 2 || !t.takesHints() {
@@ -96,7 +98,7 @@ func (x *Index) Prefetch(count int, keyOf func(int) []byte) {
 	keepLoads(sum)
 }
 
-// keepLoads keeps the compiler from dropping what its argument is made of.
+// keepLoads prevents the compiler from eliminating the loads that compute its argument.
 //
 //go:noinline
 func keepLoads(byte) {}

@@ -6,26 +6,27 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// replaced has a bit for those records of an extent at which no key stands: it has moved on, or is a counter that stays at an
-// earlier delta. Compaction skips them without a look-up. A child of the index begins with none.
+// replaced is a bitmap of the records in an extent that no entry points to: overwritten values, and deltas
+// after a counter's first. Compaction skips them without an index lookup. The bitmap may be incomplete, and a
+// child index starts without any.
 type replaced []uint64
 
 func (r replaced) has(behind ident.Offset) bool {
 	return int(behind/64) < len(r) && r[behind/64]&(1<<(behind%64)) != 0
 }
 
-// maxReplaced is of how many records of an extent that is noted, and maxReplacedExtents of how many extents.
+// Bitmaps cover at most maxReplaced records of each of the oldest maxReplacedExtents extents.
 const (
 	maxReplaced        = 1 << 22
 	maxReplacedExtents = 8
 )
 
-// spot is the place of a record, as an Entry has it.
+// recordPos is the location of a record, in the compact form used by Entry.
 type spot struct{ extent, behind uint32 }
 
 func (e *Entry) spot() spot { return spot{e.extent, e.behind} }
 
-// replace notes that no entry stands at a committed record.
+// markReplaced records that no entry points to a committed record.
 func (x *Index) replace(e spot) {
 	n, word := e.extent-x.dropped, int(e.behind/64)
 	if n >= maxReplacedExtents || e.behind >= maxReplaced {
@@ -43,7 +44,8 @@ func grown[S ~[]T, T any](s S, n int) S {
 	return append(s, make(S, n-len(s))...)
 }
 
-// replacedAt gives what is known of the extent that has a place, and where that begins.
+// replacedAt returns the bitmap and base offset of the extent that contains p. The bitmap is nil if there is
+// none.
 func (x *Index) replacedAt(p Place) (replaced, ident.Offset) {
 	n := slices.IndexFunc(x.extents[:len(x.replaced)], func(e Extent) bool { return e.Range == p.Range && e.Base <= p.Offset && p.Offset < e.End })
 	if n < 0 {

@@ -10,9 +10,8 @@ import (
 	"github.com/quirelog/quire/internal/varint"
 )
 
-// Oldest gives the extent that compaction is to empty next: the first one that
-// the index needs, and false if that is the one which still grows, or Sweep has to
-// be called before it is known.
+// Oldest returns the extent to compact next, which is the first one with live keys. It returns false if there
+// is none, if that extent is the open segment, or if Sweep must finish first.
 func (x *Index) Oldest() (Extent, bool) {
 	if x.unswept {
 		return Extent{}, false
@@ -26,8 +25,7 @@ func (x *Index) Oldest() (Extent, bool) {
 	return Extent{}, false
 }
 
-// Usage is how many bytes the log has, and about how many of them compaction
-// would leave.
+// Usage returns the size of the log and the approximate size of its live records, in bytes.
 func (x *Index) Usage() (all, live uint64) {
 	for _, e := range x.Extents() {
 		all += e.Bytes
@@ -36,35 +34,35 @@ func (x *Index) Usage() (all, live uint64) {
 	return all, live
 }
 
-// restateStep is how many records one Restate looks at.
+// maxRecordsPerCopy limits the number of records that one call of CopyLive examines.
 const restateStep = 1000
 
-// Source goes through a committed batch of an extent that is to be emptied.
+// Source iterates over one committed batch of an extent that is being compacted.
 type Source struct {
 	id     ident.RangeID
 	reader batch.Reader
-	held   bool // the reader's record is still to be looked at
+	held   bool // the reader's current record has not been processed yet
 }
 
-// Reset begins a batch of a range. It does what takes long, checksums and
-// decompression, and needs no lock.
+// Reset starts on a stored batch of range id. It does the expensive work, checksums and decompression, and
+// needs no lock.
 func (s *Source) Reset(id ident.RangeID, stored []byte) error {
 	s.id, s.held = id, false
 	return s.reader.Reset(stored)
 }
 
-// Compression is that of the batch.
+// Compression returns the batch's compression.
 func (s *Source) Compression() batch.Compression { return s.reader.Header().Compression }
 
-// End is the offset behind the batch.
+// End returns the offset after the batch's last record.
 func (s *Source) End() ident.Offset { return s.reader.Header().End() }
 
-// Restate adds to b, which is of kind restated, copies of the records of s that
-// are still the newest of their keys, as add makes them, until b has a budget of
-// bytes or many records were looked at, so that a lock is held for a moment only.
-// It says whether s has more. What b has then is to be appended before
-// anything else: it is the truth as of End, and a put that slips in between
-// would be followed by its predecessor (K2).
+// CopyLive calls add for each record of s that its key's entry still points to. add writes the copy to b, a
+// batch of compaction copies. To keep the range lock short, CopyLive stops when b reaches budget bytes or after
+// maxRecordsPerCopy records. It reports whether s has more records.
+//
+// The caller must append b before any other batch. The copies are only valid at the current End: if a put came
+// in between, the log would have the key's old value after its new one (K2).
 func (x *Index) Restate(s *Source, b *batch.Builder, budget int, add func(*Entry, *batch.View) error) (more bool, err error) {
 	replaced, base := x.replacedAt(Place{s.id, s.reader.Header().Base})
 	for looked := 0; s.held || s.reader.Next(); looked++ {
@@ -100,7 +98,7 @@ func (x *Index) Restate(s *Source, b *batch.Builder, budget int, add func(*Entry
 	return false, s.reader.Err()
 }
 
-// retire notes that a key has nothing worth a copy.
+// markExpired marks an expired key as deleted, so that it no longer keeps its extent alive.
 func (x *Index) retire(key []byte) {
 	p := x.table.Set(key, keyspace.PositionOf(key))
 	e := *p
@@ -108,16 +106,15 @@ func (x *Index) retire(key []byte) {
 	x.put(p, e)
 }
 
-// throughKey is the key of the control records that Emptied makes.
+// throughKey is the key of the control records created by EmptiedRecord.
 const throughKey = "restated-through"
 
-// Emptied gives a control record, if one is due: all that was worth a copy up to
-// a place has one, and that is committed. It is appended like any batch. A segment
-// leaves the log only after it, since readers that find a gap there know by it how
-// far to look for copies (K5).
+// EmptiedRecord returns a control record which declares that all live records before some location have
+// committed copies. It returns false if no such record is due. The caller appends it like any other batch.
 //
-// Only records in the range's own log count: each child says anew what it has
-// copied of its parents' logs.
+// A segment may be trimmed only after this record, because readers that hit the gap use it to tell when they
+// have seen all copies (K5). Only records in the range's own log count, so each child must declare what it has
+// copied from its parents' logs.
 func (x *Index) Emptied() (batch.Record, bool) {
 	var end Place
 	for left := x.Extents(); len(left) > 1 && left[0].Keys == 0; left = left[1:] {
@@ -129,7 +126,7 @@ func (x *Index) Emptied() (batch.Record, bool) {
 	return batch.Record{Key: []byte(throughKey), Value: value}, end != Place{}
 }
 
-// through reads what Emptied made.
+// parseEmptied decodes a record created by EmptiedRecord. It returns false for any other record.
 func through(v *batch.View) (Place, bool) {
 	if string(v.Key) != throughKey {
 		return Place{}, false
@@ -139,8 +136,8 @@ func through(v *batch.View) (Place, bool) {
 	return p, !in.Bad && len(in.Rest) == 0
 }
 
-// mark notes what a control record says. Only those of the range's own log have extents
-// emptied.
+// noteControlRecord stores the location from an EmptiedRecord in f. Only records in the range's own log mark
+// extents as emptied.
 func (x *Index) mark(h *batch.Header, v *batch.View, f *flight) {
 	if h.Kind != batch.Control {
 		return
@@ -153,14 +150,13 @@ func (x *Index) mark(h *batch.Header, v *batch.View, f *flight) {
 	}
 }
 
-// Knows says whether an index that was replayed from what is left of the log has all that is
-// needed of a range whose log begins at start by now. One that ends before the copies and
-// the record of Emptied behind them has not.
+// Covers reports whether the index is still complete now that range id has been trimmed up to start. That
+// requires it to have replayed the copies of the trimmed records and the EmptiedRecord that follows them.
 func (x *Index) Knows(id ident.RangeID, start ident.Offset) bool {
 	return start == 0 || !x.told.before(Place{id, start})
 }
 
-// emptied takes the word of a committed control record.
+// markEmptied sets Emptied on all extents that end at or before end.
 func (x *Index) emptied(end Place) {
 	for i := range x.extents {
 		if e := &x.extents[i]; !end.before(Place{e.Range, e.End}) {

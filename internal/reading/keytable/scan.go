@@ -6,35 +6,35 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Listed is a key that has something, with where its record stands.
+// ScanItem is a live key with its entry and the location of its record.
 type Listed struct {
 	Key   []byte
 	Entry Entry
 	Place Place
 }
 
-// Page is a part of a scan.
+// Page is the result of one call of Scan.
 type Page struct {
 	Items []Listed
-	// Next is the place to go on from, nil at the end.
+	// Next is the key after which the scan continues, or nil at the end.
 	Next []byte
-	// Tick: a key expires between the log clock and now. Commit a control batch at now, and
-	// ask again.
+	// Tick is set if a key has expired by now, but not yet by the log clock. The caller must commit a control
+	// batch with the current time and retry.
 	Tick bool
 }
 
-// Bounds of a page: how many keys one Scan looks at, since there may be many deleted ones,
-// and about how many bytes their records have.
+// maxScanKeys limits the keys that one Scan examines, since many of them may be deleted. maxScanBytes limits
+// the approximate size of the page's records.
 const (
 	scanStep  = 10_000
 	scanBytes = 4 << 20
 )
 
-// Scan lists at most limit keys with a prefix, in their order, from a place on
-// that the page before gave; nil is the beginning. A place is the last key that
-// was looked at: it stays good through any splits and merges, and a scan over
-// several ranges can go on in all of them from the least place that they gave. A
-// page is of one moment, and the next one of a later one.
+// Scan returns up to limit live keys with a prefix, in key order. place is the Next of the previous page, or
+// nil for the first page. Each page is a snapshot, but later pages reflect later writes.
+//
+// Next is simply the last key examined, so it stays valid across splits and merges. A scan of several ranges
+// can continue in all of them from the smallest Next.
 func (x *Index) Scan(prefix, place []byte, limit int, now ident.Timestamp) Page {
 	from := prefix
 	if place != nil && bytes.Compare(place, prefix) >= 0 {

@@ -8,68 +8,67 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// maxNode is how many leaves a node has at most.
+// maxNode is the maximum number of leaves in a node.
 const maxNode = 512
 
-// Table maps keys to entries, in the order of the keys. It is two levels of
-// sorted stretches above leaves that are not sorted: a key is found by a search
-// among few enough boundaries to stay in the processor's cache, then by one byte
-// of its position. A hash table beside a tree would take more memory, and a tree
-// that compares whole keys on each level several times as long.
+// Table is an ordered map from keys to entries. It is a tree with two sorted levels above unsorted leaves. A
+// lookup searches the separators, which are small enough to stay in the CPU cache, and then scans the leaf for
+// one byte of the key's hash. A hash table next to a tree would use more memory, and a tree that compares whole
+// keys at each level would be several times slower.
 //
-// A Clone costs next to nothing: the two share what neither has written to
-// since. A Table is not safe for concurrent use; of two clones each may have a
-// goroutine of its own.
+// Clones are copy-on-write. A Table is not safe for concurrent use, but each clone may be used by a different
+// goroutine.
 type Table struct {
 	owner  *owner
-	bounds bounds  // of the nodes
-	nodes  []*node // never empty, and no node is
+	bounds bounds  // lower bounds of the nodes
+	nodes  []*node // at least one, each with at least one leaf
 	len    int
-	bytes  int // of the keys
-	// hints are nil until keys of a large table are looked up.
+	bytes  int // total length of the keys
+	// hints is nil until the first lookup in a large table.
 	hints *[hintCount]hint
 }
 
-// owner tells whose a node or a leaf is: others copy it before they write.
+// owner is the copy-on-write token of a table. A table must copy a node or leaf with a different owner before
+// it modifies it.
 type owner struct{ _ byte }
 
-// node has neighbouring leaves. Each has the keys from its bound on, up to the
-// next one. The first bound of all is the empty key.
+// node holds adjacent leaves. Leaf i has the keys from bound i up to the next bound. The first bound of the
+// table is the empty key.
 type node struct {
 	owner  *owner
 	bounds bounds
 	leaves []*leaf
 }
 
-// NewTable makes an empty Table.
+// NewTable returns an empty Table.
 func NewTable() *Table {
 	o := new(owner)
 	return &Table{o, newBounds([]string{""}), []*node{{o, newBounds([]string{""}), []*leaf{{owner: o}}}}, 0, 0, nil}
 }
 
-// Len is the number of keys.
+// Len returns the number of keys.
 func (t *Table) Len() int { return t.len }
 
-// keyMemory is about what a key takes beside itself.
+// keyMemory is the approximate memory overhead per key, in bytes.
 const keyMemory = 64
 
-// Memory is about how many bytes the table takes, also where it shares them with a clone.
+// Memory returns the approximate size of the table in bytes, including memory shared with clones.
 func (t *Table) Memory() int64 { return int64(t.len*keyMemory + t.bytes) }
 
-// Clone gives a table of the same content that goes its own way.
+// Clone returns an independent copy of the table. The two share nodes and leaves until either modifies them.
 func (t *Table) Clone() *Table {
 	t.owner = new(owner)
 	return &Table{new(owner), t.bounds.clone(), slices.Clone(t.nodes), t.len, t.bytes, nil}
 }
 
-// seek finds the leaf that a key belongs to.
+// seek returns the node and leaf indexes for a key.
 func (t *Table) seek(key []byte) (n, l int) {
 	n = t.bounds.find(key)
 	return n, t.nodes[n].bounds.find(key)
 }
 
-// Get gives the entry of a key at a position, nil if there is none. It is valid
-// until the next Set or Sweep, and not to be written to.
+// Get returns the entry of a key, or nil. at must be the key's position. The entry is read-only, and valid
+// until the next Set or Sweep.
 func (t *Table) Get(key []byte, at ident.Position) *Entry {
 	if leaf, i := t.hinted(at); leaf != nil && bytes.Equal(leaf.key(i), key) {
 		return &leaf.cells[i]
@@ -85,7 +84,7 @@ func (t *Table) Get(key []byte, at ident.Position) *Entry {
 	return nil
 }
 
-// Set gives the entry of a key to write to, a zero one if the key is new. It is
+// Set returns a writable pointer to a key's entry, inserting a zero entry if the key is new. The pointer is
 // valid until the next Set, Clone or Sweep.
 func (t *Table) Set(key []byte, at ident.Position) *Entry {
 	if leaf, i := t.hinted(at); leaf != nil && leaf.owner == t.owner && bytes.Equal(leaf.key(i), key) {
@@ -106,7 +105,7 @@ func (t *Table) Set(key []byte, at ident.Position) *Entry {
 	return leaf.add(byte(at), key, Entry{})
 }
 
-// own gives a leaf that may be written to.
+// mutableLeaf returns a leaf for writing, copying it and its node first if they are shared.
 func (t *Table) own(n, l int) *leaf {
 	nd := t.ownNode(n)
 	if nd.leaves[l].owner != t.owner {
@@ -124,7 +123,7 @@ func (t *Table) ownNode(n int) *node {
 	return nd
 }
 
-// split makes two leaves of one, and of a full node two nodes.
+// split splits a leaf in two, and then its node if that has too many leaves.
 func (t *Table) split(n, l int) {
 	nd := t.ownNode(n)
 	full := nd.leaves[l]
@@ -141,8 +140,8 @@ func (t *Table) split(n, l int) {
 	}
 }
 
-// From goes over the keys from one on, in their order. The table is not to be
-// written to meanwhile, and the keys are valid until it is.
+// From iterates in order over the keys at or after key. The table must not be modified during the iteration,
+// and the keys are valid until it is next modified.
 func (t *Table) From(key []byte) iter.Seq2[[]byte, *Entry] {
 	return func(yield func([]byte, *Entry) bool) {
 		var places []int
@@ -160,9 +159,9 @@ func (t *Table) From(key []byte) iter.Seq2[[]byte, *Entry] {
 	}
 }
 
-// Sweep removes the keys that are not to be kept from one leaf, the one that a
-// key belongs to, and gives the first key behind it, false at the end. Small
-// leaves join the one before them.
+// Sweep removes the entries for which keep returns false from the leaf that covers key. It returns the lower
+// bound of the next leaf, or false after the last leaf. A leaf that has become small is merged into its
+// predecessor.
 func (t *Table) Sweep(key []byte, keep func([]byte, *Entry) bool) (next []byte, more bool) {
 	n, l := t.seek(key)
 	old := t.nodes[n].leaves[l]
@@ -189,7 +188,8 @@ func (t *Table) Sweep(key []byte, keep func([]byte, *Entry) bool) (next []byte, 
 	return next, more
 }
 
-// join adds a leaf to the one before it in its node if both are small.
+// join merges a leaf into its predecessor in the node if both are small. It also removes a node that has become
+// empty.
 func (t *Table) join(n, l int) {
 	nd := t.nodes[n]
 	if l == 0 {
@@ -210,8 +210,8 @@ func (t *Table) join(n, l int) {
 	nd.bounds.remove(l)
 }
 
-// removeNode removes an empty node. Its stretch goes to the one before it, and
-// that of the first to the second.
+// removeNode removes an empty node. The previous node takes over its key interval, or the next one if it was
+// the first.
 func (t *Table) removeNode(n int) {
 	if n == 0 {
 		first := t.ownNode(1)

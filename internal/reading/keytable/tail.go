@@ -6,44 +6,45 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// tail is what was appended and is not committed: the batches, their changes in
-// order, and a hash table of those. Changes are numbered through, from 1. Nothing is
-// taken out of the table: a number below first stands for none.
+// tail holds the uncommitted batches and their changes in log order, with a chained hash table over the
+// changes. Changes are numbered consecutively from 1. Committing does not update the hash table: a number below
+// first simply ends a chain.
 type tail struct {
 	batches []flight
 	changes []change
 	first   int // the number of changes[0]
-	// last has for each bucket its last change. Their count is a power of two.
+	// last holds the number of the newest change in each hash bucket. Its length is a power of two.
 	last []int
-	// keys and room are the memory of the changes.
+	// keys and changeBuf are the backing storage of changes.
 	keys []byte
 	room []change
-	// flights is that of the batches.
+	// batchBuf is the backing storage of batches.
 	flights []flight
 }
 
-// flight is a batch that is not committed.
+// pendingBatch describes an uncommitted batch.
 type flight struct {
 	base, end ident.Offset
 	bytes     uint32
 	clock     ident.Timestamp
-	through   Place // what a control record in it says, see Emptied
-	told      Place // the same, also in the log of a range that this one continues
-	changes   int   // the number behind its last change
+	through   Place // location from an EmptiedRecord in the range's own log
+	told      Place // like through, but also from an ancestor's log
+	changes   int   // number of its last change, plus one
 }
 
-// change is what a record makes of its key.
+// change is the effect of one record on its key.
 type change struct {
 	key    []byte
 	at     ident.Position
 	record spot
 	entry  Entry
-	before int // the number of the bucket's change before, or one that is committed
+	before int // number of the previous change in the same bucket
 }
 
 func newTail() tail { return tail{first: 1} }
 
-// keptChanges bounds the changes whose memory an empty tail keeps, keyChunk that of their keys.
+// keptChanges limits the capacity that an empty tail retains. keyChunk limits the size of one allocation for
+// keys.
 const (
 	keptChanges = 1 << 10
 	keyChunk    = 16 << 10
@@ -65,7 +66,7 @@ func (t *tail) latest(key []byte, at ident.Position) (Entry, bool) {
 	return Entry{}, false
 }
 
-// change keeps c with a copy of its key.
+// addChange appends c with a copy of its key.
 func (t *tail) change(c change) {
 	key := c.key
 	if len(t.changes) == cap(t.changes) {
@@ -80,14 +81,14 @@ func (t *tail) change(c change) {
 	t.link(len(t.changes) - 1)
 }
 
-// link makes a change the last of its bucket.
+// link makes changes[i] the head of its bucket's chain.
 func (t *tail) link(i int) {
 	c := &t.changes[i]
 	last := t.bucket(c.at)
 	c.before, *last = *last, t.first+i
 }
 
-// makeRoom moves the changes to the beginning of their memory, or to more of it.
+// grow makes space for another change, by moving the changes to the front of their buffer or to a larger one.
 func (t *tail) makeRoom() {
 	if 2*len(t.changes) < len(t.room) {
 		t.changes = append(t.room[:0], t.changes...)
@@ -101,7 +102,7 @@ func (t *tail) makeRoom() {
 	}
 }
 
-// close ends a batch, to which the changes since the one before belong.
+// finishBatch appends a batch that consists of all changes added since the previous batch.
 func (t *tail) close(f flight) {
 	f.changes = t.first + len(t.changes)
 	if len(t.batches) == 0 {
@@ -113,7 +114,7 @@ func (t *tail) close(f flight) {
 	}
 }
 
-// pop takes the first batch out, with its changes. Those are valid until the next one.
+// pop removes and returns the oldest batch and its changes. They are valid until the next addChange.
 func (t *tail) pop() (flight, []change) {
 	f := t.batches[0]
 	done := t.changes[:f.changes-t.first]
@@ -127,7 +128,7 @@ func (t *tail) pop() (flight, []change) {
 	return f, done
 }
 
-// discard takes out the batches from an offset on.
+// discard removes the batches that start at or after from.
 func (t *tail) discard(from ident.Offset) {
 	n := len(t.batches)
 	for n > 0 && t.batches[n-1].base >= from {

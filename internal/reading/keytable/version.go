@@ -8,8 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// String gives a version as users see it: opaque, one for each, and safe in a URL. That of
-// no version is empty.
+// String returns the external form of the version, which is opaque, unique and URL-safe. The zero Version
+// yields "".
 func (v Version) String() string {
 	if v.Epoch == 0 {
 		return ""
@@ -18,7 +18,7 @@ func (v Version) String() string {
 	return string(v.appendText(text[:0]))
 }
 
-// maxVersionText bounds what String gives.
+// maxVersionText is the maximum length of the result of String.
 const maxVersionText = 28
 
 func (v Version) appendText(text []byte) []byte {
@@ -28,7 +28,7 @@ func (v Version) appendText(text []byte) []byte {
 	return base64.RawURLEncoding.AppendEncode(append(text, 'v'), b[:n])
 }
 
-// ParseVersion reads what String wrote.
+// ParseVersion is the inverse of Version.String. It accepts only the canonical form.
 func ParseVersion(s string) (v Version, err error) {
 	if s == "" {
 		return v, nil
