@@ -21,7 +21,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// eventually polls until f says true; the broker maintains itself every 10 ms.
+// eventually polls until f returns true, and fails the test after 20 s.
 func eventually(t *testing.T, what string, f func() bool) {
 	t.Helper()
 	deadline := time.After(20 * time.Second)
@@ -45,8 +45,7 @@ func describe(t *testing.T, b *node.Broker, topic string) topics.RangeDescriptio
 	return d.Ranges[0]
 }
 
-// On a full disk appends are refused, reads go on, and appends resume by
-// themselves when space returns.
+// A full disk rejects appends but still serves reads. Appends resume automatically once space is freed.
 func TestAFullDiskRefusesAppendsAndGivesReads(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{Capacity: 3 << 20})
 	b := open(t, fs)
@@ -82,8 +81,8 @@ func TestAFullDiskRefusesAppendsAndGivesReads(t *testing.T) {
 	same(t, got[:11], numbers(0, 11))
 }
 
-// After the first failed sync the broker answers nothing with yes any more and
-// says why; opened again, it has what was acknowledged and nothing made up.
+// After a failed sync the broker acknowledges nothing and reports the error. When reopened, it has exactly the
+// acknowledged records.
 func TestAFailedSyncStopsTheBroker(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	b := open(t, fs)
@@ -112,8 +111,8 @@ func TestAFailedSyncStopsTheBroker(t *testing.T) {
 	same(t, got, numbers(0, 10))
 }
 
-// A topic that is not synced may lose its tail in a power cut, and then its
-// readers are told how much; a durable topic loses nothing.
+// A topic without fsync may lose its tail in a power failure, and readers get a gap with the count. A durable
+// topic loses nothing.
 func TestAWeakTopicTellsWhatAPowerCutTook(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	b := open(t, fs)
@@ -147,7 +146,7 @@ func TestAWeakTopicTellsWhatAPowerCutTook(t *testing.T) {
 	same(t, values(t, d), []string{"new"})
 }
 
-// An interval bounds what a weak topic can lose.
+// An fsync interval limits how much a power failure can lose.
 func TestAnIntervalSyncKeepsWhatIsOlder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := faultfs.New(faultfs.Config{})
@@ -181,12 +180,12 @@ func TestRetentionByBytesKeepsTheNewestAndTellsTheGap(t *testing.T) {
 		if r.Bytes < 300_000 {
 			t.Fatalf("retention kept %d bytes, less than it promises", r.Bytes)
 		}
-		// Until it is done, records may go between the two looks.
+		// Retention may still delete records between the fetch and the describe.
 		return r.Bytes < 450_000 && d.Gap == nil && got[0] == list[r.Start]
 	})
 }
 
-// A reader whose place was let go of is told how much it misses.
+// A reader whose position was trimmed gets a gap with the number of missed records.
 func TestACursorThatRetentionPassedGetsAGap(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"segment-bytes": "65536"})
@@ -207,13 +206,13 @@ func TestACursorThatRetentionPassedGetsAGap(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Retention may go on between the two looks, and never back.
+	// Retention may still be running, so the count is not exact.
 	if d2.Gap == nil || d2.Gap.Reason != stream.GapRetention || d2.Gap.Records < 99 || d2.Gap.Records > 501 {
 		t.Errorf("gap %+v", d2.Gap)
 	}
 }
 
-// Retention by age follows the clock, but not when it jumps.
+// A clock jump must not trigger retention by age.
 func TestAClockThatJumpsDeletesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var jump atomic.Int64
@@ -227,7 +226,7 @@ func TestAClockThatJumpsDeletesNothing(t *testing.T) {
 		produceAll(t, b, "t", numbers(20, 30))
 		for range 5 {
 			produceAll(t, b, "t", []string{"tick"})
-			<-time.After(20 * time.Millisecond) // two tendings
+			<-time.After(20 * time.Millisecond) // two maintenance ticks
 		}
 		got, _ := readAll(t, b, "t", stream.Start{}, 0)
 		same(t, got[:30], numbers(0, 30))
@@ -260,8 +259,7 @@ func TestRetentionByAgeLetsOldRecordsGo(t *testing.T) {
 	})
 }
 
-// What a repair gave up is told to readers as lost, and its offsets are not
-// used again.
+// Records discarded by a repair are reported to readers as lost, and their offsets are not reused.
 func TestARepairedTopicTellsWhatIsLost(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	b := open(t, fs)
@@ -312,7 +310,7 @@ func TestARepairedTopicTellsWhatIsLost(t *testing.T) {
 	}
 }
 
-// Also the copies of a range that is rolled quickly are sealed, and not left to be recovered.
+// Replicas are sealed even when a range rolls rapidly, so that they need no recovery at the next start.
 func TestARangeThatIsRolledQuicklySealsItsCopies(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)

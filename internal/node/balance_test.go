@@ -28,7 +28,7 @@ func produceLarge(b *node.Broker, topic string, key int) error {
 	return <-done
 }
 
-// load writes to a topic until it is stopped: records of 10 kB, whose keys are as many, one after the other.
+// load writes 10 kB records to a topic, cycling through the given number of keys, until stop is called.
 func load(t *testing.T, b *node.Broker, topic string, keys int) (stop func() (records int)) {
 	var over atomic.Bool
 	var writing sync.WaitGroup
@@ -49,7 +49,7 @@ func load(t *testing.T, b *node.Broker, topic string, keys int) (stop func() (re
 	}
 }
 
-// active are the ranges of a topic that take records.
+// active returns the ranges of a topic that accept appends.
 func active(t *testing.T, b *node.Broker, topic string) (ranges []topics.RangeDescription) {
 	t.Helper()
 	d, err := b.DescribeTopic(t.Context(), topic)
@@ -64,8 +64,8 @@ func active(t *testing.T, b *node.Broker, topic string) (ranges []topics.RangeDe
 	return ranges
 }
 
-// A topic to which much is written is split, and its ranges get leaders on several nodes, without a command and
-// without an error. When little is written they are merged again, but not what somebody has split by a command.
+// A busy topic is split automatically and its leaders spread over several nodes, without errors for the
+// producer. When the load drops, automatic splits are merged again but a manual split stays.
 func TestRangesFollowTheLoad(t *testing.T) {
 	t.Parallel()
 	c := &trio{t: t, balance: 20 * time.Millisecond}
@@ -104,7 +104,7 @@ func TestRangesFollowTheLoad(t *testing.T) {
 	}
 }
 
-// One key cannot be split: the range stays whole, and says which key it is.
+// A range whose load comes from one key is not split, and reports that key.
 func TestAHotKeyIsNamedAndNotSplit(t *testing.T) {
 	t.Parallel()
 	c := &trio{t: t, balance: 20 * time.Millisecond}
@@ -159,7 +159,7 @@ func TestWhatAUserHasSplitStaysSoUnderALightLoad(t *testing.T) {
 		if err := b.SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
-		for i := range 600 { // nobody looks at an idle topic
+		for i := range 600 { // keep writing, because the balancer skips idle topics
 			if err := produceLarge(b, "t", i); err != nil {
 				t.Fatal(err)
 			}

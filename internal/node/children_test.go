@@ -14,9 +14,8 @@ import (
 	"github.com/quirelog/quire/internal/node"
 )
 
-// A broker that was the leader of a range when it was split has what that knew in
-// memory. Others have served the ranges since when it becomes their leader again: then
-// the log says what is known, and not its memory.
+// The leader that split a range keeps the parent's state in memory. If it becomes leader again after other
+// brokers have written, it must recover from the log instead of using that state.
 func TestAPrimaryThatReturnsKnowsWhatOthersWrote(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -35,7 +34,7 @@ func TestAPrimaryThatReturnsKnowsWhatOthersWrote(t *testing.T) {
 		if err := first.SplitTopic(t.Context(), topic, nil); err != nil {
 			t.Fatal(err)
 		}
-		// The second one becomes the leader of all that the first one has split.
+		// Merging makes the second broker the leader of both halves.
 		eventually(t, "a merge by the second one", func() bool { return second.MergeTopic(t.Context(), topic) == nil })
 	}
 	put(t, second, "c", "k", "two")
@@ -55,8 +54,7 @@ func TestAPrimaryThatReturnsKnowsWhatOthersWrote(t *testing.T) {
 	add(first, 3)
 }
 
-// A leader that is cut off does not know that another one has taken its range over. It
-// answers no reads from what it remembers.
+// A partitioned leader does not know that it has been replaced, and must not serve reads from its index.
 func TestAPrimaryThatIsCutOffAnswersNoReads(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -85,7 +83,7 @@ func TestAPrimaryThatIsCutOffAnswersNoReads(t *testing.T) {
 	}
 }
 
-// The clock of a new leader is an hour ahead of the others'. Values do not expire early.
+// Values do not expire early when the new leader's clock is an hour ahead of the other nodes.
 func TestOneClockThatIsAheadExpiresNothing(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 1)
@@ -103,14 +101,14 @@ func TestOneClockThatIsAheadExpiresNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "a merge by the one whose clock is ahead", func() bool { return second.MergeTopic(t.Context(), "c") == nil })
-	put(t, second, "c", "other", "v") // the log's clock goes on
+	put(t, second, "c", "other", "v") // advances the log clock
 	if got := value(t, second, "c", "k"); got != "v" {
 		t.Errorf("%q, want a value that has ten minutes to live", got)
 	}
 }
 
-// A broker that merges takes ranges over that another one serves. That one does not take
-// them back at once because somebody writes there, or has them compacted.
+// A merging broker takes leadership from another one. Writes and compactions on the old leader must not make it
+// take the ranges back immediately.
 func TestAMergeIsNotFoughtByThePrimary(t *testing.T) {
 	t.Parallel()
 	for name, disturb := range map[string]func(*node.Broker, int){
@@ -127,7 +125,7 @@ func TestAMergeIsNotFoughtByThePrimary(t *testing.T) {
 			if err := first.SplitTopic(t.Context(), "n", nil); err != nil {
 				t.Fatal(err)
 			}
-			if err := c.nodes[2].Close(); err != nil { // so that the second one needs the first one's store
+			if err := c.nodes[2].Close(); err != nil { // the second broker now needs the first for a majority
 				t.Fatal(err)
 			}
 			merged := make(chan struct{})
@@ -151,7 +149,7 @@ func TestAMergeIsNotFoughtByThePrimary(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// Each time that the range changes hands it has another epoch: 4 to 9 times, and more on a busy machine.
+			// Each leader change starts an epoch. 4 to 9 are normal, and more on a busy machine.
 			if grants := d.Ranges[len(d.Ranges)-1].Epoch - born; grants > 20 {
 				t.Errorf("the merged range begins %d epochs after the topic: the brokers have fought for its parents", grants)
 			}

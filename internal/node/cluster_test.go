@@ -20,17 +20,17 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// trio are brokers of one cluster, in this process, over loopback.
+// testCluster is an in-process cluster whose brokers are connected over loopback.
 type trio struct {
 	t     testing.TB
 	nodes []*member
 
 	mu    sync.Mutex
-	alone string // the address of the broker that is cut off
+	alone string // address of the partitioned broker, if any
 	links []link
-	// balance is how often it is looked at what is written; 0 is seldom.
+	// balance is the brokers' BalanceInterval; 0 selects the default.
 	balance time.Duration
-	// maintenance is the interval of the brokers that start from now on; 0 is short.
+	// maintenance is the MaintenanceInterval of brokers started from now on; 0 selects 50 ms.
 	maintenance time.Duration
 }
 
@@ -40,7 +40,7 @@ type link struct {
 	from, to string
 }
 
-// dial connects the broker at an address with another one.
+// dial returns the dialer for the broker at from. It records connections and enforces the partition.
 func (c *trio) dial(from string) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, to string) (net.Conn, error) {
 		nc, err := new(net.Dialer).DialContext(ctx, network, to)
@@ -57,7 +57,7 @@ func (c *trio) dial(from string) func(context.Context, string, string) (net.Conn
 	}
 }
 
-// cutOff parts a broker from all others.
+// partition disconnects a broker from all others.
 func (c *trio) cutOff(m *member) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,10 +74,10 @@ type member struct {
 	fs       *faultfs.FS
 	peer     string
 	registry *prometheus.Registry
-	ahead    time.Duration // of its clock
-	zone     string        // if not empty
-	reserve  int64         // what stays free on its disk; 0 does not look
-	join     string        // whom it joins, if not the first one
+	ahead    time.Duration // clock skew
+	zone     string        // zone attribute, if not empty
+	reserve  int64         // minimum free disk space; 0 disables the check
+	join     string        // address to join; default: the first broker's
 }
 
 func newTrio(t testing.TB, n int) *trio {
@@ -90,7 +90,7 @@ func newTrio(t testing.TB, n int) *trio {
 	return c
 }
 
-// start starts a broker at the address that it had, and waits until it is in the cluster.
+// start starts broker i on its previous address and waits until it has joined the cluster.
 func (c *trio) start(i int) {
 	c.t.Helper()
 	c.begin(i)
@@ -153,7 +153,7 @@ func TestWhatOneBrokerTakesAllGive(t *testing.T) {
 	}
 }
 
-// A leader that ends is replaced: what was acknowledged is there, and appends go on.
+// When the leader stops, another broker takes over with all acknowledged records, and appends resume.
 func TestAnotherBrokerTakesOverFromOneThatEnds(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -205,8 +205,7 @@ func TestATopicIsSplitAndMergedByAnyBroker(t *testing.T) {
 	}
 }
 
-// A topic with ack=primary is answered by the leader's own disk, also while no other
-// store has it.
+// With ack=primary, an append is acknowledged once the leader has it on disk, even if no other replica does.
 func TestAPrimaryMayAnswerByItself(t *testing.T) {
 	c := newTrio(t, 3)
 	create(t, c.nodes[0].Broker, "t", map[string]string{"ack": "primary"})
@@ -224,15 +223,15 @@ func TestAPrimaryMayAnswerByItself(t *testing.T) {
 	}
 }
 
-// A power cut of all brokers takes nothing that a durable topic acknowledged. Of one that
-// does not sync it may take the end, and readers are told how much.
+// A power failure of all brokers loses no acknowledged record of a durable topic. A topic without fsync may
+// lose its tail, and readers get a gap with the count.
 func TestAPowerCutOfAllBrokers(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
 	create(t, c.nodes[0].Broker, "strong", nil)
 	create(t, c.nodes[0].Broker, "weak", map[string]string{"fsync": "never"})
 	produceAll(t, c.nodes[1].Broker, "strong", numbers(0, 20))
-	produceAll(t, c.nodes[1].Broker, "weak", numbers(0, 20)) // last: each sync takes along what came before
+	produceAll(t, c.nodes[1].Broker, "weak", numbers(0, 20)) // written last, because any later sync would make it durable
 	_, end := readAll(t, c.nodes[2].Broker, "weak", stream.Start{}, 0)
 	var images []*faultfs.FS
 	for _, m := range c.nodes {

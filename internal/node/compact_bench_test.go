@@ -16,8 +16,8 @@ import (
 	"github.com/quirelog/quire/internal/topics"
 )
 
-// BenchmarkCompaction copies 64 MiB of live values of 1 KiB, on a disk that syncs, while 16
-// writers put others. It tells how fast, and how long puts take then and without.
+// BenchmarkCompaction compacts 64 MiB of live 1 KiB values on a real disk while 16 writers put other keys. It
+// reports the compaction rate, and put latency with and without compaction.
 func BenchmarkCompaction(b *testing.B) {
 	for _, mib := range []int64{32, 100, 1 << 20} {
 		b.Run(fmt.Sprintf("limit=%dMiB", mib), func(b *testing.B) { compaction(b, mib<<20) })
@@ -88,7 +88,7 @@ func compaction(b *testing.B, perSecond int64) {
 	}
 }
 
-// putsFor puts values while f runs, and says how long each took.
+// putsFor puts values while f runs, and returns the latency of each put.
 func putsFor(b *testing.B, br *node.Broker, f func()) (all []time.Duration) {
 	stop := make(chan struct{})
 	var mu sync.Mutex

@@ -39,8 +39,8 @@ func bytesOf(t testing.TB, b *node.Broker, topic string) uint64 {
 	return d.Bytes()
 }
 
-// A cache whose few keys are written again and again keeps its size, and gives each value
-// while it is compacted and after a restart.
+// A cache with a few frequently overwritten keys stays small, and returns the right values during compaction
+// and after a restart.
 func TestACacheThatIsWrittenAgainAndAgainKeepsItsSize(t *testing.T) { synctest.Test(t, keepsItsSize) }
 
 func keepsItsSize(t *testing.T) {
@@ -88,7 +88,7 @@ func keepsItsSize(t *testing.T) {
 	check("after a restart")
 }
 
-// read gives the records from a cursor up to the end, as "key value", and the next cursor.
+// read returns the records from a cursor to the end as "key value" strings, and the next cursor.
 func read(t testing.TB, b *node.Broker, topic, cursor string, limit int) (list []string, next string) {
 	t.Helper()
 	start := stream.Start{Kind: stream.StartCursor, Cursor: cursor}
@@ -120,11 +120,10 @@ func read(t testing.TB, b *node.Broker, topic, cursor string, limit int) (list [
 	}
 }
 
-// Whoever reads a cache as a stream sees the newest value of each key once: itself, or a copy
-// if it had gone. Who has read everything sees no copy.
+// A stream reader of a cache sees the newest value of each key once: the original, or a copy if the original
+// was trimmed. A reader that has seen all originals sees no copies.
 func TestAStreamOfACompactedCacheShowsEachValueOnce(t *testing.T) {
-	// Nothing is compacted but by command: a reader that falls into a second gap may see a
-	// copy twice.
+	// Disable automatic compaction, because a reader that hits a second gap may see a copy twice.
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.MaintenanceInterval = time.Hour })
 	createSmall(t, b, "c", catalog.Cache)
 	pad := fmt.Sprintf("%01000d", 0)
@@ -176,7 +175,7 @@ func TestAStreamOfACompactedCacheShowsEachValueOnce(t *testing.T) {
 	}
 }
 
-// Who has read everything misses nothing when it is compacted, however often, and is told of no gap.
+// A reader at the end of the log gets no gap, even after repeated compactions.
 func TestACompactionIsNoGapForWhoHasReadAll(t *testing.T) {
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.MaintenanceInterval = time.Hour })
 	createSmall(t, b, "c", catalog.Cache)
@@ -197,7 +196,7 @@ func TestACompactionIsNoGapForWhoHasReadAll(t *testing.T) {
 	}
 }
 
-// fill writes keys once, and gives what they have.
+// fill writes each key once and returns the values by key.
 func fill(t testing.TB, b *node.Broker, topic string, keys int) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -219,8 +218,7 @@ func checkAll(t testing.TB, b *node.Broker, topic, when string, all map[string]s
 	}
 }
 
-// The log of a range that was split goes when all that continue it have copied what they
-// need of it, also those to which nobody writes.
+// A split range's log is deleted once all its descendants, including idle ones, have copied their live records.
 func TestTheLogOfASplitRangeGoesWhenNobodyNeedsIt(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
@@ -262,7 +260,7 @@ func TestTheLogOfASplitRangeGoesWhenNobodyNeedsIt(t *testing.T) {
 	checkAll(t, open(t, fs), "c", "after a restart", all)
 }
 
-// All that counters need of a segment is the place of their first deltas.
+// A counter's index entry points to its first delta, so compaction can stop reading the segment after that.
 func TestACompactionReadsNoFurtherThanTheLastKeyItNeeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		metrics := prometheus.NewRegistry()
@@ -324,8 +322,8 @@ func TestACompactionByCommandLeavesWhatIsNeeded(t *testing.T) {
 	}
 }
 
-// What is asked for is compacted also by a broker whose catalog is behind: it has just sealed
-// the segment.
+// A manual compaction succeeds even if the broker's catalog does not yet show the segment that it has just
+// sealed.
 func TestEveryCompactionByCommandIsMade(t *testing.T) {
 	c := newTrio(t, 3)
 	for i := range 10 {
@@ -341,7 +339,7 @@ func TestEveryCompactionByCommandIsMade(t *testing.T) {
 	}
 }
 
-// A put that is on its way while what it replaces is compacted does not end the compaction.
+// An uncommitted put that overwrites a record being compacted does not abort the compaction.
 func TestACompactionWaitsForThePutsOnTheirWay(t *testing.T) {
 	c := newTrio(t, 3)
 	b := c.nodes[0].Broker
@@ -368,7 +366,7 @@ func TestACompactionWaitsForThePutsOnTheirWay(t *testing.T) {
 	}
 }
 
-// Brokers of a cluster compact while their ranges are split and one of them ends.
+// Compaction works in a cluster, across a split and a failover.
 func TestACacheOfAClusterKeepsItsSize(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -381,7 +379,7 @@ func TestACacheOfAClusterKeepsItsSize(t *testing.T) {
 		key := fmt.Sprint("k", i%7)
 		all[key] = fmt.Sprint(i, all["k20"])
 		put(t, c.nodes[i%3].Broker, "c", key, all[key])
-		// A copy that is behind may say what was, and not that there was nothing.
+		// A stale read may return an old value, but must not miss the key.
 		got, err := c.nodes[(i+1)%3].ReadKey(t.Context(), keys.KeyRead{Topic: "c", Key: []byte("k30"), By: topics.Stale})
 		if err != nil || string(got.Value) != all["k30"] {
 			t.Fatalf("k30 is %.20s at another broker: %v", got.Value, err)
@@ -406,8 +404,8 @@ func TestACacheOfAClusterKeepsItsSize(t *testing.T) {
 	checkAll(t, c.nodes[2].Broker, "c", "after a failover", all)
 }
 
-// While a cache is compacted, split and merged, each key has its newest value, and whoever
-// follows its stream sees each change once.
+// During compactions, splits and merges, gets return the newest value and a stream reader sees each key's
+// changes in order, without duplicates.
 func TestACompactionGoesUnnoticed(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	createSmall(t, b, "c", catalog.Cache)
@@ -477,8 +475,7 @@ func TestACompactionGoesUnnoticed(t *testing.T) {
 	checkAll(t, b, "c", "after compaction", all)
 }
 
-// Copies are what was written, also of a log that is read piece by piece into memory that is
-// used again.
+// Copies match their originals even when the log is read in chunks into reused buffers.
 func TestCopiesAreWhatWasWritten(t *testing.T) {
 	b := open(t, vfs.Default, func(c *node.Config) { c.Dir, c.MaintenanceInterval = t.TempDir(), time.Hour })
 	createKeyed(t, b, "c", catalog.Cache)
@@ -508,8 +505,7 @@ func TestCopiesAreWhatWasWritten(t *testing.T) {
 	}
 }
 
-// Of two ranges that continue one, the first to be done does not take from the other what it
-// has not copied yet.
+// The first child to finish compacting must not trim the parent's log while its sibling still needs it.
 func TestALogStaysWhileOneHeirNeedsIt(t *testing.T) {
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.MaintenanceInterval = time.Hour })
 	createSmall(t, b, "c", catalog.Cache)
@@ -524,8 +520,8 @@ func TestALogStaysWhileOneHeirNeedsIt(t *testing.T) {
 	checkAll(t, b, "c", "after compaction", all)
 }
 
-// An add that is sent again is answered as it was at first, also when its record has left the
-// log: who takes numbers from a counter gets each of them once.
+// A retried add returns its original sum even after its record was compacted away, so a counter can issue
+// unique numbers.
 func TestARepeatedAddHasItsSumAfterACompaction(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)

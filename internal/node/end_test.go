@@ -9,8 +9,8 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// The end of a topic, whoever is asked, lies behind all that was acknowledged before, also if that
-// stands in a range which has begun a moment ago.
+// On every broker, the end cursor is after all acknowledged records, including those in a range that was just
+// created.
 func TestTheEndHasWhatWasAcknowledgedWhileRangesChange(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)

@@ -8,8 +8,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The directory of a cluster's member is not opened as that of a broker that is alone, which
-// could write nothing and would not say why.
+// Opening a cluster member's directory as a single node fails with a clear error. Such a broker could not
+// accept any write.
 func TestAMemberIsNotOpenedAlone(t *testing.T) {
 	c := newTrio(t, 3)
 	eventually(t, "three members", func() bool {
@@ -28,5 +28,5 @@ func TestAMemberIsNotOpenedAlone(t *testing.T) {
 	if status.CodeOf(err) != status.InvalidArgument || !strings.Contains(err.Error(), "secret-file") {
 		t.Fatalf("opened without its cluster: %v", err)
 	}
-	c.start(2) // it has let go of the directory, and changed nothing
+	c.start(2) // the failed open released the directory unchanged
 }

@@ -10,8 +10,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A topic that is deleted and made again has other keys: what somebody learned of the old one is no
-// condition that holds in the new one, or in another topic.
+// A version from another topic, or from a deleted topic of the same name, never satisfies a condition.
 func TestAVersionOfAnotherTopicIsNotTaken(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	createKeyed(t, b, "c", catalog.Cache)

@@ -2,8 +2,8 @@ package node
 
 import "github.com/quirelog/quire/internal/ident"
 
-// Missing is what the broker's store lacks.
+// Missing returns the assigned segments that the broker's store lacks.
 func (b *Broker) Missing() map[ident.SegmentID]bool { return b.repairer.Missing() }
 
-// Written is how far the broker's store has written.
+// Written returns the write position of the broker's store.
 func (b *Broker) Written() uint64 { return b.store.Written() }

@@ -15,7 +15,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// packed writes batches of a few kB that each unpack to 7 MB, in records of one key and another.
+// packed writes compressed batches of a few kB that each expand to 7 MB, cycling through the given keys.
 func packed(t *testing.T, b *node.Broker, batches int, keys ...string) {
 	t.Helper()
 	for range batches {
@@ -32,8 +32,7 @@ func packed(t *testing.T, b *node.Broker, batches int, keys ...string) {
 	}
 }
 
-// What a filter picks from compressed batches is bounded by what it unpacks to, and each answer
-// leads on.
+// Filtered responses are limited by their uncompressed size, and each response advances the cursor.
 func TestAFilterOfCompressedBatchesGivesAllInBoundedAnswers(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
@@ -71,13 +70,13 @@ func TestAFilterOfCompressedBatchesGivesAllInBoundedAnswers(t *testing.T) {
 	}
 }
 
-// One look goes through so much for a filter that picks nothing. A subscriber is not left waiting
-// there for somebody to write.
+// One read scans only a limited number of bytes. If the filter matched nothing in them, the subscription must
+// keep scanning instead of waiting for a new write.
 func TestASubscriberGetsWhatStandsFarBehindWhatItsFilterLeavesOut(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	packed(t, b, 30, "a")
-	if err := produce(b, "t", "found"); err != nil { // of key k0
+	if err := produce(b, "t", "found"); err != nil { // has key k0
 		t.Fatal(err)
 	}
 	s := subscribe(t, b, stream.SubscribeRequest{Topic: "t", Filter: stream.Filter{Key: []byte("k0")}})
@@ -88,7 +87,7 @@ func TestASubscriberGetsWhatStandsFarBehindWhatItsFilterLeavesOut(t *testing.T) 
 	}
 }
 
-// Who reads a few records at a time does not get the whole of a large batch with each of them.
+// A reader that fetches a few records at a time does not receive the whole large batch with each fetch.
 func TestAFewRecordsOfALargeBatchComeAlone(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)

@@ -323,7 +323,7 @@ func TestFounderWithoutJoinRejoinsAfterDiskLoss(t *testing.T) {
 	})
 }
 
-// Without an invitation that has its name, the node is in the position of one whose peers are too old to send any.
+// A node that receives no invitation with its name behaves as if its peers were too old to send invitations.
 func TestUninvitedFounderRefusesToStart(t *testing.T) {
 	withAndWithoutTLS(t, func(t *testing.T, s *site) {
 		s.firstWithoutJoin()

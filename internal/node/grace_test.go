@@ -12,7 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/node"
 )
 
-// overwritten gives a broker whose cache c has so many values of a kilobyte for one key, and a second to compact them.
+// overwritten returns a broker on which one key of cache c was overwritten with the given number of 1 kB
+// values. It waits a second to let compaction run.
 func overwritten(t *testing.T, values int) *node.Broker {
 	t.Helper()
 	b := open(t, vfs.NewMem())

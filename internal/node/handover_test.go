@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// A broker that is about to stop has the others lead its ranges. They need nothing of it then.
+// HandOver moves leadership of all ranges to other brokers, and writes continue.
 func TestLeadersAreHandedOver(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -42,7 +42,7 @@ func TestLeadersAreHandedOver(t *testing.T) {
 	}
 	for i := range topics {
 		topic := fmt.Sprint("t", i)
-		produceAll(t, c.nodes[0].Broker, topic, numbers(5, 7)) // which forwards it
+		produceAll(t, c.nodes[0].Broker, topic, numbers(5, 7)) // forwarded to the new leader
 		got, _ := readAll(t, c.nodes[2].Broker, topic, stream.Start{}, 0)
 		same(t, got, numbers(0, 7))
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// A topic that chooses its replicas by the number of nodes lacks none while one of three is drained: it gets no third
-// one before that node stays, or another one comes.
+// With automatic replica counts, two replicas are healthy while one of three nodes is draining. A third is
+// wanted only once there are three nodes that stay.
 func TestATopicLacksNothingBesideADrainedNode(t *testing.T) {
 	a, b, c := ident.StoreID{1}, ident.StoreID{2}, ident.StoreID{3}
 	nodes := []*catalog.Node{{Store: a}, {Store: b}, {Store: c, Draining: true}}

@@ -18,7 +18,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// keyed is a batch of records of one key.
+// keyed returns a batch of records with the same key.
 func keyed(key string, values ...string) []byte {
 	b := batch.NewBuilder(batch.Options{})
 	for _, v := range values {
@@ -29,7 +29,7 @@ func keyed(key string, values ...string) []byte {
 	return b.Finish()
 }
 
-// appendIf appends records of a key on a condition and gives the version of the last.
+// appendIf appends a batch conditionally and returns the version of its last record.
 func appendIf(b *node.Broker, topic string, c leader.Condition, raw []byte) (string, error) {
 	type result struct {
 		leader.Result
@@ -58,8 +58,8 @@ func historyOf(t testing.TB, b *node.Broker, topic, key string) (list []string) 
 	}
 }
 
-// Each key has one writer that knows its version and one that does not, while the topic is
-// split and merged, its segments are rolled and the broker is started again.
+// Appends with the current version succeed and those with an outdated condition fail, across splits, merges,
+// rolls and restarts.
 func TestAnAppendMayHaveACondition(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
@@ -103,7 +103,8 @@ func TestAnAppendMayHaveACondition(t *testing.T) {
 	}
 }
 
-// Of several writers that know the same version one appends, whichever broker they ask.
+// Of several concurrent appends with the same expected version, exactly one succeeds, whichever brokers receive
+// them.
 func TestOneOfManyWritersIsFirst(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -186,8 +187,7 @@ func TestConditionsThatCannotBeAreRefused(t *testing.T) {
 	}
 }
 
-// The records of one key are read without those of others, also where they were written
-// before the broker was started.
+// Reading one key skips most records of other keys, including those written before a restart.
 func TestAHistoryIsReadWithoutTheRest(t *testing.T) {
 	fs := vfs.NewMem()
 	metrics := prometheus.NewRegistry()
@@ -221,13 +221,13 @@ func TestAHistoryIsReadWithoutTheRest(t *testing.T) {
 	}
 }
 
-// scanned is how many bytes readers went through.
+// scanned returns the number of bytes that readers have scanned.
 func scanned(t testing.TB, r *prometheus.Registry) int {
 	t.Helper()
 	return counted(t, r, "quire_fetch_scanned_bytes_total")
 }
 
-// counted is the value of a metric.
+// counted returns the value of a counter metric.
 func counted(t testing.TB, r *prometheus.Registry, name string) int {
 	t.Helper()
 	families, err := r.Gather()
@@ -243,7 +243,7 @@ func counted(t testing.TB, r *prometheus.Registry, name string) int {
 	return 0
 }
 
-// What retention has taken of a key does not count, before and after a restart.
+// A key whose records were all deleted by retention is absent, both before and after a restart.
 func TestAKeyWhoseRecordsAreGoneIsAbsent(t *testing.T) {
 	fs := vfs.NewMem()
 	soon := func(c *node.Config) { c.MaintenanceInterval = time.Millisecond }

@@ -44,7 +44,7 @@ func put(t testing.TB, b *node.Broker, topic, key, value string) string {
 	return r.Version
 }
 
-// value is that of a key, or "-".
+// value returns the value of a key, or "-" if it has none.
 func value(t testing.TB, b *node.Broker, topic, key string) string {
 	t.Helper()
 	v, err := b.ReadKey(context.Background(), keys.KeyRead{Topic: topic, Key: []byte(key)})
@@ -138,7 +138,7 @@ func TestACounterAnswersWithTheSum(t *testing.T) {
 }
 
 func TestAValueExpires(t *testing.T) {
-	var later atomic.Int64 // than it was at first
+	var later atomic.Int64 // nanoseconds since the start
 	now := func() time.Time { return time.Unix(1_700_000_000, later.Load()) }
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.Clock = now })
 	createKeyed(t, b, "c", catalog.Cache)
@@ -210,8 +210,7 @@ func TestCachesAndCountersInACluster(t *testing.T) {
 	})
 }
 
-// For one value a whole batch is read. A topic that is read by key says that it wants
-// smaller ones.
+// Reading one value reads its whole batch, so topics that are read by key ask producers for smaller batches.
 func TestTopicsReadByKeyWantSmallBatches(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	createKeyed(t, b, "c", catalog.Cache)
@@ -235,8 +234,8 @@ func TestTopicsReadByKeyWantSmallBatches(t *testing.T) {
 	}
 }
 
-// A leader that has lost its quorum may have been replaced, and does not know what a key has
-// now: it refuses no condition.
+// A leader without a quorum may have been replaced, so it must not report a failed condition from its possibly
+// stale index.
 func TestARefusalIsAsCurrentAsAGet(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -258,7 +257,7 @@ func TestARefusalIsAsCurrentAsAGet(t *testing.T) {
 	eventually(t, "a refusal without a quorum", func() bool { return absent() != status.ConditionFailed })
 }
 
-// What was added long ago is not forgotten.
+// Retention is rejected for counters, because it would drop old deltas from the sums.
 func TestCountersHaveNoRetention(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	old := map[string]string{"retention-age": "1h"}
@@ -271,8 +270,7 @@ func TestCountersHaveNoRetention(t *testing.T) {
 	}
 }
 
-// Beyond the memory for keys no new one is taken. Those that are there can be written and
-// deleted.
+// At the index memory limit, new keys are rejected. Existing keys can still be written and deleted.
 func TestTheMemoryOfKeysIsBounded(t *testing.T) {
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.KeyIndexBytes, c.MaintenanceInterval = 1000, time.Millisecond })
 	createKeyed(t, b, "c", catalog.Cache)

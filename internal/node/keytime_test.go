@@ -18,7 +18,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// timed is a broker whose clock stands still until the test moves it.
+// timed is a broker with a manually advanced clock.
 type timed struct {
 	*node.Broker
 	t     *testing.T
@@ -48,7 +48,7 @@ func (b *timed) restart() {
 
 func (b *timed) pass(d time.Duration) { b.later.Add(int64(d)) }
 
-// do makes a change, and wants it to end with a code.
+// do performs a write and checks its status code.
 func (b *timed) do(w leader.KeyWrite, want status.Code) keys.KeyResult {
 	b.t.Helper()
 	r, err := write(b.Broker, w)
@@ -65,7 +65,7 @@ func TestAPutKeepsTheExpiryOnlyWhenItSaysSo(t *testing.T) {
 	b.do(w, "")
 	w.Key = []byte("plain")
 	b.do(w, "")
-	w.Key, w.KeepTTL = []byte("new"), true // a key without a value has nothing to keep
+	w.Key, w.KeepTTL = []byte("new"), true // a new key has no expiry to keep, so it gets the TTL
 	b.do(w, "")
 	b.pass(30 * time.Second)
 	again := leader.KeyWrite{Topic: "c", Key: []byte("kept"), Value: []byte("w"), KeepTTL: true}
@@ -108,7 +108,7 @@ func TestATouchChangesTheExpiryAlone(t *testing.T) {
 	b.do(touch, status.KeyNotFound)
 }
 
-// Puts and touches of one key at the same time: what was put last is there in the end.
+// A touch that races with a put never restores the older value.
 func TestATouchTakesNoPutBack(t *testing.T) {
 	b := newTimed(t)
 	createKeyed(t, b.Broker, "c", catalog.Cache)
@@ -132,7 +132,7 @@ func TestATouchTakesNoPutBack(t *testing.T) {
 	writing.Wait()
 }
 
-// counters lists those of a topic, as keys with sums.
+// counters lists a topic's counters as "key=sum".
 func (b *timed) counters(topic string) (list []string) {
 	b.t.Helper()
 	q := keys.KeyScan{Topic: topic, Limit: 2, Sums: true}
@@ -184,7 +184,7 @@ func TestCountersAreListedDeletedAndExpire(t *testing.T) {
 	want("at first", "a=5", "b=2", "c=7")
 	b.pass(40 * time.Second)
 	add("b", 1, 0, false)          // keeps its expiry
-	add("c", 1, time.Minute, true) // and so does this one
+	add("c", 1, time.Minute, true) // also keeps its expiry
 	b.do(leader.KeyWrite{Topic: "n", Key: []byte("a"), Change: leader.KeyTouch, TTL: time.Minute}, "")
 	want("before the minute has passed", "a=5", "b=3", "c=8")
 	b.pass(21 * time.Second)
@@ -200,13 +200,13 @@ func TestCountersAreListedDeletedAndExpire(t *testing.T) {
 	}
 }
 
-// What a broker of the first release would pass over is refused until all nodes know it.
+// Writes that a broker of the first release would ignore are rejected until all nodes support them.
 func TestWhatNotAllNodesKnowIsRefused(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	full := map[string]string{} // there is no room to say the level, as if the node had none
+	full := map[string]string{} // no attribute slot is left for the feature level, so the node appears to be at level 1
 	for i := range catalog.MaxAttributes {
 		full[fmt.Sprint("a", i)] = "b"
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// messages is the batch of a new producer, as a program writes it that was started again.
+// messages returns a batch with the given message IDs from a new producer, as a restarted program would send
+// it.
 func messages(producer int, ids ...string) []byte {
 	b := batch.NewBuilder(batch.Options{Producer: &batch.Producer{ID: drawn(producer), Session: 1, KeyRange: keyspace.Full()}})
 	for i, id := range ids {
@@ -28,8 +29,8 @@ func messages(producer int, ids ...string) []byte {
 	return b.Finish()
 }
 
-// Messages without a key come to the range that knows them, whoever sends them, and in
-// whatever batch.
+// Keyless records with a message ID are routed to the range that can deduplicate them, regardless of the
+// producer or batch.
 func TestMessagesWithoutAKeyAreTakenOnce(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
@@ -58,8 +59,8 @@ func TestMessagesWithoutAKeyAreTakenOnce(t *testing.T) {
 	same(t, got, want)
 }
 
-// A program that is started again writes what it does not know to be written. The topic has
-// each message once, whatever happened to its range meanwhile.
+// A restarted program resends its unacknowledged messages. Each is stored once, across splits, crashes, rolls
+// and merges.
 func TestAMessageIsTakenOnce(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	b := open(t, fs)
@@ -78,7 +79,7 @@ func TestAMessageIsTakenOnce(t *testing.T) {
 	b = open(t, fs)
 	ask(t, b, "t", messages(5, "a"), "repeated")
 	ask(t, b, "t", messages(6, "d"), "appended")
-	if err := b.RestripeTopic(t.Context(), "t"); err != nil { // the next segment begins with what is known
+	if err := b.RestripeTopic(t.Context(), "t"); err != nil { // the new segment starts with a deduplication snapshot
 		t.Fatal(err)
 	}
 	ask(t, b, "t", messages(7, "d"), "repeated")
@@ -96,7 +97,8 @@ func TestAMessageIsTakenOnce(t *testing.T) {
 	ask(t, b, "t", messages(9, "d"), "appended")
 }
 
-// What a range remembers of messages stands at the head of each segment, and fills none.
+// The deduplication snapshot at the start of each segment does not count towards the size at which it is
+// rolled.
 func TestSmallSegmentsHoldMoreThanWhatIsRemembered(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"segment-bytes": "64KiB"})

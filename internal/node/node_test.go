@@ -117,7 +117,7 @@ func same(t testing.TB, got, want []string) {
 	}
 }
 
-// A cursor goes on exactly where it was, through rolls and restarts.
+// A cursor resumes at exactly the same record across rolls and restarts.
 func TestACursorGoesOnThroughRollsAndRestarts(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
@@ -160,7 +160,7 @@ func TestACursorGoesOnThroughRollsAndRestarts(t *testing.T) {
 	}
 }
 
-// Appends of one caller keep their order while segments are rolled under them.
+// Pipelined appends of one caller stay in order while segments are rolled.
 func TestPipelinedAppendsKeepTheirOrderThroughRolls(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"segment-bytes": "65536"})

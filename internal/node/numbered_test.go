@@ -26,13 +26,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// drawn is the n-th of producers that nobody has named.
+// randomProducerID returns a fixed ID of the kind that unnamed producers choose at random, distinct for each n.
 func drawn(n int) batch.ProducerID {
 	return producers.DrawnID([16]byte{1: byte(n), 2: byte(n >> 8)})
 }
 
-// sequences are records of a producer with the values v1, v2 and so on after
-// their sequences. The keys are k0, k1 and k2 in turn, or all key.
+// sequences returns a producer's batch with the sequence numbers first to last. Record n has the value "v<n>".
+// The keys cycle through k0, k1 and k2, unless key is given.
 func sequences(h batch.Producer, first, last uint64, key ...string) []byte {
 	h.First = first
 	if !h.KeyRange.Valid() || h.KeyRange == (keyspace.KeyRange{}) {
@@ -51,7 +51,7 @@ func sequences(h batch.Producer, first, last uint64, key ...string) []byte {
 	return b.Finish()
 }
 
-// answer is what Produce says.
+// produceResult is the outcome of Produce.
 type answer struct {
 	leader.Result
 	err error
@@ -73,7 +73,8 @@ func begin(b *node.Broker, topic string, raw []byte) <-chan answer {
 	return ch
 }
 
-// ask appends a batch, again and again while a slow machine has not recovered the range yet, as producers do.
+// expectProduce appends a batch and checks the outcome. Like a real producer it retries no_quorum, which can
+// occur on a slow machine while the range is recovering.
 func ask(t testing.TB, b *node.Broker, topic string, raw []byte, want string) answer {
 	t.Helper()
 	a := <-begin(b, topic, bytes.Clone(raw))
@@ -86,8 +87,7 @@ func ask(t testing.TB, b *node.Broker, topic string, raw []byte, want string) an
 	return a
 }
 
-// A batch that is sent again is recognized and answered as the first time,
-// whatever happened to its range meanwhile.
+// A retried batch is deduplicated and gets its original result, across rolls, crashes, splits and merges.
 func TestARetryIsRecognized(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	var b *node.Broker
@@ -167,8 +167,7 @@ func TestARetryIsRecognized(t *testing.T) {
 	}
 }
 
-// What was in flight to a range that is split is recognized by the ranges that
-// continue it, before they have anything of their own.
+// Child ranges deduplicate batches that their parent appended, even before they have records of their own.
 func TestARetryIsRecognizedByHeirs(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
@@ -186,8 +185,8 @@ func TestARetryIsRecognizedByHeirs(t *testing.T) {
 	ask(t, b, "t", sequences(h, 1, 5, "k"), "repeated")
 }
 
-// No answer rests on what is not committed (I13): a repetition is answered when
-// the first try is, and as unknown when that is.
+// No response may depend on uncommitted records (I13). A duplicate waits for the original append and shares its
+// outcome.
 func TestARepetitionIsAnsweredWhenTheLogIsCommitted(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	b := open(t, fs)
@@ -227,12 +226,12 @@ func TestARepetitionIsAnsweredWhenTheLogIsCommitted(t *testing.T) {
 	}
 	_ = b.Close()
 	b = open(t, fs.Crash(faultfs.CrashOptions{}))
-	ask(t, b, "t", sequences(h, 2, 2), "appended") // it is known now that it was not
+	ask(t, b, "t", sequences(h, 2, 2), "appended") // the failed append did not survive the crash
 	got, _ := readAll(t, b, "t", stream.Start{}, 0)
 	same(t, got, numbers(1, 3))
 }
 
-// What a full disk refused is not taken for a repetition when it is sent again.
+// A batch rejected by a full disk is not treated as a duplicate when it is retried.
 func TestWhatAFullDiskRefusedIsForgotten(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{Capacity: 3 << 20})
 	b := open(t, fs)
@@ -269,16 +268,16 @@ func TestWhatAFullDiskRefusedIsForgotten(t *testing.T) {
 	same(t, got, numbers(1, int(n)+1))
 }
 
-// A power cut at any step of carrying what is known into a new segment forgets
-// nothing: the segment before has it, until the new one has all of it.
+// Producer state survives a power failure at any step of writing its snapshot to a new segment. Recovery uses
+// the previous segment until the snapshot is complete.
 func TestAPowerCutWhileTheStateIsCarried(t *testing.T) {
 	t.Parallel()
-	// Each part of the state has a round of its own.
+	// Make each chunk of the snapshot a separate group commit.
 	small := func(c *node.Config) { c.Store.RoundBytes = 64 << 10 }
 	before := faultfs.New(faultfs.Config{})
 	b := open(t, before, small)
 	create(t, b, "t", nil)
-	const producers, records = 80, 8000 // more than a part of the state holds
+	const producers, records = 80, 8000 // too large for one snapshot chunk
 	last := func(n int) []byte {
 		h := batch.Producer{ID: drawn(n), Session: 1, First: 1, KeyRange: keyspace.Full()}
 		raw := batch.NewBuilder(batch.Options{Producer: &h})
@@ -300,7 +299,7 @@ func TestAPowerCutWhileTheStateIsCarried(t *testing.T) {
 		b := open(t, fs, small)
 		steps := 0
 		fs.SetInjector(func(op faultfs.Op) faultfs.Fault {
-			// How many rounds of the journal are beside them is another number each time.
+			// Count only segment files, because the number of journal writes varies between runs.
 			if (op.Kind == faultfs.SyncData || op.Kind == faultfs.Write) && strings.Contains(op.Path, "/segments/") {
 				if steps++; steps == step {
 					return faultfs.Fault{Err: errors.New("input/output error")}
@@ -323,7 +322,7 @@ func TestAPowerCutWhileTheStateIsCarried(t *testing.T) {
 	}
 }
 
-// Bad days of producers that do not keep to the rules, or are too many.
+// Batches that violate the producer protocol are rejected with specific errors.
 func TestProducersThatAreRefused(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
@@ -337,7 +336,7 @@ func TestProducersThatAreRefused(t *testing.T) {
 	ask(t, b, "t", sequences(h, 8, 8), "appended")
 	back := h
 	back.Floor, back.Prev = 3, 8
-	ask(t, b, "t", sequences(back, 9, 9), "appended") // a floor never goes back
+	ask(t, b, "t", sequences(back, 9, 9), "appended") // a lower floor is ignored
 	ask(t, b, "t", sequences(batch.Producer{ID: h.ID, Session: 2}, 6, 6), "repeated")
 	a := <-begin(b, "t", sequences(batch.Producer{ID: h.ID, Session: 2}, 9, 11))
 	var refusal *leader.Refusal
@@ -352,7 +351,7 @@ func TestProducersThatAreRefused(t *testing.T) {
 	}
 }
 
-// A producer that is closed is forgotten for good, also by the log.
+// The state of a closed producer does not come back when the log is replayed.
 func TestAClosedProducerStaysForgotten(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
@@ -362,7 +361,7 @@ func TestAClosedProducerStaysForgotten(t *testing.T) {
 	if err := b.CloseProducer("t", h.ID, 1); err != nil {
 		t.Fatal(err)
 	}
-	ask(t, b, "t", sequences(h, 1, 1), "appended") // against the rules, but it shows it
+	ask(t, b, "t", sequences(h, 1, 1), "appended") // violates the protocol, but shows that the state is gone
 	if err := b.CloseProducer("t", h.ID, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -373,8 +372,7 @@ func TestAClosedProducerStaysForgotten(t *testing.T) {
 	ask(t, b, "t", sequences(h, 1, 1), "appended")
 }
 
-// A producer that nobody chose is forgotten two hours after its last use, by the
-// clock of the log.
+// The state of an unnamed producer expires two hours after its last use, by the log clock.
 func TestAProducerExpires(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	clock := func() time.Time { return now }
@@ -388,7 +386,7 @@ func TestAProducerExpires(t *testing.T) {
 	ask(t, b, "t", sequences(h, 1, 1), "appended")
 }
 
-// A batch of a producer is never cut by the broker: the producer is told where.
+// The broker never splits a batch with sequence numbers. It rejects the batch and returns the range boundaries.
 func TestABatchOfAProducerThatStraddlesIsRefused(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
@@ -404,7 +402,7 @@ func TestABatchOfAProducerThatStraddlesIsRefused(t *testing.T) {
 	if !errors.As(a.err, &refusal) || refusal.Err.Code != status.RangeMoved || fmt.Sprint(refusal.Cuts) != fmt.Sprint([]ident.Position{at(keys[1])}) {
 		t.Fatalf("%v, with %v", a.err, refusal)
 	}
-	// One that says it follows what may be in the other range is told too.
+	// The same applies if the batch's predecessor may be in the other range.
 	h.Prev = 2
 	if a := <-begin(b, "t", sequences(h, 3, 3, keys[2])); !errors.As(a.err, &refusal) || len(refusal.Cuts) != 1 {
 		t.Errorf("%v, want where to cut", a.err)

@@ -13,8 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A broker that has read nothing yet knows the end as well as the others do, and takes
-// their cursors.
+// A broker that has served no reads yet resolves the same end as the others, and accepts their cursors.
 func TestEveryBrokerKnowsTheEnd(t *testing.T) {
 	c := newTrio(t, 3)
 	create(t, c.nodes[0].Broker, "t", nil)
@@ -37,8 +36,7 @@ func TestEveryBrokerKnowsTheEnd(t *testing.T) {
 	}
 }
 
-// Without a quorum an append is answered in time, and is there when a quorum is back, or
-// it is not. What comes after it goes on by itself.
+// Without a quorum, an append fails instead of hanging. Appends resume automatically when the quorum is back.
 func TestWithoutAQuorumAppendsAreAnswered(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -57,17 +55,17 @@ func TestWithoutAQuorumAppendsAreAnswered(t *testing.T) {
 	eventually(t, "an append with a quorum", func() bool { return produce(c.nodes[0].Broker, "t", "v6") == nil })
 }
 
-// What a counter needs is on a store that is away: the range waits for that, and does not
-// begin one segment after another until no store takes any more.
+// If the only replica of a counter's log is offline, the new leader waits for it instead of opening one segment
+// after another.
 func TestARangeWaitsForTheStoreThatHasItsLog(t *testing.T) {
-	t.Parallel() // it waits for long
+	t.Parallel() // slow test
 	c := newTrio(t, 1)
 	createKeyed(t, c.nodes[0].Broker, "n", catalog.Counter)
 	add := leader.KeyWrite{Topic: "n", Key: []byte("k"), Change: leader.KeyAdd, Delta: 1}
 	if _, err := write(c.nodes[0].Broker, add); err != nil {
 		t.Fatal(err)
 	}
-	c.maintenance = 3 * time.Second // after five of these, repair would give the others the log
+	c.maintenance = 3 * time.Second // repair would replicate the log after five intervals
 	for i := 1; i < 3; i++ {
 		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), peer: "127.0.0.1:0"})
 		c.start(i)
@@ -99,8 +97,8 @@ func TestARangeWaitsForTheStoreThatHasItsLog(t *testing.T) {
 	})
 }
 
-// A broker that has a cluster of its own does not go on as that where it is to join
-// another: its records would be taken for replicated.
+// A broker that has founded its own cluster fails when told to join another. If it kept running, its records
+// would be mistaken for replicated.
 func TestABrokerWithAClusterOfItsOwnDoesNotJoinAnother(t *testing.T) {
 	c, other := newTrio(t, 1), newTrio(t, 1)
 	m := other.nodes[0]
@@ -116,11 +114,10 @@ func TestABrokerWithAClusterOfItsOwnDoesNotJoinAnother(t *testing.T) {
 		t.Fatal(err)
 	}
 	other.nodes = []*member{m}
-	other.start(0) // without a word of joining it is what it was
+	other.start(0) // without a join address it starts as before
 }
 
-// A node whose disk was away comes back when another one has its name: it says so, and does
-// not wait for a cluster that has given it up.
+// A node that returns with its old disk after being replaced reports node_lost instead of waiting to join.
 func TestANodeThatWasReplacedSaysSo(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -142,8 +139,8 @@ func TestANodeThatWasReplacedSaysSo(t *testing.T) {
 	}
 }
 
-// The disk of the leader is full, those of the others are not: one of them takes over,
-// whichever broker is asked. Only what was on its way then may be in doubt.
+// When only the leader's disk is full, another replica takes over, whichever broker receives the append. Only
+// appends in flight may have an unknown outcome.
 func TestAFullDiskOfOneBrokerStopsNoTopic(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 0)
@@ -163,8 +160,8 @@ func TestAFullDiskOfOneBrokerStopsNoTopic(t *testing.T) {
 	}
 }
 
-// The disks of a majority are full: appends are refused as that, without effect, and the status
-// names the nodes. With room again they go on by themselves.
+// When a majority of disks is full, appends fail with disk_full and the status names the nodes. Appends resume
+// automatically once space is freed.
 func TestFullDisksOfAMajorityAreSaid(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 0)

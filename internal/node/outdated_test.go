@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// refused waits until a broker is told that its cluster does not take it.
+// refused waits for broker i to fail to join, closes it, and returns the error.
 func (c *trio) refused(i int) error {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Second)
@@ -22,8 +22,8 @@ func (c *trio) refused(i int) error {
 	return err
 }
 
-// A data directory as it was a while ago has promised and acknowledged less than its cluster rests on. It is
-// refused; an empty one takes its place. One that was only moved opens as before.
+// An old copy of a data directory lacks promises and writes that the cluster relies on, so it is rejected. An
+// empty directory can replace it, and a directory that was merely moved opens normally.
 func TestAnOlderDirectoryIsRefused(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -61,7 +61,7 @@ func TestAnOlderDirectoryIsRefused(t *testing.T) {
 	same(t, got, numbers(0, 40))
 }
 
-// A copy of a data directory is refused while its original is in use, which goes on.
+// A copy of a data directory is rejected while the original is running, and the original is unaffected.
 func TestACopyOfADirectoryInUseIsRefused(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)

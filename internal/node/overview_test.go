@@ -7,8 +7,8 @@ import (
 	"github.com/quirelog/quire/internal/node"
 )
 
-// A cluster that has grown says which topics are not redundant yet, until they have new
-// segments; one that has lost a node says which lack a copy.
+// The status reports under-replicated topics as the cluster grows and loses nodes, even without a control plane
+// leader.
 func TestTheStatusSaysWhatIsMissing(t *testing.T) {
 	c := newTrio(t, 1)
 	create(t, c.nodes[0].Broker, "t", nil)
@@ -51,7 +51,7 @@ func TestTheStatusSaysWhatIsMissing(t *testing.T) {
 	})
 }
 
-// add starts so many new brokers.
+// add starts n more brokers.
 func (c *trio) add(n int) {
 	c.t.Helper()
 	for range n {

@@ -18,7 +18,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// mixed are records of several keys and of none, packed or not. Each has its number.
+// mixed generates batches of keyed and keyless records with random compression. Each value is the record's
+// number within its key.
 type mixed struct {
 	next map[string]int
 	rng  *rand.Rand
@@ -40,9 +41,8 @@ func (m *mixed) batch() []byte {
 	return b.Finish()
 }
 
-// Several readers have shares of a topic that are parts of ranges, whatever ranges there are and have
-// been, and give them back at different places: they get every record once, those of a key in their
-// order.
+// Readers of arbitrary key ranges, which stop at different offsets while ranges are split and merged, together
+// get every record once and in order per key.
 func TestPartsOfRangesAreReadOnce(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { readParts(t, seed) })
@@ -106,7 +106,7 @@ func readParts(t *testing.T, seed uint64) {
 			at = at.With(read(at.Share(keyRanges), 1+rng.IntN(100)))
 		}
 	}
-	// Two readers, each with half of the keys, need nobody else to get to the end.
+	// Two readers with half of the keys each must be able to reach the end.
 	for range 1000 {
 		for _, half := range []keyspace.KeyRange{{Last: 1<<63 - 1}, {First: 1 << 63, Last: keyspace.Full().Last}} {
 			at = at.With(read(at.Share([]keyspace.KeyRange{half}), 100))
@@ -120,8 +120,8 @@ func readParts(t *testing.T, seed uint64) {
 	}
 }
 
-// A reader that has read a range to its end misses nothing of those that continue it, though their
-// first segments have been compacted and written by another process since.
+// A reader at the end of a parent range sees all live keys of its children, even after a restart and a
+// compaction of their first segments.
 func TestAReaderOfAParentSeesTheCopiesOfTheChildren(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
@@ -176,8 +176,7 @@ func TestAReaderOfAParentSeesTheCopiesOfTheChildren(t *testing.T) {
 	}
 }
 
-// Who begins at the start of a topic is not told of what retention has taken before, whatever
-// ranges it was in.
+// A read from the beginning reports no gap for records that retention has already deleted, in any range.
 func TestNothingIsMissingBeforeTheStart(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"segment-bytes": "65536"})

@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// big are values of 10 KiB each, so that a topic with small segments gets a new one every few of them.
+// big returns n values of 10 KiB, enough to roll small segments every few records.
 func big(n int) (values []string) {
 	for i := range n {
 		values = append(values, fmt.Sprint(i, strings.Repeat("x", 10<<10)))
@@ -19,7 +19,7 @@ func big(n int) (values []string) {
 	return values
 }
 
-// nodeOf is a node as the status has it.
+// nodeOf returns the status of the named node and of the cluster.
 func nodeOf(t *testing.T, b *node.Broker, name string) (n node.NodeStatus, s node.ClusterStatus) {
 	t.Helper()
 	s, err := b.ClusterStatus(t.Context())
@@ -35,8 +35,8 @@ func nodeOf(t *testing.T, b *node.Broker, name string) (n node.NodeStatus, s nod
 	return n, s
 }
 
-// A node that is drained gives away what it leads and holds, while it serves. Then it is removed, and nothing is
-// missing without it.
+// A draining node keeps serving while its ranges and replicas move away. It can then be removed without losing
+// data.
 func TestANodeIsDrainedAndRemoved(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 4)
@@ -48,7 +48,7 @@ func TestANodeIsDrainedAndRemoved(t *testing.T) {
 	for _, topic := range []string{"t", "single"} {
 		produceAll(t, c.nodes[3].Broker, topic, want)
 	}
-	for i := range 8 { // others lead these, and some are on that node as well
+	for i := range 8 { // led by another node; some have a replica on n3
 		create(t, b, fmt.Sprint("other", i), nil)
 		produceAll(t, b, fmt.Sprint("other", i), numbers(0, 1))
 	}
@@ -90,7 +90,7 @@ func TestANodeIsDrainedAndRemoved(t *testing.T) {
 	same(t, got, want[:40])
 }
 
-// A node that joins gets its share of what is stored when people want that.
+// A rebalance moves a share of the existing segments to a new node.
 func TestOldSegmentsMoveToNewNodes(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)

@@ -13,8 +13,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A cluster of which most nodes are gone for ever goes on with what one of the others has, once somebody says so.
-// New nodes join it, and readers are told of what is lost.
+// After the permanent loss of a majority, Recover restores service from a surviving node. New nodes can join,
+// and readers get gaps for the lost records.
 func TestAClusterOutlivesTheLossOfMostNodes(t *testing.T) {
 	t.Parallel()
 	for _, vnodes := range []int{1, 8} {
@@ -40,7 +40,7 @@ func loseMostNodes(t *testing.T, vnodes int) {
 		s, err := c.nodes[2].ClusterStatus(t.Context())
 		return err == nil && len(s.Nodes) == 3 && s.UnhealthyTopics == 0 && !slices.ContainsFunc(s.Vnodes, func(v node.VnodeStatus) bool { return !v.Led })
 	})
-	sealed := uint64(0) // of the open segment nobody knows then how many records it had
+	sealed := uint64(0) // only sealed segments have a known record count after the loss
 	eventually(t, "a sealed segment", func() bool {
 		produceAll(t, c.nodes[1].Broker, "half", want[:1])
 		for _, g := range describe(t, c.nodes[1].Broker, "half").Segments {
@@ -93,7 +93,7 @@ func loseMostNodes(t *testing.T, vnodes int) {
 			t.Errorf("readers are told that %d records are lost, and sealed segments had %d", told, sealed)
 		}
 	}
-	for i := range 2 { // others take their places, with their names
+	for i := range 2 { // replace the lost nodes under the same names
 		c.nodes[i].fs, c.nodes[i].join = faultfs.New(faultfs.Config{}), last.peer
 		c.start(i)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A dead node is removed for ever, and what it had is copied among those that are left. One that is alive, or has
-// the only copy of something, stays.
+// Removing a dead node re-replicates its segments on the remaining nodes. A node that is alive or has the only
+// replica of a segment cannot be removed.
 func TestADeadNodeIsRemoved(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -49,7 +49,7 @@ func TestADeadNodeIsRemoved(t *testing.T) {
 	if err := b.DeleteTopic(t.Context(), "single"); err != nil {
 		t.Fatal(err)
 	}
-	// Of two replicas one is no majority: the leader puts its next segment on another node first.
+	// One of two replicas is not a majority, so the leader must first roll to a segment on another node.
 	eventually(t, "the node is removed", func() bool { return b.RemoveNode(t.Context(), "n2") == nil })
 	if err := b.RemoveNode(t.Context(), "n2"); err != nil {
 		t.Errorf("it is removed already: %v", err)

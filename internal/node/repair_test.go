@@ -13,13 +13,13 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// What a node has missed while it was away, and what was on a lost disk, is copied from the others. Once the
-// status says that nothing is missing, any one node may go.
+// Segments that a node missed while offline or lost with its disk are fetched from the others. Once the status
+// is healthy, any one node may fail.
 func TestWhatANodeHasMissedIsCopiedToIt(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
 	create(t, c.nodes[0].Broker, "t", map[string]string{"segment-bytes": "64KiB"})
-	create(t, c.nodes[1].Broker, "idle", nil) // led by a node whose disk is lost, and nobody asks for it any more
+	create(t, c.nodes[1].Broker, "idle", nil) // an idle topic whose leader will lose its disk
 	if err := produce(c.nodes[1].Broker, "idle", "v"); err != nil {
 		t.Fatal(err)
 	}
@@ -61,8 +61,7 @@ func TestWhatANodeHasMissedIsCopiedToIt(t *testing.T) {
 	same(t, got, want)
 }
 
-// Damage that is found on one node is made good from the others, and readers notice nothing: a flipped bit, and
-// a copy that a repair has cut short.
+// A flipped bit and a truncated replica on one node are repaired from the others, without affecting readers.
 func TestDamagedCopiesAreMadeGood(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -116,8 +115,7 @@ func TestDamagedCopiesAreMadeGood(t *testing.T) {
 	}
 }
 
-// A topic that is to have more replicas than before gets them of what is stored as well, also of a range that
-// has ended.
+// Raising the replica count also re-replicates existing segments, including those of split ranges.
 func TestMoreReplicasAreMadeOfOldSegments(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -143,7 +141,7 @@ func TestMoreReplicasAreMadeOfOldSegments(t *testing.T) {
 	}
 }
 
-// A copy that a power cut has cut short goes on from what is left of it.
+// A segment transfer that was interrupted by a power failure completes after the restart.
 func TestACopyOutlivesAPowerCut(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)

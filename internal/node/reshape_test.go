@@ -19,7 +19,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// numbered are records of a key, each with its number.
+// numbered returns a batch for one key whose values are the numbers in [from, to).
 func numbered(key string, from, to int) []byte {
 	b := batch.NewBuilder(batch.Options{})
 	for i := from; i < to; i++ {
@@ -30,7 +30,7 @@ func numbered(key string, from, to int) []byte {
 	return b.Finish()
 }
 
-// tally counts what a reader saw of each key, and checks the order.
+// tally counts the records read per key, and checks their order.
 type tally map[string]int
 
 func (y tally) take(t testing.TB, d stream.Delivery) {
@@ -47,7 +47,7 @@ func (y tally) take(t testing.TB, d stream.Delivery) {
 	})
 }
 
-// drain reads to the end, and gives the cursor there.
+// drain reads to the end and returns the final cursor.
 func (y tally) drain(t testing.TB, b *node.Broker, topic string, start stream.Start, max int) string {
 	t.Helper()
 	for {
@@ -87,8 +87,7 @@ func activeRangesOf(t testing.TB, b *node.Broker, topic string) int {
 	return n
 }
 
-// A cursor taken before splits and merges goes on after them, through restarts,
-// and each key is read once and in order.
+// A cursor stays valid across splits, merges and restarts. Each key's records are read once and in order.
 func TestACursorSurvivesSplitsAndMerges(t *testing.T) {
 	t.Parallel()
 	fs := vfs.NewMem()
@@ -149,8 +148,7 @@ func TestACursorSurvivesSplitsAndMerges(t *testing.T) {
 	}
 }
 
-// Appends that run while ranges are split and merged are all made, once, and in
-// the order of each key.
+// Appends that run concurrently with splits and merges all succeed, exactly once and in order per key.
 func TestAppendsAreCarriedOver(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"segment-bytes": "65536"})
@@ -194,7 +192,7 @@ func TestAppendsAreCarriedOver(t *testing.T) {
 	}
 }
 
-// What comes while a range is being ended waits, and is appended in its order.
+// Appends that arrive while a range is frozen are queued and keep their order.
 func TestWhatWaitsForASplitKeepsItsOrder(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	b := open(t, fs)
@@ -235,7 +233,7 @@ func TestWhatWaitsForASplitKeepsItsOrder(t *testing.T) {
 	}
 }
 
-// A batch with keys of several ranges is made in each of them.
+// A batch with keys from several ranges is split among them.
 func TestABatchMayStraddle(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
@@ -264,7 +262,7 @@ func TestABatchMayStraddle(t *testing.T) {
 	}
 }
 
-// Records without keys go to all ranges.
+// Batches without keys are spread evenly over the ranges.
 func TestKeylessBatchesSpread(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
@@ -293,8 +291,8 @@ func TestKeylessBatchesSpread(t *testing.T) {
 	}
 }
 
-// A split without a key halves the load: with one key that has half of it, that
-// key is alone on its side.
+// A split without a key divides the recent load, so both children get a substantial share even if one key has
+// half of the writes.
 func TestASplitHalvesTheLoad(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
@@ -345,8 +343,7 @@ func TestReshapingThatCannotBeIsRefused(t *testing.T) {
 	produceAll(t, b, "t", numbers(0, 10))
 }
 
-// Splits and merges at the same time all come to an end, and the topic stays
-// whole.
+// Concurrent splits and merges all terminate and leave the topic usable.
 func TestReshapingAtTheSameTime(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
@@ -376,8 +373,7 @@ func TestReshapingAtTheSameTime(t *testing.T) {
 	}
 }
 
-// A power cut at any time of a reshaping leaves a topic that has all its
-// records and takes more.
+// After a power failure at any point of a split or merge, the topic has all its records and accepts appends.
 func TestAPowerCutWhileReshaping(t *testing.T) {
 	for seed := range uint64(40) {
 		fs := faultfs.New(faultfs.Config{Seed: seed})
@@ -400,10 +396,10 @@ func TestAPowerCutWhileReshaping(t *testing.T) {
 			}
 			write(b)
 		}
-		// The machine stops after so many more operations of its disk.
+		// Crash after a seed-dependent number of disk operations.
 		fs.CrashAt(fs.Changes() + int64(seed/2) + 1)
 		if seed%2 == 0 {
-			_ = b.SplitTopic(context.Background(), "t", nil) // whatever became of it
+			_ = b.SplitTopic(context.Background(), "t", nil) // either outcome is valid
 		} else {
 			_ = b.MergeTopic(context.Background(), "t")
 		}
@@ -418,7 +414,7 @@ func TestAPowerCutWhileReshaping(t *testing.T) {
 	}
 }
 
-// A restriped topic writes on in a new segment of each range.
+// A restripe opens a new segment in each active range.
 func TestARestripeBeginsNewSegments(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
@@ -453,8 +449,7 @@ func TestARestripeBeginsNewSegments(t *testing.T) {
 	}
 }
 
-// A topic has no more ranges than its owner allows, and says so before anything
-// is sealed.
+// A split beyond max-ranges is rejected before any segment is sealed.
 func TestSplitsEndAtTheTopicsLimit(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"max-ranges": "3"})

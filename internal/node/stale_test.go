@@ -14,8 +14,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Each broker tells what it knows of a key without asking others: soon the newest value,
-// also when segments are rolled and ranges split, and when the others are gone.
+// Every broker serves stale reads locally. They catch up with the newest value across rolls and splits, and
+// keep working when the other brokers are down.
 func TestAStaleReadNeedsNobodyElse(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -46,7 +46,7 @@ func TestAStaleReadNeedsNobodyElse(t *testing.T) {
 		if i%10 == 5 {
 			told(fmt.Sprint(true, fmt.Sprint(i), 0))
 		}
-		if i == 4 { // so early that nothing is worth a compaction, whose copies may be on their way at the end
+		if i == 4 { // split early, so that no compaction is still in flight at the end
 			if err := b.SplitTopic(context.Background(), "c", nil); err != nil {
 				t.Fatal(err)
 			}
@@ -77,8 +77,7 @@ func TestAStaleReadNeedsNobodyElse(t *testing.T) {
 	}
 }
 
-// Brokers that have copies of a cache's log know its keys. Whoever takes over does not read
-// the log for them.
+// Followers maintain a key index, so a new leader does not have to replay the log.
 func TestATakeoverKnowsTheKeys(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3)
@@ -129,7 +128,7 @@ func TestATakeoverKnowsTheKeys(t *testing.T) {
 	}
 }
 
-// A read by a quorum sees what was acknowledged, whichever broker is asked.
+// A quorum read on any broker sees all acknowledged writes.
 func TestAReadByAQuorumIsCurrent(t *testing.T) {
 	c := newTrio(t, 3)
 	createKeyed(t, c.nodes[0].Broker, "c", catalog.Cache)

@@ -8,8 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// BenchmarkStatusOfAMillionSegments is what the status of a cluster counts, and how much memory the catalog has for
-// that, when each of three nodes has a million sealed segments.
+// BenchmarkStatusOfAMillionSegments measures the time to compute the cluster status, and the catalog's memory
+// use, with a million sealed segments on each of three nodes.
 func BenchmarkStatusOfAMillionSegments(b *testing.B) {
 	const ranges, each = 100, 10_000
 	nodes := make([]*catalog.Node, 3)

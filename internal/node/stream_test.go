@@ -35,8 +35,7 @@ func produceAll(t *testing.T, b *node.Broker, topic string, list []string) {
 	}
 }
 
-// next takes deliveries until n records or a gap beside them have come, and
-// gives the records and the gaps' counts.
+// next reads deliveries until it has n records. It returns them and the size of each overflow gap.
 func next(t *testing.T, s *stream.Subscription, n int) (records []string, gaps []uint64) {
 	t.Helper()
 	for len(records) < n {
@@ -55,8 +54,7 @@ func next(t *testing.T, s *stream.Subscription, n int) (records []string, gaps [
 	return records, gaps
 }
 
-// While its window is shut a blocked subscriber falls behind and loses
-// nothing.
+// Under OverflowBlock, a subscriber without credit falls behind and loses nothing.
 func TestABlockedSubscriberLosesNothing(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
@@ -70,7 +68,7 @@ func TestABlockedSubscriberLosesNothing(t *testing.T) {
 	}
 }
 
-// A window in records admits no more than it says.
+// A subscription delivers no more records than were granted.
 func TestAWindowAdmitsWhatItSays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, vfs.NewMem())
@@ -97,7 +95,7 @@ func TestAWindowAdmitsWhatItSays(t *testing.T) {
 	})
 }
 
-// shutWindow waits until the subscription has found its window shut.
+// shutWindow makes the subscription notice that it has no credit.
 func shutWindow(t *testing.T, s *stream.Subscription) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -121,7 +119,7 @@ func TestDropOldestKeepsTheNewestAndCountsTheRest(t *testing.T) {
 	}
 }
 
-// What the broker keeps in the log for itself is not counted.
+// An overflow gap does not count internal records.
 func TestAGapCountsWhatUsersWrote(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
@@ -131,7 +129,7 @@ func TestAGapCountsWhatUsersWrote(t *testing.T) {
 	for n := uint64(1); n <= 50; n++ {
 		ask(t, b, "t", sequences(h, n, n), "appended")
 		h.Floor, h.Prev = n, n
-		if n%5 == 0 { // what is known of the producer begins a new segment
+		if n%5 == 0 { // each new segment starts with an internal producer snapshot
 			if err := b.RestripeTopic(context.Background(), "t"); err != nil {
 				t.Fatal(err)
 			}
@@ -149,7 +147,7 @@ func TestAGapCountsWhatUsersWrote(t *testing.T) {
 	same(t, got, numbers(51-len(got), 51))
 }
 
-// A cursor that retention has passed is told how many records of users are gone.
+// A retention gap counts only user records.
 func TestAGapOfRetentionCountsWhatUsersWrote(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"segment-bytes": "65536"})
@@ -211,7 +209,7 @@ func TestDisconnectEndsASlowSubscription(t *testing.T) {
 	}
 }
 
-// A subscriber that is not served does not hold up the others.
+// A stalled subscriber does not delay the others.
 func TestASlowSubscriberDoesNotSlowTheOthers(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
@@ -227,7 +225,7 @@ func TestASlowSubscriberDoesNotSlowTheOthers(t *testing.T) {
 	}
 }
 
-// Filters run in the broker, and their cursors skip what they did not pick.
+// Filters are applied by the broker, and cursors advance past the records that they exclude.
 func TestFiltersPickByKeyAndPrefix(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)

@@ -15,7 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// Several readers who each read a part of a range go through its batches once, and not each of them.
+// Readers of different parts of one range share a single scan of its batches.
 func TestPartsOfARangeAreReadInOnePass(t *testing.T) {
 	const readers, records, size = 8, 2000, 1000
 	metrics := prometheus.NewRegistry()

@@ -29,7 +29,7 @@ func growVnodes(t *testing.T, b *node.Broker, to int) {
 	eventually(t, "more vnodes", func() bool { return b.GrowVnodes(t.Context(), to) == nil })
 }
 
-// someTopics creates topics that each have their name as a record.
+// someTopics creates n topics, each with one record that holds the topic's name.
 func someTopics(t *testing.T, b *node.Broker, n int) (names []string) {
 	t.Helper()
 	for i := range n {
@@ -40,7 +40,7 @@ func someTopics(t *testing.T, b *node.Broker, n int) (names []string) {
 	return names
 }
 
-// hasTopics: a broker lists those of someTopics and no others, and gives their records.
+// hasTopics checks that the broker lists exactly the given topics from someTopics and can read their records.
 func hasTopics(t *testing.T, b *node.Broker, names []string) {
 	t.Helper()
 	for _, name := range names {
@@ -71,8 +71,8 @@ func TestVnodesSplitBySize(t *testing.T) {
 	hasTopics(t, b, names)
 }
 
-// The power is cut, or the disk fills up, at each write of a growth. All topics are there once afterwards, and a
-// growth that was stored comes to its end without a command.
+// A power failure or full disk is injected at each write of GrowVnodes. No topic is lost or duplicated, and a
+// request that was stored completes on its own.
 func TestAGrowthOfVnodesSurvivesAFaultAtEachStep(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []faultfs.Fault{{Crash: true}, {Err: syscall.ENOSPC}} {
@@ -94,14 +94,14 @@ func TestAGrowthOfVnodesSurvivesAFaultAtEachStep(t *testing.T) {
 	}
 }
 
-// growUnder asks for five vnodes on a disk that has a fault from some write on. It says how many there are in the
-// end, and whether the fault came too late.
+// growUnder grows to five vnodes on a disk that fails from the given write onwards. It returns the final number
+// of vnodes, and whether the growth finished before the fault.
 func growUnder(t *testing.T, fault faultfs.Fault, step int) (vnodes int, done bool) {
 	fs := faultfs.New(faultfs.Config{})
 	b := open(t, fs)
 	names := someTopics(t, b, 8)
 	fs.SetInjector(func(op faultfs.Op) (f faultfs.Fault) {
-		// A journal has its space from the beginning.
+		// The journal is preallocated, so it cannot run out of space.
 		if op.Kind.Changes() && (fault.Crash || op.Len > 0 && !strings.Contains(op.Path, "journal")) {
 			if step--; step < 0 {
 				f = fault
@@ -127,7 +127,8 @@ func growUnder(t *testing.T, fault faultfs.Fault, step int) (vnodes int, done bo
 	return vnodes, done
 }
 
-// Nodes that join get all vnodes, vote and lead in them; one that leaves is replaced in all.
+// Joining nodes receive all vnodes and become voters and leaders. A node that leaves is replaced in every
+// vnode.
 func TestVnodesFollowTheNodes(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 1)
@@ -173,5 +174,5 @@ func TestNoVnodeIsSplitWithoutAMajority(t *testing.T) {
 	if err := b.GrowVnodes(t.Context(), 4); status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "a majority of n0, n1, n2") {
 		t.Errorf("a growth without a majority: %v", err)
 	}
-	growVnodes(t, c.nodes[1].Broker, 3) // which could not be if four were stored
+	growVnodes(t, c.nodes[1].Broker, 3) // would fail if the request for four had been stored
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// in starts a broker for each zone.
+// startInZones starts one broker in each of the given zones.
 func (c *trio) in(zones ...string) {
 	c.t.Helper()
 	for _, zone := range zones {
@@ -19,10 +19,9 @@ func (c *trio) in(zones ...string) {
 	}
 }
 
-// A topic that demands three zones is not made in two. When a zone is lost later on, its
-// copies are not made in another one, whatever its ranges go through: the topic goes on with
-// those that are left, and the status says what is missing. With the soft mode they are, until
-// the zone is back.
+// A topic that requires three zones cannot be created with only two. If a zone is lost later, the topic
+// continues with the remaining replicas through rolls, splits and merges, and the status reports it. In soft
+// mode, the third replica is placed in another zone until the lost one returns.
 func TestTopicsKeepToTheirZones(t *testing.T) {
 	t.Parallel()
 	c := &trio{t: t}
@@ -34,7 +33,7 @@ func TestTopicsKeepToTheirZones(t *testing.T) {
 	}
 	c.in("c", "a")
 	b := c.nodes[0].Broker
-	create(t, c.nodes[2].Broker, "hard", demand) // which another one takes over
+	create(t, c.nodes[2].Broker, "hard", demand) // led by the node that will stop
 	create(t, b, "soft", map[string]string{"replicas": "3", "spread-min": "3", "spread-mode": "soft"})
 	unhealthy := func(topic string) (h node.TopicHealth) {
 		s, err := b.ClusterStatus(t.Context())

@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// newBase serves the topics of a broker that is alone, on a disk in memory.
+// newManager returns the Manager of a single-node broker on an in-memory disk.
 func newBase(t *testing.T) *Base {
 	t.Helper()
 	store, err := segment.Open(vfs.NewMem(), "d", segment.Config{JournalFileBytes: 256 << 10, BallastReserve: -1, MinFreeBytes: -1})
@@ -28,7 +28,7 @@ func newBase(t *testing.T) *Base {
 	b := New(Config{
 		Owner: owner, Store: store, Members: membership.NewMembers(owner.Store, true), Clock: membership.NewClock(time.Now), Log: log,
 		Metrics: metrics.New(prometheus.NewRegistry(), log), MaxTopics: 10, WaitingBytes: 1 << 20, SnapshotBytes: 1 << 20,
-		KeyIndexBytes: 1 << 20, CompactRate: 1 << 20, MaintenanceInterval: time.Hour, // the test does it
+		KeyIndexBytes: 1 << 20, CompactRate: 1 << 20, MaintenanceInterval: time.Hour, // tests call maintain themselves
 	})
 	plane, err := control.Open(store, control.Config{Clock: time.Now, Log: log, Changed: b.Changed, Voters: []ident.StoreID{owner.Store}})
 	if err != nil {

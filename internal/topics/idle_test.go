@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// An idle range is looked at once, and again when something has happened or is due.
+// An idle range is maintained once, and then only when something changes or becomes due.
 func TestIdleRangesAreLeftAlone(t *testing.T) {
 	b := newBase(t)
 	if _, err := b.CreateTopic(context.Background(), "t", catalog.Log, map[string]string{"segment-age": "1h"}); err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// A put that creates its key, and what is said of the key until it expires.
+// This example creates a key with a conditional put and reads it until it expires.
 func ExampleState() {
 	const second = ident.Timestamp(1_000_000)
 	key, now := []byte("session"), 100*second

@@ -29,8 +29,7 @@ func delta(key string, n int64) batch.Record {
 	return batch.Record{Kind: batch.Delta, Key: []byte(key), Value: AppendNumber(nil, n)}
 }
 
-// TestABatchIsJudgedAsAWhole: each delta sees those before it, and one that
-// overflows refuses all.
+// Each delta of a batch sees the earlier ones, and one overflow rejects the whole batch.
 func TestABatchIsJudgedAsAWhole(t *testing.T) {
 	sums, err := judge(t, delta("a", math.MaxInt64), delta("b", 1), delta("a", math.MinInt64))
 	if err != nil || len(sums) != 3 || sums[2] != -1 {

@@ -11,12 +11,12 @@ import (
 	"github.com/quirelog/quire/internal/reading/history"
 )
 
-// written is a log as the tests remember it.
+// modelLog is the reference model of a log.
 type written struct {
 	batches [][]byte
-	bases   []ident.Offset // of the batches, and the end
-	keys    []string       // by offset; those of the broker's records are empty
-	hidden  []uint64       // how many of those are before an offset
+	bases   []ident.Offset // base offset of each batch, followed by the end
+	keys    []string       // key at each offset; empty for internal records
+	hidden  []uint64       // number of internal records before each offset
 }
 
 func newLog() *written { return &written{bases: []ident.Offset{0}, hidden: []uint64{0}} }
@@ -44,14 +44,14 @@ func (w *written) append(t *testing.T, kind batch.Kind, size int, keys ...string
 	w.batches, w.bases = append(w.batches, raw), append(w.bases, w.end()+ident.Offset(len(keys)))
 }
 
-// cut takes the last n batches away.
+// cut removes the last n batches.
 func (w *written) cut(n int) {
 	left := len(w.batches) - n
 	w.batches, w.bases = w.batches[:left], w.bases[:left+1]
 	w.keys, w.hidden = w.keys[:w.end()], w.hidden[:w.end()+1]
 }
 
-// show gives a map all that it does not have yet.
+// show adds to m all batches that it does not have yet.
 func (w *written) show(t *testing.T, m *history.Map) {
 	t.Helper()
 	var r batch.Reader
@@ -71,8 +71,8 @@ func (w *written) show(t *testing.T, m *history.Map) {
 	}
 }
 
-// Whoever goes from point to point meets every record of a key, whatever was taken back
-// meanwhile, and knows how many records before it are the broker's.
+// Iterating with Next visits every record of a key and counts internal records correctly, even after
+// truncations.
 func TestNoRecordOfAKeyIsPassedOver(t *testing.T) {
 	for seed := range uint64(10) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -102,7 +102,7 @@ func TestNoRecordOfAKeyIsPassedOver(t *testing.T) {
 	}
 }
 
-// walk goes through the log as a reader does that looks for a key up to an offset.
+// walk searches the log for a key up to end, as a reader would, and checks that no record is skipped.
 func (w *written) walk(t *testing.T, m *history.Map, key string, end ident.Offset) {
 	t.Helper()
 	for at := (history.Point{}); at.Offset < end; {
@@ -115,14 +115,14 @@ func (w *written) walk(t *testing.T, m *history.Map, key string, end ident.Offse
 		if want := w.hidden[to.Offset]; to.Offset > end || to.Hidden != want {
 			t.Fatalf("at %d of %d with %d hidden, want %d", to.Offset, end, to.Hidden, want)
 		}
-		if !more && to.Offset < end { // this one is read
+		if !more && to.Offset < end { // a reader would read this record
 			to = history.Point{Offset: to.Offset + 1, Hidden: w.hidden[to.Offset+1]}
 		}
 		at = to
 	}
 }
 
-// Few stretches are named that have nothing of the key.
+// The filters have a low false positive rate and use little memory.
 func TestLittleIsReadInVain(t *testing.T) {
 	w, m := newLog(), history.NewMap(0)
 	const batches = 2000

@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// BenchmarkReplay makes the index of a cache of a million keys of 16 bytes from its
-// log, in batches of 1,000 records, and looks keys up.
+// BenchmarkReplay measures replay and lookups for a cache with a million 16-byte keys, written in batches of
+// 1,000 records.
 func BenchmarkReplay(b *testing.B) {
 	const keys, size = 1_000_000, 1000
 	var log [][]byte

@@ -11,8 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// compact makes a step of the compaction of a range: it copies a little, or
-// finishes a segment.
+// compact runs one compaction step on a random range.
 func (w *world) compact(t *rapid.T) {
 	w.compactOne(w.anyLeaf(), rapid.SampledFrom([]int{1, 200, 1 << 20}).Draw(t, "budget"))
 }
@@ -47,8 +46,7 @@ func (w *world) compactOne(r *rng, budget int) (worked bool) {
 	return true
 }
 
-// restate appends copies, and holds each against the list: it is the newest write
-// of its key at this moment, unchanged.
+// restate appends one batch of copies, and checks that each matches the newest write of its key in the model.
 func (w *world) restate(r *rng, k *work, budget int) {
 	b := batch.NewBuilder(batch.Options{Kind: batch.Restated})
 	var err error
@@ -82,14 +80,14 @@ func (w *world) restate(r *rng, k *work, budget int) {
 	w.store(r, stored, w.now)
 }
 
-// unchanged holds a record or a copy of it against what was written.
+// unchanged checks that a record or its copy matches the original write.
 func (w *world) unchanged(o *op, v *batch.View) {
 	if string(v.Value) != o.value || v.Time != o.time || roundedUp(v.Expiry) != o.expiry || v.Kind != batch.Value {
 		w.t.Fatalf("%q has %+v in the log, and was written as %+v", o.key, v, o)
 	}
 }
 
-// trim lets the oldest segment of a range go if all that continue it agree.
+// trim deletes the oldest segment of a random range if no descendant needs it.
 func (w *world) trim(t *rapid.T) { w.trimOne(rapid.SampledFrom(w.ranges).Draw(t, "of")) }
 
 func (w *world) trimOne(of *rng) (trimmed bool) {
@@ -119,7 +117,7 @@ func (w *world) trimOne(of *rng) (trimmed bool) {
 	return true
 }
 
-// look holds what every range says of every key against the list.
+// look compares the index entry of every key with the model.
 func (w *world) look(t *rapid.T) {
 	if rapid.IntRange(0, 9).Draw(t, "sweep") == 0 {
 		w.anyLeaf().x.Sweep(1)
@@ -163,7 +161,7 @@ func (w *world) lookUp(r *rng, key string) {
 	}
 }
 
-// scan lists keys by pages, of all ranges together.
+// scan checks a paginated scan of all ranges against the model.
 func (w *world) scan(t *rapid.T) {
 	prefix := rapid.SampledFrom([]string{"", "a", "b", "x"}).Draw(t, "prefix")
 	limit := rapid.IntRange(1, 3).Draw(t, "limit")
@@ -190,8 +188,8 @@ func (w *world) scan(t *rapid.T) {
 	}
 }
 
-// quiesce compacts until nothing is left to do: then each log has its open
-// segment and what that needs, and each live key is where it was.
+// quiesce compacts until no work is left. It then checks that only the open segments remain and that no live
+// key was lost.
 func (w *world) quiesce() {
 	for _, r := range w.leaves() {
 		w.commit(r, r.end)

@@ -12,8 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// replay gives an index batches of one record each, with the kinds of batch that
-// their records need.
+// replay feeds each record to the index in its own batch of the appropriate kind.
 func replay(t *testing.T, x *keytable.Index, records ...batch.Record) {
 	t.Helper()
 	if err := x.Begin(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}); err != nil {
@@ -40,8 +39,8 @@ func replay(t *testing.T, x *keytable.Index, records ...batch.Record) {
 	}
 }
 
-// TestACopyThatCameLateChangesNothing puts a copy behind the record that follows
-// its original: brokers do not write such a log, and if one did the put would win.
+// A copy that follows a newer put does not override it. Brokers never write such a log, so this tests a safety
+// net.
 func TestACopyThatCameLateChangesNothing(t *testing.T) {
 	s := cache.New(1, keyspace.Full())
 	replay(t, s.Index,
@@ -53,7 +52,7 @@ func TestACopyThatCameLateChangesNothing(t *testing.T) {
 	}
 }
 
-// TestACheckpointThatCameLateLosesNoDelta does the same to a counter.
+// A checkpoint that follows a newer delta does not override it.
 func TestACheckpointThatCameLateLosesNoDelta(t *testing.T) {
 	s := counter.New(1, keyspace.Full())
 	replay(t, s.Index,
@@ -68,8 +67,7 @@ func TestACheckpointThatCameLateLosesNoDelta(t *testing.T) {
 	}
 }
 
-// TestACheckpointIsShownBehindAGapWithDeltas: the reader's deltas alone would not
-// give the sum.
+// A reader that missed some deltas must see the checkpoint, because it cannot compute the sum otherwise.
 func TestACheckpointIsShownBehindAGapWithDeltas(t *testing.T) {
 	h := batch.Header{Kind: batch.Restated, Epoch: 1}
 	v := batch.View{Kind: batch.Checkpoint, Offset: 9, Key: []byte("k"), Original: batch.Original{Epoch: 1, Offset: 5}}

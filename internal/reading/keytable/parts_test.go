@@ -13,8 +13,8 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Parts that replay a log side by side become the index that one makes by itself, and it can
-// be written to.
+// A parallel replay followed by Join yields the same index as a sequential replay, and that index accepts
+// further writes.
 func TestPartsBecomeTheWhole(t *testing.T) {
 	draw := rand.New(rand.NewPCG(1, 2))
 	name := func() []byte { return binary.BigEndian.AppendUint32(nil, draw.Uint32N(30_000)<<8) }
@@ -60,7 +60,7 @@ func TestPartsBecomeTheWhole(t *testing.T) {
 		}
 	}
 	keytable.Join(parts)
-	for range 50 { // the joined one goes on
+	for range 50 { // keep writing to the joined index
 		b := more()
 		replay(whole, b)
 		replay(other, b)

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// Keys move after they were prefetched or read: by splits, by sweeps, and into copies of their leaves.
+// Lookups stay correct when splits, sweeps and copy-on-write move keys after their hints were recorded.
 func TestAnOldHintMisleadsNobody(t *testing.T) {
 	x, model, draw := &Index{table: NewTable()}, map[string]int64{}, rand.New(rand.NewPCG(1, 1))
 	key := func(int) []byte { return fmt.Append(nil, draw.IntN(2*smallTable)) }

@@ -21,17 +21,16 @@ import (
 
 var keys = []string{"", "a", "ab", "abc", "b", "ba", "c"}
 
-// anyKey is one of the keys, and every other time the same one.
+// anyKey draws a key, with a bias that picks "a" half of the time.
 func anyKey(t *rapid.T) string {
 	return rapid.SampledFrom(append([]string{"a", "a", "a", "a", "a"}, keys...)).Draw(t, "key")
 }
 
-// TestCachesKeepTheirWord writes, deletes and reads under conditions, while time
-// passes, ranges split, merge, restart and lose their uncommitted tail, and
-// compaction empties their logs.
+// TestCacheMatchesModel compares a cache with a reference model under random conditional writes, deletes,
+// reads, expiries, splits, merges, restarts, truncations and compactions.
 func TestCachesKeepTheirWord(t *testing.T) { check(t, false) }
 
-// TestCountersKeepTheirWord does the same to counters.
+// TestCounterMatchesModel is the same test for counters.
 func TestCountersKeepTheirWord(t *testing.T) { check(t, true) }
 
 func check(t *testing.T, counters bool) {
@@ -54,7 +53,7 @@ func check(t *testing.T, counters bool) {
 
 func (w *world) anyLeaf() *rng { return rapid.SampledFrom(w.leaves()).Draw(w.t, "range") }
 
-// latest is the newest write of a key, in the committed log or in all of it.
+// latest returns the newest write of a key, optionally among committed writes only.
 func (w *world) latest(key string, committed bool) *op {
 	for i := len(w.ops) - 1; i >= 0; i-- {
 		if o := &w.ops[i]; o.key == key && (!committed || o.version.Offset < o.in.commit) {
@@ -64,7 +63,7 @@ func (w *world) latest(key string, committed bool) *op {
 	return nil
 }
 
-// value is the newest write of a key if that is a value at a time.
+// value returns the newest write of a key, or nil if the key is deleted or expired at the given time.
 func (w *world) value(key string, committed bool, at ident.Timestamp) *op {
 	o := w.latest(key, committed)
 	if o == nil || o.deleted || o.expiry != 0 && o.expiry <= at {
@@ -73,7 +72,7 @@ func (w *world) value(key string, committed bool, at ident.Timestamp) *op {
 	return o
 }
 
-// wrote notes what is appended next.
+// wrote adds the next write of a range to the model.
 func (w *world) wrote(r *rng, o op) {
 	o.in, o.version = r, keytable.Version{Epoch: r.epoch, Offset: r.end}
 	if before := w.latest(o.key, false); before != nil && o.version.Compare(before.version) <= 0 {
@@ -114,7 +113,7 @@ func (w *world) put(t *rapid.T) {
 	if v.Holds != holds || v.Current != current {
 		t.Fatalf("%+v of %q: %+v, and the key has %+v", c, key, v, current)
 	}
-	// A refusal is true for whoever looks under any clock.
+	// A rejection must follow from the log clock alone, so that it holds under any wall clock.
 	if !v.Holds && current.Epoch == 0 && w.value(key, false, w.clock(r, r.end)) != nil {
 		t.Fatalf("%q is said to have no value, and the log has no time at which it has none", key)
 	}
@@ -123,7 +122,7 @@ func (w *world) put(t *rapid.T) {
 	}
 }
 
-// drawPut makes a value that may expire, or a tombstone.
+// drawPut draws a tombstone or a value with an optional expiry.
 func (w *world) drawPut(t *rapid.T, r *rng, key string, at ident.Timestamp) *batch.Record {
 	o := op{key: key, time: at - 7}
 	rec := &batch.Record{Key: []byte(key), Time: o.time}
@@ -141,7 +140,7 @@ func (w *world) drawPut(t *rapid.T, r *rng, key string, at ident.Timestamp) *bat
 	return rec
 }
 
-// adding changes a counter: it adds, maybe for a time only, or takes it away.
+// adding draws a counter operation: an add, an add with an expiry, or a delete.
 func (w *world) adding(t *rapid.T) {
 	key := anyKey(t)
 	r := w.leafOf(key)
@@ -156,7 +155,7 @@ func (w *world) adding(t *rapid.T) {
 	}
 }
 
-// addOne adds as brokers do: the record says when the counter expires.
+// addOne adds one delta as a broker would, with the counter's expiry in the record.
 func (w *world) addOne(t *rapid.T, r *rng, key string) {
 	at := max(w.now, w.clock(r, r.end))
 	now, want := counter.State{Index: r.x}.Present([]byte(key), at), w.sum(key, false, at)
@@ -211,17 +210,17 @@ func (w *world) addMany(t *rapid.T, r *rng, key string) {
 	}
 }
 
-// sum is what a counter is at a time.
+// sum returns the model's value of a counter at the given time.
 func (w *world) sum(key string, committed bool, at ident.Timestamp) *big.Int {
 	return w.sumOf(at, func(o *op) bool { return o.key == key && (!committed || o.version.Offset < o.in.commit) })
 }
 
-// sumThrough is the sum of a key with its deltas up to a version.
+// sumThrough returns the sum of a key's deltas up to a version.
 func (w *world) sumThrough(key string, v keytable.Version) int64 {
 	return w.sumOf(0, func(o *op) bool { return o.key == key && o.version.Compare(v) <= 0 }).Int64()
 }
 
-// sumOf adds deltas as long as the counter that they make is there.
+// sumOf adds the selected deltas, restarting from zero after each delete or expiry.
 func (w *world) sumOf(at ident.Timestamp, counts func(*op) bool) *big.Int {
 	sum, expiry := new(big.Int), ident.Timestamp(0)
 	reset := func(at ident.Timestamp) {
@@ -244,7 +243,7 @@ func (w *world) sumOf(at ident.Timestamp, counts func(*op) bool) *big.Int {
 	return sum
 }
 
-// roundedUp is an expiry as the log counts it.
+// roundedUp rounds an expiry as the index does.
 func roundedUp(expiry ident.Timestamp) ident.Timestamp {
 	for expiry%100_000 != 0 {
 		expiry++
@@ -252,7 +251,7 @@ func roundedUp(expiry ident.Timestamp) ident.Timestamp {
 	return expiry
 }
 
-// tick gives the log a time.
+// tick advances the range's log clock to the current time.
 func (w *world) tick(r *rng) {
 	w.store(r, w.encode(batch.Control, &batch.Record{Time: w.now}), w.now)
 }
@@ -281,7 +280,7 @@ func (w *world) roll(*rapid.T) {
 	}
 }
 
-// restart gives a range to a new leader, which replays the logs.
+// restart simulates a new leader, which rebuilds the index by replaying the logs.
 func (w *world) restart(*rapid.T) {
 	r := w.anyLeaf()
 	w.settle(r)
@@ -292,7 +291,7 @@ func (w *world) restart(*rapid.T) {
 	w.begin(r)
 }
 
-// same holds an index against what the logs give.
+// same checks that a range's index equals a fresh replay of its logs.
 func (w *world) same(r *rng) {
 	is := w.dump(r.x)
 	if replayed := w.dump(w.replay(r)); replayed != is {

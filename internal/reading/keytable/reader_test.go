@@ -12,11 +12,11 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// reader reads the log for one key, at its own pace.
+// reader is a stream reader that follows one key at its own pace.
 type reader struct {
 	key     string
 	in      *rng
-	epoch   ident.Epoch // of what it read last
+	epoch   ident.Epoch // epoch of the last batch read
 	next    ident.Offset
 	cursor  lineage.Cursor // only its gaps are used
 	crossed int
@@ -24,7 +24,7 @@ type reader struct {
 	last    batch.RecordKind
 }
 
-// reading begins a reader, or lets one go on for a few batches.
+// reading creates up to three readers and advances one of them by a few batches.
 func (w *world) reading(t *rapid.T) {
 	if len(w.readers) < 3 {
 		w.readers = append(w.readers, &reader{key: anyKey(t), in: w.ranges[0], epoch: w.ranges[0].first, cursor: lineage.Cursor{Entries: make([]lineage.Entry, 1)}})
@@ -35,7 +35,7 @@ func (w *world) reading(t *rapid.T) {
 	}
 }
 
-// readOne reads a batch, or goes over a gap or to the range behind.
+// readOne reads one batch, skips a gap, or moves to the child range.
 func (w *world) readOne(r *reader) (more bool) {
 	for _, s := range r.in.segments {
 		if s.end <= r.next {
@@ -82,7 +82,8 @@ func (w *world) show(r *reader, b []byte) {
 			continue
 		}
 		version := keytable.VersionOf(read.Header(), read.Record())
-		// A checkpoint has the version of its last delta, and tells a reader of that what it has missed of the earlier ones.
+		// A checkpoint repeats the version of its last delta. A reader that saw that delta but missed earlier
+		// ones sees both.
 		n := len(r.seen)
 		sums := r.crossed > 0 && r.last == batch.Delta && read.Record().Kind == batch.Checkpoint && version == r.seen[n-1]
 		if n > 0 && version.Compare(r.seen[n-1]) <= 0 && r.crossed < 2 && !sums {
@@ -93,8 +94,8 @@ func (w *world) show(r *reader, b []byte) {
 	r.epoch, r.next = read.Header().Epoch, read.Header().End()
 }
 
-// finish reads to the end: who crossed no gap saw each write, and everybody the
-// newest one if it is a value.
+// finish reads to the end. A reader without gaps must have seen every write, and every reader must have seen
+// the key's live value.
 func (w *world) finish(r *reader) {
 	for w.readOne(r) {
 	}

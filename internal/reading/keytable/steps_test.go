@@ -14,8 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// TestLongWorkIsDoneInSteps: neither a batch without anything to copy nor a scan
-// over deleted keys holds the lock of a range for long.
+// CopyLive and Scan return after a bounded number of dead keys, so they never hold the range lock for long.
 func TestLongWorkIsDoneInSteps(t *testing.T) {
 	const keys = 12_000
 	s := cache.New(1, keyspace.Full())

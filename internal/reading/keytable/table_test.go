@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// TestATableIsASortedMap holds tables and their clones against maps.
+// Tables and their clones are compared with Go maps under random operations.
 func TestATableIsASortedMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		type pair struct {
@@ -75,13 +75,13 @@ func TestATableIsASortedMap(t *testing.T) {
 	})
 }
 
-// keyOf makes keys of 16 bytes without order.
+// keyOf returns the i-th of a sequence of 16-byte keys in pseudorandom order.
 func keyOf(b []byte, i int) []byte {
 	b = binary.BigEndian.AppendUint64(b[:0], uint64(i)*0x9e3779b97f4a7c15)
 	return binary.BigEndian.AppendUint64(b, uint64(i))
 }
 
-// BenchmarkTable measures what a key costs beside itself, in memory and time.
+// BenchmarkTable measures the time and memory overhead per key.
 func BenchmarkTable(b *testing.B) {
 	for _, keys := range []int{1_000_000, 10_000_000} {
 		b.Run(fmt.Sprint(keys), func(b *testing.B) {

@@ -15,12 +15,12 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// world is a topic that is read by key: its ranges with their logs and their
-// indexes, and beside them a plain list of all that was ever written.
+// model simulates a keyed topic: its ranges with their logs and indexes, and a plain list of all writes as the
+// reference.
 type world struct {
 	t        *rapid.T
 	counters bool
-	ranges   []*rng // dead ones too, by their ids
+	ranges   []*rng // in ID order, including sealed ranges
 	ops      []op
 	now      ident.Timestamp
 	readers  []*reader
@@ -32,13 +32,13 @@ type op struct {
 	value   string
 	delta   int64
 	deleted bool
-	expiry  ident.Timestamp // as the log counts it, zero for none
+	expiry  ident.Timestamp // rounded; zero for none
 	time    ident.Timestamp
 	version keytable.Version
 	in      *rng
 }
 
-// rng is a range. Its index is nil when it has ended.
+// rng is a simulated range. Its index is nil after a split or merge.
 type rng struct {
 	id       ident.RangeID
 	keyRange keyspace.KeyRange
@@ -49,7 +49,7 @@ type rng struct {
 	segments []*segment
 	end      ident.Offset
 	commit   ident.Offset
-	clocks   []moment // of all batches, trimmed ones too
+	clocks   []moment // log clock after each batch, including trimmed ones
 	x        *keytable.Index
 	work     *work
 }
@@ -65,11 +65,11 @@ type segment struct {
 	batches [][]byte
 }
 
-// work is a segment that is being emptied.
+// work is the progress of compacting one segment.
 type work struct {
 	in     *rng
 	seg    *segment
-	next   int // the batch
+	next   int // index of the next batch
 	source keytable.Source
 	more   bool
 }
@@ -101,7 +101,7 @@ func (w *world) fresh(r *rng) *keytable.Index {
 	return cache.New(r.id, r.keyRange).Index
 }
 
-// begin begins a segment, perhaps instead of an empty one.
+// begin opens a new segment, replacing an empty one.
 func (w *world) begin(r *rng) {
 	r.dropEmpty()
 	s := &segment{meta: keytable.Extent{Range: r.id, KeyRange: r.keyRange, Epoch: r.epoch, Base: r.end}, end: r.end}
@@ -158,7 +158,7 @@ func (w *world) encode(k batch.Kind, r *batch.Record) []byte {
 	return b.Finish()
 }
 
-// clock is the log clock of a range at an offset.
+// clock returns the log clock of a range at an offset.
 func (w *world) clock(r *rng, at ident.Offset) (clock ident.Timestamp) {
 	for _, p := range r.parents {
 		clock = max(clock, w.clock(p, p.end))
@@ -171,7 +171,7 @@ func (w *world) clock(r *rng, at ident.Offset) (clock ident.Timestamp) {
 	return clock
 }
 
-// cut takes what is uncommitted from a batch on out of a range's log.
+// cut truncates a range's uncommitted log at a batch boundary.
 func (w *world) cut(r *rng, from ident.Offset) {
 	s := r.segments[len(r.segments)-1]
 	s.batches = slices.DeleteFunc(s.batches, func(b []byte) bool { return baseOf(b) >= from })
@@ -180,7 +180,7 @@ func (w *world) cut(r *rng, from ident.Offset) {
 	r.end, s.end = from, from
 	r.x.Discard(from)
 	if r.work != nil {
-		r.work = nil // what the broker wrote is made anew
+		r.work = nil // its copies may have been truncated, so start over
 	}
 }
 
@@ -192,7 +192,7 @@ func baseOf(b []byte) ident.Offset {
 	return h.Base
 }
 
-// tails are the places where the uncommitted log may be cut or committed.
+// tails returns the base offsets of the uncommitted batches.
 func (r *rng) tails() (at []ident.Offset) {
 	for _, b := range r.segments[len(r.segments)-1].batches {
 		if base := baseOf(b); base >= r.commit {
@@ -211,7 +211,7 @@ func (w *world) commit(r *rng, to ident.Offset) {
 	})
 }
 
-// settle commits a part of a range's tail and loses the rest, as a seal does.
+// settle commits a random prefix of a range's uncommitted batches and discards the rest, as a seal does.
 func (w *world) settle(r *rng) {
 	if at := r.tails(); len(at) > 0 {
 		if i := rapid.IntRange(0, len(at)).Draw(w.t, "survive"); i < len(at) {
@@ -221,7 +221,7 @@ func (w *world) settle(r *rng) {
 	w.commit(r, r.end)
 }
 
-// lineage is a range with all that it continues, oldest first.
+// lineage returns the range and all its ancestors, oldest first.
 func (r *rng) lineage() []*rng {
 	all := []*rng{r}
 	for _, p := range r.parents {
@@ -231,7 +231,7 @@ func (r *rng) lineage() []*rng {
 	return slices.Compact(all)
 }
 
-// replay makes the index of a range anew from all logs that are left.
+// replay rebuilds the index of a range from the retained logs.
 func (w *world) replay(r *rng) *keytable.Index {
 	x := w.fresh(r)
 	var read batch.Reader
@@ -266,7 +266,7 @@ func (w *world) read(p keytable.Place) (batch.Header, *batch.View) {
 	return batch.Header{}, nil
 }
 
-// dump is what an index says: its live keys, and the log that it knows.
+// dump renders an index's live keys and extents for comparison, and checks the extents' key counts.
 func (w *world) dump(x *keytable.Index) string {
 	for x.Sweep(1) {
 	}
