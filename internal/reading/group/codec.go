@@ -14,18 +14,18 @@ import (
 	"github.com/quirelog/quire/internal/varint"
 )
 
-// ErrCorrupt is wrapped by errors about bytes that Append did not write.
+// ErrCorrupt is wrapped by the errors that Load returns for malformed input.
 var ErrCorrupt = errors.New("corrupt state of a group")
 
-// version1 and version2 are the first bytes of states. FORMAT.md draws the rest. The first release reads
-// version 1 only, and members that share a range are not in it.
+// version1 and version2 are the format versions, stored in the first byte of a state and described in
+// FORMAT.md. The first release reads only version 1, which does not support members that share a range.
 const (
 	version1 = 1
 	version2 = 2
 )
 
-// Append appends what has to be remembered of the group. When members were heard of is not:
-// whoever loads it gives them another session's time.
+// Append appends the group's persistent state to b. Heartbeat times are not stored, so every member gets a full
+// session timeout after Load.
 func (s *State) Append(b []byte) []byte {
 	version := byte(version2)
 	if s.Whole {
@@ -55,8 +55,8 @@ func (s *State) Append(b []byte) []byte {
 	return b
 }
 
-// appendKeyRanges appends key ranges. Most begin and end where the keyspace was halved some times, so that
-// the reversed bits of these places are short.
+// appendKeyRanges encodes keyRanges. Most boundaries come from repeatedly halving the keyspace and so end in
+// many zero bits. Version 2 reverses the bits to get short varints.
 func appendKeyRanges(b []byte, version byte, keyRanges []keyspace.KeyRange) []byte {
 	b = binary.AppendUvarint(b, uint64(len(keyRanges)))
 	for _, keyRange := range keyRanges {
@@ -71,7 +71,7 @@ func appendKeyRanges(b []byte, version byte, keyRanges []keyspace.KeyRange) []by
 	return b
 }
 
-// Load makes a group of what Append wrote.
+// Load decodes a state written by Append.
 func Load(b []byte, now time.Duration) (*State, error) {
 	in := varint.Scanner{Rest: b}
 	v := in.Take(1)

@@ -10,19 +10,19 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// The keyspace is dealt to the members in parts of one size, several for each of them: so a member
-// that joins gets its share from all the others, and one that leaves gives its own to all. The parts
-// have nothing to do with the ranges of the topic.
+// The keyspace is divided into equal parts, several per member, so that a joining member can take a little from
+// every other member and a leaving member's keys are spread over all of them. Parts are independent of the
+// topic's ranges.
 
 const (
-	// partsEach is the least number of parts for a member, as long as there are fewer than manyParts
-	// in all: the cursor of a group has an entry for each at worst. Beyond that there is at least one.
+	// Each member gets at least minPartsPerMember parts until the total reaches partsSoftLimit, and at least
+	// one part beyond that. The limit exists because the group's cursor may need an entry for every part.
 	partsEach = 8
 	manyParts = 1024
 )
 
-// partsFor is how many parts there are for so many members, which is a power of two. It stays as it
-// is while it is not far too high, since whoever joins often leaves again.
+// partsFor returns the number of parts, a power of two, for a group of the given size. It keeps the current
+// number, now, unless that is too low or far too high, because membership often fluctuates.
 func partsFor(members, now int) int {
 	need := 1 << bits.Len(uint(members-1))
 	need = max(need, min(need*partsEach, manyParts))
@@ -32,27 +32,27 @@ func partsFor(members, now int) int {
 	return need
 }
 
-// part is one of so many parts of the keyspace, a power of two.
+// part returns the key range of part i. parts must be a power of two.
 func part(i, parts int) keyspace.KeyRange {
 	shift := 64 - bits.TrailingZeros(uint(parts))
 	first := ident.Position(i) << shift
 	return keyspace.KeyRange{First: first, Last: first + (1<<shift - 1)}
 }
 
-// width is how much of the keyspace a key range has.
+// width returns the fraction of the keyspace that b covers.
 func width(b keyspace.KeyRange) float64 { return (float64(b.Last-b.First) + 1) / (1 << 64) }
 
-// piece is what is dealt: a part, or what is in it of a range.
+// piece is the unit of assignment: the intersection of a part with one of the topic's ranges.
 type piece struct {
 	reading
 	width float64
-	had   *Member // who reads its beginning now
-	spare int     // how many that one had to give up before
+	had   *Member // current owner of the piece's first key, or nil
+	spare int     // number of pieces that the owner had to release before this one
 }
 
-// byKey says who is to read what. All members have as much of the keyspace, up to a part. A range that
-// fits into what a member may have stays whole, since that is read without copying records. Of the others
-// each member goes on with what it has, as far as there is room.
+// planByKey computes a target assignment that gives every member the same fraction of the keyspace, to within
+// one part. A range that fits within a member's capacity is assigned whole, because it can then be read without
+// copying records. Within the other ranges, members keep their current pieces as far as their capacity allows.
 func (s *State) byKey(now readers) []reading {
 	s.parts = partsFor(len(s.members), s.parts)
 	for _, m := range s.members {
@@ -85,7 +85,8 @@ func (s *State) byKey(now readers) []reading {
 	return plan
 }
 
-// ranges are the key ranges that the cursor has in each range of the topic.
+// ranges returns the key ranges of the cursor, merging adjacent entries that are in the same range of the
+// topic.
 func (s *State) ranges() (list []keyspace.KeyRange) {
 	for i := range s.cursor.Entries {
 		e := &s.cursor.Entries[i]
@@ -98,7 +99,7 @@ func (s *State) ranges() (list []keyspace.KeyRange) {
 	return list
 }
 
-// pieces cuts a key range where parts end.
+// pieces splits r at part boundaries.
 func (s *State) pieces(r keyspace.KeyRange, now readers) (list []piece) {
 	shift := 64 - bits.TrailingZeros(uint(s.parts))
 	for i := int(r.First >> shift); i <= int(r.Last>>shift); i++ {
@@ -108,13 +109,13 @@ func (s *State) pieces(r keyspace.KeyRange, now readers) (list []piece) {
 	return list
 }
 
-// reads says whether a member reads all of a key range.
+// ownsAll reports whether m owns all of r.
 func (m *Member) reads(r keyspace.KeyRange) bool {
 	within := r.Within(m.has)
 	return len(within) == 1 && within[0] == r
 }
 
-// takes gives pieces to a member, if it has room for all of them.
+// tryAssign assigns pieces to m if it has the capacity for all of them, and reports whether it did.
 func (m *Member) takes(pieces []piece) bool {
 	all := 0.0
 	for i := range pieces {
@@ -130,10 +131,11 @@ func (m *Member) takes(pieces []piece) bool {
 	return true
 }
 
-// fill gives members what they have room for, those with the most room first, and says what is left.
+// fill assigns each group of pieces in list to a member with enough capacity, starting with the members that
+// have the most, and returns the groups that did not fit.
 //
-// What nobody has room for is one more for some, and these are best those who have it: so the first one that
-// a member gives up is dealt last.
+// Leftovers will push some members over their capacity, and are best left with their current owners. The first
+// group that each member released is therefore handled last.
 func (s *State) fill(list [][]piece) (left [][]piece) {
 	for _, m := range s.members {
 		m.load = 0
@@ -150,7 +152,7 @@ func (s *State) fill(list [][]piece) (left [][]piece) {
 	order, fresh := s.byRoom(), true
 	for _, pieces := range list {
 		taken := order[0].takes(pieces)
-		for !taken && !fresh && len(order) > 1 { // the next one has been given nothing yet
+		for !taken && !fresh && len(order) > 1 { // try the next member, which has received nothing yet
 			order, fresh = order[1:], true
 			taken = order[0].takes(pieces)
 		}
@@ -163,8 +165,8 @@ func (s *State) fill(list [][]piece) (left [][]piece) {
 	return left
 }
 
-// rest deals out pieces for which nobody has room: one for each member at a time. Those who read them now
-// go on if they have as much room as others.
+// assignRemainder distributes the pieces that fit no member, in rounds of at most one per member. A piece stays
+// with its current owner if that is among the members with the most free capacity.
 func (s *State) rest(left [][]piece) {
 	for len(left) > 0 {
 		order := s.byRoom()
@@ -196,7 +198,7 @@ func (s *State) rest(left [][]piece) {
 	}
 }
 
-// byRoom are the members, those with the most room first.
+// byFreeCapacity returns the members sorted by descending free capacity.
 func (s *State) byRoom() []*Member {
 	order := slices.Clone(s.members)
 	slices.SortStableFunc(order, func(a, b *Member) int { return cmp.Compare(b.free, a.free) })

@@ -1,13 +1,36 @@
-// Package group shares a topic out among the members of a group, and keeps how far they are.
+// Package group implements consumer groups: it assigns the keys of a topic to the members and tracks their
+// committed position.
 //
-// A group is a cursor, like that of any reader, of which each member has some key ranges. A member
-// has a share of the cursor (lineage.Cursor.Share), reads the topic by it as anybody does, and
-// commits it. So a group has nothing to know of the ranges of the topic: a member's share goes on by
-// the lineage, and what it commits has other entries then.
+// A group's position is an ordinary cursor. Each member gets the part of it that covers the member's key ranges
+// (lineage.Cursor.Share), reads the topic like any other reader, and commits the advanced cursor. The group
+// does not need to track splits and merges, because the members' cursors follow the lineage themselves.
 //
-// The package is pure; time is a duration since some moment. What always holds (I10): a key range is
-// read by one member at most, nobody is given a key range before its last reader has let go of it or
-// is gone, and the cursor moves forward only.
+// # Rebalancing
+//
+// Rebalancing is incremental, like Kafka's cooperative protocol: members keep reading the keys that do not
+// move. Each member has two sets of key ranges, owned and assigned, and a generation that counts the changes to
+// assigned. A key range moves in three steps:
+//
+//  1. A join, leave or session timeout produces a new plan, the target
+//     assignment. Key ranges that must move are removed from their owner's
+//     assigned set, but remain in its owned set.
+//  2. The owner finishes its work and commits. It gives up the key ranges
+//     by acknowledging the new generation in Heartbeat, or earlier with
+//     Release.
+//  3. The key ranges now have no owner, so they are added to both sets of
+//     the member named in the plan, which resumes from the group's cursor.
+//
+// A slow owner thus delays the move, but two members never own the same key. A member that stops sending
+// heartbeats loses its key ranges when its session expires, and its later requests fail with ErrFenced.
+// OffloadLagging changes the plan without a change of membership, to move keys away from members that fall
+// behind.
+//
+// # Invariants
+//
+// A key range has at most one owner, it is reassigned only after that owner has released it or left the group,
+// and commits only move the cursor forward (I10).
+//
+// The package is a deterministic state machine without I/O. Times are durations since an arbitrary origin.
 package group
 
 import (
@@ -22,68 +45,71 @@ import (
 	"github.com/quirelog/quire/internal/lineage"
 )
 
-// MaxMembers bounds the members of a group.
+// MaxMembers is the maximum number of members in a group.
 const MaxMembers = 10_000
 
-// ErrFenced: the member is none any more, or says that it has read what another one reads.
+// ErrFenced is returned if the member is no longer in the group, or commits progress for keys that it does not
+// own.
 var ErrFenced = errors.New("another member may read what this one did")
 
-// ErrFull: the group has MaxMembers.
+// ErrFull is returned by Join if the group already has MaxMembers members.
 var ErrFull = errors.New("the group is full")
 
-// Member is one of those who share the topic.
+// Member is a consumer in a group.
 type Member struct {
-	// ID is one that it has drawn, and another one each time that it joins.
+	// ID is chosen at random by the member each time it joins.
 	ID uint64
-	// Name is for people.
+	// Name is a human-readable label.
 	Name string
-	// Session is how long it may be silent.
+	// Session is how long the member may go without a heartbeat before it is removed.
 	Session time.Duration
-	// Turn rises when its key ranges are to be others.
+	// Generation is incremented whenever the member's assignment changes.
 	Turn uint64
 
 	seen time.Duration
 	// committed is set by the member's first commit. It is not stored.
 	committed bool
-	// has are the key ranges that it reads, in order; keeps are those of them that it is to go on
-	// with. It has given up the rest when it says that it has seen this turn.
+	// owned holds the sorted key ranges that the member may be reading. assigned is the subset that it should
+	// keep. The member releases the rest by acknowledging the current generation.
 	has, keeps []keyspace.KeyRange
 
-	// What follows belongs to share: what it is to have, how many ranges or parts it has, and how many more,
-	// or how much more of the keyspace, it may have.
+	// Scratch space for rebalance: next is the new assignment, load the number of ranges or pieces counted so
+	// far, room the remaining capacity in ranges, and free the remaining capacity as a fraction of the
+	// keyspace.
 	next       []keyspace.KeyRange
 	load, room int
 	free       float64
 }
 
-// State is a group. It is not safe for concurrent use.
+// State is the state machine of a consumer group. It is not safe for concurrent use.
 type State struct {
-	// Whole has each range of the topic read by one member, as brokers did before they could read a part
-	// of one. It holds as long as there are such brokers, see Upgrade.
+	// WholeRanges restricts each range of the topic to one member. It is set while the cluster has brokers that
+	// cannot serve a partial range; see Upgrade.
 	Whole bool
 
 	cursor  lineage.Cursor
-	members []*Member // in the order of their IDs
-	// parts is into how many the keyspace is cut, and plan who is to read which. It is nil when the
-	// members are others.
+	members []*Member // sorted by ID
+	// parts is the number of parts into which the keyspace is divided. plan is the target assignment, or nil if
+	// it must be recomputed.
 	parts int
 	plan  []reading
-	// now is the time of the last call that had one, shared when the topic was shared out last. Late: that
-	// is to be done again, and was put off.
+	// now is the latest time passed by the caller, and lastRebalance the time of the last rebalance.
+	// rebalanceDeferred is true if a rebalance is needed but was postponed by the rate limit.
 	now, shared time.Duration
 	late        bool
 }
 
-// New is a group that begins at a cursor.
+// New returns a group without members that starts at the given cursor.
 func New(at lineage.Cursor) *State { return &State{cursor: at} }
 
-// Cursor is what is committed.
+// Cursor returns the group's committed position.
 func (s *State) Cursor() lineage.Cursor { return s.cursor }
 
-// Members are those of the group. They are not to be changed.
+// Members returns the members, sorted by ID. The caller must not modify them.
 func (s *State) Members() []*Member { return s.members }
 
-// Join takes a member in. It gets its key ranges with the next turns. To join twice does no harm.
+// Join adds a member and starts a rebalance. The member receives its key ranges in later generations, as their
+// owners release them. Join is idempotent.
 func (s *State) Join(now time.Duration, id uint64, name string, session time.Duration) (*Member, error) {
 	i, is := s.index(id)
 	if is {
@@ -99,7 +125,7 @@ func (s *State) Join(now time.Duration, id uint64, name string, session time.Dur
 	return m, nil
 }
 
-// Find gives a member, nil if it is none any more.
+// Find returns the member with the given ID, or nil if it is not in the group.
 func (s *State) Find(id uint64) *Member {
 	if i, is := s.index(id); is {
 		return s.members[i]
@@ -111,8 +137,8 @@ func (s *State) index(id uint64) (i int, is bool) {
 	return slices.BinarySearchFunc(s.members, id, func(m *Member, id uint64) int { return cmp.Compare(m.ID, id) })
 }
 
-// See hears of a member that lives, and has done what a turn wanted. It says whether that changes
-// anything.
+// Heartbeat renews a member's session. If the member acknowledges its current generation, the key ranges that
+// are no longer assigned to it are released. changed reports whether the state must be saved.
 func (s *State) See(now time.Duration, id, turn uint64) (m *Member, changed bool, err error) {
 	m = s.Find(id)
 	if m == nil {
@@ -127,11 +153,11 @@ func (s *State) See(now time.Duration, id, turn uint64) (m *Member, changed bool
 	return m, s.shareLate() || changed, nil
 }
 
-// Has are the key ranges that a member reads.
+// Owned returns the key ranges that the member owns, including those that it has yet to release.
 func (m *Member) Has() []keyspace.KeyRange { return m.has }
 
-// Parts is how many parts of the topic a member reads: they are as large as those of others, or ranges if
-// each of those has one reader. Who reads anything reads at least one.
+// Parts returns the size of m's owned key ranges in parts of the keyspace, or in ranges if WholeRanges is set.
+// It is at least 1 if m owns any keys.
 func (s *State) Parts(m *Member) (n int) {
 	if !s.Whole {
 		all := 0.0
@@ -149,7 +175,7 @@ func (s *State) Parts(m *Member) (n int) {
 	return n
 }
 
-// Share is what a member has to read, from where the group is there.
+// Assignment returns the group's cursor restricted to the key ranges assigned to m.
 func (s *State) Share(m *Member) lineage.Cursor { return s.cursor.Share(m.keeps) }
 
 // Commit advances the group's cursor to share, which must be in normal form. A share may cover fewer key ranges
@@ -178,8 +204,8 @@ func (s *State) Commit(m *Member, share lineage.Cursor) error {
 	return nil
 }
 
-// Overtaken reports whether the member has already committed a later position than share. A request with such a
-// share is a late duplicate, and must not make the member give up any key range.
+// IsStale reports whether the member has already committed a later position than share. A request with such a
+// share is a late duplicate, and must not make the member release any key range.
 func (s *State) Overtaken(m *Member, share lineage.Cursor) bool {
 	behind, _ := compare(share, s.cursor)
 	return slices.ContainsFunc(behind, func(b keyspace.KeyRange) bool { return len(b.Within(m.has)) > 0 })
@@ -188,8 +214,9 @@ func (s *State) Overtaken(m *Member, share lineage.Cursor) bool {
 // HasCommitted reports whether the member has committed since this state was loaded.
 func (m *Member) HasCommitted() bool { return m.committed }
 
-// LetGo takes over how far a member is in some key ranges that it reads no longer, before it has followed
-// the turn that wants that. Of what it is to go on with it lets go of nothing.
+// Release commits share and releases those of its key ranges that are no longer assigned to m. It lets a member
+// hand over keys before it is ready to acknowledge the whole generation. Key ranges that are still assigned are
+// never released.
 func (s *State) LetGo(m *Member, share lineage.Cursor) error {
 	overtaken := s.Overtaken(m, share)
 	if err := s.Commit(m, share); err != nil || overtaken {
@@ -227,21 +254,21 @@ func compare(share, cursor lineage.Cursor) (behind, ahead []keyspace.KeyRange) {
 	return behind, ahead
 }
 
-// Advance takes over the normal form of the cursor: the entries that it has now.
+// Advance replaces the group's cursor with its normal form, whose entries reflect splits and merges.
 func (s *State) Advance(normal lineage.Cursor) {
 	s.cursor = normal
 	s.moved()
 }
 
-// moved shares the topic out again if who reads what follows from where the cursor is.
+// onCursorMoved rebalances if there is no plan, or if the plan depends on the cursor's ranges.
 func (s *State) moved() {
 	if s.Whole || s.plan == nil {
 		s.share()
 	}
 }
 
-// Even has all members read about as many keys again, after some were relieved, and says whether that
-// changes anything.
+// ResetBalance undoes OffloadLagging by giving all members an equal share of the keyspace again. It reports
+// whether the plan changed.
 func (s *State) Even() bool {
 	if s.Whole || len(s.members) == 0 {
 		return false
@@ -251,21 +278,21 @@ func (s *State) Even() bool {
 	return !slices.Equal(before, s.plan)
 }
 
-// shareAnew shares the topic out when the members are others.
+// replan discards the plan and rebalances.
 func (s *State) shareAnew() {
 	s.plan = nil
 	s.share()
 }
 
-// due says whether the topic may be shared out again. In a large group that takes a while, so that it is
-// done once for all who come and go at about the same time.
+// rebalanceAllowed reports whether the rate limit permits a rebalance. Rebalancing a large group is expensive,
+// so the limit coalesces joins and leaves that happen close together.
 func (s *State) due() bool {
 	const many, each = 1000, 50 * time.Microsecond
 	n := len(s.members)
 	return n < many || s.shared == 0 || s.now-s.shared >= time.Duration(n)*each
 }
 
-// shareLate shares the topic out if that was put off and is due.
+// runDeferredRebalance runs a postponed rebalance if the rate limit permits, and reports whether it did.
 func (s *State) shareLate() bool {
 	if !s.late || !s.due() {
 		return false
@@ -274,7 +301,7 @@ func (s *State) shareLate() bool {
 	return true
 }
 
-// Upgrade says whether a range may have several readers, and whether that changes anything.
+// Upgrade sets whether several members may share a range, and reports whether that caused a rebalance.
 func (s *State) Upgrade(parts bool) (changed bool) {
 	if s.Whole == !parts {
 		return false
@@ -284,12 +311,12 @@ func (s *State) Upgrade(parts bool) (changed bool) {
 	return len(s.members) > 0
 }
 
-// Reset moves the group to another place, forward or back. All members are fenced.
+// Reset moves the group's cursor forward or backward and fences all members.
 func (s *State) Reset(at lineage.Cursor) {
 	s.cursor, s.members, s.plan = at, nil, nil
 }
 
-// Leave lets a member go, and gives its key ranges to the others.
+// Leave removes a member and reassigns its key ranges.
 func (s *State) Leave(id uint64) {
 	if i, is := s.index(id); is {
 		s.members = slices.Delete(s.members, i, i+1)
@@ -297,7 +324,8 @@ func (s *State) Leave(id uint64) {
 	}
 }
 
-// Expire lets go of the members that were silent for too long, and says whether any was.
+// Expire removes the members whose sessions have timed out and runs any postponed rebalance. It reports whether
+// the state changed.
 func (s *State) Expire(now time.Duration) bool {
 	n := len(s.members)
 	s.now = now
@@ -309,7 +337,7 @@ func (s *State) Expire(now time.Duration) bool {
 	return true
 }
 
-// Next is when Expire may have something to do.
+// NextDeadline returns the earliest time at which a session expires, if the group has members.
 func (s *State) Next() (at time.Duration, any bool) {
 	for _, m := range s.members {
 		if end := m.seen + m.Session; !any || end < at {

@@ -2,9 +2,9 @@ package group
 
 import "github.com/quirelog/quire/internal/lineage"
 
-// Relieve gives members that have read everything before a cursor parts of those that have not. So who
-// reads keys that have more records than others, or whose records take longer, has fewer keys after a
-// while, down to one part. It says whether anybody is behind, and whether that changes anything.
+// OffloadLagging moves parts from members that have not reached end to members that have. Over time, a member
+// whose keys have more or slower records is left with fewer keys, down to one part. It reports whether any
+// member is behind and whether the plan changed.
 func (s *State) Relieve(end lineage.Cursor) (behind, changed bool) {
 	lag := s.cursor.Behind(end)
 	if behind = len(lag) > 0; !behind || s.Whole || s.plan == nil {
@@ -24,14 +24,14 @@ func (s *State) Relieve(end lineage.Cursor) (behind, changed bool) {
 		case late[m]:
 			shared += len(parts[m])
 			all++
-		case len(m.keeps) > 0: // who has nothing yet waits for others, and is given its share
+		case len(m.keeps) > 0: // a member without keys is still waiting for its own share
 			idle = append(idle, m)
 		}
 	}
 	if len(idle) == 0 || all == 0 {
 		return behind, false
 	}
-	// They and the idle ones have as many of these parts each afterwards.
+	// Divide the lagging members' parts evenly among the lagging and the idle members.
 	each, given := max(shared/(len(idle)+all), 1), 0
 	for _, m := range s.members {
 		if !late[m] || len(parts[m]) <= each {

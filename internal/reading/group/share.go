@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// readers are the key ranges that members read, in order. No two have a key in common.
+// assignments is a sorted list of disjoint key ranges with their owners.
 type readers []reading
 
 type reading struct {
@@ -28,14 +28,14 @@ func (s *State) readers() readers {
 	return list
 }
 
-// of are those who read a part of a key range.
+// overlapping returns the assignments that intersect b.
 func (r readers) of(b keyspace.KeyRange) readers {
 	from := sort.Search(len(r), func(i int) bool { return r[i].keyRange.Last >= b.First })
 	to := sort.Search(len(r), func(i int) bool { return r[i].keyRange.First > b.Last })
 	return r[from:to]
 }
 
-// but gives the key ranges that others read than one member.
+// excluding returns the key ranges owned by members other than m.
 func (r readers) but(m *Member) (keyRanges []keyspace.KeyRange) {
 	for _, o := range r {
 		if o.by != m {
@@ -45,7 +45,7 @@ func (r readers) but(m *Member) (keyRanges []keyspace.KeyRange) {
 	return keyRanges
 }
 
-// at is who reads a position, nil if nobody does.
+// ownerAt returns the member that owns position p, or nil.
 func (r readers) at(p ident.Position) *Member {
 	if of := r.of(keyspace.KeyRange{First: p, Last: p}); len(of) > 0 {
 		return of[0].by
@@ -53,8 +53,9 @@ func (r readers) at(p ident.Position) *Member {
 	return nil
 }
 
-// share decides who is to read what. A member is given what nobody else has of its parts. If each range
-// has one reader, it is given a part when nobody else has any of it, and until then keeps what it has of it.
+// rebalance moves the assignments toward the plan, computing a new plan if necessary. Each member is assigned
+// those of its planned keys that no other member still owns. With WholeRanges, a member gets a range only once
+// all others have released it, and until then keeps the part that it already owns.
 func (s *State) share() {
 	if s.late = len(s.members) > 0 && !s.due(); s.late || len(s.members) == 0 {
 		return
@@ -82,13 +83,13 @@ func (s *State) share() {
 		if keeps := joined(m.next); !slices.Equal(keeps, m.keeps) {
 			m.keeps = keeps
 			m.Turn++
-			// What is new to it was free, and is nobody else's from now on.
+			// The newly assigned key ranges had no owner, so m owns them at once.
 			m.has = joined(append(slices.Clone(m.has), keeps...))
 		}
 	}
 }
 
-// divide says who is to read what, once the others have let go of it.
+// newPlan computes the target assignment from the current one.
 func (s *State) divide(now readers) []reading {
 	if s.Whole {
 		plan := make([]reading, len(s.cursor.Entries))
@@ -100,10 +101,10 @@ func (s *State) divide(now readers) []reading {
 	return s.byKey(now)
 }
 
-// byRange says for each entry of the cursor which member is to read it. All entries in one range go to one member:
-// after a merge the readers of its parents come there at different places, and whoever has them all
-// reads the range once. Whoever reads its beginning goes on, unless that has more than its part,
-// which is the larger one for those who have most now.
+// planByRange returns the target member for each entry of the cursor. All entries in the same range go to one
+// member: after a merge, the readers of the parent ranges reach the child at different offsets, and a single
+// owner reads it only once. The owner of a range's first key keeps the range unless it has more than its fair
+// share.
 func (s *State) byRange(now readers) []*Member {
 	ranges := map[ident.RangeID]int{}
 	of := make([]int, len(s.cursor.Entries))
@@ -126,7 +127,8 @@ func (s *State) byRange(now readers) []*Member {
 	return members
 }
 
-// deal has each member have its share of what there is. wanted says who has it now.
+// balanceRanges updates wanted, which holds the current owner of each range or nil, so that the members' range
+// counts differ by at most one. The larger counts go to the members that own the most now.
 func (s *State) deal(wanted []*Member) {
 	for _, m := range s.members {
 		m.load = 0
@@ -136,7 +138,7 @@ func (s *State) deal(wanted []*Member) {
 			m.load++
 		}
 	}
-	order := slices.Clone(s.members) // by ID
+	order := slices.Clone(s.members) // sorted by ID
 	slices.SortStableFunc(order, func(a, b *Member) int { return cmp.Compare(b.load, a.load) })
 	for i, m := range order {
 		m.room = len(wanted) / len(order)
@@ -164,7 +166,7 @@ func (s *State) deal(wanted []*Member) {
 	}
 }
 
-// joined gives key ranges in order, neighbours and those that overlap as one.
+// mergeKeyRanges sorts keyRanges in place and merges those that are adjacent or overlap.
 func joined(keyRanges []keyspace.KeyRange) []keyspace.KeyRange {
 	slices.SortFunc(keyRanges, func(a, b keyspace.KeyRange) int { return cmp.Compare(a.First, b.First) })
 	out := keyRanges[:0]

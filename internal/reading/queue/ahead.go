@@ -8,16 +8,17 @@ import (
 	"github.com/quirelog/quire/internal/lineage"
 )
 
-// reading is one that was taken in: from which cursor, and the turn of its first record.
+// readCheckpoint marks the start of one read from the log, so that the read can be undone. It holds the encoded
+// cursor before the read and the sequence number of its first record.
 type reading struct {
 	from string
 	turn uint64
 }
 
-// maxReadings bounds how many are remembered. Beyond it two neighbours become one.
+// maxReadCheckpoints limits the number of checkpoints. At the limit, every second one is dropped.
 const maxReadings = 16
 
-// readAhead remembers that a reading is taken in from now on.
+// checkpointRead records that the records ingested next were read from the cursor from.
 func (s *State) readAhead(from string) {
 	if len(s.ahead) == maxReadings {
 		for i := range maxReadings / 2 {
@@ -28,18 +29,20 @@ func (s *State) readAhead(from string) {
 	s.ahead = append(s.ahead, reading{from, s.turn + 1})
 }
 
-// touch says that something has become of a record: its reading stays taken in, and those before.
+// pinThrough drops the checkpoints up to r, whose state has changed. Neither the read that returned r nor any
+// earlier read can be undone afterwards.
 func (s *State) touch(r *record) {
 	for len(s.ahead) > 0 && s.ahead[0].turn <= r.turn {
 		s.ahead = s.ahead[1:]
 	}
 }
 
-// Pin has what was taken in so far stay so.
+// Pin prevents ReleaseReadAhead from undoing any read made so far.
 func (s *State) Pin() { s.ahead = nil }
 
-// GiveBack undoes the last readings, as far as nobody was handed anything of them: they are read
-// again when they are needed. What is left takes no more memory than it has to.
+// ReleaseReadAhead frees the memory of an idle queue. It undoes the most recent reads of which no record has
+// been delivered, rewinding the cursor so that those records are read again on demand, and shrinks the maps and
+// heaps to fit.
 func (s *State) GiveBack(now time.Duration) error {
 	if len(s.ahead) > 0 {
 		first := s.ahead[0]
@@ -58,7 +61,7 @@ func (s *State) GiveBack(now time.Duration) error {
 	return nil
 }
 
-// fitting is a map with room for what it has.
+// shrinkMap returns a copy of m without spare capacity.
 func fitting[K comparable, V any](m map[K]V) map[K]V {
 	fresh := make(map[K]V, len(m))
 	maps.Copy(fresh, m)

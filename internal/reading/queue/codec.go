@@ -12,20 +12,20 @@ import (
 	"github.com/quirelog/quire/internal/varint"
 )
 
-// ErrCorrupt is wrapped by errors about bytes that Store did not write.
+// ErrCorrupt is wrapped by the errors that Load returns for malformed input.
 var ErrCorrupt = errors.New("corrupt state of a queue")
 
-// The first byte of a state. FORMAT.md draws the rest.
+// Format versions, stored in the first byte of a state. FORMAT.md describes the encodings.
 const (
 	version1 = iota + 1
 	version2
 	version3
 )
 
-// level2 is that of a cluster whose nodes all read version 2.
+// level2 is the feature level from which all nodes can read format version 2.
 const level2 = 2
 
-// What a record says of itself, in the lowest bits of its attempts.
+// Per-record flags, stored in the low bits of the varint that holds the attempt count.
 const (
 	isDelayed = 1 << iota
 	isDying
@@ -35,20 +35,23 @@ const (
 	recordBits = iota
 )
 
-// The flags of a state.
+// Flags in the header of a state.
 const (
 	isOrdered = 1 << iota
-	hasLeases // see HandOver
+	hasLeases // set by HandOver
 )
 
-// Store appends what has to be remembered of the queue, when the time of its clock and that of day are
-// these, as all nodes of a cluster read it that has a level. Leases are not, unless it is handed over: whoever
-// loads it hands their records out again. Stored is to say that it is durable.
+// Store appends the queue's persistent state to b, in a format that all nodes at the given feature level can
+// read. now is the queue's monotonic time and day the wall-clock time; delays are stored as wall-clock
+// deadlines.
+//
+// Leases are not stored, so a coordinator that loads the state redelivers leased records; use HandOver to keep
+// them. Call MarkDurable once the write is durable.
 func (s *State) Store(b []byte, now time.Duration, day ident.Timestamp, level int) []byte {
 	return s.store(s.Layout.appendTo(b), now, day, level)
 }
 
-// store appends what stands behind the layout.
+// store appends the part of the state that follows the layout.
 func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level int) []byte {
 	s.settling, s.settled = append(s.settling, s.settled...), nil
 	version, flags := byte(version1), byte(0)
@@ -93,8 +96,8 @@ func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level in
 	return b
 }
 
-// Stored has those records claimed that had to wait until others of their keys are settled for good. It
-// says whether there are any.
+// MarkDurable notifies the queue that the last encoded state is durable. In an ordered queue this unblocks the
+// successors of the records whose acks that state contains. It reports whether there were any successors.
 func (s *State) Stored() (any bool) {
 	for _, r := range s.settling {
 		any = any || r.behind != nil
@@ -104,7 +107,7 @@ func (s *State) Stored() (any bool) {
 	return any
 }
 
-// untouched says that there is nothing to say of a record but that it was taken in.
+// untouched reports whether r has no attempts, delay or other state to store besides its location.
 func (r *record) untouched() bool {
 	return r.attempts == 0 && r.until == 0 && r.due == 0 && (r.phase == ready || r.phase == blocked)
 }
@@ -113,7 +116,7 @@ func (r *record) follows(p keytable.Place) bool {
 	return r.place.Range == p.Range && r.place.Offset == p.Offset+1
 }
 
-// append says what became of a record.
+// append encodes r's attempt count, flags and deadlines.
 func (r *record) append(b []byte, now time.Duration, day ident.Timestamp) []byte {
 	says := uint64(r.attempts) << recordBits
 	late := r.until > 0 && r.phase != leased
@@ -139,7 +142,7 @@ func (r *record) append(b []byte, now time.Duration, day ident.Timestamp) []byte
 	return b
 }
 
-// Load makes a queue of what Store wrote.
+// Load decodes a state written by Store, HandOver or Shard.
 func Load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 	layout, b, ok := loadLayout(b)
 	if !ok {
@@ -152,11 +155,11 @@ func Load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 	return s, err
 }
 
-// load reads what stands behind the layout.
+// load decodes the part of the state that follows the layout.
 func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 	in := varint.Scanner{Rest: b}
 	head := in.Take(2)
-	day = max(day, ident.Timestamp(in.Uvarint())) // no delay is longer by a clock that is behind
+	day = max(day, ident.Timestamp(in.Uvarint())) // a slow wall clock must not lengthen delays
 	attempts := in.Uvarint()
 	missed, scheduled, dead := in.Uvarint(), in.Uvarint(), in.Uvarint()
 	token := in.Take(in.Uvarint())

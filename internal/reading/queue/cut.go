@@ -7,67 +7,71 @@ import (
 	"github.com/quirelog/quire/internal/keyspace"
 )
 
-// A busy queue is cut into parts, once. Each part is a queue of its own whose cursor has one key range, so
-// that another broker can serve it. The first part stays where the whole queue was, and decides for all:
-// their settings, and their deletion.
+// A busy queue is sharded into parts, at most once in its life. Each part is an independent queue whose cursor
+// covers one key range, so that each can be served by a different broker. The first part is stored where the
+// unsharded queue was, and is the authority for the settings and the deletion of all parts.
 
-// MaxParts bounds the parts of a queue.
+// MaxParts is the maximum number of parts of a sharded queue.
 const MaxParts = 8
 
-// Slot is the highest byte of a position. A part has neighbouring slots, and a receipt names one.
+// Slot is the most significant byte of a key's position. Each part owns a contiguous run of slots, and a
+// receipt carries a slot so that it can be routed to the right part.
 type Slot uint8
 
 const slots, slotShift = 256, 56
 
-// SlotOf is the slot of a key's hash.
+// SlotOf returns the slot of a key hash.
 func SlotOf(key uint64) Slot { return Slot(key >> slotShift) }
 
-// Part is the number of the part that has the slot, of so many parts.
+// Part returns the number of the part that owns s when the queue has the given number of parts.
 func (s Slot) Part(of int) int { return int(s) * of / slots }
 
-// Part names a part of a queue. The zero value is a whole queue.
+// Part identifies one part of a sharded queue. The zero value denotes an unsharded queue.
 type Part struct {
-	// Number counts from 0, Of is how many parts there are.
+	// Number is the zero-based index of the part, and Of is the total number of parts.
 	Number, Of int
 }
 
-// IsCut says whether the queue has several parts.
+// IsSharded reports whether the queue has several parts.
 func (p Part) IsCut() bool { return p.Of > 0 }
 
-// Valid says whether there can be such a part.
+// Valid reports whether p is the zero value or has Number and Of within their limits.
 func (p Part) Valid() bool {
 	return p == Part{} || p.Of >= 2 && p.Of <= MaxParts && p.Number >= 0 && p.Number < p.Of
 }
 
 func (p Part) firstSlot() Slot { return Slot((p.Number*slots + p.Of - 1) / p.Of) }
 
-// keyRanges are the positions that the part reads. The end of the last part wraps around.
+// keyRanges returns the key positions that the part reads. For the last part, the computation of the upper
+// bound deliberately wraps around.
 func (p Part) keyRanges() []keyspace.KeyRange {
 	next := Part{p.Number + 1, p.Of}
 	return []keyspace.KeyRange{{First: ident.Position(p.firstSlot()) << slotShift, Last: ident.Position(next.firstSlot())<<slotShift - 1}}
 }
 
-// share is the part's even share of a number. Those of all parts add up to it.
+// share returns this part's share of n when n is divided evenly. The shares of all parts add up to n.
 func (p Part) share(n uint64) uint64 { return (n + uint64(p.Of-1-p.Number)) / uint64(p.Of) }
 
-// Layout is what a part remembers of the cut.
+// Layout is the sharding metadata that is stored with each part.
 type Layout struct {
 	Part
-	// CutID tells the parts of this cut from those that a deleted or restored queue has left behind.
+	// LayoutID distinguishes the parts of this queue from stale parts left behind by a deleted or restored
+	// queue.
 	CutID uint64
-	// ByKey says that the records which were open or scheduled at the cut went to the parts of their keys.
-	// Otherwise they stayed with the first part.
+	// ByKey is true if the records that were open or scheduled at the time of sharding were distributed by key.
+	// Otherwise they all stayed in the first part.
 	ByKey bool
-	// Revision counts the changes that all parts have to follow.
+	// Revision counts the changes that must be propagated to all parts.
 	Revision uint64
 
-	// Only the first part has the rest. Pending: others may not have followed this revision yet.
+	// Pending is true while some part may not have applied Revision, and Deleting while the queue is being
+	// deleted. Like Seeds, they are set only in the first part.
 	Pending, Deleting bool
-	// Seeds are the first states of the other parts, until each has stored its own.
+	// Seeds holds the initial states of the other parts until each has stored its own.
 	Seeds [][]byte
 }
 
-// Revise notes in the first part a change that the others have to follow.
+// Revise records, in the first part, a change that must be propagated to the other parts.
 func (l *Layout) Revise() {
 	if l.IsCut() {
 		l.Revision++
@@ -75,12 +79,13 @@ func (l *Layout) Revise() {
 	}
 }
 
-// Followed notes that all parts have stored a revision.
+// MarkPropagated records that all parts have stored their state and applied revision.
 func (l *Layout) Followed(revision uint64) {
 	l.Seeds, l.Pending = nil, l.Pending && revision != l.Revision
 }
 
-// Mark is what a part writes into the records that it schedules: all parts share one schedule.
+// ScheduleTag returns the tag that this part writes into the records that it schedules. All parts share one
+// schedule, and the tag identifies a record's owner. It is 0 for an unsharded queue.
 func (l *Layout) Mark() uint32 {
 	if !l.IsCut() {
 		return 0
@@ -88,18 +93,19 @@ func (l *Layout) Mark() uint32 {
 	return uint32(l.Number) + 1
 }
 
-// Fires says whether this part hands out a record of the schedule, by its mark and the hash of its key.
+// OwnsScheduled reports whether this part delivers the scheduled record with the given schedule tag and key
+// hash.
 func (l *Layout) Fires(mark uint32, key uint64) bool {
 	switch {
 	case !l.IsCut():
 		return true
 	case mark > 0:
-		return (mark-1)%uint32(l.Of) == uint32(l.Number) // a restored queue may be cut into fewer parts
+		return (mark-1)%uint32(l.Of) == uint32(l.Number) // a restored queue may have been sharded into fewer parts
 	}
 	return l.inherits(key)
 }
 
-// inherits says whether this part has a record that was read before the cut.
+// inherits reports whether this part owns a record that was read before the queue was sharded.
 func (l *Layout) inherits(key uint64) bool {
 	if l.ByKey {
 		return SlotOf(key).Part(l.Of) == l.Number
@@ -107,7 +113,8 @@ func (l *Layout) inherits(key uint64) bool {
 	return l.Number == 0
 }
 
-// slot is what a receipt for a record has to name to find it, also after a cut.
+// slot returns the slot to put in r's receipt, so that the receipt reaches r's part even if the queue is
+// sharded during the lease.
 func (s *State) slot(r *record) Slot {
 	switch {
 	case s.IsCut():
@@ -118,7 +125,8 @@ func (s *State) slot(r *record) Slot {
 	return 0
 }
 
-// CanCut says whether the queue is whole, and all receipts would find their records after a cut.
+// CanShard reports whether the queue is unsharded and every outstanding receipt would still be routed to its
+// record after sharding.
 func (s *State) CanCut() bool {
 	for _, r := range s.timed {
 		if s.Ordered && r.phase == leased && !r.slotNamed {
@@ -128,8 +136,9 @@ func (s *State) CanCut() bool {
 	return !s.IsCut()
 }
 
-// Cut appends the state of the first of so many parts, as HandOver does. The states of the others are in it,
-// so that one write makes the whole cut. The queue is not to be used afterwards.
+// Shard splits the queue into the given number of parts and appends the first part's state to b, in the format
+// of HandOver. The other parts' states are embedded in it as seeds, so a single write shards the queue
+// atomically. s must not be used afterwards.
 func (s *State) Cut(b []byte, now time.Duration, day ident.Timestamp, seal [8]byte, id uint64, parts int) ([]byte, error) {
 	whole := s.HandOver(nil, now, day, seal)
 	var first *State
@@ -149,7 +158,7 @@ func (s *State) Cut(b []byte, now time.Duration, day ident.Timestamp, seal [8]by
 	return first.HandOver(b, now, day, seal), nil
 }
 
-// narrow makes one part of a whole queue.
+// narrow turns a copy of the unsharded queue into the part described by l.
 func (s *State) narrow(l Layout) {
 	s.Layout, s.cursor = l, s.cursor.Share(l.keyRanges())
 	for r := s.last; r != nil; r = r.before {
@@ -159,7 +168,7 @@ func (s *State) narrow(l Layout) {
 	}
 	switch {
 	case l.ByKey:
-		s.Scheduled = l.share(s.Scheduled) // until the part has seen the end of the schedule
+		s.Scheduled = l.share(s.Scheduled) // an estimate, until the part has scanned the whole schedule
 	case l.Number > 0:
 		s.Scheduled = 0
 	}
@@ -168,10 +177,10 @@ func (s *State) narrow(l Layout) {
 	}
 }
 
-// PartState chooses the state with which another part of this queue goes on: what that has stored, or its seed.
-// It is nil if there is neither.
+// PartState, called on the first part, returns the state from which part number must resume: stored if that
+// belongs to this layout, otherwise the part's seed. It returns nil if there is neither.
 func (s *State) PartState(number int, stored []byte) []byte {
-	// What cannot be read is for Load to report.
+	// Pass malformed input through so that Load reports it.
 	if l, _, ok := loadLayout(stored); !ok || l.IsCut() && l.CutID == s.CutID {
 		return stored
 	}
@@ -181,8 +190,8 @@ func (s *State) PartState(number int, stored []byte) []byte {
 	return nil
 }
 
-// Follow takes over the settings of the first part. Another order has to wait until no record is open, and
-// none is taken in until then, see Reorder.
+// ApplySettings copies the settings of the first part, unless they are older than this part's. A change of
+// Ordered is deferred until no record is open, and no records are ingested in the meantime; see Reorder.
 func (s *State) Follow(first *State) {
 	if first.Revision >= s.Revision {
 		s.Revision, s.MaxAttempts, s.Backoff = first.Revision, first.MaxAttempts, first.Backoff
@@ -191,7 +200,7 @@ func (s *State) Follow(first *State) {
 	}
 }
 
-// Reorder changes the order if that has waited and can be done now, and says whether it did.
+// Reorder applies a deferred change of Ordered if no record is open, and reports whether it did.
 func (s *State) Reorder() bool {
 	if !s.reordering || s.Open() > 0 {
 		return false
@@ -200,10 +209,10 @@ func (s *State) Reorder() bool {
 	return true
 }
 
-// Any part writes dead letters, and the first one settles them. So only the sum of their counts means
-// something, and that of the first part may be below zero: they count modulo 2^64.
+// Any part can write dead letters, but only the first part redrives or discards them. Its Dead counter can
+// therefore underflow. The counters use arithmetic modulo 2^64, and only their sum is meaningful.
 
-// DeadSettled notes that dead letters were redriven or discarded.
+// DeadSettled records that n dead letters were redriven or discarded.
 func (s *State) DeadSettled(n uint64) {
 	if !s.IsCut() {
 		n = min(n, s.Dead)
@@ -211,5 +220,6 @@ func (s *State) DeadSettled(n uint64) {
 	s.Dead -= n
 }
 
-// DeadTotal is how many dead letters a queue has, by the sum of the counts of its parts.
+// DeadTotal converts the sum of the parts' Dead counters to a number of dead letters, treating a negative sum
+// as 0.
 func DeadTotal(sum uint64) uint64 { return uint64(max(int64(sum), 0)) }

@@ -8,12 +8,12 @@ import (
 	"github.com/quirelog/quire/internal/varint"
 )
 
-// termsSize is that of what stands at the end of a state with leases: the seal of their receipts, and the
-// queue's clock.
+// leaseTrailerSize is the size of the trailer of a state with leases: the receipt nonce and the queue's clock.
 const termsSize = 16
 
-// HandOver appends what Store does and the leases, for the next broker that coordinates: its receipts are to
-// have the same seal, and its clock is to go on from this one, see Terms. All nodes have to be of level 2.
+// HandOver is like Store but also encodes the leases, so that they survive a planned change of coordinator. The
+// next coordinator must adopt the receipt nonce and continue the clock; see HandoverInfo. It requires feature
+// level 2.
 func (s *State) HandOver(b []byte, now time.Duration, day ident.Timestamp, seal [8]byte) []byte {
 	b = s.Layout.appendTo(b)
 	flags := len(b) + 1
@@ -33,8 +33,8 @@ func (s *State) HandOver(b []byte, now time.Duration, day ident.Timestamp, seal 
 	return binary.LittleEndian.AppendUint64(b, uint64(now))
 }
 
-// Terms gives what the leases of a state that was handed over rest on: the seal of their receipts, and the
-// queue's clock as it is now. It says false of a state without leases.
+// HandoverInfo returns the receipt nonce of a state written by HandOver, and the queue's clock advanced by the
+// wall-clock time since the write. ok is false if the state contains no leases section.
 func Terms(b []byte, day ident.Timestamp) (seal [8]byte, clock time.Duration, ok bool) {
 	_, b, _ = loadLayout(b)
 	in := varint.Scanner{Rest: b}
@@ -47,7 +47,8 @@ func Terms(b []byte, day ident.Timestamp) (seal [8]byte, clock time.Duration, ok
 	return [8]byte(terms), clock, clock > 0
 }
 
-// loadLeases takes in what HandOver adds. The records are in their order.
+// loadLeases decodes the leases that HandOver appends. The records must already be loaded, in their stored
+// order.
 func (s *State) loadLeases(in *varint.Scanner, now time.Duration) {
 	r := s.first
 	for n := in.Uvarint(); n > 0 && !in.Bad; n-- {
@@ -66,5 +67,5 @@ func (s *State) loadLeases(in *varint.Scanner, now time.Duration) {
 		r = r.after
 	}
 	in.Take(termsSize)
-	s.verdicts.complete = now // the oldest ones may not have been stored
+	s.verdicts.complete = now // older acks may not have been stored
 }

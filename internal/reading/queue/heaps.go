@@ -2,9 +2,9 @@ package queue
 
 import "container/heap"
 
-// A record is in one heap at most, and knows its place there.
+// A record is in at most one heap at a time, and stores its index in that heap.
 
-// byTurn has the record first that was read first.
+// seqHeap is a min-heap of records in the order in which they were read.
 type byTurn []*record
 
 func (h byTurn) Len() int           { return len(h) }
@@ -17,7 +17,7 @@ func (h *byTurn) push(r *record)   { heap.Push(h, r) }
 func (h *byTurn) pop() *record     { return heap.Pop(h).(*record) }
 func (h *byTurn) remove(r *record) { heap.Remove(h, int(r.at)) }
 
-// byTime has the record first whose time is over first.
+// deadlineHeap is a min-heap of records ordered by the expiry of their lease or delay.
 type byTime []*record
 
 func (h byTime) Len() int           { return len(h) }

@@ -10,10 +10,12 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// RecordID names a record for all who read it, each time that they do: it is the same after a delay, a
-// restart and a split, and no two records of a cluster have the same. It says where the record stands,
-// with 8 bytes that tell it apart from another cluster's, and from one that stood there before and was
-// lost: topics that do not sync may lose their last records, and use their places again.
+// RecordID returns an ID that is unique within the cluster and the same for every delivery of the record, even
+// after a delay, a restart or a split.
+//
+// The ID encodes the record's location and an 8-byte hash of the topic ID and append time. The hash
+// distinguishes the record from those of other clusters, and from a lost record at the same location: a topic
+// that does not sync may lose its tail and reuse the offsets.
 func RecordID(topic ident.TopicID, p keytable.Place, appended ident.Timestamp) string {
 	var room [2*binary.MaxVarintLen64 + 8]byte
 	b := binary.AppendUvarint(room[:0], uint64(p.Range))

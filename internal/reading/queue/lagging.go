@@ -9,25 +9,27 @@ import (
 	"github.com/quirelog/quire/internal/lineage"
 )
 
-// A key of an ordered queue may have a long backlog behind a record that somebody works on. That would
-// fill the window with records that wait, and nothing could be handed out of the keys behind it. So only
-// a few records of a key are taken in: the cursor stays before the next one in the position of that key,
-// which lags, and goes on in all others. The key is read on when few of its records are left.
+// In an ordered queue, one key can have a long backlog behind a record that is being processed. Ingesting that
+// backlog would fill the window with blocked records and starve all other keys. The queue therefore ingests
+// only a limited number of records per key. At the limit the key becomes a lagging key: the cursor gets a
+// separate entry for the key's position, which stays before the first deferred record while the rest of the
+// cursor advances. When the key is running out of open records, it is refilled by a read of that position
+// alone.
 
-// mostLagging bounds how many keys may lag: each takes a place in the cursor.
+// maxLaggingKeys limits the number of lagging keys, because each one adds entries to the cursor.
 const mostLagging = 500
 
-// line are the open records of a key.
+// keyChain is the linked list of one key's open records: its tail and its length.
 type line struct {
 	last *record
 	n    int
 }
 
-// longest is how many records of a key may be in line: fewer where others have filled the window.
+// keyLimit returns the maximum number of open records per key. The limit shrinks as the window fills.
 func (s *State) longest() int { return max(min(s.Room()/10, s.MaxLine), 1) }
 
-// leaves says whether a record is left for later, and adds it to those where keys lag from now on if it is
-// the first one of its key.
+// deferRecord reports whether t must be left in the log for a later read. If t is the first deferred record of
+// its key, deferRecord adds its location to at.
 func (s *State) leaves(t *Taken, at map[uint64]lineage.Place) bool {
 	if _, lags := at[t.Key]; lags {
 		return true
@@ -40,7 +42,7 @@ func (s *State) leaves(t *Taken, at map[uint64]lineage.Place) bool {
 	return true
 }
 
-// lag has the cursor stay at places in the positions of their keys.
+// markLagging marks the keys in at as lagging and moves their cursor entries back to the given locations.
 func (s *State) lag(at map[uint64]lineage.Place) {
 	if len(at) == 0 {
 		return
@@ -61,8 +63,9 @@ func (s *State) lag(at map[uint64]lineage.Place) {
 	s.cursor = s.cursor.With(stay)
 }
 
-// countLeft counts the records of keys that lag, as far as the cursor has passed them in a reading. That is
-// exact as long as no range ends.
+// updateDeferredCount updates s.deferred after a read. share is true if the read covered only some of the keys,
+// and left is the number of records that it deferred. The count is exact unless a range has been split or
+// merged.
 func (s *State) countLeft(read *Reading, share bool, left int) {
 	taken := uint64(len(read.Records) - left)
 	switch {
@@ -73,7 +76,7 @@ func (s *State) countLeft(read *Reading, share bool, left int) {
 	case share:
 		before, all := passed(s.from, read.Start)
 		behind, too := passed(read.Start, read.Next)
-		known := taken + read.Lost // which are counted already
+		known := taken + read.Lost // already counted elsewhere
 		s.left += max(before+behind, known) - known
 		s.unsure = s.unsure || !all || !too
 	default:
@@ -81,8 +84,8 @@ func (s *State) countLeft(read *Reading, share bool, left int) {
 	}
 }
 
-// behind is how many of the records that were taken in lie before the place where the queue is in the keys that
-// do not lag: a key that lags may be read beyond that.
+// countCaughtUp returns how many of the ingested records lie before the cursor of the non-lagging keys. Only
+// those were counted as deferred; a refill can read past that cursor.
 func (s *State) behind(read []Taken) (n uint64) {
 	others, newest := map[ident.RangeID]ident.Offset{}, ident.RangeID(0)
 	for i := range s.cursor.Entries {
@@ -105,22 +108,23 @@ func (s *State) behind(read []Taken) (n uint64) {
 	return n
 }
 
-// Lost says how many records the queue has missed where n had left the log before it was read last, or where
-// that is not known, up to n. Then these are, of keys that lag, no more than were left for later: the others
-// there were taken in before, or will be missed by the other keys' reader.
+// Lost converts a gap reported by the last read into the number of records that the queue has missed. The gap
+// is exactly n records if known is true, and at most n otherwise. For a refill of lagging keys, an inexact gap
+// is capped at the number of deferred records: the other records in it were either ingested earlier or will be
+// counted by the read of the non-lagging keys.
 func (s *State) Lost(n uint64, known bool) uint64 {
 	if s.fed && !known && !s.unsure {
 		n = min(n, s.left)
 		s.left -= n
 	}
-	if s.IsCut() && !known && n > 0 { // each part is told of all of them
+	if s.IsCut() && !known && n > 0 { // every part sees the whole gap
 		n = max(s.share(n), 1)
 	}
 	return n
 }
 
-// passed is how many records of users lie between two cursors of a reader. These are not all if a range has
-// ended there.
+// recordsBetween returns the number of user records between two cursors. all is false if the count is
+// incomplete because a range ended between them.
 func passed(from, to lineage.Cursor) (n uint64, all bool) {
 	least := func(c lineage.Cursor) map[ident.RangeID]uint64 {
 		users := map[ident.RangeID]uint64{}
@@ -142,8 +146,9 @@ func passed(from, to lineage.Cursor) (n uint64, all bool) {
 	return n, all
 }
 
-// Ahead is where the queue is in the keys that do not lag, and how many records of the others are not
-// taken in, about. A part cannot tell those from the records of other parts, and gives its whole cursor.
+// Ahead returns the cursor of the non-lagging keys and the approximate number of deferred records before it. A
+// part of a sharded queue cannot distinguish deferred records from those of other parts, so it returns its
+// whole cursor and 0.
 func (s *State) Ahead() (lineage.Cursor, uint64) {
 	if len(s.lagging) == 0 || s.IsCut() {
 		return s.cursor, 0
@@ -151,13 +156,13 @@ func (s *State) Ahead() (lineage.Cursor, uint64) {
 	return s.cursor.Share(s.others()), s.left
 }
 
-// only is the key range of one position.
+// singlePosition returns the key range that contains only p.
 func only(p ident.Position) keyspace.KeyRange { return keyspace.KeyRange{First: p, Last: p} }
 
 // HasLaggingKeys reports whether any key has records that were left in the log for later.
 func (s *State) HasLaggingKeys() bool { return len(s.lagging) > 0 }
 
-// Hungry says whether there are keys that lag and of which few records are left.
+// NeedsRefill reports whether any lagging key is down to half of its limit of open records.
 func (s *State) Hungry() bool {
 	for p := range s.lagging {
 		if s.lines[uint64(p)].n <= s.longest()/2 {
@@ -167,8 +172,8 @@ func (s *State) Hungry() bool {
 	return false
 }
 
-// OthersDue says whether it is the turn of the keys that do not lag: those that do were read last, and fewer than
-// n records of the others are open. Without it they would wait as long as a key that lags has any record.
+// OthersDue reports whether the non-lagging keys should be read next: the last read was a refill, and they have
+// fewer than n open records. Without this check they would starve for as long as a lagging key has records.
 func (s *State) OthersDue(n int) bool {
 	if !s.fed {
 		return false
@@ -179,7 +184,7 @@ func (s *State) OthersDue(n int) bool {
 	return s.Open() < n
 }
 
-// hungry are their positions.
+// refillRanges returns the positions of the lagging keys that need a refill.
 func (s *State) hungry() (keyRanges []keyspace.KeyRange) {
 	few := s.longest() / 2
 	for _, p := range slices.Sorted(maps.Keys(s.lagging)) {
@@ -190,7 +195,7 @@ func (s *State) hungry() (keyRanges []keyspace.KeyRange) {
 	return keyRanges
 }
 
-// others are the positions of the keys that do not lag.
+// nonLaggingRanges returns the key ranges that remain when the lagging keys are removed from the keyspace.
 func (s *State) others() (keyRanges []keyspace.KeyRange) {
 	left := keyspace.Full()
 	for _, p := range slices.Sorted(maps.Keys(s.lagging)) {
@@ -205,30 +210,30 @@ func (s *State) others() (keyRanges []keyspace.KeyRange) {
 	return append(keyRanges, left)
 }
 
-// ReadFrom is the cursor from which to read next. Keys that lag are read by themselves, when few of their
-// records are left. The others are read on only if that is wanted, or no key lags: there may be much to pass
-// over. Without either there is nothing to read now, and ok is false.
+// ReadFrom returns the cursor for the next read, and whether that read is a refill of lagging keys. If no key
+// is lagging, it returns the whole cursor. Otherwise the non-lagging keys are read only if others is true,
+// because that read may have to skip a long backlog. ok is false if there is nothing to read now.
 func (s *State) ReadFrom(others bool) (at lineage.Cursor, lagging, ok bool) {
 	if len(s.lagging) == 0 {
 		s.fed = false
 		return s.cursor, false, true
 	}
 	hungry := s.hungry()
-	if s.fed = len(hungry) > 0 && !(others && s.fed); s.fed { // in turn, if both are to be read
+	if s.fed = len(hungry) > 0 && !(others && s.fed); s.fed { // alternate if both need a read
 		return s.cursor.Share(hungry), true, true
 	}
 	s.from = s.cursor.Share(s.others())
 	return s.from, false, others
 }
 
-// caughtUp says that keys lag no more which were read by themselves, and have come to the end.
+// clearLagging unmarks the keys covered by read, a refill that has reached the end of the topic.
 func (s *State) caughtUp(read lineage.Cursor) {
 	for _, b := range read.KeyRanges() {
 		maps.DeleteFunc(s.lagging, func(p ident.Position, _ bool) bool { return b.Contains(p) })
 	}
 }
 
-// findLagging finds the keys that lag in the cursor of a queue that was stored.
+// findLagging rebuilds the set of lagging keys from the cursor of a loaded state.
 func (s *State) findLagging() {
 	for i := range s.cursor.Entries {
 		if b := s.cursor.Entries[i].KeyRange; s.Ordered && b.First == b.Last {

@@ -7,22 +7,23 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Lease is a record that was handed out.
+// Lease describes one delivery of a record to a consumer.
 type Lease struct {
 	Place keytable.Place
-	// Attempt counts from 1. With the place it names the lease.
+	// Attempt is the delivery count, starting at 1. Together with Place it identifies the lease.
 	Attempt uint32
-	// Since is when it was handed out, or 0 if another broker did that.
+	// Since is the time of delivery, or 0 if an earlier coordinator granted the lease and did not hand it over.
 	Since time.Duration
-	// Due is the time in the schedule of a record that came from there, else 0.
+	// Due is the scheduled time of a record that came from the schedule, and 0 otherwise.
 	Due ident.Timestamp
-	// Receipt is a hash of what its consumer has for it, also after another broker has taken over.
+	// Receipt is a hash of the consumer's receipt. It does not change when another broker takes over.
 	Receipt uint64
-	// Slot leads to the part that has the record.
+	// Slot routes the receipt to the part that owns the record.
 	Slot Slot
 }
 
-// Claim hands out up to n records until a time from now, as long as they fit.
+// Claim leases up to n ready records, oldest first, for the duration lease. It stops at the first record for
+// which fits returns false.
 func (s *State) Claim(now time.Duration, n int, lease time.Duration, fits func(keytable.Place) bool) []Lease {
 	s.Expire(now)
 	n = min(n, len(s.ready))
@@ -40,7 +41,7 @@ func (s *State) Claim(now time.Duration, n int, lease time.Duration, fits func(k
 	return out
 }
 
-// Undo takes leases back of which nobody has heard: their attempts do not count.
+// Undo cancels leases that never reached a consumer. They do not count as attempts.
 func (s *State) Undo(leases []Lease) {
 	for _, l := range leases {
 		if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt {
@@ -51,7 +52,7 @@ func (s *State) Undo(leases []Lease) {
 	}
 }
 
-// Postpone takes a lease back as Undo does, and hands the record out again after a delay.
+// Postpone cancels a lease like Undo, but delays the record's next delivery.
 func (s *State) Postpone(now time.Duration, l Lease, delay time.Duration) {
 	if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt {
 		s.end(r)
@@ -61,7 +62,7 @@ func (s *State) Postpone(now time.Duration, l Lease, delay time.Duration) {
 	}
 }
 
-// held is the record of a lease that has not ended, nil for any other.
+// activeLease returns l's record if the lease is still valid, and nil otherwise.
 func (s *State) held(now time.Duration, l Lease) *record {
 	s.Expire(now)
 	if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt && l.Since > 0 {
@@ -70,8 +71,8 @@ func (s *State) held(now time.Duration, l Lease) *record {
 	return nil
 }
 
-// Ack settles a record. A verdict that is said again is answered as at first, as long as that is
-// remembered.
+// Ack marks a leased record as processed and removes it from the queue. As with Nack and Reject, a retry gets
+// the original result for as long as the ack history remembers it.
 func (s *State) Ack(now time.Duration, l Lease) Answer {
 	r, answer := s.judge(now, l, acked)
 	switch {
@@ -85,8 +86,8 @@ func (s *State) Ack(now time.Duration, l Lease) Answer {
 	return answer
 }
 
-// Nack gives a record back, to be handed out again after a delay, or gives it up for a reason if this
-// was its last attempt.
+// Nack returns a leased record to the queue for redelivery after delay or the backoff, whichever is longer. If
+// this was the last attempt, the record is marked for dead-lettering with the given reason.
 func (s *State) Nack(now time.Duration, l Lease, delay time.Duration, reason string) Answer {
 	r, answer := s.judge(now, l, nacked)
 	if r != nil {
@@ -95,7 +96,7 @@ func (s *State) Nack(now time.Duration, l Lease, delay time.Duration, reason str
 	return answer
 }
 
-// Reject gives a record up for a reason, whatever its attempts.
+// Reject marks a leased record for dead-lettering with the given reason, even if it has attempts left.
 func (s *State) Reject(now time.Duration, l Lease, reason string) Answer {
 	r, answer := s.judge(now, l, rejected)
 	if r != nil {
@@ -104,8 +105,7 @@ func (s *State) Reject(now time.Duration, l Lease, reason string) Answer {
 	return answer
 }
 
-// Extend has a lease go on until a time from now. It says false for one that has ended, and then changes
-// nothing.
+// Extend resets the lease to expire at now+lease. It returns false if the lease has already ended.
 func (s *State) Extend(now time.Duration, l Lease, lease time.Duration) bool {
 	r := s.held(now, l)
 	if r == nil {
@@ -116,7 +116,7 @@ func (s *State) Extend(now time.Duration, l Lease, lease time.Duration) bool {
 	return true
 }
 
-// end takes a record out of its lease or delay.
+// stopTimer ends r's lease or delay and removes r from the deadline heap.
 func (s *State) end(r *record) {
 	if r.phase == leased {
 		s.leased--
@@ -125,7 +125,8 @@ func (s *State) end(r *record) {
 	r.until = 0
 }
 
-// back has a record claimed again.
+// requeue makes r available again after a failed attempt, or marks it for dead-lettering if it has no attempts
+// left.
 func (s *State) back(r *record, now, delay time.Duration, reason string) {
 	if s.MaxAttempts > 0 && r.attempts >= s.MaxAttempts {
 		s.giveUp(r, reason)
@@ -137,7 +138,7 @@ func (s *State) back(r *record, now, delay time.Duration, reason string) {
 	s.offer(r)
 }
 
-// backoff is how long a record waits after an attempt.
+// backoff returns the redelivery delay after the given attempt.
 func (s *State) backoff(attempt uint32) time.Duration {
 	return min(s.Backoff<<min(attempt-1, 20), LongestBackoff)
 }
@@ -150,7 +151,7 @@ func (s *State) giveUp(r *record, reason string) {
 	s.dying = append(s.dying, r.place)
 }
 
-// Expire ends the leases and the delays whose time is over.
+// Expire requeues the records whose leases have expired, and makes ready those whose delays have elapsed.
 func (s *State) Expire(now time.Duration) {
 	for len(s.timed) > 0 && s.timed[0].until <= now {
 		r := s.timed[0]
@@ -164,7 +165,7 @@ func (s *State) Expire(now time.Duration) {
 	}
 }
 
-// Next is when Expire has something to do, if nothing else happens.
+// NextDeadline returns the earliest time at which a lease or a delay expires, if there is any.
 func (s *State) Next() (at time.Duration, any bool) {
 	if len(s.timed) == 0 {
 		return 0, false

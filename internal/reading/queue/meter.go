@@ -5,29 +5,31 @@ import (
 	"time"
 )
 
-// lopsided is the percentage of the records in one part from which on a cut would cost and not help.
+// maxSkewPercent is the share of the traffic in a single part at which sharding is no longer worth its cost.
 const lopsided = 90
 
-// Meter decides when a queue is cut. The zero value has seen nothing.
+// Meter measures a queue's delivery rate and key distribution to decide when to shard it. The zero value is
+// ready to use.
 type Meter struct {
-	// records were handed out since looked. The queue has been busy for so long before that.
+	// records is the number of deliveries since lastCheck. busyFor is how long the queue had been busy at that
+	// time.
 	records         int
 	looked, busyFor time.Duration
-	// sample counts records by slot. Only a busy queue has one.
+	// sample counts deliveries by slot. It is nil unless the queue is busy.
 	sample *[slots]uint32
 }
 
-// Count notes that records were handed out, and says whether Sample wants their keys.
+// Count records n deliveries and reports whether the caller should pass their keys to Sample.
 func (m *Meter) Count(n int) (sampling bool) {
 	m.records += n
 	return m.sample != nil
 }
 
-// Sample notes the hash of the key of such a record.
+// Sample records the key hash of a delivered record.
 func (m *Meter) Sample(key uint64) { m.sample[SlotOf(key)]++ }
 
-// Busy is called now and then. It says whether the queue has handed out rate records a second, at each call,
-// for so long.
+// Busy reports whether the queue has delivered at least rate records per second, in every interval between
+// calls, for the duration long. It must be called periodically.
 func (m *Meter) Busy(now time.Duration, rate int, long time.Duration) bool {
 	passed, records := now-m.looked, m.records
 	m.looked, m.records = now, 0
@@ -43,7 +45,8 @@ func (m *Meter) Busy(now time.Duration, rate int, long time.Duration) bool {
 	return false
 }
 
-// Spreads says of a queue that is Busy whether its records would spread over so many parts.
+// Spreads reports whether the sampled traffic would be spread well enough over the given number of parts. Call
+// it only after Busy has returned true.
 func (m *Meter) Spreads(parts int) bool {
 	var each [MaxParts]uint64
 	all := uint64(0)

@@ -1,14 +1,39 @@
-// Package queue reads a log as a work queue: it hands records out under leases, to one
-// consumer each, until each is settled.
+// Package queue implements a work queue on top of a log. Each record is leased to one consumer at a time until
+// it is settled, that is, acknowledged or dead-lettered.
 //
-// A queue is a cursor, and the records before it that are not settled yet. Nothing else is
-// remembered, so however long its backlog is it takes little memory, and a record that nobody
-// settles holds up nothing but itself.
+// A queue's state is a cursor plus the open records: those before the cursor that are not yet settled. The
+// backlog after the cursor costs no memory, and a record that is never acknowledged does not block other
+// records (except later records of its key in an ordered queue).
 //
-// The package is pure. Time is a duration since some moment that stays the same as long as a
-// State lives; whoever reads the log gives its records to Take. What always holds (I11): a
-// record is under one lease at most, an attempt number is given out once, and what is settled
-// is never handed out again.
+// # Leases
+//
+// The caller reads the log and passes the records to Ingest. Claim moves ready records to the leased phase,
+// increments their attempt counts and sets a deadline. A lease ends in one of three ways:
+//
+//   - Ack removes the record.
+//   - Nack, or expiry of the deadline, makes the record ready again after
+//     any delay or backoff. After the last attempt it becomes dying instead.
+//   - Reject makes the record dying at once.
+//
+// A dying record stays open until the caller has stored its dead letter and calls MarkDeadLettered. A lease is
+// identified by the record's location and attempt number, so a late ack from an expired lease cannot affect the
+// next one.
+//
+// Store persists the open records and their attempt counts, but not the leases. A claim therefore needs no
+// write. The price is that after a crash the next coordinator redelivers all leased records at once. A planned
+// change of coordinator keeps the leases by using HandOver.
+//
+// In an ordered queue, the open records of each key form a chain, and only its head can be claimed. An acked
+// head unblocks its successor only once the ack is durable. Otherwise a crash could redeliver the head after
+// its successor.
+//
+// # Invariants
+//
+// A record has at most one lease, an attempt number is issued only once, and a settled record is never
+// delivered again (I11).
+//
+// The package is a deterministic state machine without I/O. Times are durations since an arbitrary origin that
+// is fixed for the life of a State.
 package queue
 
 import (
@@ -20,111 +45,114 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Window is how many records may be taken in and not settled. At the bound a queue hands out
-// only what comes back.
+// Window is the maximum number of open records. A queue with a full window reads no new records and can only
+// redeliver open ones.
 const Window = 10_000
 
-// mostLoaded is how many Load accepts: released brokers have stored more than Window.
+// maxLoadedRecords is the maximum number of records that Load accepts. It exceeds Window because released
+// versions have stored more than that.
 const mostLoaded = 1 << 20
 
-// DefaultAttempts is how often a record is handed out before it is given up, unless Settings
-// say otherwise.
+// DefaultAttempts is the default for Settings.MaxAttempts.
 const DefaultAttempts = 5
 
-// Settings are what a user may choose.
+// Settings holds the user-configurable options of a queue.
 type Settings struct {
-	// MaxAttempts is how often a record is handed out before it is given up; 0 is for ever.
+	// MaxAttempts is the number of deliveries after which a record is dead-lettered. 0 means no limit.
 	MaxAttempts uint32
-	// Ordered has the records of a key handed out one after the other, in their order.
+	// Ordered makes the queue deliver the records of each key one at a time, in log order.
 	Ordered bool
-	// Backoff is how long a record is not handed out again after its first attempt, twice as long after
-	// each other one, and LongestBackoff at most.
+	// Backoff is the redelivery delay after the first failed attempt. It doubles with each further attempt, up
+	// to MaxBackoff.
 	Backoff time.Duration
 }
 
-// LongestBackoff bounds how long a record waits between two attempts.
+// MaxBackoff is the upper limit of the exponential backoff.
 const LongestBackoff = time.Hour
 
-// LeaseEnded is the reason of a record that was given up because no consumer said anything.
+// LeaseEnded is the dead-letter reason of a record whose last lease expired.
 const LeaseEnded = "the lease ended, and the record was not settled"
 
-// phase is what a record waits for.
+// phase is the delivery state of an open record.
 type phase uint8
 
 const (
-	ready   phase = iota // to be claimed
-	leased               // to be settled by its consumer
-	delayed              // for its time
-	blocked              // for an earlier record of its key
-	dying                // to be buried as a dead letter
-	parking              // to be written into the schedule
+	ready   phase = iota // can be claimed
+	leased               // being processed by a consumer
+	delayed              // waiting for a delay to elapse
+	blocked              // waiting for an earlier record with the same key
+	dying                // waiting to be written as a dead letter
+	parking              // waiting to be copied to the schedule
 )
 
-// record is one that is not settled.
+// record is the in-memory state of an open record. It does not hold the payload.
 type record struct {
 	place keytable.Place
-	key   uint64 // a hash of it; only of an ordered queue
-	// turn rises in the order of reading.
+	key   uint64 // key hash; set only in an ordered queue
+	// seq numbers the records in the order in which they were ingested.
 	turn  uint64
-	until time.Duration // of a lease or a delay, else 0
-	// due is the time in the schedule of one that is to be there, or comes from there.
+	until time.Duration // expiry of the lease or delay, or 0
+	// due is the scheduled time of a record that is moving to the schedule or came from it.
 	due      ident.Timestamp
 	attempts uint32
 	phase    phase
-	// slotNamed: the receipt of its lease is known to name its slot.
+	// slotNamed is true if the receipt of the current lease is known to contain the record's slot.
 	slotNamed bool
-	at        int32 // in its heap
-	// before and after are its neighbours in the order of reading, ahead and behind those of
-	// its key.
+	at        int32 // index in State.ready or State.timed
+	// prev and next link all open records in ingestion order. prevInKey and nextInKey link those with the same
+	// key.
 	before, after, ahead, behind *record
 }
 
-// State is a queue. It is not safe for concurrent use.
+// State is the state machine of a queue or of one of its parts. It is not safe for concurrent use.
 type State struct {
 	Settings
 	Layout
-	// NameSlots has leases name the slots of their keys, which only brokers understand that can cut a queue.
+	// NameSlots makes leases carry the slots of their keys. Only brokers that support sharding can parse such
+	// receipts.
 	NameSlots bool
-	// reordering: the order changes as soon as no record is open.
+	// reordering is true while a change of Ordered is waiting for all open records to be settled.
 	reordering bool
 
 	cursor  lineage.Cursor
 	records map[keytable.Place]*record
-	// first and last of the records in the order of reading.
+	// first and last are the ends of the list of open records, in ingestion order.
 	first, last *record
 	turn        uint64
 	ready       byTurn
 	timed       byTime
-	// lines are those of the keys of an ordered queue that have any.
+	// keyChains maps each key hash to its open records. Only ordered queues use it.
 	lines map[uint64]line
-	// MaxLine is how many records of a key are taken in at most; 0 is without a limit. lagging are the
-	// positions of keys that had so many, and fed says that they were read last.
+	// MaxPerKey limits the open records of one key; 0 means no limit. lagging holds the positions of the keys
+	// that reached the limit, and readingLagging is true if the last read was a refill of such keys.
 	MaxLine int
 	lagging map[ident.Position]bool
 	fed     bool
-	// left is about how many records of those keys are not taken in, and lie before the others.
+	// deferred estimates the records of lagging keys that the rest of the cursor has passed but that are not
+	// ingested.
 	left uint64
-	// unsure: they may be more, since ranges have ended there. from is where the others were read from last.
+	// deferredInexact is true if deferred may be too low because a range ended. othersFrom is the cursor at
+	// which the last read of the non-lagging keys started.
 	unsure bool
 	from   lineage.Cursor
-	// dying and parking are places that were not given to the caller yet.
+	// dying and parking hold the locations that DrainDying and DrainParking will return next.
 	dying, parking []keytable.Place
-	// reasons say why records were given up, as far as that is known.
+	// reasons holds the dead-letter reasons of dying records, where known.
 	reasons map[keytable.Place]string
-	// ahead are the readings of which nothing was touched, see GiveBack.
+	// checkpoints marks the reads that ReleaseReadAhead can still undo, oldest first.
 	ahead []reading
 
 	leased   int
 	verdicts verdicts
-	// settled are the records of an ordered queue that were acked since the last write, and settling
-	// those that it writes. Until that is durable the next one of their key has to wait.
+	// ackedUnwritten holds the records of an ordered queue that were acked since the state was last encoded,
+	// and ackedWriting those in the write in flight. Both block their keys until the ack is durable.
 	settled, settling []*record
-	// Missed is how many records have left the log before they were settled, Scheduled how
-	// many are in the schedule and nowhere else, Dead how many dead letters there are.
+	// Missed counts records that retention removed before they were settled. Scheduled counts records that are
+	// in the schedule and not open. Dead counts dead letters.
 	Missed, Scheduled, Dead uint64
 }
 
-// New is a queue that begins at a cursor.
+// New returns an empty queue that starts reading at the given cursor.
 func New(s Settings, at lineage.Cursor) *State {
 	return &State{
 		Settings: s, cursor: at, records: map[keytable.Place]*record{}, lines: map[uint64]line{}, reasons: map[keytable.Place]string{},
@@ -132,10 +160,10 @@ func New(s Settings, at lineage.Cursor) *State {
 	}
 }
 
-// Cursor is behind all that was taken in.
+// Cursor returns the position after the last ingested record.
 func (s *State) Cursor() lineage.Cursor { return s.cursor }
 
-// Room is how many records Take may bring.
+// FreeSlots returns how many more records may be ingested.
 func (s *State) Room() int {
 	if s.reordering {
 		return 0
@@ -143,53 +171,53 @@ func (s *State) Room() int {
 	return max(Window-len(s.records), 0)
 }
 
-// Ready is how many records could be claimed now.
+// Ready returns the number of records that can be claimed now.
 func (s *State) Ready() int { return len(s.ready) }
 
-// Leased is how many records consumers have, and Open how many are not settled at all.
+// Leased returns the number of records that are leased to consumers.
 func (s *State) Leased() int { return s.leased }
 
-// Open is how many records before the cursor are not settled.
+// Open returns the number of records that are ingested but not settled.
 func (s *State) Open() int { return len(s.records) }
 
-// Delayed is how many records wait for their time.
+// Delayed returns the number of records that are not yet due, including those in the schedule.
 func (s *State) Delayed() uint64 { return uint64(len(s.timed)-s.leased) + s.Scheduled }
 
-// Taken is a record that was read.
+// FetchedRecord is the metadata of a record that was read from the log or the schedule.
 type Taken struct {
 	Place keytable.Place
-	// Key is a hash of its key; records without one have any.
+	// Key is the hash of the record's key. It is arbitrary for a record without a key.
 	Key uint64
-	// Delay is how long it is not to be handed out. If that is for long it has Due, the time in
-	// the schedule, instead (Q5).
+	// Delay is how long to hold the record in memory before delivering it. For a long delay the caller sets Due
+	// instead, and the record is moved to the schedule until that time (Q5).
 	Delay time.Duration
 	Due   ident.Timestamp
-	// Epoch and Hidden are those of a cursor before the record.
+	// Epoch and Hidden are the values for a cursor positioned just before the record.
 	Epoch  ident.Epoch
 	Hidden uint64
 }
 
-// Reading is what was read of a topic at a time.
+// FetchResult is the result of one read from the topic.
 type Reading struct {
 	Records []Taken
-	// Start is the cursor before the first record, From the same as a token, and Next the one behind the
-	// last.
+	// Start is the cursor before the first record, and From is its encoded form. Next is the cursor after the
+	// last record.
 	Start lineage.Cursor
 	From  string
 	Next  lineage.Cursor
-	// AtEnd: nothing more is there.
+	// AtEnd is true if the read reached the end of the topic.
 	AtEnd bool
-	// Lost is how many records had left the log before those, see State.Lost.
+	// Lost is the number of records that were removed from the log before this read could return them; see
+	// State.Lost.
 	Lost uint64
 }
 
-// Claimable says whether a record will be ready as soon as it is taken in, if nothing before it has
-// its key.
+// Claimable reports whether t would be ready immediately if it were ingested now.
 func (s *State) Claimable(t *Taken) bool {
 	return t.Delay == 0 && t.Due == 0 && (!s.Ordered || s.lines[t.Key].n == 0)
 }
 
-// Take takes in what was read from the cursor on that ReadFrom gave.
+// Ingest adds the records of a read that started at the cursor returned by ReadFrom, and advances the cursor.
 func (s *State) Take(now time.Duration, read Reading) {
 	share := len(s.lagging) > 0
 	switch {
@@ -222,11 +250,12 @@ func (s *State) Take(now time.Duration, read Reading) {
 	s.countLeft(&read, share, left)
 }
 
-// Parking gives the records that are to be written into the schedule since the last call. They
-// stay open until each is there, and Parked says so.
+// DrainParking returns the records that have been marked for the schedule since the last call. Each stays open
+// until the caller has copied it there and calls MarkParked.
 func (s *State) Parking() []keytable.Place { return s.give(&s.parking) }
 
-// ParksUntil is when a record is due that is to be written into the schedule, 0 of any other.
+// ParksUntil returns the due time of a record that is waiting to be copied to the schedule, and 0 for any other
+// record.
 func (s *State) ParksUntil(p keytable.Place) ident.Timestamp {
 	if r := s.records[p]; r != nil && r.phase == parking {
 		return r.due
@@ -234,7 +263,7 @@ func (s *State) ParksUntil(p keytable.Place) ident.Timestamp {
 	return 0
 }
 
-// Parked says that a record is in the schedule.
+// MarkParked removes a record from the window after it has been copied to the schedule.
 func (s *State) Parked(p keytable.Place) {
 	if r := s.records[p]; r != nil && r.phase == parking {
 		s.remove(r)
@@ -242,19 +271,19 @@ func (s *State) Parked(p keytable.Place) {
 	}
 }
 
-// Fire takes in records of the schedule whose time has come. They stay there until they are
+// IngestDue adds scheduled records that have become due. They also remain in the schedule until they are
 // settled.
 func (s *State) Fire(now time.Duration, due []Taken) {
 	for i := range due {
 		if s.records[due[i].Place] == nil {
-			s.ahead = nil // it is no part of what was read
+			s.ahead = nil // rewinding the cursor would not bring this record back
 			s.add(&record{place: due[i].Place, key: due[i].Key, due: due[i].Due}, now, 0)
 			s.Scheduled -= min(s.Scheduled, 1)
 		}
 	}
 }
 
-// Due is the time in the schedule of an open record that is there, 0 of any other.
+// Due returns the scheduled time of an open record that came from the schedule, and 0 for any other record.
 func (s *State) Due(p keytable.Place) ident.Timestamp {
 	if r := s.records[p]; r != nil && r.phase != parking {
 		return r.due
@@ -262,7 +291,7 @@ func (s *State) Due(p keytable.Place) ident.Timestamp {
 	return 0
 }
 
-// add puts a record behind the others.
+// add appends r to the open records and queues it according to its phase.
 func (s *State) add(r *record, now, delay time.Duration) {
 	s.turn++
 	r.turn, r.before = s.turn, s.last
@@ -272,7 +301,7 @@ func (s *State) add(r *record, now, delay time.Duration) {
 		s.first = r
 	}
 	s.last, s.records[r.place] = r, r
-	if s.Ordered && r.phase != parking { // a delayed record does not hold up its key
+	if s.Ordered && r.phase != parking { // a scheduled record does not block its key
 		l := s.lines[r.key]
 		if r.ahead = l.last; r.ahead != nil {
 			r.ahead.behind = r
@@ -295,7 +324,7 @@ func (s *State) add(r *record, now, delay time.Duration) {
 	}
 }
 
-// offer has a record claimed, in the order of reading, when its time has come.
+// makeAvailable moves r to the ready heap, or to the deadline heap if it has a delay.
 func (s *State) offer(r *record) {
 	if r.until > 0 {
 		r.phase = delayed
@@ -306,21 +335,22 @@ func (s *State) offer(r *record) {
 	s.ready.push(r)
 }
 
-// Dying gives the records that were given up since the last call. They stay open until each
-// is a dead letter, and Buried says so (Q2).
+// DrainDying returns the records that have been marked for dead-lettering since the last call. Each stays open
+// until the caller has stored its dead letter and calls MarkDeadLettered, so that a crash cannot lose it (Q2).
 func (s *State) Dying() []keytable.Place { return s.give(&s.dying) }
 
-// give empties a list, and gives what is open of it.
+// drainOpen empties list and returns those of its records that are still open.
 func (s *State) give(list *[]keytable.Place) []keytable.Place {
 	open := slices.DeleteFunc(*list, func(p keytable.Place) bool { return s.records[p] == nil })
 	*list = nil
 	return open
 }
 
-// Has says whether a record is open.
+// Has reports whether the record at p is open.
 func (s *State) Has(p keytable.Place) bool { return s.records[p] != nil }
 
-// Logged are the places of the open records that the log has and the schedule has not.
+// LogLocations returns the locations of the open records that have no copy in the schedule and so depend on the
+// log.
 func (s *State) Logged() (places []keytable.Place) {
 	for r := s.first; r != nil; r = r.after {
 		if r.due == 0 || r.phase == parking {
@@ -330,7 +360,8 @@ func (s *State) Logged() (places []keytable.Place) {
 	return places
 }
 
-// Oldest is the open record that was read first, if there is any.
+// Oldest returns the location of the earliest ingested open record as a one-element slice, or nil if no record
+// is open.
 func (s *State) Oldest() []keytable.Place {
 	if s.first == nil {
 		return nil
@@ -338,7 +369,7 @@ func (s *State) Oldest() []keytable.Place {
 	return []keytable.Place{s.first.place}
 }
 
-// Attempts is how often an open record was handed out.
+// Attempts returns how many times the open record at p has been delivered.
 func (s *State) Attempts(p keytable.Place) uint32 {
 	if r := s.records[p]; r != nil {
 		return r.attempts
@@ -346,10 +377,11 @@ func (s *State) Attempts(p keytable.Place) uint32 {
 	return 0
 }
 
-// Reason says why a record was given up, if that is known.
+// Reason returns the dead-letter reason of a dying record, or "" if it is unknown.
 func (s *State) Reason(p keytable.Place) string { return s.reasons[p] }
 
-// Buried settles a record that is a dead letter now, and says whether it was open still.
+// MarkDeadLettered removes a dying record whose dead letter has been stored. It reports whether the record was
+// still open.
 func (s *State) Buried(p keytable.Place) bool {
 	r := s.records[p]
 	if r == nil || r.phase != dying {
@@ -360,7 +392,7 @@ func (s *State) Buried(p keytable.Place) bool {
 	return true
 }
 
-// Forget settles a record that has left the log.
+// Forget removes an open record in any phase, typically because it is no longer in the log.
 func (s *State) Forget(p keytable.Place) {
 	r := s.records[p]
 	if r == nil {
@@ -375,7 +407,7 @@ func (s *State) Forget(p keytable.Place) {
 	s.remove(r)
 }
 
-// remove takes a record out that is in no heap.
+// remove deletes r from the queue. r must not be in a heap.
 func (s *State) remove(r *record) {
 	s.unlink(r)
 	if s.Ordered && r.phase != parking {
@@ -383,7 +415,7 @@ func (s *State) remove(r *record) {
 	}
 }
 
-// unlink takes a record out as remove does, but it stays in the line of its key.
+// unlink is like remove but leaves r in its key's chain, where it keeps blocking its successor.
 func (s *State) unlink(r *record) {
 	s.touch(r)
 	delete(s.records, r.place)
@@ -400,8 +432,7 @@ func (s *State) unlink(r *record) {
 	}
 }
 
-// leaveLine takes a record out of the line of its key. The next one is claimed when none is
-// ahead of it.
+// unlinkFromKey removes r from its key's chain. If r was the head, its successor becomes available.
 func (s *State) leaveLine(r *record) {
 	l := s.lines[r.key]
 	if l.n--; l.n <= 0 {

@@ -5,10 +5,10 @@ import (
 	"unicode/utf8"
 )
 
-// MaxReason is how many bytes a reason has at most.
+// MaxReason is the maximum length of a dead-letter reason in bytes.
 const MaxReason = 1024
 
-// ReasonOf makes a reason of any text: valid UTF-8, and cut off with an ellipsis if it is too long.
+// SanitizeReason converts text to valid UTF-8, truncating it with an ellipsis if it exceeds MaxReason.
 func ReasonOf(text string) string {
 	const more = "…"
 	if len(text) > MaxReason {

@@ -6,7 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// verdict is what a consumer said of a record.
+// ackKind is the way in which a consumer ended a lease: ack, nack or reject.
 type verdict uint8
 
 const (
@@ -15,45 +15,47 @@ const (
 	rejected
 )
 
-// Answer is what a consumer is told of its verdict.
+// AckResult is the outcome of an ack, nack or reject.
 type Answer uint8
 
 const (
-	// Refused: the verdict has no effect, since the lease had ended.
+	// AckIgnored means that the request had no effect because the lease had already ended.
 	Refused Answer = iota
-	// Accepted: it has its effect, maybe since it was said before.
+	// AckApplied means that the request took effect, either now or in an earlier attempt.
 	Accepted
-	// Unknown: nobody remembers whether it was said before the lease had ended.
+	// AckUnknown means that the lease has ended, and it is not known whether an earlier attempt of the request
+	// ended it.
 	Unknown
 )
 
-// The bounds of what is remembered of verdicts.
+// Limits of the ack history.
 const (
-	// mostVerdicts are in a generation at most, of which there are two. One with more than fewVerdicts
-	// ends after verdictsFor.
+	// The history has two generations. A new one starts when the current one has maxGenerationSize entries, or
+	// has at least minGenerationSize and is older than generationInterval.
 	mostVerdicts = 1 << 15
 	fewVerdicts  = 64
 	verdictsFor  = 15 * time.Second
-	// mostStored are stored at most, for the next broker that coordinates.
+	// maxStoredAcks limits the entries that are persisted for the next coordinator.
 	mostStored = 2048
 )
 
-// verdicts are the newest ones of consumers. One that is said again, because its answer was lost, is
-// answered as at first, also by the next broker that coordinates.
+// ackHistory remembers recent acks, nacks and rejects. A consumer that retries after a lost response gets the
+// original result, even from the next coordinator.
 type verdicts struct {
-	// Two generations of marks: the old one goes when the young one has enough.
+	// young and old are the two generations of ack keys. old is dropped when a new generation starts.
 	young, old map[uint64]struct{}
-	// began is when the young one did. All since complete are remembered.
+	// youngSince is when the young generation started. The history has every ack since completeSince.
 	began, complete time.Duration
-	// newest are the last marks in their order: fresh ones were never stored, and stored ones once.
+	// newest lists the most recent ack keys in order. The last fresh of them have never been stored, and the
+	// stored before those have been stored once.
 	newest        []uint64
 	fresh, stored int
 }
 
-// mark is a verdict on a lease.
+// ackKey packs a lease's receipt hash and an ack kind into a history key.
 func mark(l Lease, v verdict) uint64 { return l.Receipt&^3 | uint64(v) }
 
-// note remembers a verdict.
+// remember adds an ack to the history, first starting a new generation if one is due.
 func (vs *verdicts) note(now time.Duration, l Lease, v verdict) {
 	if n := len(vs.young); n >= mostVerdicts || n >= fewVerdicts && now-vs.began >= verdictsFor {
 		vs.complete, vs.began = vs.began, now
@@ -73,7 +75,7 @@ func (vs *verdicts) add(marks ...uint64) {
 	vs.newest = append(vs.newest, marks...)
 }
 
-// was says whether a lease ended with this verdict, as far as that is remembered.
+// contains reports whether the history shows that l was ended by an ack of kind v.
 func (vs *verdicts) was(l Lease, v verdict) bool {
 	m := mark(l, v)
 	_, young := vs.young[m]
@@ -81,8 +83,8 @@ func (vs *verdicts) was(l Lease, v verdict) bool {
 	return young || old
 }
 
-// store gives those that are to be stored now. The answers to what was stored last may be lost with
-// the broker, so that is stored once more.
+// store returns the ack keys to include in the next write. It repeats the keys of the previous write, because
+// the responses that followed that write may be lost if the broker crashes.
 func (vs *verdicts) store() []uint64 {
 	n := min(max(vs.fresh+vs.stored, fewVerdicts), mostStored, len(vs.newest))
 	vs.newest = vs.newest[len(vs.newest)-n:]
@@ -90,7 +92,7 @@ func (vs *verdicts) store() []uint64 {
 	return vs.newest
 }
 
-// shrink forgets all but those that are stored.
+// shrink drops all entries except those in newest.
 func (vs *verdicts) shrink(now time.Duration) {
 	if len(vs.young)+len(vs.old) > len(vs.newest) {
 		kept := vs.newest
@@ -99,7 +101,8 @@ func (vs *verdicts) shrink(now time.Duration) {
 	}
 }
 
-// judge ends a lease by a verdict, and gives its record if it was the first one.
+// endLease applies an ack of kind v to l. If the lease is active, endLease ends it and returns its record.
+// Otherwise it returns nil and the result for a late or repeated request.
 func (s *State) judge(now time.Duration, l Lease, v verdict) (*record, Answer) {
 	if r := s.held(now, l); r != nil {
 		s.verdicts.note(now, l, v)
@@ -108,7 +111,8 @@ func (s *State) judge(now time.Duration, l Lease, v verdict) (*record, Answer) {
 	}
 	switch {
 	case v == acked && s.Due(l.Place) > 0 && s.verdicts.was(l, v):
-		// The schedule had it still when the next broker looked there. The one before may delete it yet.
+		// This coordinator found the acked record still in the schedule, but the previous coordinator's delete
+		// may yet be applied.
 		return nil, Unknown
 	case v == acked && s.records[l.Place] != nil:
 		return nil, Refused
@@ -120,7 +124,8 @@ func (s *State) judge(now time.Duration, l Lease, v verdict) (*record, Answer) {
 	return nil, Refused
 }
 
-// visible says of a lease that has ended whether all is as if that were by this verdict.
+// consistentWith reports whether the record's current state could be the result of ending l with an ack of kind
+// v.
 func (s *State) visible(l Lease, v verdict) bool {
 	r := s.records[l.Place]
 	switch {
@@ -132,8 +137,8 @@ func (s *State) visible(l Lease, v verdict) bool {
 	return v == nacked && r.phase == delayed
 }
 
-// passed says whether the cursor is behind a place, as far as that can be seen of it: ranges that
-// continue others have higher ids. A part may have inherited records of any range.
+// cursorPassed reports whether the cursor appears to be past p. It relies on child ranges having higher IDs
+// than their parents. A part of a sharded queue may have inherited records of any range.
 func (s *State) passed(p keytable.Place) bool {
 	later, here, behind := s.IsCut(), false, false
 	for i := range s.cursor.Entries {

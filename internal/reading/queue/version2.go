@@ -8,14 +8,14 @@ import (
 	"github.com/quirelog/quire/internal/varint"
 )
 
-// storedReasons bounds the bytes of the reasons that are stored. Beyond it a dead letter is without one
-// if the broker ends before it is written.
+// maxStoredReasonBytes limits the total size of the dead-letter reasons in a stored state. A reason that does
+// not fit is lost if the broker crashes before writing the dead letter.
 const storedReasons = 64 << 10
 
-// unsureLeft is set in the number of records that keys left behind if they may be more.
+// deferredInexactBit encodes State.deferredInexact in the stored count of deferred records.
 const unsureLeft = 1 << 63
 
-// appendMore appends what version 2 adds.
+// appendV2 appends the fields added in format version 2.
 func (s *State) appendMore(b []byte, marks []uint64) []byte {
 	b = binary.AppendUvarint(b, uint64(s.Backoff/time.Millisecond))
 	left := s.left &^ unsureLeft
@@ -38,8 +38,8 @@ func (s *State) appendMore(b []byte, marks []uint64) []byte {
 	return b
 }
 
-// reasonsToStore gives different reasons, and for each record that was given up which one it has,
-// counted from 1.
+// reasonsToStore returns the distinct dead-letter reasons and, for each dying record, the 1-based index of its
+// reason, or 0 for none.
 func (s *State) reasonsToStore() (reasons []string, of []int) {
 	if len(s.reasons) == 0 {
 		return nil, nil
@@ -60,7 +60,7 @@ func (s *State) reasonsToStore() (reasons []string, of []int) {
 	return reasons, of
 }
 
-// loadMore takes in what appendMore wrote.
+// loadV2 decodes the fields written by appendV2.
 func (s *State) loadMore(in *varint.Scanner, now time.Duration) {
 	s.Backoff = time.Duration(min(in.Uvarint(), uint64(LongestBackoff/time.Millisecond))) * time.Millisecond
 	left := in.Uvarint()
@@ -88,5 +88,5 @@ func (s *State) loadMore(in *varint.Scanner, now time.Duration) {
 	for marks := in.Take(8 * n); len(marks) > 0; marks = marks[8:] {
 		s.verdicts.add(binary.LittleEndian.Uint64(marks))
 	}
-	s.verdicts.began, s.verdicts.stored = now, int(n) // the next one to coordinate needs them as well
+	s.verdicts.began, s.verdicts.stored = now, int(n) // store them again for the next coordinator
 }

@@ -6,14 +6,15 @@ import (
 	"github.com/quirelog/quire/internal/varint"
 )
 
-// The flags of a layout.
+// Flags of an encoded Layout.
 const (
 	isByKey = 1 << iota
 	isPending
 	isDeleting
 )
 
-// appendTo appends what version 3 has in front of the state of a part, and nothing for a whole queue.
+// appendTo appends the version 3 header that precedes the state of a part. It appends nothing for an unsharded
+// queue.
 func (l *Layout) appendTo(b []byte) []byte {
 	if !l.IsCut() {
 		return b
@@ -36,7 +37,8 @@ func (l *Layout) appendTo(b []byte) []byte {
 	return b
 }
 
-// loadLayout reads what appendTo wrote, and gives the state behind it. The seeds stay in b.
+// loadLayout decodes the header written by appendTo and returns the state that follows it. The returned seeds
+// alias b.
 func loadLayout(b []byte) (l Layout, state []byte, ok bool) {
 	if len(b) == 0 || b[0] != version3 {
 		return l, b, true
@@ -56,7 +58,7 @@ func loadLayout(b []byte) (l Layout, state []byte, ok bool) {
 	return l, in.Rest, !in.Bad && known && l.IsCut() && l.Valid() && (seeds == 0 || seeds == l.Of-1)
 }
 
-// LayoutOf is the layout of a stored state. It is that of a whole queue if it cannot be read.
+// LayoutOf returns the layout of a stored state, or the zero Layout if the state is unsharded or malformed.
 func LayoutOf(stored []byte) Layout {
 	if l, _, ok := loadLayout(stored); ok {
 		return l
