@@ -13,14 +13,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The settings of a queue.
+// Names of the queue settings.
 const (
 	maxAttempts = "max-attempts"
 	order       = "order"
 	backoff     = "backoff"
 )
 
-// settings are those of the queue as text. The caller has the lock.
+// settings returns the queue's settings as strings. The caller must hold q.mu.
 func (q *queue) settings() *quirev1.QueueSettings {
 	values := map[string]string{maxAttempts: strconv.FormatUint(uint64(q.state.MaxAttempts), 10), order: "none"}
 	if q.state.Ordered {
@@ -32,7 +32,7 @@ func (q *queue) settings() *quirev1.QueueSettings {
 	return &quirev1.QueueSettings{Values: values}
 }
 
-// spanText writes a time without parts that are zero.
+// formatDuration formats d without trailing zero units, for example "1h" instead of "1h0m0s".
 func spanText(d time.Duration) string {
 	text := d.String()
 	if strings.HasSuffix(text, "m0s") {
@@ -44,7 +44,7 @@ func spanText(d time.Duration) string {
 	return text
 }
 
-// alter changes settings.
+// alter changes the queue's settings and propagates them to all parts.
 func (q *queue) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quirev1.AlterQueueResponse, error) {
 	values := m.GetSettings().GetValues()
 	q.mu.Lock()
@@ -58,7 +58,7 @@ func (q *queue) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quire
 		return nil, err
 	}
 	q.mu.Lock()
-	if next, err = q.changedSettings(values); err != nil { // the lock was free
+	if next, err = q.changedSettings(values); err != nil { // validate again: the lock was released
 		q.mu.Unlock()
 		return nil, err
 	}
@@ -69,7 +69,8 @@ func (q *queue) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quire
 	return out, q.publish(ctx)
 }
 
-// changedSettings gives the settings with some changes, if this part can take them. The caller has the lock.
+// changedSettings returns the current settings with values applied, or an error if this part cannot accept
+// them. The caller must hold q.mu.
 func (q *queue) changedSettings(values map[string]string) (rq.Settings, error) {
 	next := q.state.Settings
 	for name, value := range values {
@@ -86,23 +87,24 @@ func (q *queue) changedSettings(values map[string]string) (rq.Settings, error) {
 	return next, nil
 }
 
-// checkEmpty fails if the order cannot be changed now. The caller has the lock.
+// checkEmpty returns an error if the queue has records that prevent a change of the order setting. The caller
+// must hold q.mu.
 func (q *queue) checkEmpty() error {
 	if !q.reader.running {
-		if err := q.giveBack(); err != nil { // nobody has anything of that
+		if err := q.giveBack(); err != nil { // prefetched records need not prevent the change
 			return err
 		}
 	}
 	if q.state.Open() > 0 {
 		return status.New(status.ConditionFailed, "the order of a queue can only be changed while none of its records is open")
 	}
-	if s := q.state; s.IsCut() && s.Number == 0 && !s.ByKey && s.Scheduled > 0 { // they may have the keys of other parts
+	if s := q.state; s.IsCut() && s.Number == 0 && !s.ByKey && s.Scheduled > 0 { // their keys may belong to other parts
 		return status.New(status.ConditionFailed, "the order of a queue that several brokers serve can only be changed while none of its records is delayed")
 	}
 	return nil
 }
 
-// change changes one setting.
+// applySetting parses value and stores it in the named setting of s.
 func change(s *rq.Settings, name, value string) error {
 	switch name {
 	case maxAttempts:

@@ -9,22 +9,24 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Dead letters and delayed records are values in the broker's own caches, where a value may be as large
-// as that of a record. The largest records do not fit there beside their keys and headers. So what is too
-// large is stored apart: the record's value under a key of its own, which is durable first and deleted
-// first, and the rest behind a zero byte, with which no message begins.
+// Dead letters and scheduled records are stored as values in internal caches, which have the same value size
+// limit as records. The largest records do not fit together with their keys and headers, so they are stored in
+// two entries. The record's value goes under a separate overflow key, which is written first and deleted first.
+// The rest goes under the main key, prefixed with a zero byte, which cannot start a protobuf message.
 
-// apartKey is where the value of a record is whose rest is at key. No queue's keys begin like that.
+// overflowKey returns the overflow key for the main key, key. Its prefix does not collide with the keys of any
+// queue.
 func apartKey(key []byte) []byte { return append([]byte{0xff}, key...) }
 
-// message is a dead letter, or a record of the schedule.
+// message is a dead letter or a scheduled record.
 type message interface {
 	MarshalVT() ([]byte, error)
 	UnmarshalVT([]byte) error
 }
 
-// pack appends the changes that store a message with its record: to values, those that come first. It says
-// false if older nodes could not read it.
+// encodeStored appends the write that stores m, which contains r, to changes. If m is too large, r's value is
+// appended to values, which the caller must write first. It returns false if m needs an overflow entry and some
+// nodes are too old to read one.
 func (q *queue) pack(key []byte, m message, r *quirev1.QueueRecord, values, changes *[]keys.Change) (bool, error) {
 	b, err := m.MarshalVT()
 	if err == nil && len(b) > q.c.cfg.MaxStored {
@@ -42,10 +44,10 @@ func (q *queue) pack(key []byte, m message, r *quirev1.QueueRecord, values, chan
 	return true, err
 }
 
-// isApart says whether what is stored lacks the value of its record.
+// hasOverflow reports whether the record's value is stored under an overflow key.
 func isApart(stored []byte) bool { return len(stored) > 0 && stored[0] == 0 }
 
-// unpack reads a message, without the value of its record if that is apart.
+// decodeStored decodes stored into m. It does not load an overflow value.
 func unpack(stored []byte, m message) error {
 	if isApart(stored) {
 		stored = stored[1:]
@@ -56,8 +58,8 @@ func unpack(stored []byte, m message) error {
 	return nil
 }
 
-// complement adds the value of a record if that is apart. It says false if there is none any more: then
-// the record was settled, and the rest of it is deleted.
+// loadOverflow sets r.Value from the overflow entry, if stored has one. A missing overflow entry means that a
+// deletion was interrupted; loadOverflow then deletes the main entry and returns false.
 func complement(ctx context.Context, l *ledger.Ledger, key, stored []byte, r *quirev1.QueueRecord) (bool, error) {
 	if !isApart(stored) {
 		return true, nil

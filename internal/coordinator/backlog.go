@@ -14,14 +14,16 @@ import (
 )
 
 const (
-	// mostMeasured is how many groups, and how many queues, a broker has metrics of.
+	// maxMeasuredReaders limits the number of groups, and the number of queues, for which a broker exports
+	// metrics.
 	mostMeasured = 1000
-	// measureFor bounds how long the metrics of all of them may take.
+	// collectTimeout limits the duration of one collection.
 	measureFor = 5 * time.Second
 )
 
-// backlog has the metrics of single groups and queues. A broker has those that it is to coordinate,
-// also while nobody uses them: that is when somebody wants to know.
+// backlogCollector exports per-group and per-queue metrics for the groups and queues that this broker is
+// responsible for. It reads the stored states, so it also covers those without active consumers, whose backlog
+// matters most.
 type backlog struct {
 	c                    *Coordinator
 	lag, unsettled, dead *prometheus.Desc
@@ -38,14 +40,15 @@ func newBacklog(c *Coordinator) *backlog {
 	}
 }
 
-// Describe is of prometheus.Collector.
+// Describe implements prometheus.Collector.
 func (b *backlog) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{b.lag, b.unsettled, b.dead} {
 		ch <- d
 	}
 }
 
-// Collect is of prometheus.Collector. What cannot be read in time is left out.
+// Collect implements prometheus.Collector. It omits groups and queues that cannot be read within
+// collectTimeout.
 func (b *backlog) Collect(ch chan<- prometheus.Metric) {
 	if !b.c.b.HasLedger(stateTopic) {
 		return
@@ -59,19 +62,20 @@ func (b *backlog) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// errMeasured ends the collection at mostMeasured.
+// errMeasureLimit stops the scan at maxMeasuredReaders.
 var errMeasured = errors.New("enough was measured")
 
-// measured is a group or a queue of one topic.
+// backlogSample is the stored position of one group or queue.
 type measured struct {
 	name string
 	at   lineage.Cursor
-	// open are the records before at that are not settled, dead the dead letters. Both are of queues.
+	// open counts the unsettled records before at, and dead the dead letters. Both are 0 for a group.
 	open, dead uint64
 	cut        bool
 }
 
-// collect goes through the states topic by topic, so that each is asked for its end once.
+// collect emits the metrics of all groups or all queues. It batches them by topic so that each topic's end is
+// looked up once.
 func (b *backlog) collect(ctx context.Context, k kind, ch chan<- prometheus.Metric) error {
 	ledger, err := b.c.stateLedger(ctx)
 	if err != nil {
@@ -104,7 +108,7 @@ func (b *backlog) collect(ctx context.Context, k kind, ch chan<- prometheus.Metr
 	return errors.Join(err, b.tell(ctx, k, topic, list, ch))
 }
 
-// measure reads the state of a group or a queue.
+// measure decodes the stored state of a group or queue into a sample.
 func (b *backlog) measure(ctx context.Context, key, state []byte) (m measured, err error) {
 	if kind(key[0]) == groupKind {
 		var g *rg.State
@@ -119,14 +123,14 @@ func (b *backlog) measure(ctx context.Context, key, state []byte) (m measured, e
 		if m.cut = i > 0; m.cut {
 			at = m.at.With(at)
 		}
-		given := uint64(len(q.Dying())) // dead letters as soon as somebody coordinates the queue
+		given := uint64(len(q.Dying())) // will become dead letters once the queue is loaded
 		m.at, m.open, m.dead = at, m.open+left+uint64(q.Open())-given+q.Scheduled, m.dead+q.Dead+given
 	}
 	m.dead = rq.DeadTotal(m.dead)
 	return m, err
 }
 
-// tell gives the metrics of the groups or queues of one topic.
+// emit sends the metrics of one topic's groups or queues to ch.
 func (b *backlog) tell(ctx context.Context, k kind, id ident.TopicID, list []measured, ch chan<- prometheus.Metric) error {
 	if len(list) == 0 || b.c.b.Deleted(id) {
 		return nil

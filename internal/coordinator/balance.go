@@ -8,33 +8,33 @@ import (
 )
 
 const (
-	// balanceEvery is how often it is looked whether some members of a group are behind and others are not.
-	// It is longer than what a member works on between two polls. In a group of many it is longer still,
-	// since who has no records tells later how far it is, see stream.Fetch.
+	// balanceInterval is how often a group checks for lagging members. It must exceed the time that a member
+	// spends between two polls. The interval grows with the group's size, because members without records
+	// report their position late; see stream.Fetch.
 	balanceEvery = 3 * time.Second
-	// evenAfter is for how long nobody may be behind until all members read about as many keys again. If
-	// some are behind within soonAgain after that, the load is uneven itself, and it is twice as long the next
-	// time, up to evenAtMost.
+	// After load has been moved off lagging members, the group returns to equal shares once no member has
+	// lagged for minResetDelay. If members lag again within resetBackoffWindow, the load is inherently skewed,
+	// and the delay doubles, up to maxResetDelay.
 	evenAfter  = 5 * time.Second
 	evenAtMost = time.Hour
 	soonAgain  = 10 * time.Minute
 )
 
-// balance is what a group knows of members that are behind.
+// balance is the state of a group's load balancing.
 type balance struct {
-	// looked is when it was last looked, end the end of the topic at that time. Looking: somebody finds
-	// out what it is. Moved: a member has committed something since.
+	// lastCheck is the time of the last check, and end the end of the topic at that time. resolvingEnd is true
+	// while end is being fetched. moved is true if a member has committed since.
 	looked         time.Time
 	end            lineage.Cursor
 	looking, moved bool
-	// uneven is when somebody was behind last, since members were relieved. It is zero if they read about
-	// as many keys each, since evened. That comes when nobody was behind for so long.
+	// lastLagging is when a member last lagged, or zero if all members have equal shares. lastReset is when
+	// equal shares were last restored, which happens after resetDelay without a lagging member.
 	uneven, evened time.Time
 	wait           time.Duration
 }
 
-// relieve has members that keep up read for those that do not. Who has not read by now what was there at
-// the last look is behind. The caller has the lock.
+// balanceLoad moves keys from lagging members to members that keep up. A member is lagging if it has not yet
+// committed everything that was in the topic at the previous check. The caller must hold g.mu.
 func (g *group) relieve() {
 	b, members, now := &g.balance, len(g.state.Members()), time.Now()
 	every := balanceEvery + min(time.Duration(members)*40*time.Millisecond, 25*time.Second)
@@ -63,7 +63,7 @@ func (g *group) relieve() {
 		_ = g.save()
 	}
 	if !b.moved && !behind {
-		return // nobody has read anything, and nothing was left
+		return // the group is idle and caught up
 	}
 	b.moved, b.looking = false, true
 	g.c.tasks.Go(func() {

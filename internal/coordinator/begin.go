@@ -9,8 +9,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Begin is Ask for a caller that must not wait. It takes the claim of one record that is in memory, and acknowledgements, for a
-// queue that is coordinated here as a whole. Anything else gives nil, has had no effect, and is for Ask.
+// Begin is the non-blocking fast path of Handle. It accepts acks, and claims of a single prefetched record, for
+// an unsharded queue that this broker coordinates. For any other request it returns nil without effect, and the
+// caller must use Handle.
 func (c *Coordinator) Begin(m wire.Message) *wire.Begun {
 	q := c.openQueue(m)
 	if q == nil || !q.enter() {
@@ -29,7 +30,8 @@ func (c *Coordinator) Begin(m wire.Message) *wire.Begun {
 	return nil
 }
 
-// openQueue gives the queue of a claim or a verdict, if this broker has taken it over and still leads its range.
+// openQueue returns the queue that a claim or settle request addresses, or nil unless this broker has loaded it
+// and still leads the range of its state.
 func (c *Coordinator) openQueue(m wire.Message) *queue {
 	s, _ := subjectOf(m)
 	if !routed(m) || c.ledgers[0].Load() == nil || c.locate(c.ctx, &s) != nil || s.ledger.LeaderEpoch(s.key) == 0 {
@@ -69,7 +71,7 @@ func (q *queue) beginClaim(m *quirev1.ClaimRequest) *wire.Begun {
 	return &wire.Begun{Ready: func() bool { return true }, Answer: func(context.Context) (wire.Message, error) { return answer, nil }}
 }
 
-// beginAck leaves the queue when it has answered.
+// beginAck applies an ack request. The returned Answer function calls endRequest.
 func (q *queue) beginAck(m *quirev1.SettleRequest) *wire.Begun {
 	b := &wire.Begun{}
 	s := q.judge(m, q.ack, func() (done <-chan error) {
@@ -82,7 +84,7 @@ func (q *queue) beginAck(m *quirev1.SettleRequest) *wire.Begun {
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		return q.ended == nil // so the write has not failed
+		return q.ended == nil // a failed write would have closed the session
 	}
 	b.Answer = func(ctx context.Context) (wire.Message, error) {
 		answer, err := q.conclude(ctx, m, &s)

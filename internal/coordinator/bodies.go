@@ -12,7 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// fill fills in what a consumer gets of a record. own gives bytes that stay.
+// fillRecord copies the key, value, times and headers of v into r. own must return a copy of its argument that
+// outlives v.
 func fill(r *quirev1.QueueRecord, h *batch.Header, v *batch.View, own func([]byte) []byte) {
 	r.Key, r.Value, r.TimeUs, r.AppendTimeUs = own(v.Key), own(v.Value), int64(v.Time), int64(h.AppendTime)
 	for key, value := range v.Headers() {
@@ -20,13 +21,13 @@ func fill(r *quirev1.QueueRecord, h *batch.Header, v *batch.View, own func([]byt
 	}
 }
 
-// recordID names a record of the queue's topic for good.
+// recordID returns the stable ID of the record r at location p.
 func (q *queue) recordID(p keytable.Place, r *quirev1.QueueRecord) string {
 	return rq.RecordID(ident.TopicID(q.key[1:]), p, ident.Timestamp(r.AppendTimeUs))
 }
 
-// complete reads those records again of which the stock had nothing. It gives only the first ones if
-// all together have more than so many bytes.
+// fillMissing replaces the nil entries of out, which were not prefetched, by reading the records again. It
+// returns only a prefix of out if the total size exceeds most bytes or a later record cannot be read.
 func (q *queue) complete(ctx context.Context, places []keytable.Place, out []*quirev1.QueueRecord, most int) ([]*quirev1.QueueRecord, error) {
 	var missing []keytable.Place
 	for i, r := range out {
@@ -54,9 +55,9 @@ func (q *queue) complete(ctx context.Context, places []keytable.Place, out []*qu
 	return out, nil
 }
 
-// bodies reads records again, wherever they are. It goes through the places in their order until the
-// records have more than so many bytes, and gives at least the first one. Those that are gone are nil. If
-// one cannot be read it gives those before, and an error only if there are none.
+// readRecords reads the records at places from the log or the schedule, in order, until their total size
+// reaches most bytes. It always reads at least one. Records that no longer exist are returned as nil. If a read
+// fails, it returns the preceding records, or the error if there are none.
 func (q *queue) bodies(ctx context.Context, places []keytable.Place, most int) ([]*quirev1.QueueRecord, error) {
 	scheduled := make([][]byte, len(places))
 	q.mu.Lock()
@@ -67,7 +68,7 @@ func (q *queue) bodies(ctx context.Context, places []keytable.Place, most int) (
 	}
 	q.mu.Unlock()
 	out := make([]*quirev1.QueueRecord, 0, len(places))
-	// Nobody knows how large they are, so few are read at first.
+	// The sizes are unknown, so start with a small batch and double it.
 	for few := 1; len(out) < len(places) && (len(out) == 0 || most > 0); few *= 2 {
 		from := len(out)
 		to := from
@@ -92,7 +93,8 @@ func (q *queue) bodies(ctx context.Context, places []keytable.Place, most int) (
 	return out, nil
 }
 
-// logged adds records that the log has to others, and takes their sizes off what is left.
+// readFromLog reads the records at places, appends them to others, and subtracts their sizes from the byte
+// budget *left.
 func (q *queue) logged(ctx context.Context, places []keytable.Place, others []*quirev1.QueueRecord, left *int) ([]*quirev1.QueueRecord, error) {
 	found, n := make([]*quirev1.QueueRecord, len(places)), len(places)
 	err := q.c.b.RecordsAt(ctx, q.topic, places, func(i int, h *batch.Header, v *batch.View) {
@@ -107,7 +109,7 @@ func (q *queue) logged(ctx context.Context, places []keytable.Place, others []*q
 	return append(others, found[:n]...), err
 }
 
-// scheduled reads a record of the schedule.
+// readFromSchedule returns the scheduled record at key, or nil if there is none.
 func (q *queue) scheduled(ctx context.Context, key []byte) (*quirev1.QueueRecord, error) {
 	schedule, err := q.c.b.Ledger(ctx, scheduleTopic)
 	if err != nil {

@@ -19,8 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// Broker is what a coordinator needs of the broker that it is part of, a [node.Broker]. Its tests
-// simulate several.
+// Broker is the subset of [node.Broker] that a coordinator uses. Tests implement it to simulate a cluster.
 type Broker interface {
 	Log() *slog.Logger
 	Registry() prometheus.Registerer
@@ -33,7 +32,7 @@ type Broker interface {
 	records
 }
 
-// peers are the other brokers, and what this one shares with them.
+// peers provides access to other brokers and to the shared state stores.
 type peers interface {
 	Coordinate(node.Coordination)
 	Forward(ctx context.Context, to ident.StoreID, part rq.Part, t wire.Type, request wire.Message) (wire.Message, error)
@@ -41,7 +40,7 @@ type peers interface {
 	HasLedger(name string) bool
 }
 
-// nodes are those over which a busy queue is spread.
+// nodes provides the cluster information needed to shard a busy queue and place its parts.
 type nodes interface {
 	BusyQueueRate() int
 	NodeCount() int
@@ -49,7 +48,7 @@ type nodes interface {
 	PlanMove(ledgers []string, which int) func(context.Context)
 }
 
-// sources are the topics that are read.
+// sources looks up and manages the topics that groups and queues read.
 type sources interface {
 	TopicID(name string) (ident.TopicID, error)
 	QueueTopic(name string) (ident.TopicID, error)
@@ -59,7 +58,7 @@ type sources interface {
 	Deleted(topic ident.TopicID) bool
 }
 
-// cursors say where readers are.
+// cursors resolves cursors and measures their lag.
 type cursors interface {
 	Resolve(ctx context.Context, topic string, s stream.Start) (lineage.Cursor, error)
 	Normalize(topic string, c lineage.Cursor) (lineage.Cursor, error)
@@ -67,7 +66,7 @@ type cursors interface {
 	Behind(ctx context.Context, topic ident.TopicID, readers []lineage.Cursor) (name string, records []uint64, err error)
 }
 
-// records are those of a topic.
+// records reads and appends a topic's records.
 type records interface {
 	Fetch(ctx context.Context, req stream.FetchRequest) (stream.Delivery, error)
 	RecordsAt(ctx context.Context, topic string, places []keytable.Place, f func(i int, h *batch.Header, v *batch.View)) error

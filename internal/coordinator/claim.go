@@ -12,18 +12,19 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The bounds of a claim.
+// Limits and defaults of a claim.
 const (
 	maxClaim = 1000
-	// claimBytes is how large the records of a claim may be together before the last one: a frame has
-	// room for that and the largest record.
+	// maxClaimBytes limits the size of a claim's records, excluding the last one. A frame can hold this much
+	// plus one record of the maximum size.
 	claimBytes   = 8<<20 - 256<<10
 	defaultLease = 30 * time.Second
 	minLease     = time.Second
 	maxLease     = 12 * time.Hour
-	// unreadableFor is how long a record is not handed out again that could not be read.
+	// unreadableDelay is how long a record that could not be read is withheld before the next try.
 	unreadableFor = 30 * time.Second
-	// longestLook bounds how long a claim goes on behind its wait because there may be something further on.
+	// maxScanOvertime limits how long a claim may exceed its wait time while the reader is still scanning for
+	// claimable records.
 	longestLook = 5 * time.Second
 )
 
@@ -38,7 +39,7 @@ func leaseOf(ms uint64) (time.Duration, error) {
 	return d, nil
 }
 
-// termsOf says how many records a claim wants, and for how long.
+// parseClaim validates m and returns the number of records and the lease duration that it requests.
 func termsOf(m *quirev1.ClaimRequest) (n int, lease time.Duration, err error) {
 	if m.Max > maxClaim {
 		return 0, 0, status.New(status.InvalidArgument, "a claim of %d records, at most %d", m.Max, maxClaim)
@@ -47,7 +48,7 @@ func termsOf(m *quirev1.ClaimRequest) (n int, lease time.Duration, err error) {
 	return int(max(m.Max, 1)), lease, err
 }
 
-// claim hands out records, and waits for the first one.
+// claim leases records to a consumer, waiting up to m.WaitMs for the first one.
 func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.ClaimResponse, error) {
 	n, lease, err := termsOf(m)
 	if err != nil {
@@ -67,12 +68,12 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 		if err != nil || len(answer.Records) > 0 {
 			return answer, err
 		}
-		// They have all left the log, or the first one cannot be read.
+		// All leased records were gone from the log, or the first was unreadable. Try again.
 	}
 }
 
-// whenReady waits until a record can be claimed, by somebody who wants n, and calls take with the lock held. It
-// says false if there is none until a time.
+// whenReady waits until a record is ready for a claim of n records, and then calls take with q.mu held. It
+// returns false if no record is ready by the deadline until.
 func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func(now time.Duration)) (bool, error) {
 	var short topUp
 	for look := uint64(0); ; {
@@ -86,7 +87,7 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 			return false, cmp.Or(q.ended, error(errElsewhere))
 		}
 		if q.state.Reorder() {
-			look = 0 // nothing was read while that waited
+			look = 0 // no records were read while the change was pending
 		}
 		q.fire()
 		q.used = time.Now()
@@ -117,7 +118,7 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 			wait = min(wait, due-now)
 		}
 		if later := q.nextDue.Sub(q.c.b.Now()); later > 0 {
-			wait = min(wait, later) // what is due already is told when it is there
+			wait = min(wait, later) // records that are already due trigger a notification instead
 		}
 		changed := q.changed
 		q.mu.Unlock()
@@ -127,8 +128,8 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 	}
 }
 
-// lease leases as many records as fit, and takes those out of the stock that are
-// there: it has none that were handed out before. The caller has the lock.
+// lease leases up to n records and removes their payloads from the prefetch buffer. A payload is nil if it was
+// not buffered, as is always the case for a redelivery. The caller must hold q.mu.
 func (q *queue) lease(now time.Duration, n int, lease time.Duration, fits func(keytable.Place) bool) ([]rq.Lease, []*quirev1.QueueRecord) {
 	q.state.NameSlots = q.c.b.Level() >= cutLevel
 	leases := q.state.Claim(now, n, lease, fits)
@@ -141,7 +142,8 @@ func (q *queue) lease(now time.Duration, n int, lease time.Duration, fits func(k
 	return leases, out
 }
 
-// fitsAnswer says of one record after the other whether an answer has room for it.
+// responseSizeLimiter returns a function that is called for each record in turn and reports whether it still
+// fits in the response.
 func (q *queue) fitsAnswer() func(keytable.Place) bool {
 	size := 0
 	return func(p keytable.Place) bool {
@@ -151,9 +153,9 @@ func (q *queue) fitsAnswer() func(keytable.Place) bool {
 	}
 }
 
-// hand gives out records when it is sure that this broker may. What it does not give is not leased
-// any more, and that attempt does not count. A first record that cannot be read waits, so that it holds up
-// no others.
+// deliver builds the response for leases. It reads the payloads that were not prefetched, and confirms that
+// this broker still owns the queue. Leases that do not make it into the response are undone and do not count as
+// attempts. If the first record is corrupt, it is postponed so that it does not block the others.
 func (q *queue) hand(ctx context.Context, leases []rq.Lease, out []*quirev1.QueueRecord) (*quirev1.ClaimResponse, error) {
 	var err error
 	if slices.Contains(out, nil) {
@@ -173,7 +175,7 @@ func (q *queue) hand(ctx context.Context, leases []rq.Lease, out []*quirev1.Queu
 		err = q.sure(ctx)
 	}
 	if err == nil && ctx.Err() != nil {
-		err = canceled(ctx) // they are for somebody who is there
+		err = canceled(ctx) // leave the records for a consumer that is still connected
 	}
 	given := len(out)
 	if err != nil {
@@ -211,7 +213,7 @@ func (q *queue) answerOf(leases []rq.Lease, out []*quirev1.QueueRecord) *quirev1
 	return answer
 }
 
-// given notes that records were handed out. The caller has the lock.
+// recordDelivery updates the metrics after a delivery and marks the state unsaved. The caller must hold q.mu.
 func (q *queue) given(leases []rq.Lease, out []*quirev1.QueueRecord, answer *quirev1.ClaimResponse) {
 	q.unsaved = true
 	q.measure(leases, out)

@@ -2,10 +2,11 @@ package coordinator
 
 import "time"
 
-// sessionClock measures how long members are silent. It stops while a tick is overdue: a broker that is paused
-// hears nobody, and that is not to end their sessions.
+// sessionClock is the clock for members' session timeouts. It stops while a tick is overdue, because a paused
+// broker receives no heartbeats and must not expire sessions for that reason.
 type sessionClock struct {
-	// every is the time between two ticks. The last one was at ticked, when the clock showed counted.
+	// interval is the expected time between ticks. ticked is the time of the last tick, and counted the clock's
+	// value at that tick.
 	every   time.Duration
 	ticked  time.Time
 	counted time.Duration

@@ -1,10 +1,12 @@
-// Package coordinator serves the readings of a log that several consumers share: groups, whose
-// members each read a part of a topic, and queues, which hand out records under leases. Each is
-// coordinated by one broker, the leader of the range of an internal cache in which its state
-// lies; others forward to that one. A busy queue is cut into parts, each with its own coordinator.
+// Package coordinator serves consumer groups and queues.
 //
-// What is decided is decided by packages reading/group and reading/queue. This package writes
-// down what they have to remember, reads the log for queues, and keeps time.
+// The state of each group or queue is the value of a key in an internal cache (a ledger). The broker that leads
+// the key's range is the coordinator, and other brokers forward requests to it. A busy queue is sharded into
+// parts, each with its own coordinator.
+//
+// The state machines are in packages reading/group and reading/queue. This package drives them: it persists
+// their state, reads the log for queues, and runs the timers. See ownedState for how ownership is acquired and
+// fenced.
 package coordinator
 
 import (
@@ -29,55 +31,54 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// stateTopic is where groups and queues keep what they have to remember.
+// stateTopic is the internal cache that stores the states of groups and queues.
 const stateTopic = ledger.Readers
 
-// Config tunes a coordinator. The zero value of a field is its default.
+// Config configures a Coordinator. Zero fields take their defaults.
 type Config struct {
-	// SweepEvery is how often groups and queues of deleted topics are looked for, and ranges that older
-	// versions have split for groups. Default 1 min.
+	// SweepEvery is how often to remove the groups and queues of deleted topics, and to check for ranges that
+	// older versions split for groups. Default 1 min.
 	SweepEvery time.Duration
-	// SparseFor is for how long the groups of a topic that an older version has split for them have to
-	// need less than half of its ranges before some are merged. Default 1 h.
+	// SparseFor is how long a topic that an older version split for its groups must have more ranges than they
+	// need before ranges are merged. Default 1 h.
 	SparseFor time.Duration
-	// MaintenanceEvery is how often groups and queues are looked at by themselves: what was claimed and
-	// not settled for so long has its attempts written down. Default 1 s.
+	// MaintenanceEvery is how often leases and sessions are expired and unsaved state, such as attempt counts,
+	// is written. Default 1 s.
 	MaintenanceEvery time.Duration
-	// ReadAheadBytes is how much memory the records may take that queues have read before anybody
-	// claims them, all together; a queue has an eighth of it at most. Beyond it a queue reads what is
-	// claimed. Default 64 MiB.
+	// ReadAheadBytes limits the memory of the prefetched records of all queues. One queue may use an eighth of
+	// it. At the limit, a queue reads only on demand. Default 64 MiB.
 	ReadAheadBytes int64
-	// RestAfter is for how long nobody claims anything until a queue gives back what it has read ahead.
-	// Default 10 s.
+	// RestAfter is how long a queue must be idle before it releases its prefetched records. Default 10 s.
 	RestAfter time.Duration
-	// MaxLine is how many records of a key a queue takes in at a time that keeps their order. What
-	// follows is read when few of them are left, and holds up no other keys until then. Default 100.
+	// MaxLine limits the open records per key in an ordered queue. Further records of the key are read later,
+	// so that its backlog does not block other keys. Default 100.
 	MaxLine int
-	// MaxStored bounds a dead letter or a delayed record that is stored as one value. Default and most:
-	// what a value may have, record.MaxValueBound.
+	// MaxStored is the size above which a dead letter or scheduled record is stored with an overflow entry. The
+	// default and maximum is record.MaxValueBound.
 	MaxStored int
-	// BusyFor is for how long a queue has to be busy before it is cut. Default 10 s.
+	// BusyFor is how long a queue must be busy before it is sharded. Default 10 s.
 	BusyFor time.Duration
 }
 
-// Coordinator is that of a broker. It is safe for concurrent use.
+// Coordinator serves the group and queue requests of one broker. It is safe for concurrent use.
 type Coordinator struct {
 	cfg Config
 	b   Broker
 	log *slog.Logger
 	*metrics
 	ahead readAhead
-	// ledgers have the states, by the number of the part.
+	// ledgers caches the state stores, indexed by part number.
 	ledgers [rq.MaxParts]atomic.Pointer[ledger.Ledger]
-	// handing is held while states are handed over.
+	// handoverMu serializes handovers.
 	handing sync.Mutex
 
 	mu       sync.Mutex
 	sessions map[sessionID]session
 	routes   map[string]*route
-	// swept is how many topics had been deleted when their groups and queues were removed last.
+	// swept is the broker's count of deleted topics at the last successful sweep.
 	swept uint64
-	// moving, if not nil, says the states of which parts are handed over: no others of them are taken.
+	// moving is non-nil during a handover and reports whether a part number is affected. No new sessions are
+	// opened for such parts.
 	moving func(part int) bool
 
 	ctx   context.Context
@@ -85,8 +86,8 @@ type Coordinator struct {
 	tasks tasks.Group
 }
 
-// New makes the coordinator of a broker, which answers other brokers from then on. It is to be
-// closed before the broker.
+// New starts a coordinator and registers it with b to receive forwarded requests. It must be closed before the
+// broker.
 func New(b Broker, cfg Config) *Coordinator {
 	if cfg.SweepEvery == 0 {
 		cfg.SweepEvery = time.Minute
@@ -123,7 +124,7 @@ func New(b Broker, cfg Config) *Coordinator {
 	return c
 }
 
-// Close writes what is not written yet, and ends what waits. It is idempotent.
+// Close writes unsaved state, cancels waiting requests and stops the background goroutines. It is idempotent.
 func (c *Coordinator) Close() {
 	c.rest()
 	c.mu.Lock()
@@ -132,7 +133,7 @@ func (c *Coordinator) Close() {
 	c.tasks.Stop()
 }
 
-// kind tells groups and queues apart: it begins the keys of their states.
+// kind is the first byte of a state key. It distinguishes groups from queues.
 type kind byte
 
 const (
@@ -140,21 +141,22 @@ const (
 	queueKind kind = 'q'
 )
 
-// subject is what a request is about.
+// requestTarget identifies the group or queue that a request addresses.
 type subject struct {
 	kind        kind
 	topic, name string
-	// creates: the request makes it if there is none yet. start is where a group begins then.
+	// creates is true if the request creates a missing group or queue. start is the initial position of a new
+	// group.
 	creates bool
 	start   stream.Start
-	// ledger has its state, as the value of key, see locate.
+	// ledger and key are where the state is stored. They are set by locate.
 	ledger *ledger.Ledger
 	key    []byte
-	// part is the one that is asked, if the sender knows that the queue is cut.
+	// part is the addressed part, or zero if the sender believes the queue to be unsharded.
 	part rq.Part
 }
 
-// sessionID tells the sessions of a broker apart.
+// sessionID is the key of Coordinator.sessions.
 type sessionID struct {
 	key  string
 	part int
@@ -162,7 +164,7 @@ type sessionID struct {
 
 func (s *subject) id() sessionID { return sessionID{string(s.key), s.part.Number} }
 
-// subjectOf says false for a request that any broker can answer.
+// targetOf returns the group or queue that m addresses. ok is false if it addresses neither.
 func subjectOf(m wire.Message) (s subject, ok bool) {
 	topic, _ := m.(interface{ GetTopic() string })
 	group, _ := m.(interface{ GetGroup() string })
@@ -189,10 +191,10 @@ func subjectOf(m wire.Message) (s subject, ok bool) {
 	return s, true
 }
 
-// maxName bounds the name of a group or a queue.
+// maxName is the maximum length of a group, queue or member name in bytes.
 const maxName = 249
 
-// locate finds out where the state of a group or queue is.
+// locate validates s.name and sets s.key and s.ledger.
 func (c *Coordinator) locate(ctx context.Context, s *subject) error {
 	if s.name == "" || len(s.name) > maxName {
 		return status.New(status.InvalidArgument, "a name of 1 to %d bytes is needed, not of %d", maxName, len(s.name))
@@ -213,22 +215,23 @@ func (c *Coordinator) locate(ctx context.Context, s *subject) error {
 	return err
 }
 
-// prefixOf begins the keys of all groups, or queues, of a topic.
+// prefixOf returns the common prefix of the state keys of a topic's groups or queues.
 func prefixOf(k kind, topic ident.TopicID) []byte { return append([]byte{byte(k)}, topic[:]...) }
 
 const (
-	// homeless is how long a request waits for somebody who coordinates.
+	// coordinatorTimeout is how long a request waits for a coordinator to become available.
 	homeless = 10 * time.Second
-	// lookEvery is how often it looks again.
+	// pollInterval is the time between retries.
 	lookEvery = 30 * time.Millisecond
-	// farPoll bounds how long another broker, or whoever coordinates, is asked to wait for a
-	// record at a time: so it is known that somebody answers.
+	// maxLongPoll limits a single wait for records. Longer waits are split up, so that an unresponsive
+	// coordinator is noticed.
 	farPoll = 5 * time.Second
 )
 
 var errNobody = status.New(status.Unavailable, "no broker coordinates the group or queue: too few of its replicas can be reached")
 
-// Ask answers a request, or has the broker answer that coordinates. t is its type.
+// Handle serves the request m of type t, locally or by forwarding it to the coordinator. While no coordinator
+// is available, it retries for up to coordinatorTimeout.
 func (c *Coordinator) Ask(ctx context.Context, t wire.Type, m wire.Message) (wire.Message, error) {
 	if l, ok := m.(*quirev1.ListReadersRequest); ok {
 		return c.list(ctx, l)
@@ -261,14 +264,14 @@ func (c *Coordinator) Ask(ctx context.Context, t wire.Type, m wire.Message) (wir
 			answer, err = c.send(ctx, &s, t, m)
 		}
 		if r, ok := answer.(*quirev1.ClaimResponse); ok && err == nil && len(r.Records) == 0 && time.Until(until) > 0 {
-			since = time.Now() // it is coordinated, and there is nothing yet
+			since = time.Now() // the coordinator is alive but has no records yet
 			continue
 		}
 		switch {
 		case err == nil:
 			return answer, nil
 		case s.creates && status.CodeOf(err) == status.ReaderNotFound:
-			// Somebody who does not make it has looked for it at the same time.
+			// The session was opened by a concurrent request that does not create it. Retry.
 		case ctx.Err() != nil:
 			return nil, canceled(ctx)
 		case status.CodeOf(err) != status.Unavailable && status.CodeOf(err) != status.Canceled:
@@ -284,7 +287,7 @@ func (c *Coordinator) Ask(ctx context.Context, t wire.Type, m wire.Message) (wir
 	}
 }
 
-// send has the broker that coordinates answer a request, once.
+// send passes a request to its coordinator, local or remote, without retrying.
 func (c *Coordinator) send(ctx context.Context, s *subject, t wire.Type, m wire.Message) (wire.Message, error) {
 	if to := s.ledger.Home(s.key); !to.IsZero() {
 		return c.b.Forward(ctx, to, s.part, t, m)
@@ -294,7 +297,7 @@ func (c *Coordinator) send(ctx context.Context, s *subject, t wire.Type, m wire.
 
 var errNotCoordinated = status.New(status.ProtocolViolation, "a request that nobody coordinates")
 
-// here answers a request that another broker has forwarded.
+// handleForwarded serves a request that another broker has forwarded.
 func (c *Coordinator) here(ctx context.Context, part rq.Part, m wire.Message) (wire.Message, error) {
 	s, ok := subjectOf(m)
 	if !ok || !part.Valid() || part.IsCut() && s.kind != queueKind {
@@ -307,7 +310,7 @@ func (c *Coordinator) here(ctx context.Context, part rq.Part, m wire.Message) (w
 	return c.serve(ctx, &s, m)
 }
 
-// serve answers a request as the one who coordinates.
+// serve handles a request for which this broker is the coordinator.
 func (c *Coordinator) serve(ctx context.Context, s *subject, m wire.Message) (wire.Message, error) {
 	d, err := c.session(ctx, s)
 	if err != nil {
@@ -327,7 +330,7 @@ func (c *Coordinator) serve(ctx context.Context, s *subject, m wire.Message) (wi
 	return d.serve(ctx, m)
 }
 
-// session gives the group or queue that this broker is to coordinate, and takes it over if need be.
+// session returns the session for s, first loading the state and taking ownership of it if necessary.
 func (c *Coordinator) session(ctx context.Context, s *subject) (session, error) {
 	c.mu.Lock()
 	d := c.sessions[s.id()]
@@ -352,15 +355,16 @@ func (c *Coordinator) session(ctx context.Context, s *subject) (session, error) 
 	}
 }
 
-// stateLedger gives the cache that has a state of each group and queue.
+// stateLedger returns the store that holds the states of groups, unsharded queues and first parts.
 func (c *Coordinator) stateLedger(ctx context.Context) (*ledger.Ledger, error) {
 	return c.partLedger(ctx, 0)
 }
 
-// errElsewhere: this broker does not coordinate, or not any more.
+// errNotCoordinator means that this broker is not, or is no longer, the coordinator.
 var errElsewhere = status.New(status.Unavailable, "another broker coordinates the group or queue")
 
-// await returns when it is woken, or has waited for so long.
+// await blocks until wake fires or the duration long has elapsed. It returns an error if ctx is canceled or the
+// coordinator is closed.
 func (c *Coordinator) await(ctx context.Context, wake <-chan struct{}, long time.Duration) error {
 	timer := time.NewTimer(long)
 	defer timer.Stop()

@@ -9,19 +9,19 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// A busy queue is cut into parts by key range (decision 031). Each part is a session like a whole queue, under
-// the same key in a ledger of its own, whose leader serves it.
+// A busy queue is sharded into parts by key range (decision 031). Each part is a session like an unsharded
+// queue. All parts use the same key, but each part number has its own ledger, whose leader serves the part.
 //
-//	cut.go        when and how a queue is cut
-//	placement.go  which broker leads which ledger
-//	route.go      how any broker finds the parts for claims and verdicts
-//	first.go      what the first part does for all
-//	part.go       what each part does for other brokers
+//	shard.go      when and how a queue is sharded
+//	placement.go  spreading the ledgers over the brokers
+//	route.go      routing claims and settle requests to parts
+//	firstpart.go  queue-wide operations, run by the first part
+//	part.go       loading a part and serving requests from other brokers
 
-// cutLevel is the level from which on all brokers know queues that are cut.
+// shardingLevel is the feature level from which all brokers support sharded queues.
 const cutLevel = 3
 
-// measure notes the records of a claim. The caller has the lock.
+// measure feeds the records of a claim to the load meter. The caller must hold q.mu.
 func (q *queue) measure(leases []rq.Lease, out []*quirev1.QueueRecord) {
 	if !q.meter.Count(len(out)) {
 		return
@@ -31,7 +31,8 @@ func (q *queue) measure(leases []rq.Lease, out []*quirev1.QueueRecord) {
 	}
 }
 
-// cutIfBusy has the queue cut if its load wants that. The caller has the lock.
+// shardIfBusy starts sharding the queue in the background if its load is high and spread over enough keys. The
+// caller must hold q.mu.
 func (q *queue) cutIfBusy() {
 	b := q.c.b
 	if q.state.IsCut() || q.cutting || b.Level() < cutLevel || !q.meter.Busy(q.now(), b.BusyQueueRate(), q.c.cfg.BusyFor) {
@@ -52,8 +53,8 @@ func (q *queue) cutIfBusy() {
 	})
 }
 
-// cut hands the queue over to its parts. That is one write, the last one of this session: the parts take
-// their states over as after a planned restart, with the leases.
+// shard splits the queue into parts with a single write, which ends this session. The parts then load their
+// states, including the leases, as they would after a planned restart.
 func (q *queue) cut(parts int) error {
 	ctx, cancel := context.WithTimeout(q.c.ctx, homeless)
 	defer cancel()
@@ -66,7 +67,7 @@ func (q *queue) cut(parts int) error {
 		return nil
 	}
 	q.mu.Lock()
-	busy := q.requests > 0 // they would lose their answers: another time
+	busy := q.requests > 0 // in-flight requests would lose their responses, so try later
 	q.mu.Unlock()
 	err := q.flush(ctx)
 	q.mu.Lock()
@@ -85,9 +86,9 @@ func (q *queue) cut(parts int) error {
 	return nil
 }
 
-// encodeCut appends the states of all parts. The caller has the lock.
+// encodeSharded appends the first part's state, with the other parts' seeds, to b. The caller must hold q.mu.
 func (q *queue) encodeCut(b []byte) []byte {
-	id := binary.LittleEndian.Uint64(q.seal[:]) ^ q.serial // both are drawn
+	id := binary.LittleEndian.Uint64(q.seal[:]) ^ q.serial // both are random
 	cut, err := q.state.Cut(b, q.now(), q.c.b.Now(), q.seal, id, q.cutInto)
 	if err != nil {
 		q.c.log.Error("a queue cannot be cut, and stays whole", "topic", q.topic, "queue", q.name, "err", err)
@@ -96,7 +97,7 @@ func (q *queue) encodeCut(b []byte) []byte {
 	return cut
 }
 
-// partLedger gives the cache with the states of all parts of a number.
+// partLedger returns the state store for the given part number, which all queues share.
 func (c *Coordinator) partLedger(ctx context.Context, number int) (*ledger.Ledger, error) {
 	if l := c.ledgers[number].Load(); l != nil {
 		return l, nil

@@ -15,14 +15,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// deadTopic is where the dead letters of all queues lie: each is the value of a key, which is
-// that of its queue with the length of that in front, and where the record stood (Q2).
+// deadTopic is the internal cache that stores the dead letters of all queues (Q2). A key consists of
+// queuePrefix and the record's location.
 const deadTopic = "_quire.dead"
 
-// placeSize is that of a place in a key.
+// placeSize is the size of an encoded record location in a key.
 const placeSize = 16
 
-// queuePrefix is that of the keys of a queue's dead letters and of its schedule.
+// queuePrefix returns the key prefix of a queue's dead letters and scheduled records: the length of the queue's
+// name, followed by its state key.
 func queuePrefix(key []byte) []byte {
 	return append([]byte{byte(len(key) - 1 - len(ident.TopicID{}))}, key...)
 }
@@ -32,7 +33,7 @@ func (q *queue) deadKey(p keytable.Place) []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(p.Offset))
 }
 
-// letterID is what a user knows of a dead letter's key.
+// letterID returns the user-visible ID of the dead letter at key.
 func letterID(key []byte) string {
 	return "d" + base64.RawURLEncoding.EncodeToString(key[len(key)-placeSize:])
 }
@@ -45,11 +46,12 @@ func (q *queue) letterKey(id string) ([]byte, bool) {
 	return append(queuePrefix(q.key), place...), err == nil && len(place) == placeSize
 }
 
-// bury makes dead letters of the records that were given up, if there are any. The caller has the lock.
+// startDeadLettering submits any newly dying records to the dead-letter job. The caller must hold q.mu.
 func (q *queue) bury() { q.run(&q.burial, q.state.Dying()) }
 
-// write makes dead letters of the first ones of some records, and takes them out of the schedule if they
-// are there. To do that twice does no harm: they stay open until the first time is known to be durable.
+// writeDeadLetters stores dead letters for a prefix of places, deletes any of those records from the schedule,
+// and returns the length of the prefix. It is safe to retry, because the records stay open until the write is
+// known to be durable.
 func (q *queue) write(places []keytable.Place) (int, error) {
 	records, err := q.bodies(q.c.ctx, places, errandBytes)
 	if err != nil {
@@ -108,8 +110,8 @@ func (q *queue) write(places []keytable.Place) (int, error) {
 	return len(places), nil
 }
 
-// leave says that records are on their way out of the schedule, but not those that have to wait, and
-// gives their keys there.
+// markLeaving adds the scheduled records in places to q.leaving, except those in later, and returns their
+// schedule keys.
 func (q *queue) leave(places, later []keytable.Place) (keys [][]byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -122,8 +124,8 @@ func (q *queue) leave(places, later []keytable.Place) (keys [][]byte) {
 	return keys
 }
 
-// listDead gives a page of the dead letters, oldest range first. What was given up before the first page
-// was asked for is there, unless it cannot be written.
+// listDead returns a page of dead letters, ordered by range and offset. Before the first page, it waits briefly
+// for pending dead letters to be written, so that earlier rejects are included.
 func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest) (*quirev1.ListDeadLettersResponse, error) {
 	const few, most = 100, 1000
 	limit := int(min(m.Limit, most))
@@ -176,8 +178,8 @@ func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest)
 	return out, nil
 }
 
-// awaitLetters returns when all parts have written the dead letters that wait. It says how many the other parts
-// have counted.
+// awaitLetters waits for all parts to write their pending dead letters, and returns the sum of the other parts'
+// dead-letter counts.
 func (q *queue) awaitLetters(ctx context.Context) (elsewhere uint64, err error) {
 	if err := q.reached(ctx, &q.burial); err != nil {
 		return 0, err
@@ -189,7 +191,7 @@ func (q *queue) awaitLetters(ctx context.Context) (elsewhere uint64, err error) 
 	return elsewhere, err
 }
 
-// letter reads a dead letter, which is nil if it was settled before.
+// decodeLetter decodes a stored dead letter. It returns nil if the letter was already redriven or discarded.
 func (q *queue) letter(ctx context.Context, dead *ledger.Ledger, stored *keys.KeyValue) (*quirev1.DeadLetter, error) {
 	letter := &quirev1.DeadLetter{}
 	if err := unpack(stored.Value, letter); err != nil {
@@ -202,7 +204,7 @@ func (q *queue) letter(ctx context.Context, dead *ledger.Ledger, stored *keys.Ke
 	return letter, nil
 }
 
-// counted notes how many dead letters this part has to count, when all were seen.
+// setDeadCount corrects this part's dead-letter count after a complete listing.
 func (q *queue) counted(n uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -241,8 +243,9 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 	return &quirev1.SettleDeadLettersResponse{Unknown: unknown}, nil
 }
 
-// buried returns when it is durable that dead letters are not in the queue as well: whoever
-// coordinates next would write them again if they were settled before.
+// ensureDeadLettered returns once a state in which the given dead letters are no longer open is durable. They
+// must not be deleted earlier, or the next coordinator would write them again. It returns a retryable error if
+// one is still being written.
 func (q *queue) buried(ctx context.Context, ids []string) error {
 	q.mu.Lock()
 	for _, id := range ids {
@@ -261,7 +264,7 @@ type storedLetter struct {
 	key []byte
 	// size is the number of bytes that the letter holds in memory.
 	size int
-	// apart is set if the record's value is stored under a key of its own.
+	// overflowed is set if the record's value is stored under an overflow key.
 	apart bool
 	// letter is the decoded dead letter. It is nil for a discard, which must also work for a damaged one.
 	letter *quirev1.DeadLetter
@@ -269,8 +272,8 @@ type storedLetter struct {
 	marker string
 }
 
-// settleLetters redrives or discards dead letters in batches of about errandBytes. It returns the indexes of the
-// IDs that name no dead letter.
+// settleLetters redrives or discards dead letters in batches of about maxMoveBytes. It returns the indexes of
+// the IDs that match no dead letter.
 func (q *queue) settleLetters(ctx context.Context, dead *ledger.Ledger, ids []string, redrive bool) (unknown []uint32, err error) {
 	markers, err := q.loadMarkers(ctx, dead)
 	if err != nil {
@@ -346,7 +349,7 @@ func (q *queue) settleBatch(ctx context.Context, dead *ledger.Ledger, letters []
 	q.state.DeadSettled(uint64(len(letters)))
 	q.unsaved = true
 	q.mu.Unlock()
-	// A marker must outlive its letter. One that is left behind is harmless, and goes with the queue.
+	// A marker must outlive its letter. A leftover marker is harmless and is deleted with the queue.
 	if err := dead.Delete(ctx, markers...); err != nil {
 		q.c.log.Warn("redrive markers were not deleted", "topic", q.topic, "queue", q.name, "err", err)
 	}

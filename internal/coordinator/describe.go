@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// describe says how a queue is doing, all its parts together.
+// describe returns the queue's settings and statistics, summed over all parts.
 func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, error) {
 	out, at, err := q.describeOpen(ctx)
 	if err != nil {
@@ -35,7 +35,7 @@ func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, e
 	return out, err
 }
 
-// describeOpen describes the records before a cursor, of this part only.
+// describeOpen returns the statistics of this part's records before its cursor, and that cursor.
 func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueResponse, lineage.Cursor, error) {
 	q.mu.Lock()
 	s := q.state
@@ -54,7 +54,7 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 	}
 	records, err := q.bodies(ctx, oldest, 0)
 	if status.CodeOf(err) == status.DataCorrupt {
-		err = nil // all but its age is known
+		err = nil // only the oldest record's age is unavailable
 	}
 	for _, r := range records {
 		out.OldestUs = r.GetAppendTimeUs()
@@ -62,7 +62,7 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 	return out, at, err
 }
 
-// addPart adds what another part says to a description, and to its cursor.
+// addPart adds another part's statistics to sum, and returns at merged with that part's cursor.
 func addPart(sum *quirev1.DescribeQueueResponse, at lineage.Cursor, part *peerpb.QueuePartResponse) (lineage.Cursor, error) {
 	var d quirev1.DescribeQueueResponse
 	if err := d.UnmarshalVT(part.Description); err != nil {
@@ -79,7 +79,7 @@ func addPart(sum *quirev1.DescribeQueueResponse, at lineage.Cursor, part *peerpb
 	return at.With(share), err
 }
 
-// earlier is the earlier of two times, where 0 is none.
+// earlier returns the earlier of two times, treating 0 as unset.
 func earlier[T ~int64](a, b T) T {
 	if a == 0 || b != 0 && b < a {
 		return b

@@ -10,31 +10,32 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// errand takes records of a queue to one of the broker's own caches: dead letters, or the schedule. It
-// goes on in the background, with a few at a time. The queue's lock is that of its fields.
+// moveJob is a background job that moves a queue's records, in batches, to the dead-letter store or the
+// schedule. Its fields are guarded by queue.mu.
 type errand struct {
-	// what it does, for the log.
+	// failureMessage is logged when a batch fails.
 	what string
-	// few takes the first ones of some records there, and says how many.
+	// moveBatch moves a prefix of the given records and returns its length.
 	few     func([]keytable.Place) (int, error)
 	waiting []keytable.Place
 	running bool
-	// later are those that have to wait until all nodes can read them, see pack.
+	// postponed holds records that cannot be stored until all nodes support overflow entries; see encodeStored.
 	later []keytable.Place
-	// asked and done count the records that it was given, and those that it has taken there or put off.
+	// submitted counts the records given to the job, and done those that it has moved or postponed.
 	asked, done uint64
 }
 
-// The bounds of what an errand has in hand at a time.
+// Limits of one batch of a moveJob.
 const (
 	errandRecords = 100
 	errandBytes   = 1 << 20
-	// errandLimit is how long somebody waits for it who could do without.
+	// moveWaitTimeout is how long awaitMove waits for a job.
 	errandLimit = 2 * time.Second
 )
 
-// run has an errand take more records. Before, it is made durable what has become of them: otherwise
-// the next one to coordinate could hand them out as well. The caller has the lock.
+// submitMove adds records to e and starts it if necessary. The job saves the queue's state before it moves
+// them, because otherwise the next coordinator could deliver a record that has also been moved. The caller must
+// hold q.mu.
 func (q *queue) run(e *errand, places []keytable.Place) {
 	if len(e.later) > 0 && q.c.b.Level() >= 2 {
 		places, e.later = append(places, e.later...), nil
@@ -58,10 +59,11 @@ func (q *queue) run(e *errand, places []keytable.Place) {
 			}
 			q.mu.Lock()
 			if err != nil {
-				return // somebody else does it
+				return // the next coordinator takes over
 			}
 			e.waiting = append(e.waiting, places...)
-			// An ack of what fires waits for a later write, so that the log does not give it again.
+			// Save the removal now. The ack of a scheduled record waits for a later write, so the record cannot
+			// come back from the log.
 			_ = q.save()
 		}
 		e.running = false
@@ -79,7 +81,8 @@ func (q *queue) store(l *ledger.Ledger, changes []keys.Change) error {
 	return l.WriteFenced(q.c.ctx, q.sure, changes...)
 }
 
-// reached returns when an errand has done what it was given before, or after errandLimit.
+// awaitMove waits until e has handled the records submitted so far. It gives up without an error after
+// moveWaitTimeout.
 func (q *queue) reached(ctx context.Context, e *errand) error {
 	ctx, cancel := context.WithTimeout(ctx, errandLimit)
 	defer cancel()
@@ -100,11 +103,12 @@ func (q *queue) reached(ctx context.Context, e *errand) error {
 	return nil
 }
 
-// longestPause is that of an errand which fails again and again.
+// maxMoveBackoff is the longest pause between retries of a failing moveJob.
 const longestPause = 30 * time.Second
 
-// untilDone goes on until all is done, or the queue is somebody else's: what the next one to coordinate
-// has settled must not come back. If some cannot be done it gives them back as soon as others wait.
+// moveAll moves the given records, retrying with backoff. It stops if this broker loses the queue, so that it
+// cannot revive records that the next coordinator has settled. If a batch fails while other records are
+// waiting, it returns the unmoved records so that the others can go first.
 func (q *queue) untilDone(e *errand, places []keytable.Place) (left []keytable.Place) {
 	for pause := time.Second; len(places) > 0; {
 		n, err := 0, q.sure(q.c.ctx)
@@ -115,7 +119,7 @@ func (q *queue) untilDone(e *errand, places []keytable.Place) (left []keytable.P
 		q.mu.Lock()
 		e.done += uint64(n)
 		over := q.ended != nil || q.state.Deleting
-		q.tell() // others may be claimed now
+		q.tell() // blocked records may have become ready
 		q.mu.Unlock()
 		if over || q.c.ctx.Err() != nil {
 			return nil
@@ -128,7 +132,7 @@ func (q *queue) untilDone(e *errand, places []keytable.Place) (left []keytable.P
 			_ = q.c.await(q.c.ctx, nil, pause)
 			pause = min(2*pause, longestPause)
 		}
-		if err != nil && n == 0 { // maybe only the first one cannot be done
+		if err != nil && n == 0 { // the first record may be the cause, so move it to the end
 			places = append(slices.Clone(places[1:]), places[0])
 			q.mu.Lock()
 			others := len(e.waiting) > 0

@@ -11,14 +11,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The first part of a queue answers all that is about the whole. It stores a change first, and then has the
-// others read it there, until all have. So a crash on the way and a late message do no harm.
+// The first part of a sharded queue handles all queue-wide requests. It stores a change and then asks the other
+// parts to read it from the store, retrying until all have done so. The notification carries no data, so a
+// crash or a late message is harmless.
 
 func (s *subject) partRequest(kind peerpb.QueuePartRequest_Kind) *peerpb.QueuePartRequest {
 	return &peerpb.QueuePartRequest{Topic: s.topic, Queue: s.name, Kind: kind}
 }
 
-// askOthers puts a request to all other parts, of which a whole queue has none. To repeat it does no harm.
+// callOtherParts sends m to all other parts concurrently and returns their responses. It does nothing for an
+// unsharded queue. It is safe to retry.
 func (q *queue) askOthers(ctx context.Context, m *peerpb.QueuePartRequest) ([]*peerpb.QueuePartResponse, error) {
 	answers := make([]*peerpb.QueuePartResponse, max(q.state.Of-1, 0))
 	var asking errgroup.Group
@@ -29,7 +31,7 @@ func (q *queue) askOthers(ctx context.Context, m *peerpb.QueuePartRequest) ([]*p
 			case err == nil:
 				answers[i] = answer.(*peerpb.QueuePartResponse)
 			case code == status.ReaderNotFound && m.Kind == peerpb.QueuePartRequest_KIND_FOLLOW:
-				return nil // it has followed the deletion
+				return nil // the part has already seen the deletion
 			case code == status.ReaderNotFound || code == status.Unknown:
 				return status.New(status.Unavailable, "a part of the queue does not answer: %w", err)
 			}
@@ -39,7 +41,7 @@ func (q *queue) askOthers(ctx context.Context, m *peerpb.QueuePartRequest) ([]*p
 	return answers, asking.Wait()
 }
 
-// publish returns when the state is durable, and all parts have followed it.
+// publish saves the state and waits until all other parts have applied it.
 func (q *queue) publish(ctx context.Context) error {
 	q.mu.Lock()
 	revision, done := q.state.Revision, q.save()
@@ -57,7 +59,7 @@ func (q *queue) publish(ctx context.Context) error {
 	return nil
 }
 
-// resume goes on with a change that not all parts have followed, or with the deletion. The caller has the lock.
+// resume continues an unfinished propagation or deletion in the background. The caller must hold q.mu.
 func (q *queue) resume() {
 	deleting := q.state.Deleting
 	if q.resuming || !q.state.Pending && !deleting {
@@ -82,7 +84,8 @@ func (q *queue) resume() {
 	})
 }
 
-// deleteParts deletes a queue that is cut. From its first write on, whoever coordinates completes that.
+// deleteParts deletes a sharded queue. Once the Deleting flag is durable, any later coordinator completes the
+// deletion.
 func (q *queue) deleteParts(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, homeless)
 	defer cancel()

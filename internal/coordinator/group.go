@@ -17,23 +17,23 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// group is one that this broker coordinates.
+// group is the session of a consumer group that this broker coordinates.
 type group struct {
 	owned
 	clock sessionClock
 	state *rg.State
-	// start is where the group begins if it is new.
+	// start is the initial position if the group is new.
 	start stream.Start
-	// waiters wait for another turn.
+	// waiters holds the requests that are long-polling for a new assignment.
 	waiters map[*waiter]struct{}
 	used    time.Time
 	balance balance
 }
 
-// waiter is a member who waits for another turn than the one that it has heard of.
+// waiter is a member's request that waits for a generation other than the one that it knows.
 type waiter struct {
 	member, heard uint64
-	// wake is closed when there is one, or the member is none any more.
+	// wake is closed when the member's generation changes or it leaves the group.
 	wake chan struct{}
 }
 
@@ -50,7 +50,8 @@ func (g *group) recall(ctx context.Context, stored []byte) (err error) {
 			return err
 		}
 		g.state.Whole = !g.parts()
-		// What was written by an older version may have members wait for each other.
+		// In a state written by an older version, members may be waiting for each other. Normalizing the cursor
+		// resolves that.
 		if normal, err := g.c.b.Normalize(g.topic, g.state.Cursor()); err == nil {
 			g.state.Advance(normal)
 		}
@@ -62,15 +63,15 @@ func (g *group) recall(ctx context.Context, stored []byte) (err error) {
 	return err
 }
 
-// partsLevel is the level from which on all brokers read a part of a range.
+// partsLevel is the feature level from which all brokers can serve a partial range.
 const partsLevel = 2
 
-// parts says whether several members may share a range.
+// canShareRanges reports whether several members may read the same range.
 func (g *group) parts() bool { return g.c.b.Level() >= partsLevel }
 
 func (g *group) encode(b []byte) []byte { return g.state.Append(b) }
 
-// The bounds of a session, and how long a member may wait for another turn at a time.
+// Limits of the session timeout, and of one long poll for a new assignment.
 const (
 	defaultSession = 10 * time.Second
 	minSession     = time.Second
@@ -78,7 +79,7 @@ const (
 	maxTurnWait    = 5 * time.Second
 )
 
-// sync hears what a member says, and tells it what it has to read.
+// sync handles a member's join, heartbeat, commit or leave, and returns its assignment.
 func (g *group) sync(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
 	var share *lineage.Cursor
 	if m.Cursor != "" {
@@ -101,18 +102,18 @@ func (g *group) sync(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1
 	}
 	res, err := g.turn(ctx, m)
 	if err != nil && share != nil {
-		// It is committed, so the answer is yes. What has become of the member is told the next time.
+		// The commit is durable, so report success. The member learns of the error from its next request.
 		return &quirev1.SyncGroupResponse{Turn: m.HeardTurn}, nil
 	}
 	return res, err
 }
 
-// answerIfLate returns the response to a late duplicate of a request, and nil for any other request. A request is
-// late if its member has since committed a later position.
+// staleResponse returns the response to a late duplicate of a request, and nil for any other request. A request
+// is late if its member has since committed a later position.
 //
-// The response never announces a new turn. An HTTP server would follow that turn on the member's behalf, and give
-// up keys whose records the member is still processing. It has the heard turn and the committed cursor instead, a
-// combination that no other response has.
+// The response never announces a new generation. An HTTP server would acknowledge it on the member's behalf,
+// and release keys whose records the member is still processing. Instead it contains the generation that the
+// member already knows together with the committed cursor, a combination that no other response has.
 func (g *group) answerIfLate(m *quirev1.SyncGroupRequest, share *lineage.Cursor) *quirev1.SyncGroupResponse {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -126,7 +127,8 @@ func (g *group) answerIfLate(m *quirev1.SyncGroupRequest, share *lineage.Cursor)
 	return &quirev1.SyncGroupResponse{Turn: m.HeardTurn, Cursor: g.state.Share(member).Encode(), MayLetGo: !g.state.Whole}
 }
 
-// hear takes over what a member says. If that changes anything, done says when it is durable.
+// applySync applies a sync request to the group's state. If the state changed, done receives the result of
+// saving it. Otherwise done is nil.
 func (g *group) hear(m *quirev1.SyncGroupRequest, share *lineage.Cursor) (done <-chan error, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -148,7 +150,7 @@ func (g *group) hear(m *quirev1.SyncGroupRequest, share *lineage.Cursor) (done <
 		changed = true
 	}
 	if errors.Is(err, rg.ErrFenced) && member != nil {
-		g.state.Leave(m.Member) // it has to join again anyway
+		g.state.Leave(m.Member) // a fenced member must rejoin anyway
 	}
 	if err != nil {
 		return nil, fenced(err)
@@ -193,8 +195,9 @@ func fenced(err error) error {
 	return err
 }
 
-// confirmFenced makes the state durable before a member hears that it is fenced. A broker that wakes from a pause
-// takes all members for silent, while they may still have their keys at the one that coordinates the group now.
+// confirmFenced saves the state before a member is told that it is fenced. A broker that resumes from a pause
+// may consider all sessions expired although the members still own their keys at a new coordinator. The save
+// fails in that case.
 func (g *group) confirmFenced(ctx context.Context, err error) error {
 	if status.CodeOf(err) != status.MemberFenced {
 		return err
@@ -206,7 +209,8 @@ func (g *group) confirmFenced(ctx context.Context, err error) error {
 	return cmp.Or(g.saved(ctx, done), err)
 }
 
-// commit takes over how far a member is, which may let go of that. The caller has the lock.
+// commit records m's position and, if letsGo is set, releases the revoked key ranges in share. The caller must
+// hold g.mu.
 func (g *group) commit(m *rg.Member, share lineage.Cursor, letsGo bool) error {
 	take := g.state.Commit
 	if letsGo {
@@ -223,7 +227,7 @@ func (g *group) commit(m *rg.Member, share lineage.Cursor, letsGo bool) error {
 	return err
 }
 
-// tell wakes the members who have another turn. The caller has the lock.
+// notify wakes the waiters whose member has a new generation or has left. The caller must hold g.mu.
 func (g *group) tell() {
 	for w := range g.waiters {
 		if m := g.state.Find(w.member); m == nil || m.Turn != w.heard {
@@ -233,7 +237,8 @@ func (g *group) tell() {
 	}
 }
 
-// turn tells a member what it has to read, when that is something else or it has waited.
+// awaitAssignment returns the member's assignment as soon as its generation differs from the one that it knows.
+// If the wait times out, the response contains only the generation.
 func (g *group) turn(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
 	began, wait := time.Now(), min(time.Duration(m.WaitMs)*time.Millisecond, maxTurnWait)
 	for {
@@ -248,13 +253,13 @@ func (g *group) turn(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1
 		}
 		out := &quirev1.SyncGroupResponse{Turn: member.Turn}
 		if member.Turn != m.HeardTurn {
-			// As long as there are nodes that read no part of a range, none is committed.
+			// Members may not release partial ranges while some nodes cannot serve them.
 			out.Cursor, out.MayLetGo = g.state.Share(member).Encode(), !g.state.Whole
-			done := g.save() // nobody hears of what another one would not know
+			done := g.save() // an assignment must be durable before a member sees it
 			g.mu.Unlock()
 			return out, g.saved(ctx, done)
 		}
-		// It is heard of again in time.
+		// Respond early enough for the next heartbeat to arrive within the session timeout.
 		left := min(wait, member.Session/3) - time.Since(began)
 		if left <= 0 {
 			g.mu.Unlock()
@@ -273,7 +278,7 @@ func (g *group) turn(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1
 	}
 }
 
-// maintain lets go of members who are silent.
+// maintain balances the load, expires sessions, and unloads the group if it is empty and idle.
 func (g *group) maintain() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -291,7 +296,7 @@ func (g *group) maintain() {
 	}
 }
 
-// serve answers a request about the group.
+// serve dispatches a group request.
 func (g *group) serve(ctx context.Context, m wire.Message) (wire.Message, error) {
 	switch m := m.(type) {
 	case *quirev1.SyncGroupRequest:
@@ -305,7 +310,7 @@ func (g *group) serve(ctx context.Context, m wire.Message) (wire.Message, error)
 	return nil, errNotCoordinated
 }
 
-// describe says how far the group and its members are.
+// describe returns the group's cursor and the lag of the group and of each member.
 func (g *group) describe(ctx context.Context) (*quirev1.DescribeGroupResponse, error) {
 	if err := g.sure(ctx); err != nil {
 		return nil, err
@@ -334,7 +339,7 @@ func (c *Coordinator) lag(ctx context.Context, topic string, at lineage.Cursor) 
 	return &quirev1.Lag{Records: lag.Records, OldestUs: int64(lag.Oldest)}, err
 }
 
-// reset moves the group.
+// reset moves the group's cursor and fences all members.
 func (g *group) reset(ctx context.Context, m *quirev1.ResetGroupRequest) (*quirev1.ResetGroupResponse, error) {
 	at, err := g.c.b.Resolve(ctx, g.topic, stream.StartOf(m.Start))
 	if err != nil {

@@ -6,17 +6,17 @@ import (
 	"time"
 )
 
-// requestsFor bounds how long a state that is handed over waits for the requests that are under way.
+// drainTimeout is how long a handover waits for in-flight requests.
 const requestsFor = 500 * time.Millisecond
 
-// HandOver has another broker go on with all that this one coordinates: it writes the states down, those of
-// queues with their leases, whose receipts stay good, and calls move, which is to have another broker lead
-// the ranges where the states are. Requests that come meanwhile wait, and go there.
+// HandOver transfers all groups and queues of this broker to other brokers. It saves their states, including
+// the queues' leases so that receipts stay valid, and then calls move, which must transfer leadership of the
+// ranges that hold the states. Requests that arrive in the meantime are retried at the new coordinator.
 func (c *Coordinator) HandOver(ctx context.Context, move func(context.Context)) {
 	c.handOver(ctx, func(int) bool { return true }, move)
 }
 
-// handOver does that for the states in the ledgers of some parts.
+// handOver is like HandOver, but only for the part numbers for which parts returns true.
 func (c *Coordinator) handOver(ctx context.Context, parts func(number int) bool, move func(context.Context)) {
 	c.handing.Lock()
 	defer c.handing.Unlock()
@@ -38,7 +38,7 @@ func (c *Coordinator) setMoving(moving func(int) bool) {
 	c.moving = moving
 }
 
-// enter begins a request, unless the state is handed over.
+// beginRequest registers an in-flight request. It returns false during a handover.
 func (h *owned) enter() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -48,7 +48,7 @@ func (h *owned) enter() bool {
 	return !h.moving
 }
 
-// leave ends a request.
+// endRequest unregisters an in-flight request.
 func (h *owned) leave() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -57,8 +57,8 @@ func (h *owned) leave() {
 	}
 }
 
-// quiesce takes no more requests, and waits a moment for those under way. It says false if the state is on its
-// way out of this broker's hands already.
+// quiesce stops accepting requests and waits up to drainTimeout for those in flight. It returns false if the
+// session is already closed or being handed over.
 func (h *owned) quiesce(ctx context.Context) bool {
 	h.mu.Lock()
 	if h.ended != nil || h.moving {
@@ -69,13 +69,13 @@ func (h *owned) quiesce(ctx context.Context) bool {
 	if h.requests == 0 {
 		close(h.quiet)
 	}
-	h.session.tell() // who waits for records asks the next one
+	h.session.tell() // waiting claims retry at the next coordinator
 	h.mu.Unlock()
 	_ = h.c.await(ctx, h.quiet, requestsFor)
 	return true
 }
 
-// handOver writes the state down for the next one to coordinate, and gives it out of this broker's hands.
+// handOver saves the state for the next coordinator and closes the session.
 func (h *owned) handOver(ctx context.Context) {
 	if !h.quiesce(ctx) {
 		return
@@ -84,7 +84,7 @@ func (h *owned) handOver(ctx context.Context) {
 		h.mu.Lock()
 		done := h.saveLast()
 		h.mu.Unlock()
-		_ = h.saved(ctx, done) // without it the next one hands out again what consumers have
+		_ = h.saved(ctx, done) // on failure, the next coordinator redelivers the leased records
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

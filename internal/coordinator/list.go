@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// list names the groups or queues of a topic.
+// list returns a page of the names of a topic's groups or queues.
 func (c *Coordinator) list(ctx context.Context, m *quirev1.ListReadersRequest) (wire.Message, error) {
 	const page = 1000
 	id, err := c.b.TopicID(m.Topic)

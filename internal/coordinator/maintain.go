@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	// idleFor is how long a queue is kept in memory that nobody uses.
+	// idleTimeout is how long an unused group, queue or route stays in memory.
 	idleFor = 5 * time.Minute
-	// restFor bounds how long Close takes to write what is not written.
+	// closeTimeout is how long Close waits for unsaved state to be written.
 	restFor = 2 * time.Second
 )
 
-// maintain looks at all groups and queues now and then.
+// maintain runs the periodic maintenance of all sessions until the coordinator is closed.
 func (c *Coordinator) maintain() {
 	ticker := time.NewTicker(c.cfg.MaintenanceEvery)
 	defer ticker.Stop()
@@ -33,7 +33,8 @@ func (c *Coordinator) maintain() {
 	}
 }
 
-// maintainTopics looks now and then at the topics that have groups or queues, or had them.
+// maintainTopics periodically drops idle routes, removes the groups and queues of deleted topics, and merges
+// ranges that were split for groups.
 func (c *Coordinator) maintainTopics() {
 	sparse := map[ident.TopicID]time.Time{}
 	for {
@@ -50,7 +51,7 @@ func (c *Coordinator) maintainTopics() {
 	}
 }
 
-// all lists the groups and queues that this broker has taken over, in the order of their keys.
+// openSessions returns the sessions that have finished opening, sorted by key and part.
 func (c *Coordinator) all() []session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,14 +68,14 @@ func (c *Coordinator) all() []session {
 	return list
 }
 
-// forget has a group or queue taken over again by whoever needs it.
+// forget removes a session, so that the next request loads the state again.
 func (c *Coordinator) forget(id sessionID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.sessions, id)
 }
 
-// maintain ends leases whose time is over, and writes down what is not written.
+// maintain expires leases, restarts background work, saves unsaved state, and unloads the queue if it is idle.
 func (q *queue) maintain() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -88,7 +89,7 @@ func (q *queue) maintain() {
 	ready := q.state.Ready()
 	q.state.Expire(q.now())
 	q.bury()
-	q.park() // what the one before has not
+	q.park() // including records that the previous coordinator left unfinished
 	if q.state.Ready() > ready {
 		q.tell()
 	}
@@ -102,7 +103,7 @@ func (q *queue) maintain() {
 	}
 }
 
-// rest writes down what is not written yet.
+// saveUnsaved writes the unsaved state of all sessions, waiting up to closeTimeout.
 func (c *Coordinator) rest() {
 	ctx, cancel := context.WithTimeout(c.ctx, restFor)
 	defer cancel()

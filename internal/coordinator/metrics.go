@@ -6,9 +6,9 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// metrics are what the coordinator counts.
+// metrics holds the coordinator's Prometheus counters.
 type metrics struct {
-	// records are those of queues, by what became of them.
+	// records counts queue records by event.
 	records *prometheus.CounterVec
 	writes  prometheus.Counter
 }
@@ -59,7 +59,7 @@ func newMetrics(r prometheus.Registerer, c *Coordinator) *metrics {
 	return m
 }
 
-// count counts the verdicts of a consumer.
+// count adds the accepted and rejected receipts of a settle request to the counters.
 func (m *metrics) count(v quirev1.SettleRequest_Verdict, taken, refused int) {
 	event := map[quirev1.SettleRequest_Verdict]string{
 		quirev1.SettleRequest_VERDICT_ACK: "acked", quirev1.SettleRequest_VERDICT_NACK: "nacked",

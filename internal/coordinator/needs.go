@@ -10,8 +10,9 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// needs tells retention what the groups and queues of a topic have to read still, as they have
-// written it down: they may need less by now.
+// retentionHolds returns the cursors of a topic's groups and queues and the locations of the queues' open
+// records, so that retention can keep the data that they need. It uses the stored states, which may hold back
+// more than is necessary.
 func (c *Coordinator) needs(ctx context.Context, topic ident.TopicID) (behind []lineage.Cursor, open []keytable.Place, err error) {
 	err = c.eachState(ctx, groupKind, topic, func(state []byte) error {
 		g, err := rg.Load(state, 0)
@@ -33,14 +34,14 @@ func (c *Coordinator) needs(ctx context.Context, topic ident.TopicID) (behind []
 	return behind, open, err
 }
 
-// eachState calls f for the state of each group, or queue, of a topic, as it is written down.
+// eachState calls f with the stored state of each group or each queue of a topic.
 func (c *Coordinator) eachState(ctx context.Context, k kind, topic ident.TopicID, f func(state []byte) error) error {
 	return c.each(ctx, prefixOf(k, topic), func(_, value []byte) error {
 		return f(stateOf(value))
 	})
 }
 
-// each calls f for all keys with a prefix, beside which the states of groups and queues are.
+// scanStates calls f for each key with the given prefix in the state store.
 func (c *Coordinator) each(ctx context.Context, prefix []byte, f func(key, value []byte) error) error {
 	ledger, err := c.stateLedger(ctx)
 	if err != nil {

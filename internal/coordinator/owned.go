@@ -15,62 +15,73 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// owned is a durable state in the hands of this broker (Q1). Whoever takes it over writes it
-// first, so that the writes of the one before fail from then on. While one write is on its way
-// the next one gathers what it has to make durable.
+// ownedState is the durable state of a group or queue while this broker owns it. Both session types embed it.
+//
+// Every write is a compare-and-set on the version of the stored value. A broker takes ownership by loading the
+// value and writing it back before it serves any request. That write changes the version, so all later writes
+// of the previous owner fail (Q1). Any failed write closes the session, because the state in memory may then be
+// ahead of the store. The next request loads it again.
+//
+// Writes use group commit. At most one is in flight, and all requests that call save in the meantime share the
+// next one.
+//
+// Responses that need no write, such as claims, must still not come from a deposed owner. They call
+// confirmOwnership, which is free while this broker leads the key's range in the same epoch as at its last
+// write, and costs a write otherwise.
 type owned struct {
 	c *Coordinator
 	subject
 	session session
-	// opened is closed when the state is taken over, or failed says why not.
+	// opened is closed when open has finished. openErr is its result.
 	opened chan struct{}
 	failed error
 
-	// mu is also the lock of the state itself.
+	// mu guards the fields below and the state of the embedding session.
 	mu sync.Mutex
-	// version is that of the value, term how often the state was taken over, serial tells its
-	// values apart.
+	// version is the version of the stored value. term counts the changes of ownership. serial makes every
+	// written value unique.
 	version      string
 	term, serial uint64
-	// leaderEpoch is the one in which this broker has shown that the state is in its hands.
+	// leaderEpoch is this broker's leader epoch for the key's range at the last successful write.
 	leaderEpoch ident.Epoch
-	// unsaved: there is something to write that nobody waits for.
+	// unsaved is true if the state has changes that no request is waiting to see written.
 	unsaved bool
 	waiting []chan<- error
 	saving  bool
-	// size is that of the last value.
+	// size is the size of the last encoded value, used to preallocate the next.
 	size int
-	// last: the session ends with the next write.
+	// last is true if the session closes after the next write.
 	last  bool
 	ended error
-	// requests are under way. moving: the state is handed over, and takes no more; quiet is closed when
-	// there is none left then.
+	// requests counts the in-flight requests. moving is true during a handover, when no new requests are
+	// accepted. drained is then closed when requests reaches 0.
 	requests int
 	moving   bool
 	quiet    chan struct{}
 }
 
-// session is a group or a queue that is coordinated here.
+// session is a group or queue that this broker coordinates.
 type session interface {
 	base() *owned
-	// recall makes the state of what was stored, which is nil for a new one.
+	// restore initializes the state from stored, or creates a new one if stored is nil.
 	recall(ctx context.Context, stored []byte) error
-	// encode appends the state, and stored says that it is durable. The lock is held.
+	// encode appends the state to b, and onDurable is called once that encoding is durable. Both are called
+	// with the lock held.
 	encode(b []byte) []byte
 	stored()
-	// takenOver is called after the first write, before any request.
+	// onTakeover is called after the first write and before any request is served.
 	takenOver(ctx context.Context) error
-	// flush finishes what only this session knows of, before it hands the state over.
+	// flush completes, before a handover, any work that the stored state does not record.
 	flush(ctx context.Context) error
-	// admit refuses a request for a part that this is not.
+	// admit returns an error if the request was routed to the wrong part.
 	admit(part rq.Part, m wire.Message) error
-	// delete forgets the group or queue for good.
+	// delete permanently deletes the group or queue.
 	delete(ctx context.Context) error
-	// serve answers a request.
+	// serve handles a request.
 	serve(ctx context.Context, m wire.Message) (wire.Message, error)
-	// maintain is called now and then.
+	// maintain is called periodically.
 	maintain()
-	// tell wakes those who wait for something to happen. The lock is held.
+	// notify wakes the requests that are waiting for a state change. It is called with the lock held.
 	tell()
 }
 
@@ -84,14 +95,14 @@ func (h *owned) flush(context.Context) error { return nil }
 
 func (h *owned) admit(rq.Part, wire.Message) error { return nil }
 
-// open takes the state over.
+// open loads the state and takes ownership of it with a first write.
 func (h *owned) open() {
 	defer close(h.opened)
 	ctx, cancel := context.WithTimeout(h.c.ctx, homeless)
 	defer cancel()
 	stored, err := h.load(ctx)
 	if err == nil && h.ledger.LeaderEpoch(h.key) == 0 {
-		// Only who leads the range may be sure of a state that it read before, see sure.
+		// Only the range's leader may rely on a cached state; see confirmOwnership.
 		err = errElsewhere
 	}
 	if err == nil && stored == nil && !h.creates && h.part.Number == 0 {
@@ -108,9 +119,10 @@ func (h *owned) open() {
 		return
 	}
 	h.term++
-	// Two who have read the same state write other values, so that each knows its own.
+	// Start from a random serial, so that two brokers that loaded the same state write different values and
+	// each can recognize its own write.
 	var drawn [8]byte
-	_, _ = rand.Read(drawn[:]) // it never fails
+	_, _ = rand.Read(drawn[:]) // never fails
 	h.serial = binary.LittleEndian.Uint64(drawn[:]) >> 1
 	done := h.save()
 	h.mu.Unlock()
@@ -120,11 +132,11 @@ func (h *owned) open() {
 	if h.failed != nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.end(h.failed) // so that the next request tries again
+		h.end(h.failed) // the next request tries again
 	}
 }
 
-// stateOf is the state in a stored value, behind its term and its serial.
+// stateOf strips the term and the serial from a stored value.
 func stateOf(value []byte) []byte {
 	in := varint.Scanner{Rest: value}
 	in.Uvarint()
@@ -132,7 +144,7 @@ func stateOf(value []byte) []byte {
 	return in.Rest
 }
 
-// load reads the state, which is nil if there is none.
+// load reads the stored state and sets h.version and h.term. It returns nil if there is no state.
 func (h *owned) load(ctx context.Context) ([]byte, error) {
 	v, err := h.ledger.Get(ctx, h.key)
 	if err != nil || !v.Found {
@@ -140,14 +152,15 @@ func (h *owned) load(ctx context.Context) ([]byte, error) {
 	}
 	in := varint.Scanner{Rest: v.Value}
 	h.version, h.term = v.Version, in.Uvarint()
-	in.Uvarint() // the serial of who had it before
+	in.Uvarint() // skip the previous owner's serial
 	if in.Bad {
 		return nil, status.New(status.DataCorrupt, "the state of %q, a reader of topic %q, cannot be read", h.name, h.topic)
 	}
 	return in.Rest, nil
 }
 
-// save has the state written as it is now. The caller has the lock.
+// save schedules a write of the current state and returns a channel that receives the result. The caller must
+// hold h.mu.
 func (h *owned) save() <-chan error {
 	done, first := h.awaitWrite()
 	if first {
@@ -156,7 +169,8 @@ func (h *owned) save() <-chan error {
 	return done
 }
 
-// saveByCaller is save. If no write is on its way the caller has to make it, without the lock.
+// saveInline is like save, but if no write is in flight it returns a function that performs the write, instead
+// of starting a goroutine. The caller must call that function after releasing h.mu.
 func (h *owned) saveByCaller() (done <-chan error, write func()) {
 	done, first := h.awaitWrite()
 	if !first {
@@ -169,7 +183,8 @@ func (h *owned) saveByCaller() (done <-chan error, write func()) {
 	}
 }
 
-// awaitWrite gives the outcome of the next write, and says whether somebody has to begin writing. The caller has the lock.
+// addSaveWaiter returns a channel that receives the result of the next write. If first is true, no writer is
+// running and the caller must start one. The caller must hold h.mu.
 func (h *owned) awaitWrite() (_ <-chan error, first bool) {
 	done := make(chan error, 1)
 	if h.ended != nil {
@@ -181,13 +196,14 @@ func (h *owned) awaitWrite() (_ <-chan error, first bool) {
 	return done, first
 }
 
-// saveLast is save, and no write follows. The caller has the lock.
+// saveLast is like save but closes the session after the write. The caller must hold h.mu.
 func (h *owned) saveLast() <-chan error {
 	h.last = true
 	return h.save()
 }
 
-// saved waits for a save.
+// awaitSave waits for the result of a save. If ctx is canceled or the coordinator closes first, it returns a
+// status.Unknown error.
 func (h *owned) saved(ctx context.Context, done <-chan error) error {
 	var unknown error
 	select {
@@ -199,14 +215,14 @@ func (h *owned) saved(ctx context.Context, done <-chan error) error {
 		unknown = status.New(status.Unknown, "the broker is closing")
 	}
 	select {
-	case err := <-done: // at the last moment
+	case err := <-done: // prefer a result that arrived at the same time
 		return err
 	default:
 		return unknown
 	}
 }
 
-// end gives the state out of this broker's hands. The caller has the lock.
+// closeSession gives up ownership. Pending and later requests fail with err. The caller must hold h.mu.
 func (h *owned) end(err error) {
 	if h.ended == nil {
 		h.ended = err
@@ -215,13 +231,13 @@ func (h *owned) end(err error) {
 	}
 }
 
-// saveAll writes as long as somebody waits for it.
+// saveAll writes the state until no waiters are left.
 func (h *owned) saveAll() {
 	for h.saveOnce() {
 	}
 }
 
-// saveOnce writes for those who wait, and says whether more have come.
+// saveOnce writes the state for the current waiters and reports whether new waiters arrived in the meantime.
 func (h *owned) saveOnce() (more bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -235,7 +251,7 @@ func (h *owned) saveOnce() (more bool) {
 		h.size = len(value)
 		version := h.version
 		h.mu.Unlock()
-		leaderEpoch := h.ledger.LeaderEpoch(h.key) // before the write, which shows that it has not ended
+		leaderEpoch := h.ledger.LeaderEpoch(h.key) // read before the write, whose success then confirms ownership in this epoch
 		version, err := h.ledger.Put(h.c.ctx, h.key, value, version)
 		h.mu.Lock()
 		switch {
@@ -247,7 +263,7 @@ func (h *owned) saveOnce() (more bool) {
 		default:
 			h.end(err)
 		}
-		if status.CodeOf(err) != status.Unknown { // only those who wait for this write may have it
+		if status.CodeOf(err) != status.Unknown { // an ambiguous outcome goes unchanged to this write's waiters
 			err = h.ended
 		}
 		for _, done := range waiting {
@@ -267,14 +283,15 @@ func (h *owned) saveOnce() (more bool) {
 	return false
 }
 
-// leased says that sure need not write. The caller has the lock.
+// hasLeaderLease reports whether this broker has led the key's range without interruption since its last write,
+// so that confirmOwnership needs no write. The caller must hold h.mu.
 func (h *owned) leased() bool {
 	now := h.ledger.LeaderEpoch(h.key)
 	return now != 0 && now == h.leaderEpoch
 }
 
-// sure returns when it is sure that nobody else has had the state since it was saved last. What
-// was decided by it before the call may be told then.
+// confirmOwnership returns nil if no other broker has taken over the state since the last write. Decisions made
+// before the call may then be sent to clients.
 func (h *owned) sure(ctx context.Context) error {
 	h.mu.Lock()
 	if h.ended != nil {
@@ -289,7 +306,7 @@ func (h *owned) sure(ctx context.Context) error {
 	h.mu.Unlock()
 	err := h.saved(ctx, done)
 	if errors.Is(err, ledger.ErrDeposed) {
-		return errElsewhere // whether this was written is of no importance
+		return errElsewhere // the outcome of this write does not matter
 	}
 	return err
 }

@@ -7,13 +7,13 @@ import (
 	"github.com/quirelog/quire/internal/ledger"
 )
 
-// pages goes through the values of keys in one of the broker's own caches, a page at a time. The
-// broker reads all values of a page before it cuts that, so the first page has few keys, and the next
-// ones as many as the sizes of their values allow.
+// pageIterator scans the keys with a prefix in an internal cache. The broker reads all values of a page before
+// it truncates the page to its size limit, so the iterator starts with a small page and sizes later ones by the
+// values seen.
 type pages struct {
 	ledger *ledger.Ledger
 	prefix []byte
-	// after is where the next page begins, nil at first and at the end.
+	// after is the key after which the next page starts. It is nil at the start and at the end of the scan.
 	after []byte
 	few   int
 }
@@ -23,7 +23,8 @@ const (
 	pageBytes         = 4 << 20
 )
 
-// next gives a page of at most so many keys, which may have none, and says whether there is another one.
+// next returns the next page, which has at most most keys and may be empty, and reports whether more pages
+// follow.
 func (p *pages) next(ctx context.Context, most int) (items []keys.KeyValue, more bool, err error) {
 	if p.few == 0 {
 		p.few = fewKeys

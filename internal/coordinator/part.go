@@ -12,7 +12,7 @@ import (
 
 var errNoPart = status.New(status.ReaderNotFound, "the queue has no such part any more")
 
-// storedPart reads the state of a part as it is written down. It is nil if there is none.
+// storedPart returns the stored state of a part, or nil if there is none.
 func (c *Coordinator) storedPart(ctx context.Context, key []byte, number int) ([]byte, error) {
 	l, err := c.partLedger(ctx, number)
 	if err != nil {
@@ -25,7 +25,7 @@ func (c *Coordinator) storedPart(ctx context.Context, key []byte, number int) ([
 	return stateOf(v.Value), nil
 }
 
-// storedParts reads the states of all parts of a queue, by that of the first one.
+// storedParts loads the states of all parts of a queue, given the stored state of the first part.
 func (c *Coordinator) storedParts(ctx context.Context, key, stored []byte) ([]*rq.State, error) {
 	first, err := rq.Load(stored, 0, 0)
 	if err != nil {
@@ -48,7 +48,8 @@ func (c *Coordinator) storedParts(ctx context.Context, key, stored []byte) ([]*r
 	return parts, nil
 }
 
-// firstPart reads the state of the first part for another one.
+// firstPart loads the stored state of the queue's first part. It returns errNoPart if the queue is being
+// deleted or has a different number of parts.
 func (q *queue) firstPart(ctx context.Context) (*rq.State, error) {
 	stored, err := q.c.storedPart(ctx, q.key, 0)
 	if err != nil {
@@ -60,7 +61,7 @@ func (q *queue) firstPart(ctx context.Context) (*rq.State, error) {
 	return rq.Load(stored, 0, 0)
 }
 
-// partState gives the state with which a part goes on, other than the first one.
+// partState returns the state from which a part other than the first resumes: its stored state or its seed.
 func (q *queue) partState(ctx context.Context, stored []byte) ([]byte, error) {
 	first, err := q.firstPart(ctx)
 	if err != nil {
@@ -70,14 +71,15 @@ func (q *queue) partState(ctx context.Context, stored []byte) ([]byte, error) {
 		return state, nil
 	}
 	if stored, err = q.c.storedPart(ctx, q.key, q.part.Number); err != nil || first.PartState(q.part.Number, stored) != nil {
-		return nil, errElsewhere // another broker has taken the seed meanwhile
+		return nil, errElsewhere // another broker has initialized the part from its seed in the meantime
 	}
 	return nil, status.New(status.DataCorrupt,
 		"a part of queue %q is missing, as in a backup that was made while it was deleted: `quire queue delete %s %s`", q.name, q.topic, q.name)
 }
 
-// takenOver has a part follow the first one before it serves. It looks after its own first write: a change that
-// it does not see then is told to this session.
+// onTakeover makes a part apply the first part's settings before it serves requests. It reads them after its
+// own first write, so any change that it misses is announced to this session. The first part instead resumes
+// any unfinished propagation or deletion.
 func (q *queue) takenOver(ctx context.Context) error {
 	if q.part.Number > 0 {
 		return q.follow(ctx)
@@ -88,7 +90,8 @@ func (q *queue) takenOver(ctx context.Context) error {
 	return nil
 }
 
-// follow takes over what the first part has stored for all.
+// syncWithFirstPart applies the first part's stored settings. It closes the session if the queue has been
+// deleted or replaced.
 func (q *queue) follow(ctx context.Context) error {
 	first, err := q.firstPart(ctx)
 	gone := status.CodeOf(err) == status.ReaderNotFound || err == nil && first.CutID != q.state.CutID
@@ -108,7 +111,8 @@ func (q *queue) follow(ctx context.Context) error {
 	return nil
 }
 
-// admit refuses a request whose sender does not know how the queue is cut, and all while it is deleted.
+// admit rejects requests that were routed with an outdated layout, and all requests while the queue is being
+// deleted.
 func (q *queue) admit(part rq.Part, m wire.Message) error {
 	if (routed(m) || part.IsCut()) && part != q.state.Part {
 		return errRerouted
@@ -124,7 +128,7 @@ func (q *queue) admit(part rq.Part, m wire.Message) error {
 	return nil
 }
 
-// servePart answers another broker.
+// servePart handles an internal request from another part or from a routing broker.
 func (q *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (*peerpb.QueuePartResponse, error) {
 	out := &peerpb.QueuePartResponse{}
 	switch m.Kind {

@@ -7,12 +7,12 @@ import (
 	"github.com/quirelog/quire/internal/ledger"
 )
 
-// crowdedLooks is how many looks in a row have to agree before a ledger moves. A node that is about to stop has
-// given its ledgers away, and is not to get them back.
+// overloadChecks is the number of consecutive checks that must find this broker overloaded before a ledger is
+// moved. The delay keeps ledgers from moving back to a node that has just handed them over in order to stop.
 const crowdedLooks = 3
 
-// place has other brokers serve parts of queues as long as this one leads more than its share of their ledgers:
-// after the first cut, and when a node has come back.
+// placementLoop hands queue parts over to other brokers while this one leads more than its share of the part
+// ledgers. That happens after the first queue is sharded and after a node returns.
 func (c *Coordinator) place() {
 	for looks := 0; c.await(c.ctx, nil, c.cfg.MaintenanceEvery+lookEvery) == nil; {
 		number, move := c.crowded()
@@ -28,8 +28,9 @@ func (c *Coordinator) place() {
 	}
 }
 
-// crowded finds a ledger of parts that are served here, and that another broker should lead. The first one stays:
-// it has all groups and whole queues too.
+// planLedgerMove returns the number of a locally served part whose ledger another broker should lead, and a
+// function that moves it. move is nil if there is none. Ledger 0 is never moved, because it also holds all
+// groups and unsharded queues.
 func (c *Coordinator) crowded() (number int, move func(context.Context)) {
 	var served []int
 	c.mu.Lock()

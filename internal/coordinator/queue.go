@@ -16,51 +16,53 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// queue is one that this broker coordinates, or a part of one.
+// queue is the session of a queue, or of one part of a sharded queue, that this broker coordinates.
 type queue struct {
 	owned
 	began time.Time
-	// seal is drawn when this broker takes the queue over, so that no other receipts fit, unless the one before
-	// has handed it over with its leases. tag is the same for all receipts of the queue.
+	// nonce is included in every receipt. It is chosen at random on takeover, which invalidates earlier leases,
+	// unless the previous coordinator handed it over with its leases. tag is a hash of the queue's key that
+	// identifies the queue in receipts.
 	seal [8]byte
 	tag  uint32
 
-	// state is under the lock, but for its Part and its CutID, which stay as they are.
+	// state is guarded by mu, except for its Part and LayoutID, which are immutable.
 	state *rq.State
-	// stock are records that were read and not claimed yet.
+	// prefetch holds the payloads of records that were read but not yet claimed.
 	stock stock
-	// changed is closed and replaced when there may be something to claim.
+	// changed is closed and replaced when records may have become ready.
 	changed chan struct{}
 	reader  reader
-	// nextDue is when the first record of the schedule is due that is not open, 0 if there is
-	// none; firing: somebody looks there.
+	// nextDue is the earliest due time of a scheduled record that is not open, or 0 if there is none. scanning
+	// is true while the schedule is being scanned.
 	nextDue ident.Timestamp
 	firing  bool
-	// fireAfter is when that is tried again which has failed.
+	// retryScanAt is the earliest time at which a failed scan of the schedule is retried.
 	fireAfter time.Time
-	// leaving are the records of the schedule that are settled and maybe still there, with their
-	// time, or 0 if they are deleted and somebody may have read them before. They do not fire again.
+	// leaving holds settled records that a scan of the schedule must skip. The value is the due time if the
+	// record may still be in the schedule, or 0 if it is deleted but the running scan may already have read it.
 	leaving map[keytable.Place]ident.Timestamp
-	// apart are open records of the schedule whose values are under keys of their own, see pack.
+	// overflowed holds the open scheduled records that have an overflow entry; see encodeStored.
 	apart map[keytable.Place]bool
 	used  time.Time
-	// burial makes dead letters, parking copies records into the schedule.
+	// deadLetterJob writes dead letters, and scheduleJob copies records to the schedule.
 	burial, parking errand
 	// deadLock is held while dead letters are redriven or discarded, so that two requests cannot both redrive one.
 	deadLock chan struct{}
 
 	meter rq.Meter
-	// cutting: a cut is under way. cutInto is how many parts the next write makes.
+	// sharding is true while the queue is being sharded. shardCount, if positive, makes the next write shard
+	// the queue into that many parts.
 	cutting bool
 	cutInto int
-	// resuming: the other parts are being told of a change.
+	// resuming is true while resume is propagating a change to the other parts.
 	resuming bool
 }
 
-// now is the queue's time.
+// now returns the queue's monotonic time, which is always positive.
 func (q *queue) now() time.Duration { return time.Since(q.began) + 1 }
 
-// newQueue is a queue that is not taken over yet.
+// newQueue returns a queue session whose state is not loaded yet.
 func newQueue(memory *readAhead) session {
 	q := &queue{
 		stock: stock{memory: memory}, reader: reader{ahead: fewAhead},
@@ -69,11 +71,11 @@ func newQueue(memory *readAhead) session {
 	}
 	q.burial = errand{what: "dead letters are not written yet", few: q.write}
 	q.parking = errand{what: "records are not in the schedule yet", few: q.copy}
-	_, _ = rand.Read(q.seal[:]) // it never fails
+	_, _ = rand.Read(q.seal[:]) // never fails
 	return q
 }
 
-// recall reads the state, or makes that of a new queue.
+// restore loads the stored state, or creates the state of a new queue.
 func (q *queue) recall(ctx context.Context, stored []byte) (err error) {
 	q.tag = uint32(xxh3.Hash(q.key))
 	if q.part.Number > 0 {
@@ -86,7 +88,7 @@ func (q *queue) recall(ctx context.Context, stored []byte) (err error) {
 			q.seal, q.began = seal, time.Now().Add(-clock)
 		}
 		q.state, err = rq.Load(stored, q.now(), q.c.b.Now())
-		q.nextDue = 1 // as soon as somebody looks
+		q.nextDue = 1 // scan the schedule on the first claim
 		return err
 	}
 	at, err := q.c.b.Resolve(ctx, q.topic, stream.Start{})
@@ -104,7 +106,7 @@ func (q *queue) encode(b []byte) []byte {
 	return q.state.Store(b, q.now(), q.c.b.Now(), q.c.b.Level())
 }
 
-// stored is called when what encode gave is durable. The caller has the lock.
+// onDurable unblocks the records that were waiting for an ack to become durable. The caller must hold q.mu.
 func (q *queue) stored() {
 	if q.state.Stored() {
 		q.tell()
@@ -112,7 +114,8 @@ func (q *queue) stored() {
 	q.feed()
 }
 
-// tell wakes those who wait for something to claim. The caller has the lock.
+// notify wakes the waiting claims, and frees the prefetch buffer if the session is closed. The caller must hold
+// q.mu.
 func (q *queue) tell() {
 	if q.ended != nil {
 		q.stock.drop()
@@ -121,15 +124,15 @@ func (q *queue) tell() {
 	q.changed = make(chan struct{})
 }
 
-// missed counts records that retention has taken before they were settled. The caller has the
-// lock.
+// countMissed counts n records that retention removed before they were settled. The caller must hold q.mu.
 func (q *queue) missed(n uint64) {
 	q.state.Missed += n
 	q.c.records.WithLabelValues("missed").Add(float64(n))
 }
 
-// miss settles a record that is not there any more. Retention has taken it, or if the schedule had it
-// it was settled, and the one who coordinated then did not write that down. The caller has the lock.
+// dropMissing removes an open record whose payload no longer exists. A record from the log was removed by
+// retention and counts as missed. A record from the schedule was settled by an earlier coordinator that did not
+// save its state afterwards. The caller must hold q.mu.
 func (q *queue) miss(p keytable.Place) {
 	if q.state.Due(p) == 0 {
 		q.missed(1)
@@ -137,7 +140,7 @@ func (q *queue) miss(p keytable.Place) {
 	q.state.Forget(p)
 }
 
-// serve answers a request about the queue.
+// serve dispatches a queue request.
 func (q *queue) serve(ctx context.Context, m wire.Message) (wire.Message, error) {
 	switch m := m.(type) {
 	case *quirev1.ClaimRequest:

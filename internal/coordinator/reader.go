@@ -16,59 +16,62 @@ import (
 )
 
 const (
-	// fewAhead and mostAhead bound how many records a queue has ready before they are claimed: about
-	// twice as many as were claimed in a second.
+	// minReadAhead and maxReadAhead limit the number of records that a queue keeps ready. The target is about
+	// twice the number claimed per second.
 	fewAhead  = 16
 	mostAhead = 1000
-	// orderedAhead bounds that for each record of a claim if the queue keeps the order of keys: each write of its
-	// state has the keys of all records that were read.
+	// orderedReadAheadFactor limits an ordered queue's read-ahead to this multiple of the claim size, because
+	// every write of its state includes the key hashes of all open records.
 	orderedAhead = 100
-	// readBytes is how much is read at a time, and wantedBytes how much more of it for each record that
-	// somebody waits for, up to what fits into an answer.
+	// readBytes is the usual size of a fetch. It is raised to bytesPerWantedRecord for each record that a claim
+	// is waiting for, up to the size of a response.
 	readBytes   = 1 << 20
 	wantedBytes = 64 << 10
 )
 
-// reader is what a queue knows of who reads its topic: one goroutine at a time, as long as few
-// records are ready and somebody waits for them. The queue's lock is that of its fields.
+// reader is the state of the goroutine that reads the topic for a queue. At most one runs at a time, and only
+// while too few records are ready. The fields are guarded by queue.mu.
 type reader struct {
 	running bool
-	// wanted is until when somebody waits for records, and most how many at a time.
+	// waitUntil is the latest deadline of the waiting claims, and maxWanted the size of the largest.
 	wanted time.Time
 	most   int
-	// ahead is how many records are to be ready, and claimed how many were since that was looked at.
+	// ahead is the target number of ready records. claimed counts the records claimed since the last
+	// maintenance tick.
 	ahead, claimed int
-	// lastClaim is how many records the last claim has asked for.
+	// lastClaim is the number of records that the last claim requested.
 	lastClaim int
-	// rests: what was read ahead is given back.
+	// idle is true from releaseReadAhead until the next claim.
 	rests bool
-	// more: the last look has not come to the end. vain is how many looks have found nothing to claim.
+	// more is true if the last fetch did not reach the end of the topic. emptyReads counts consecutive fetches
+	// that produced no ready record.
 	more bool
 	vain int
-	// A look is one reading of what there is. begun counts them; done is the last one that
-	// has ended, needed the last one that somebody has asked for.
+	// A scan reads without waiting until it finds a claimable record or the end of the topic. Scans are
+	// numbered: started is the last one started, done the last one finished, and needed the last one that a
+	// claim has requested.
 	begun, done, needed uint64
 	// claims numbers the claims as they arrive. atEndSince is the last claim that had arrived before the reader
 	// last saw the end of the topic.
 	claims, atEndSince uint64
-	// reserved is how many records the look under way may bring.
+	// reserved is the window capacity set aside for the fetch in flight.
 	reserved int
-	// wake ends the wait for more, if that goes on.
+	// wake cancels the current long poll. It is nil if there is none.
 	wake context.CancelFunc
 	err  error
 }
 
-// note says that somebody has claimed n records of at most so many.
+// recordClaim updates the read-ahead target after a claim that requested most records and received n.
 func (r *reader) note(n, most int) {
 	r.claimed += n
 	r.ahead = min(max(r.ahead, most), mostAhead)
 	r.rests, r.lastClaim = false, most
 }
 
-// awaited says whether somebody waits for what is read next.
+// hasWaiters reports whether a claim is waiting for the next fetch.
 func (r *reader) awaited() bool { return r.done < r.needed || time.Until(r.wanted) > 0 }
 
-// short says whether more records are to be read. The caller has the lock.
+// needsRead reports whether the reader should fetch more records. The caller must hold q.mu.
 func (q *queue) short() bool {
 	ready := q.state.Ready()
 	switch {
@@ -76,14 +79,14 @@ func (q *queue) short() bool {
 		return false
 	case q.stock.full() || q.reader.rests:
 		return ready == 0 && q.reader.awaited()
-	case q.state.Ordered: // records that wait for their key are ready soon
+	case q.state.Ordered: // blocked records count too, since they will soon be ready
 		few := ready < max(q.reader.lastClaim, 1) || q.state.Open()-q.state.Leased() < q.ahead()
 		return few || q.state.Hungry() || q.state.OthersDue(q.ahead())
 	}
 	return ready < q.ahead()
 }
 
-// ahead is how many records are to be read before they are claimed. The caller has the lock.
+// readAheadTarget returns the number of records to prefetch. The caller must hold q.mu.
 func (q *queue) ahead() int {
 	if q.state.Ordered {
 		return min(q.reader.ahead, orderedAhead*max(q.reader.lastClaim, 1))
@@ -91,7 +94,7 @@ func (q *queue) ahead() int {
 	return q.reader.ahead
 }
 
-// readAhead has records read before they are claimed. The caller has the lock.
+// readAhead starts the reader if it is not running and more records are needed. The caller must hold q.mu.
 func (q *queue) readAhead() {
 	if !q.reader.running && q.short() {
 		q.reader.running = true
@@ -99,7 +102,8 @@ func (q *queue) readAhead() {
 	}
 }
 
-// feed has keys read on that lag, if few of their records are left. The caller has the lock.
+// refillLagging starts or wakes the reader if a lagging key is running out of open records. The caller must
+// hold q.mu.
 func (q *queue) feed() {
 	if !q.state.Hungry() {
 		return
@@ -110,9 +114,10 @@ func (q *queue) feed() {
 	q.readAhead()
 }
 
-// lookFor has the topic looked at once more from now on for some records, and names that look. The
-// reader waits for them until a time if there are none. If it waits already, it hears of new records, and
-// no look is needed before that time: the name is 0. The caller has the lock.
+// requestScan requests a new scan for a claim of n records and returns the scan's number. If the scan finds
+// nothing, the reader long-polls up to the deadline until. If the reader is already long-polling and the
+// deadline has not passed, it will see new records anyway, and requestScan returns 0. The caller must hold
+// q.mu.
 func (q *queue) lookFor(until time.Time, n int) uint64 {
 	r := &q.reader
 	if until.After(r.wanted) {
@@ -129,10 +134,10 @@ func (q *queue) lookFor(until time.Time, n int) uint64 {
 	return r.needed
 }
 
-// looked says whether a look has ended, or will not begin.
+// scanDone reports whether the given scan has finished or the reader has stopped.
 func (q *queue) looked(look uint64) bool { return q.reader.done >= look || !q.reader.running }
 
-// read takes records in until enough are ready.
+// readLoop fetches records until enough are ready or no claim is waiting for more.
 func (q *queue) read() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -168,16 +173,16 @@ func (q *queue) read() {
 	}
 }
 
-// lasting says whether another look would end in the same way.
+// isPermanent reports whether err is an error that a retry cannot fix.
 func lasting(err error) bool {
 	return err != nil && !status.Lookup(status.CodeOf(err)).Retryable
 }
 
-// soonUnused is how long a queue keeps what it has read ahead if others need the memory.
+// pressureIdleTimeout replaces Config.RestAfter, if that is longer, while the prefetch memory is exhausted.
 const soonUnused = time.Second
 
-// maintainReader has as many records read ahead as are claimed, and gives them back if none are. The
-// caller has the lock.
+// maintainReader adapts the read-ahead target to the claim rate, and releases the prefetched records of an idle
+// queue. The caller must hold q.mu.
 func (q *queue) maintainReader() {
 	r := &q.reader
 	r.ahead = min(max(r.ahead/2, 2*r.claimed, fewAhead), mostAhead)
@@ -194,16 +199,16 @@ func (q *queue) maintainReader() {
 	}
 }
 
-// giveBack lets go of what was read ahead, until somebody claims something. The caller has the lock, and
-// nobody reads.
+// releaseReadAhead drops the prefetched records and stops prefetching until the next claim. The caller must
+// hold q.mu, and the reader must not be running.
 func (q *queue) giveBack() error {
 	q.stock.drop()
 	q.reader.rests, q.reader.more = true, true
 	return q.state.GiveBack(q.now())
 }
 
-// look reads what there is, or waits for something, and says whether there was any. The caller
-// has the lock, which is free meanwhile.
+// fetchOnce fetches and ingests one batch of records, long-polling if wait is positive. It reports whether the
+// fetch returned records or a gap. The caller must hold q.mu, which is released during the fetch.
 func (q *queue) look(wait time.Duration) (more bool, err error) {
 	r := &q.reader
 	at, lagging, ok := q.state.ReadFrom(q.state.Ready() == 0 && r.awaited() || q.state.OthersDue(q.ahead()))
@@ -222,7 +227,7 @@ func (q *queue) look(wait time.Duration) (more bool, err error) {
 		Topic: q.topic, Start: stream.Start{Kind: stream.StartCursor, Cursor: at.Encode()}, Wait: wait,
 	}
 	request.MaxRecords, request.MaxBytes = q.helping()
-	if wait > 0 { // what falls due meanwhile needs room as well
+	if wait > 0 { // leave capacity for scheduled records that become due during the poll
 		request.MaxRecords = min(request.MaxRecords, (q.state.Room()+1)/2)
 	}
 	r.reserved = request.MaxRecords
@@ -240,7 +245,7 @@ func (q *queue) look(wait time.Duration) (more bool, err error) {
 			r.done = r.begun
 		}
 		if ctx.Err() != nil && q.c.ctx.Err() == nil {
-			err = nil // somebody wants another look
+			err = nil // canceled by reader.wake
 		}
 		return false, err
 	}
@@ -252,33 +257,34 @@ func (q *queue) look(wait time.Duration) (more bool, err error) {
 		r.atEndSince = claims
 	}
 	if q.state.IsCut() && d.Cursor != request.Start.Cursor {
-		q.unsaved = true // a part that only passes the records of others must not hold them in the log
+		q.unsaved = true // save the cursor even if it only skipped other parts' records, so that retention can remove them
 	}
 	err = q.take(&d, at)
 	if wait == 0 && (err != nil || q.state.Ready() > 0 || d.AtEnd && !lagging && !q.state.Hungry()) {
-		r.done = r.begun // otherwise the look goes on: there may be something to claim behind all this
+		r.done = r.begun // otherwise the scan continues, since claimable records may follow
 	}
 	return len(d.Slices) > 0 || d.Gap != nil, err
 }
 
-// helping is how much to read at a time. The caller has the lock.
+// fetchLimits returns the record and byte limits of the next fetch. The caller must hold q.mu.
 func (q *queue) helping() (records, bytes int) {
 	r := &q.reader
 	wanted := max(r.most, 1)
 	records, bytes = max(2*q.ahead(), wanted), max(readBytes, wanted*wantedBytes)
-	if q.stock.full() { // only what is claimed, and more if there was nothing to claim
+	if q.stock.full() { // fetch only on demand, doubling after each fetch without a ready record
 		records, bytes = wanted<<min(r.vain, 11), wanted*wantedBytes
 	}
 	return min(records, 2*mostAhead, q.state.Room()), min(bytes, claimBytes)
 }
 
-// take takes in what was read from a cursor on. The caller has the lock.
+// ingest adds the records of d, which was fetched at the cursor from, to the state and the prefetch buffer. The
+// caller must hold q.mu.
 func (q *queue) take(d *stream.Delivery, from lineage.Cursor) error {
 	next, err := lineage.Decode(d.Cursor)
 	if err != nil {
 		return err
 	}
-	if q.state.MaxLine = 0; q.c.b.Level() >= 2 { // older nodes read no cursor whose keys lag
+	if q.state.MaxLine = 0; q.c.b.Level() >= 2 { // older nodes cannot read a cursor with lagging keys
 		q.state.MaxLine = q.c.cfg.MaxLine
 	}
 	if len(d.Slices) == 0 {
@@ -318,7 +324,7 @@ func (q *queue) take(d *stream.Delivery, from lineage.Cursor) error {
 	lost, ready := q.passed(d.Gap), q.state.Ready()
 	q.state.Take(q.now(), rq.Reading{Records: read, Start: start, From: d.Start, Next: next, AtEnd: d.AtEnd, Lost: lost})
 	for i := range read {
-		if !q.state.Has(read[i].Place) { // its key lags, and it is read again
+		if !q.state.Has(read[i].Place) { // deferred because its key is lagging; it will be read again
 			q.stock.take(read[i].Place)
 		}
 	}
@@ -329,19 +335,19 @@ func (q *queue) take(d *stream.Delivery, from lineage.Cursor) error {
 	return nil
 }
 
-// passed counts what is missing before the records that were read, and says how many those are. The
-// caller has the lock.
+// countGap counts the records in gap as missed and returns their number. gap may be nil. The caller must hold
+// q.mu.
 func (q *queue) passed(gap *stream.Gap) uint64 {
 	if gap == nil {
 		return 0
 	}
-	q.state.Pin() // it is counted once
+	q.state.Pin() // rewinding the cursor would count the gap twice
 	lost := q.state.Lost(gap.Records, gap.Known)
 	q.missed(lost)
 	return lost
 }
 
-// keyHash tells the keys of an ordered queue apart.
+// keyHash returns the hash of a record's key in an ordered queue, and 0 in an unordered one.
 func (q *queue) keyHash(key []byte, p keytable.Place) uint64 {
 	if !q.state.Ordered {
 		return 0
@@ -349,7 +355,8 @@ func (q *queue) keyHash(key []byte, p keytable.Place) uint64 {
 	return hashOf(key, p)
 }
 
-// hashOf is the hash of a record's key. A record without one is by itself.
+// hashOf returns the hash of key. A record without a key is hashed by its location, so it is not ordered with
+// any other.
 func hashOf(key []byte, p keytable.Place) uint64 {
 	if len(key) == 0 {
 		return xxh3.Hash(binary.LittleEndian.AppendUint64(binary.AppendUvarint(nil, uint64(p.Range)), uint64(p.Offset)))

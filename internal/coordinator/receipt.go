@@ -13,10 +13,10 @@ import (
 	"github.com/quirelog/quire/internal/varint"
 )
 
-// A receipt names a lease (Q4): the seal of whoever handed the record out, where that stands, the
-// attempt, when that was by its clock in milliseconds, the time in the schedule if the record came from
-// there, and 4 bytes for the queue. Released brokers leave out the last three. A last byte is the slot, which
-// leads to the part of the queue, unless that is 0. Nobody but a coordinator reads it.
+// receipt encodes the opaque token that identifies l to a consumer (Q4). It contains the coordinator's nonce,
+// the record's location, the attempt number, the delivery time in milliseconds on the queue's clock, the due
+// time of a scheduled record, and the queue's 4-byte tag. Receipts of released versions lack the last three. A
+// final byte holds the slot if it is not 0.
 
 func (q *queue) receipt(l rq.Lease) string {
 	b := append(make([]byte, 0, 40), q.seal[:]...)
@@ -32,8 +32,8 @@ func (q *queue) receipt(l rq.Lease) string {
 	return "r" + base64.RawURLEncoding.EncodeToString(b)
 }
 
-// leaseOfReceipt reads a receipt. It says false of one that this queue has never given. That of another
-// coordinator is of no lease that goes on, and has no time.
+// leaseOfReceipt decodes a receipt. ok is false if it is malformed or belongs to another queue. A receipt with
+// another coordinator's nonce yields a lease with Since set to 0, which is never active.
 func (q *queue) leaseOfReceipt(receipt string) (l rq.Lease, ok bool) {
 	r, ok := parseReceipt(receipt)
 	if !ok || r.Since > 0 && r.tag != q.tag {
@@ -45,13 +45,15 @@ func (q *queue) leaseOfReceipt(receipt string) (l rq.Lease, ok bool) {
 	return r.Lease, true
 }
 
-// slotOfReceipt is 0 for what is no receipt: the first part refuses that.
+// slotOfReceipt returns the slot in a receipt. It is normally 0 for a malformed receipt, which the first part
+// then rejects.
 func slotOfReceipt(receipt string) rq.Slot {
 	r, _ := parseReceipt(receipt)
 	return r.Slot
 }
 
-// parsedReceipt is all that a receipt says. One without a time has no tag.
+// parsedReceipt holds the fields of a receipt. Receipts in the old format have neither a delivery time nor a
+// tag.
 type parsedReceipt struct {
 	rq.Lease
 	seal [8]byte

@@ -38,8 +38,8 @@ const (
 	maxSearchBytes = 256 << 20
 )
 
-// markerPrefix starts the keys of the queue's redrive markers. They lie among the values that are stored apart, so
-// that deleting the queue removes them. No range ID starts with these bytes.
+// markerPrefix returns the key prefix of the queue's redrive markers. It lies within the queue's overflow keys,
+// so that deleting the queue removes the markers. No range ID starts with these bytes.
 func (q *queue) markerPrefix() []byte { return append(apartKey(queuePrefix(q.key)), "redrive"...) }
 
 // markerKey returns the key of the redrive marker of the dead letter at letterKey.

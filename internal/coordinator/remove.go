@@ -20,7 +20,7 @@ func (q *queue) delete(ctx context.Context) error {
 	return q.owned.delete(ctx)
 }
 
-// remove ends the session of a group or a queue, and erases it.
+// remove closes the session of a group or queue, if there is one, and erases its stored data.
 func (c *Coordinator) remove(ctx context.Context, key []byte, parts int) error {
 	c.mu.Lock()
 	d := c.sessions[sessionID{key: string(key)}]
@@ -34,8 +34,8 @@ func (c *Coordinator) remove(ctx context.Context, key []byte, parts int) error {
 	return c.erase(ctx, key, parts)
 }
 
-// erase deletes all that is stored of a group or a queue: dead letters, the schedule, the states of so many
-// parts, and last the state that leads to all of them.
+// erase deletes the stored data of a group or queue: its dead letters, its scheduled records and the states of
+// its parts. The first part's state is deleted last, because the other data is found through it.
 func (c *Coordinator) erase(ctx context.Context, key []byte, parts int) error {
 	if kind(key[0]) == queueKind {
 		for _, name := range []string{deadTopic, scheduleTopic} {
@@ -58,7 +58,7 @@ func (c *Coordinator) erase(ctx context.Context, key []byte, parts int) error {
 	return nil
 }
 
-// clear takes all keys with a prefix out of a ledger.
+// clear deletes all keys with the given prefix from the named ledger.
 func (c *Coordinator) clear(ctx context.Context, name string, prefix []byte) error {
 	ledger, err := c.b.Ledger(ctx, name)
 	if err != nil {
@@ -84,8 +84,8 @@ func (c *Coordinator) clear(ctx context.Context, name string, prefix []byte) err
 	return nil
 }
 
-// sweep removes the groups and queues that belong here and whose topics were deleted since the
-// last time.
+// sweep removes the groups and queues of deleted topics for which this broker is responsible. It does nothing
+// unless a topic has been deleted since the last sweep.
 func (c *Coordinator) sweep() error {
 	deletions := c.b.Deletions()
 	if deletions == c.swept || !c.b.HasLedger(stateTopic) {

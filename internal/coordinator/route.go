@@ -18,32 +18,33 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// route takes the claims and verdicts of this broker's clients to the parts of a queue. It is a hint: a part
-// refuses what is meant for another layout.
+// route sends the claims and settle requests of this broker's clients to the parts of a sharded queue. It is
+// only a cache: a part rejects requests that were routed with an outdated layout.
 type route struct {
 	c *Coordinator
 	subject
-	// used is under the coordinator's lock.
+	// used is guarded by Coordinator.mu.
 	used time.Time
 
 	mu    sync.Mutex
 	parts []partHint
-	// next is the part whose turn it is.
+	// next is the round-robin index of the part to try first.
 	next int
 	// changed is closed and replaced when a watch ends.
 	changed chan struct{}
 }
 
-// partHint is what is known of a part.
+// partHint is a route's cached status of one part.
 type partHint struct {
-	// watched: it had nothing, and will say when that changes. err is why it did not answer last.
+	// watched is true if the part was empty and a watch is waiting for it to have records. err is the error of
+	// the last call to the part.
 	watched bool
 	err     error
 }
 
 var errRerouted = status.New(status.Unavailable, "the queue was cut or deleted a moment ago")
 
-// routed says whether a request may be for any part. All others are for the first one.
+// isRoutable reports whether m can be served by any part. All other requests go to the first part.
 func routed(m wire.Message) bool {
 	switch m.(type) {
 	case *quirev1.ClaimRequest, *quirev1.SettleRequest:
@@ -52,7 +53,7 @@ func routed(m wire.Message) bool {
 	return false
 }
 
-// routeOf gives the route of a queue, or nil if it is not known to be cut.
+// routeOf returns the cached route of a queue, or nil if the queue is not known to be sharded.
 func (c *Coordinator) routeOf(key []byte) *route {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,10 +64,11 @@ func (c *Coordinator) routeOf(key []byte) *route {
 	return r
 }
 
-// rerouteFor bounds a look at how a queue is cut.
+// rerouteTimeout limits the lookup of a queue's layout.
 const rerouteFor = time.Second
 
-// reroute looks how a queue is cut, and gives its route. That stays as it is if nobody can say.
+// reroute refreshes a queue's route from its stored layout and returns it. If the lookup fails, the cached
+// route is kept.
 func (c *Coordinator) reroute(ctx context.Context, s *subject) *route {
 	ctx, cancel := context.WithTimeout(ctx, rerouteFor)
 	defer cancel()
@@ -84,14 +86,14 @@ func (c *Coordinator) reroute(ctx context.Context, s *subject) *route {
 	return c.routes[key]
 }
 
-// forgetRoutes drops those that nobody uses.
+// forgetRoutes drops the routes that have been unused for idleTimeout.
 func (c *Coordinator) forgetRoutes() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.routes, func(_ string, r *route) bool { return time.Since(r.used) > idleFor })
 }
 
-// askPart puts a request to a part of a queue, once.
+// callPart sends a request to one part of a queue, without retrying.
 func (c *Coordinator) askPart(ctx context.Context, s subject, part rq.Part, t wire.Type, m wire.Message) (_ wire.Message, err error) {
 	s.part, s.creates = part, false
 	if s.ledger, err = c.partLedger(ctx, part.Number); err != nil {
@@ -108,7 +110,7 @@ func (r *route) ask(ctx context.Context, number int, t wire.Type, m wire.Message
 	return answer, err
 }
 
-// serve answers a request that is routed.
+// serve handles a claim or settle request.
 func (r *route) serve(ctx context.Context, m wire.Message) (wire.Message, error) {
 	if claim, ok := m.(*quirev1.ClaimRequest); ok {
 		return r.claim(ctx, claim)
@@ -116,8 +118,9 @@ func (r *route) serve(ctx context.Context, m wire.Message) (wire.Message, error)
 	return r.settle(ctx, m.(*quirev1.SettleRequest))
 }
 
-// claim gives records of one part. The parts take turns, so that none starves. A claim never waits at a part,
-// where it would miss the records of the others: one watch of each empty part wakes all who wait here.
+// claim returns records from one part, trying the parts round-robin so that none starves. A claim never blocks
+// at a part, where it would miss the records of the other parts. Instead, one watch per empty part wakes all
+// claims that are waiting on this broker.
 func (r *route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Message, error) {
 	if _, _, err := termsOf(m); err != nil {
 		return nil, err
@@ -152,8 +155,9 @@ func (r *route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Messag
 	return nil, canceled(ctx)
 }
 
-// choose gives the part to ask next, or -1 and what to wait for. A claim that is over asks each part once before
-// it says that there is nothing: a watch may not have heard yet of a record that was acknowledged before.
+// choose returns the next part to try, or -1 and a channel to wait on. When the claim's wait is over, every
+// part is tried once even if it is being watched, because a watch may not yet have reported a record whose
+// append was already acknowledged.
 func (r *route) choose(asked *[rq.MaxParts]bool, over bool) (number int, changed <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -162,7 +166,7 @@ func (r *route) choose(asked *[rq.MaxParts]bool, over bool) (number int, changed
 		n := (r.next + i) % len(r.parts)
 		p := &r.parts[n]
 		if p.err != nil {
-			r.watch(n) // so that no claim has to wait for a broker that is away
+			r.watch(n) // probe in the background, so that claims do not wait for an unreachable broker
 		}
 		switch {
 		case over && asked[n]:
@@ -176,7 +180,7 @@ func (r *route) choose(asked *[rq.MaxParts]bool, over bool) (number int, changed
 	return number, r.changed
 }
 
-// empty notes that a part has given nothing.
+// markEmpty records that a part returned no records or an error, and starts watching it.
 func (r *route) empty(number int, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -184,7 +188,7 @@ func (r *route) empty(number int, err error) {
 	r.watch(number)
 }
 
-// watch has a part say when it has a record. The caller has the lock.
+// watch starts a background long poll that ends when the part has a ready record. The caller must hold r.mu.
 func (r *route) watch(number int) {
 	if r.parts[number].watched {
 		return
@@ -204,7 +208,7 @@ func (r *route) watch(number int) {
 	})
 }
 
-// settle takes each receipt to its part.
+// settle splits the receipts by part, sends them concurrently and merges the responses.
 func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Message, error) {
 	if err := checkReceipts(m); err != nil {
 		return nil, err
@@ -231,7 +235,7 @@ func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Mess
 		}
 	}
 	switch err := settling.Wait(); {
-	case status.CodeOf(err) == status.InvalidArgument: // at each part
+	case status.CodeOf(err) == status.InvalidArgument: // every part rejects it in the same way
 		return nil, err
 	case err != nil:
 		unknown := status.New(status.Unknown, "only some of the records may be settled: %w", err)
@@ -243,8 +247,8 @@ func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Mess
 	return out, nil
 }
 
-// settleSome takes the receipts at some indexes to a part, and gives the indexes of those that it refuses. It
-// tries again by itself, so that the other parts are not told twice.
+// settleSome sends the receipts at the given indexes to one part and returns the indexes of those that it
+// rejects. It retries internally, so that the other parts do not receive their receipts twice.
 func (r *route) settleSome(ctx context.Context, number int, m *quirev1.SettleRequest, indexes []uint32) (refused []uint32, err error) {
 	some := &quirev1.SettleRequest{Topic: m.Topic, Queue: m.Queue, Verdict: m.Verdict, DelayMs: m.DelayMs, LeaseMs: m.LeaseMs, Reason: m.Reason}
 	for _, i := range indexes {

@@ -15,16 +15,17 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// Records that are not to be handed out for long are copied into a schedule, so that they hold
-// neither a place in the queue's window nor their log (Q5). Its keys are that of the queue with
-// the length of that in front, the time, and where the record stood: so a scan finds what is due.
+// Records with a long delay are copied to the schedule, an internal cache, so that they neither occupy the
+// queue's window nor hold back the log's retention (Q5). A key consists of queuePrefix, the due time and the
+// record's location, so a scan returns records in the order in which they become due.
 
 const (
 	scheduleTopic = "_quire.delayed"
-	// soon is how long a record may wait in the queue itself, as long as few do.
+	// A record delayed by at most maxInMemoryDelay stays in the queue's window, as long as fewer than
+	// maxInMemoryDelayed records are delayed.
 	soon    = 10 * time.Second
 	fewSoon = 1000
-	// fireAgain is after how long a look at the schedule is repeated that has failed.
+	// scheduleRetryInterval is the pause after a failed scan of the schedule.
 	fireAgain = 100 * time.Millisecond
 )
 
@@ -39,24 +40,25 @@ func placeOf(key []byte) keytable.Place {
 	return keytable.Place{Range: ident.RangeID(binary.BigEndian.Uint64(at)), Offset: ident.Offset(binary.BigEndian.Uint64(at[8:]))}
 }
 
-// delay says when a record that was read may be handed out. The caller has the lock.
+// delay sets t.Delay or t.Due if notBefore is in the future. The caller must hold q.mu.
 func (q *queue) delay(t *rq.Taken, notBefore, now ident.Timestamp) {
 	wait := notBefore.Sub(now)
 	switch {
 	case wait <= 0:
-	case wait <= soon && q.state.Delayed() < fewSoon && !q.state.Ordered: // there it would hold up its key
+	case wait <= soon && q.state.Delayed() < fewSoon && !q.state.Ordered: // in an ordered queue it would block its key
 		t.Delay = wait
 	default:
 		t.Due = notBefore
 	}
 }
 
-// park copies records into the schedule that are to be there. The caller has the lock.
+// park submits any records that are newly marked for the schedule to the schedule job. The caller must hold
+// q.mu.
 func (q *queue) park() {
 	q.run(&q.parking, q.state.Parking())
 }
 
-// copy writes the first ones of some records into the schedule. To do that twice does no harm.
+// copyToSchedule writes a prefix of places to the schedule and returns its length. It is idempotent.
 func (q *queue) copy(places []keytable.Place) (int, error) {
 	schedule, err := q.c.b.Ledger(q.c.ctx, scheduleTopic)
 	if err != nil {
@@ -109,19 +111,20 @@ func (q *queue) copy(places []keytable.Place) (int, error) {
 	return len(places), nil
 }
 
-// dueAt has the schedule looked at when a time has come. The caller has the lock.
+// lowerNextDue ensures that the schedule is scanned once the time at is reached. The caller must hold q.mu.
 func (q *queue) dueAt(at ident.Timestamp) {
 	if q.nextDue == 0 || at < q.nextDue {
 		q.nextDue = at
 	}
 }
 
-// room is how many records of the schedule may be taken in, beside those that are being read. The caller
-// has the lock.
+// freeSlots returns the free capacity of the window, less the capacity reserved for the fetch in flight. The
+// caller must hold q.mu.
 func (q *queue) room() int { return max(q.state.Room()-q.reader.reserved, 0) }
 
-// fire takes in what is due, if anything is. Since that goes through what consumers have, it waits
-// until there is room for many, or nothing else. The caller has the lock.
+// pollSchedule starts a background scan of the schedule if a record is due. A scan has to skip the records that
+// are already open, so it is put off until the window has space for a large batch or no record is ready. The
+// caller must hold q.mu.
 func (q *queue) fire() {
 	few := q.room() == 0 || q.room() < mostAhead && q.state.Ready() > 0
 	if q.firing || few || q.nextDue == 0 || q.nextDue > q.c.b.Now() || time.Now().Before(q.fireAfter) {
@@ -144,8 +147,8 @@ func (q *queue) fire() {
 	})
 }
 
-// fireNow goes through the schedule from a time on, up to what is not due yet. All that was due before
-// is open, or settled.
+// scanSchedule ingests due records, starting at the due time from. All records that were due earlier are
+// already open or settled.
 func (q *queue) fireNow(from ident.Timestamp) error {
 	schedule, err := q.c.b.Ledger(q.c.ctx, scheduleTopic)
 	if err != nil {
@@ -165,7 +168,7 @@ func (q *queue) fireNow(from ident.Timestamp) error {
 		q.mu.Lock()
 		q.takeDue(items, &seen)
 		if !more && q.state.Scheduled == known-min(known, seen.fired) {
-			q.state.Scheduled = seen.waiting // that was all, and nothing has come meanwhile
+			q.state.Scheduled = seen.waiting // the scan is complete and nothing was added meanwhile, so its count is exact
 		}
 		q.state.Scheduled = max(q.state.Scheduled, seen.waiting)
 		q.mu.Unlock()
@@ -173,15 +176,15 @@ func (q *queue) fireNow(from ident.Timestamp) error {
 	return nil
 }
 
-// scan is what a look at the schedule has seen of the records of this part.
+// scheduleScan counts the records of this part that a scan has left waiting or ingested.
 type scan struct {
 	waiting, fired uint64
-	// over: it has come to a record that has to wait, of any part.
+	// over is true once the scan has reached a record, of any part, that is not due or does not fit.
 	over bool
 }
 
-// takeDue takes in those records of a page of the schedule that are due, as long as there is room. The caller
-// has the lock.
+// ingestDue ingests the due records in one page of the schedule, as far as the window has space. The caller
+// must hold q.mu.
 func (q *queue) takeDue(items []keys.KeyValue, seen *scan) {
 	now, room := q.c.b.Now(), q.room()
 	var due []rq.Taken
@@ -194,7 +197,7 @@ func (q *queue) takeDue(items []keys.KeyValue, seen *scan) {
 		record := &quirev1.QueueRecord{}
 		err := unpack(items[i].Value, record)
 		if err != nil {
-			record.Key = nil // whoever claims it finds out, and it holds up no others
+			record.Key = nil // ingest it anyway; the claim handles the corruption without blocking other records
 		}
 		own := q.state.Fires(record.Attempt, hashOf(record.Key, t.Place))
 		switch {
@@ -205,7 +208,7 @@ func (q *queue) takeDue(items []keys.KeyValue, seen *scan) {
 			}
 		case own:
 			t.Key = q.keyHash(record.Key, t.Place)
-			if err == nil && !q.stock.full() && !isApart(items[i].Value) { // the rest is read again when it is claimed
+			if err == nil && !q.stock.full() && !isApart(items[i].Value) { // other payloads are read again when they are claimed
 				q.stock.own(t.Place, record)
 			}
 			due = append(due, t)
@@ -215,7 +218,7 @@ func (q *queue) takeDue(items []keys.KeyValue, seen *scan) {
 	seen.fired += uint64(len(due))
 }
 
-// settled takes records out of the schedule that are settled.
+// deleteScheduled deletes settled records, and their overflow entries, from the schedule.
 func (q *queue) settled(ctx context.Context, keys [][]byte) error {
 	if len(keys) == 0 {
 		return nil
@@ -245,7 +248,7 @@ func (q *queue) settled(ctx context.Context, keys [][]byte) error {
 	for _, key := range keys {
 		delete(q.apart, placeOf(key))
 		if q.firing {
-			q.leaving[placeOf(key)] = 0 // until the present look has ended
+			q.leaving[placeOf(key)] = 0 // keep it until the running scan ends
 		} else {
 			delete(q.leaving, placeOf(key))
 		}
@@ -253,8 +256,8 @@ func (q *queue) settled(ctx context.Context, keys [][]byte) error {
 	return nil
 }
 
-// flush takes the records out of the schedule whose acks were cut short. The next session would hand them out
-// again.
+// flush deletes the scheduled records whose acks were interrupted before the deletion. The next coordinator
+// would otherwise redeliver them.
 func (q *queue) flush(ctx context.Context) error {
 	q.mu.Lock()
 	if len(q.leaving) == 0 {
@@ -269,11 +272,11 @@ func (q *queue) flush(ctx context.Context) error {
 	var left [][]byte
 	q.mu.Lock()
 	for p, due := range q.leaving {
-		if due > 0 && !q.state.Has(p) { // an open one waits for its dead letter
+		if due > 0 && !q.state.Has(p) { // an open record is still waiting for its dead letter
 			left = append(left, q.dueKey(due, p))
 		}
 	}
 	q.mu.Unlock()
-	slices.SortFunc(left, bytes.Compare) // so that a seed gives one run
+	slices.SortFunc(left, bytes.Compare) // keeps simulations deterministic
 	return q.settled(ctx, left)
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// settle takes the verdicts of a consumer, and answers when they are durable (Q3).
+// settle acks, nacks, rejects or extends leases. Except for an extension, it responds only once the change is
+// durable (Q3).
 func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.SettleResponse, error) {
 	if err := checkReceipts(m); err != nil {
 		return nil, err
@@ -22,16 +23,17 @@ func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.
 	return q.conclude(ctx, m, &s)
 }
 
-// settling are verdicts that the state has taken.
+// pendingSettle is a settle request that has been applied in memory but not yet answered.
 type settling struct {
 	refused []uint32
 	unknown int
-	// scheduled are the keys of those that are in the schedule. saved is nil if there is nothing to write.
+	// scheduled holds the schedule keys of the acked records. saved receives the result of the write, and is
+	// nil if none is needed.
 	scheduled [][]byte
 	saved     <-chan error
 }
 
-// judge gives the verdicts to the state, and has that saved.
+// applySettle applies verdict to each receipt in m, and calls save if the state must be written.
 func (q *queue) judge(m *quirev1.SettleRequest, verdict func(time.Duration, rq.Lease) rq.Answer, save func() <-chan error) (s settling) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -51,11 +53,11 @@ func (q *queue) judge(m *quirev1.SettleRequest, verdict func(time.Duration, rq.L
 			continue
 		}
 		if m.Verdict != quirev1.SettleRequest_VERDICT_ACK {
-			continue // one that is given up stays in the schedule until it is a dead letter
+			continue // a dying record stays in the schedule until its dead letter is written
 		}
-		if l.Due > 0 { // also if the first try has not deleted it, whoever coordinated then
+		if l.Due > 0 { // also on a retry, in case the first attempt did not delete it
 			q.leaving[l.Place] = l.Due
-			q.apart[l.Place] = q.apart[l.Place] || l.Since == 0 // another coordinator may have known that
+			q.apart[l.Place] = q.apart[l.Place] || l.Since == 0 // an earlier coordinator may have known of an overflow entry
 			s.scheduled = append(s.scheduled, q.dueKey(l.Due, l.Place))
 		}
 	}
@@ -66,7 +68,7 @@ func (q *queue) judge(m *quirev1.SettleRequest, verdict func(time.Duration, rq.L
 		q.bury()
 	}
 	if m.Verdict == quirev1.SettleRequest_VERDICT_NACK || q.state.Ready() > ready || crowded {
-		q.tell() // what was given back may be claimed, and what had no room
+		q.tell() // nacked records, or records that did not fit in the window, may now be claimable
 	}
 	if m.Verdict != quirev1.SettleRequest_VERDICT_EXTEND && taken > 0 {
 		s.saved = save()
@@ -74,7 +76,7 @@ func (q *queue) judge(m *quirev1.SettleRequest, verdict func(time.Duration, rq.L
 	return s
 }
 
-// conclude answers verdicts when they are durable.
+// finishSettle waits until a settle request is durable and builds its response.
 func (q *queue) conclude(ctx context.Context, m *quirev1.SettleRequest, s *settling) (_ *quirev1.SettleResponse, err error) {
 	if s.saved == nil {
 		err = q.sure(ctx)
@@ -98,13 +100,13 @@ func checkReceipts(m *quirev1.SettleRequest) error {
 	return nil
 }
 
-// finish returns when records are settled for good, some of which are in the schedule.
+// awaitSettled waits for the state to be saved and then deletes the acked records from the schedule.
 func (q *queue) finish(ctx context.Context, saved <-chan error, scheduled [][]byte) error {
 	err := q.saved(ctx, saved)
 	if err != nil || len(scheduled) == 0 {
 		return err
 	}
-	// Whoever coordinates next hands out what it finds in the schedule.
+	// The next coordinator would redeliver any record left in the schedule.
 	if err = q.settled(ctx, scheduled); err == nil {
 		err = q.sure(ctx)
 	}
@@ -114,7 +116,7 @@ func (q *queue) finish(ctx context.Context, saved <-chan error, scheduled [][]by
 	return nil
 }
 
-// verdict is what is to be done about each lease.
+// settleFunc returns the function that applies m's operation to one lease.
 func (q *queue) verdict(m *quirev1.SettleRequest) (func(time.Duration, rq.Lease) rq.Answer, error) {
 	reason := rq.ReasonOf(m.Reason)
 	switch m.Verdict {

@@ -10,14 +10,15 @@ import (
 	"github.com/quirelog/quire/internal/varint"
 )
 
-// Members of a group share a range, so that a topic is never split for them. Older versions did that,
-// and as long as there are such brokers they may do it still. What they have split is merged again when
-// no group has needed it for long. How often a topic was split for groups, and its name, are the value
-// of a key beside the states of those: what was split by others stays as it is.
+// groupSplitKind is the key prefix of the entries that count how often a topic was split for its groups. The
+// value is the count followed by the topic's name.
+//
+// Members now share ranges, so only older brokers make such splits. The ranges are merged again once no group
+// has needed them for Config.SparseFor. The count ensures that splits made for other reasons are not undone.
 const spreadKind kind = 's'
 
-// rangesFor is how many ranges a topic may keep for its groups: one, or two for each member as long as
-// there are brokers that do not read a part of a range.
+// rangesFor returns how many ranges a topic may keep for its groups: one, or two per member of the largest
+// group while some brokers cannot serve a partial range.
 func (c *Coordinator) rangesFor(topic ident.TopicID) (n int, err error) {
 	if c.b.Level() >= partsLevel {
 		return 1, nil
@@ -32,8 +33,8 @@ func (c *Coordinator) rangesFor(topic ident.TopicID) (n int, err error) {
 	return 2 * max(n, 1), err
 }
 
-// gather merges topics that were split for groups which do not need that any more: one range of
-// each at a time.
+// mergeGroupSplits merges one pair of ranges in each topic that was split for groups and no longer needs to be.
+// sparse records since when each topic has had too many ranges.
 func (c *Coordinator) gather(sparse map[ident.TopicID]time.Time) error {
 	if !c.b.HasLedger(stateTopic) {
 		return nil

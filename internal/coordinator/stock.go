@@ -8,29 +8,30 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// readAhead is the memory of records that queues have read before anybody claims them: of all
-// queues of a broker together, and of one.
+// prefetchBudget tracks the memory of the prefetched records of all queues on a broker. limit applies to the
+// total, and perQueue to each queue.
 type readAhead struct {
 	limit, each int64
 	used        atomic.Int64
 }
 
-// stock are the records that a queue has read ahead. The queue's lock is that of its fields.
+// prefetchBuffer holds the payloads of the records that a queue has read ahead. It is guarded by queue.mu.
 type stock struct {
 	memory  *readAhead
 	records map[keytable.Place]stocked
 	bytes   int64
-	slab    *slab // the newest one
+	slab    *slab // the slab being filled
 }
 
-// stocked is a record of the stock, and how large it is in an answer.
+// prefetchedRecord is a buffered record with its size in a response.
 type stocked struct {
 	record *quirev1.QueueRecord
 	size   int
 	slab   *slab
 }
 
-// slab is memory that several records share. It is free when the last of them is taken.
+// slab is an allocation shared by several records. It counts against the budget until the last of them is
+// removed.
 type slab struct {
 	room  []byte
 	bytes int64
@@ -38,16 +39,16 @@ type slab struct {
 }
 
 const (
-	// leastSlab and mostSlab bound a slab, unless a single record needs more.
+	// Slabs grow from minSlabBytes to maxSlabBytes. A larger record gets a slab of its own size.
 	leastSlab = 1 << 10
 	mostSlab  = 64 << 10
-	// recordOverhead is about what a record takes beside its bytes.
+	// recordOverhead estimates the memory of a buffered record apart from its payload.
 	recordOverhead = 400
-	// answerOverhead is what an answer says of a record beside what the log has.
+	// responseOverhead estimates the bytes that a response adds to a record, such as its receipt and ID.
 	answerOverhead = 100
 )
 
-// full says whether nothing more is to be read ahead.
+// full reports whether the queue or the broker has used up its prefetch budget.
 func (s *stock) full() bool {
 	return s.bytes >= s.memory.each || s.memory.used.Load() >= s.memory.limit
 }
@@ -57,7 +58,7 @@ func (s *stock) count(n int64) {
 	s.memory.used.Add(n)
 }
 
-// put adds a record, whose bytes it copies.
+// put adds a copy of the record v, unless it is already buffered.
 func (s *stock) put(p keytable.Place, h *batch.Header, v *batch.View) {
 	if s.has(p) {
 		return
@@ -85,7 +86,7 @@ func (s *stock) has(p keytable.Place) bool {
 	return ok
 }
 
-// add adds a record that lies in a slab.
+// add adds a record whose bytes are accounted to the slab in.
 func (s *stock) add(p keytable.Place, r *quirev1.QueueRecord, in *slab) {
 	if s.records == nil {
 		s.records = map[keytable.Place]stocked{}
@@ -95,7 +96,7 @@ func (s *stock) add(p keytable.Place, r *quirev1.QueueRecord, in *slab) {
 	s.count(recordOverhead)
 }
 
-// keep copies bytes into the slab.
+// copyIn copies b into the slab and returns the copy.
 func (s *slab) keep(b []byte) []byte {
 	if b == nil {
 		return nil
@@ -106,7 +107,7 @@ func (s *slab) keep(b []byte) []byte {
 	return own
 }
 
-// own adds a record that has its bytes for itself.
+// adopt adds r without copying its bytes.
 func (s *stock) own(p keytable.Place, r *quirev1.QueueRecord) {
 	if s.has(p) {
 		return
@@ -116,10 +117,10 @@ func (s *stock) own(p keytable.Place, r *quirev1.QueueRecord) {
 	s.add(p, r, alone)
 }
 
-// size is how large a record is in an answer, as far as that is known.
+// size returns the record's size in a response, or 0 if it is not buffered.
 func (s *stock) size(p keytable.Place) int { return s.records[p].size }
 
-// take takes a record out, which is nil if it is not there.
+// take removes and returns the record at p, or returns nil if it is not buffered.
 func (s *stock) take(p keytable.Place) *quirev1.QueueRecord {
 	x, ok := s.records[p]
 	if !ok {
@@ -136,7 +137,7 @@ func (s *stock) take(p keytable.Place) *quirev1.QueueRecord {
 	return x.record
 }
 
-// drop lets go of all records.
+// drop releases all records.
 func (s *stock) drop() {
 	s.count(-s.bytes)
 	s.records, s.slab = nil, nil

@@ -11,7 +11,7 @@ const topUpTimeout = time.Second
 // Callers take a short claim to mean that the queue is drained. Such a claim therefore waits until the reader has
 // reached the end of the topic, but never for new records to be appended.
 type topUp struct {
-	// claim is the claim's number among those of the queue, see reader.claims.
+	// claim is the claim's sequence number; see reader.claims.
 	claim    uint64
 	deadline time.Time
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// countReads and countBytes bound what is read to count the records between the parts of a queue.
+// maxCountReads limits the number of fetches that unread makes, and maxCountBytes the size of each.
 const (
 	countReads = 16
 	countBytes = 2 << 20
 )
 
-// unread says what lies before the parts of a queue, by their cursors put together. Offsets do not say whose
-// the records between the slowest and the fastest part are, so those are read. If they are too many, the rest is
-// taken to be like what was read.
+// unread returns the lag of a sharded queue, given the merged cursors of its parts. Offsets alone do not show
+// which part owns the records between the slowest and the fastest part, so those records are read and counted.
+// If there are too many, the rest is extrapolated.
 func (c *Coordinator) unread(ctx context.Context, topic string, from lineage.Cursor) (stream.Lag, error) {
 	var read stream.Lag
 	for at, reads := from, 0; ; reads++ {
@@ -34,7 +34,7 @@ func (c *Coordinator) unread(ctx context.Context, topic string, from lineage.Cur
 	}
 }
 
-// countFrom adds the next records of a reader to a sum, and gives the cursor behind them.
+// countFrom fetches the next records at the cursor at, adds them to sum, and returns the cursor after them.
 func (c *Coordinator) countFrom(ctx context.Context, topic string, at lineage.Cursor, sum *stream.Lag) (lineage.Cursor, error) {
 	d, err := c.b.Fetch(ctx, stream.FetchRequest{
 		Topic: topic, Start: stream.Start{Kind: stream.StartCursor, Cursor: at.Encode()}, MaxRecords: mostKeys, MaxBytes: countBytes,
@@ -53,7 +53,8 @@ func (c *Coordinator) countFrom(ctx context.Context, topic string, at lineage.Cu
 	return lineage.Decode(d.Cursor)
 }
 
-// extrapolate estimates the records before a reader that has found so many on its way. It never says none.
+// extrapolate estimates the number of records after at, given that found records lay between from and at. It
+// returns at least 1.
 func (c *Coordinator) extrapolate(ctx context.Context, from, at lineage.Cursor, found uint64) (uint64, error) {
 	began, _ := from.Bounds()
 	slowest, fastest := at.Bounds()
