@@ -1,9 +1,9 @@
-// Package access decides who may do what. It is pure: the servers ask it for each request, and
-// it answers from what it was told before, without a clock, a lock or memory of its own.
+// Package access implements the authorization model. It has no clock, locks or I/O, and is consulted on every
+// request.
 //
-// An identity has rules, of its own and by its roles. A rule allows some of the rights read, write, share and
-// manage on one topic, or on all whose names begin alike. What no rule allows is refused. An identity belongs
-// to one tenant, and no rule reaches the topics of another.
+// An identity has rules, both its own and those of its roles. A rule grants some of the rights read, write,
+// share and manage on one topic, or on all topics with a name prefix. Anything that no rule allows is denied.
+// An identity belongs to one tenant, and no rule applies to the topics of another.
 package access
 
 import (
@@ -13,21 +13,21 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Rights are what may be done to a topic: a set.
+// Rights is a set of permissions on a topic.
 type Rights uint8
 
-// The rights.
+// The individual rights.
 const (
-	// Read: fetch and follow records, and read keys.
+	// Read allows fetching records, subscribing, and reading keys.
 	Read Rights = 1 << iota
-	// Write: append records, and change keys.
+	// Write allows appending records and changing keys.
 	Write
-	// Share: work off queues, and read as a member of groups, which takes what Read allows as well.
+	// Share allows consuming from queues and as a member of a group. It implies Read.
 	Share
-	// Manage: create, change and delete the topic, its groups and its queues.
+	// Manage allows creating, altering and deleting the topic, its groups and its queues.
 	Manage
 
-	// Any is all of them: whoever has one may know that the topic is there.
+	// Any is the set of all rights. A client with at least one of them can see that the topic exists.
 	Any = Read | Write | Share | Manage
 )
 
@@ -36,7 +36,7 @@ var rightNames = []struct {
 	name  string
 }{{Read, "read"}, {Write, "write"}, {Share, "share"}, {Manage, "manage"}}
 
-// String lists the rights as ParseRights reads them.
+// String returns the rights in the format that ParseRights accepts.
 func (r Rights) String() string {
 	var names []string
 	for _, n := range rightNames {
@@ -47,7 +47,7 @@ func (r Rights) String() string {
 	return strings.Join(names, ",")
 }
 
-// ParseRights reads names with commas between them.
+// ParseRights parses a comma-separated list of rights.
 func ParseRights(text string) (Rights, error) {
 	var all Rights
 	for name := range strings.SplitSeq(text, ",") {
@@ -66,15 +66,15 @@ func ParseRights(text string) (Rights, error) {
 	return all, nil
 }
 
-// Rule allows rights on some topics.
+// Rule grants rights on the topics that match a pattern.
 type Rule struct {
 	Rights Rights
-	// Topic is a name, or with a * at its end all names that begin with what is before it. It is in the default
-	// namespace unless TENANT/NAMESPACE/ comes first. * alone and TENANT/* are all topics of the tenant.
+	// Topic is a topic name, or a name prefix followed by *. It refers to the default namespace unless it
+	// starts with TENANT/NAMESPACE/. Both * and TENANT/* match all topics of the tenant.
 	Topic string
 }
 
-// ParseRule reads RIGHTS:TOPIC, such as read,write:orders.*
+// ParseRule parses a rule of the form RIGHTS:TOPIC, such as "read,write:orders.*".
 func ParseRule(text string) (Rule, error) {
 	rights, topic, ok := strings.Cut(text, ":")
 	if !ok {
@@ -91,7 +91,7 @@ func ParseRule(text string) (Rule, error) {
 	return Rule{r, topic}, nil
 }
 
-// maxPart bounds each part of a topic's name.
+// maxPart is the maximum length of each component of a topic's full name.
 const maxPart = 249
 
 func isPattern(text string) bool {
@@ -105,7 +105,7 @@ func isPattern(text string) bool {
 
 func (r Rule) String() string { return r.Rights.String() + ":" + r.Topic }
 
-// covers says whether the grant is about a topic, whose name is relative to the tenant.
+// covers reports whether the grant's pattern matches topic, a name relative to the tenant.
 func (g *grant) covers(topic string) bool {
 	n := len(g.pattern) - 1
 	if g.pattern[n] != '*' {
@@ -117,34 +117,36 @@ func (g *grant) covers(topic string) bool {
 	return !internal(topic) && (g.allNamespaces || strings.IndexByte(topic[n:], '/') < 0)
 }
 
-// AuditTopic has the audit log. It is the only one of the brokers' own that a client reads, if it is an administrator.
+// AuditTopic holds the audit log. It is the only internal topic that clients can read, and only administrators
+// may do so.
 const AuditTopic = "_quire.audit"
 
-// internal says whether a topic is one of the brokers' own, which no rule is about.
+// isInternalTopic reports whether topic is reserved for the brokers. Wildcards never match such a topic.
 func internal(topic string) bool { return strings.HasPrefix(topic, "_quire") }
 
-// Who is somebody with all that he may do. It does not change: somebody whose rights change is another Who.
+// Principal is an identity with its effective permissions. It is immutable: a change of permissions creates a
+// new Principal.
 type Who struct {
-	// Name is that of the identity, Tenant the one that it belongs to.
+	// Name is the identity's name, and Tenant the tenant that it belongs to.
 	Name, Tenant string
-	// Admin may do everything, and Monitor see how the cluster is.
+	// Admin allows everything. Monitor allows viewing the cluster's status.
 	Admin, Monitor bool
-	// Backup may take backups of the whole cluster.
+	// Backup allows taking backups of the whole cluster.
 	Backup bool
-	// grants are the rules, each with where it comes from.
+	// grants holds the rules of the identity and of its roles.
 	grants []grant
 }
 
 type grant struct {
-	// pattern is the topic of the rule, relative to the tenant.
+	// pattern is the rule's topic pattern, relative to the tenant.
 	pattern       string
 	gives         Rights
 	allNamespaces bool
 	rule          Rule
-	role          string // empty for a rule of the identity's own
+	role          string // empty for one of the identity's own rules
 }
 
-// allow adds a rule, unless it is about another tenant, as that of a role may be.
+// allow adds a grant for r. It ignores a rule for another tenant, which a role may contain.
 func (w *Who) allow(r Rule, role string) {
 	pattern, own := within(w.Tenant, r.Topic)
 	if !own {
@@ -157,12 +159,12 @@ func (w *Who) allow(r Rule, role string) {
 	w.grants = append(w.grants, g)
 }
 
-// Same says whether two may do the same.
+// SameRights reports whether w and o have the same tenant and permissions.
 func (w *Who) Same(o *Who) bool {
 	return w.Tenant == o.Tenant && w.Admin == o.Admin && w.Monitor == o.Monitor && w.Backup == o.Backup && slices.Equal(w.grants, o.grants)
 }
 
-// May says whether somebody may do all of some things to a topic. A short name is one of the own tenant.
+// Allows reports whether w has all of rights on topic. A short name refers to w's own tenant.
 func (w *Who) May(rights Rights, topic string) bool {
 	topic, own := within(w.Tenant, topic)
 	if !own {
@@ -179,13 +181,13 @@ func (w *Who) May(rights Rights, topic string) bool {
 	return rights == 0 || w.Admin
 }
 
-// Knows says whether somebody may know that a topic is there: he has a right on it.
+// CanSee reports whether w has any right on topic, and so may learn that it exists.
 func (w *Who) Knows(topic string) bool {
 	topic, own := within(w.Tenant, topic)
 	return w.Admin || own && slices.ContainsFunc(w.grants, func(g grant) bool { return g.covers(topic) })
 }
 
-// pack puts the names of the rules behind one another, so that a check reads little memory.
+// compactPatterns copies all patterns into one contiguous string, so that a check touches fewer cache lines.
 func (w *Who) pack() {
 	var all strings.Builder
 	for i := range w.grants {
@@ -197,7 +199,7 @@ func (w *Who) pack() {
 	}
 }
 
-// Explain says whether somebody may do one thing to a topic, and which rule decides, in words.
+// Explain reports whether w has right on topic, with a human-readable explanation that names the deciding rule.
 func (w *Who) Explain(right Rights, topic string) (bool, string) {
 	if w.Admin {
 		return true, "the role " + RoleAdmin + " may do everything"
@@ -219,7 +221,7 @@ func (w *Who) Explain(right Rights, topic string) (bool, string) {
 	return false, "no rule allows it"
 }
 
-// isWord says whether text has only letters, digits and some more.
+// isWord reports whether text consists only of ASCII letters, digits and the characters in more.
 func isWord(text, more string) bool {
 	for i := range len(text) {
 		c := text[i]

@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Roles that are always there.
+// Built-in roles.
 const (
 	RoleAdmin   = "admin"
 	RoleMonitor = "monitor"
@@ -29,34 +29,34 @@ const (
 	MaxTokens = 10
 )
 
-// Identity is somebody, or if it is that of a role, what is allowed to all who have the role. A tenant is stored as one
-// that has only a quota.
+// Identity is the stored definition of a user or service. The type also represents a role, whose rules apply to
+// all its members, and a tenant, which has only a quota.
 type Identity struct {
 	Rules []Rule
 	Roles []string
 	// Backup reports whether RoleBackup in Roles is the built-in role. Without it the name refers to a user-defined role,
 	// so an upgrade never lets an existing identity read the data of all tenants.
 	Backup bool
-	// Tokens are those with which somebody logs in; several, so that they can be replaced one by one.
+	// Tokens holds the login tokens. There can be several, so that they can be rotated without downtime.
 	Tokens []Token
-	// External: somebody else says who this is, by a certificate or a token of its own.
+	// External allows authentication by a client certificate or an identity provider's token.
 	External bool
-	// Tenant is empty for the default one.
+	// Tenant is empty for the default tenant.
 	Tenant string
 	Quota  Quota
 }
 
-// Token is what is stored of a token.
+// Token is the stored metadata of a login token. The secret itself is never stored.
 type Token struct {
 	Hash    Hash
 	Created time.Time
-	// Expires is zero for one that does not.
+	// Expires is zero if the token never expires.
 	Expires time.Time
-	// Used is about when somebody logged in by it last, to the day; zero is never.
+	// Used is the time of the last login, accurate to a day, or zero if the token has never been used.
 	Used time.Time
 }
 
-// CheckName refuses what nobody can be called.
+// CheckName returns an error if name is not a valid name for an identity or role.
 func CheckName(name string) error {
 	if name == "" || len(name) > MaxName || !isWord(name, "._-:@/+") {
 		return status.New(status.InvalidArgument, "%q is no name for somebody: one has 1 to %d letters, digits and . _ - : @ / +", name, MaxName)
@@ -64,7 +64,7 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Check refuses what is over the limits.
+// Check returns an error if i has too many rules, roles or tokens.
 func (i *Identity) Check() error {
 	switch {
 	case len(i.Rules) > MaxRules:
@@ -77,7 +77,8 @@ func (i *Identity) Check() error {
 	return nil
 }
 
-// CheckScope refuses rights that reach beyond the tenant. It is not for roles, which have none.
+// CheckScope returns an error if i has rules or roles that extend beyond its tenant, or is an administrator
+// with a quota. It does not apply to roles, which have no tenant.
 func (i *Identity) CheckScope() error {
 	tenant := cmp.Or(i.Tenant, DefaultTenant)
 	for _, r := range i.Rules {
@@ -97,8 +98,8 @@ func (i *Identity) CheckScope() error {
 	return nil
 }
 
-// Version is the first one of the stored form that can say the identity. Version 2 has tenants, namespaces and quotas.
-// Version 3 has the built-in backup role.
+// Version returns the lowest version of the stored format that can represent i. Version 2 adds tenants,
+// namespaces and quotas. Version 3 adds the built-in backup role.
 func (i *Identity) Version() int {
 	if i.Backup {
 		return 3
@@ -109,7 +110,7 @@ func (i *Identity) Version() int {
 	return 1
 }
 
-// Valid finds the token of a hash, unless it has expired.
+// Valid returns the token with the hash h, if there is one and it has not expired.
 func (i *Identity) Valid(h Hash, now time.Time) (*Token, bool) {
 	found := -1
 	for n := range i.Tokens {
@@ -123,16 +124,15 @@ func (i *Identity) Valid(h Hash, now time.Time) (*Token, bool) {
 	return &i.Tokens[found], true
 }
 
-// Over says whether the token has expired.
+// Expired reports whether the token has expired at now.
 func (t *Token) Over(now time.Time) bool { return !t.Expires.IsZero() && !now.Before(t.Expires) }
 
-// stored is an identity as the catalog has it.
+// storedIdentity is the JSON form of an Identity in the catalog.
 type stored struct {
-	Version int           `json:"v"`
-	Rules   []string      `json:"allow,omitempty"`
-	Roles   []string      `json:"roles,omitempty"`
-	Tokens  []storedToken `json:"tokens,omitempty"`
-	// External is left out where it is false.
+	Version  int               `json:"v"`
+	Rules    []string          `json:"allow,omitempty"`
+	Roles    []string          `json:"roles,omitempty"`
+	Tokens   []storedToken     `json:"tokens,omitempty"`
 	External bool              `json:"external,omitempty"`
 	Tenant   string            `json:"tenant,omitempty"`
 	Quota    map[string]uint64 `json:"quota,omitempty"`
@@ -146,7 +146,7 @@ type storedToken struct {
 	Used    int64  `json:"used,omitempty"`
 }
 
-// Encode gives the bytes that are stored of an identity.
+// Encode returns the stored form of i.
 func (i *Identity) Encode() []byte {
 	s := stored{Version: i.Version(), Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values(), Backup: i.Backup}
 	for _, r := range i.Rules {
@@ -162,11 +162,11 @@ func (i *Identity) Encode() []byte {
 		}
 		s.Tokens = append(s.Tokens, one)
 	}
-	b, _ := json.Marshal(s) // it has numbers and strings only
+	b, _ := json.Marshal(s) // cannot fail for this type
 	return b
 }
 
-// Decode reads what Encode has written.
+// Decode parses and validates the output of Encode.
 func Decode(b []byte) (*Identity, error) {
 	var s stored
 	in := json.NewDecoder(bytes.NewReader(b))
@@ -205,7 +205,8 @@ func Decode(b []byte) (*Identity, error) {
 	return i, i.Check()
 }
 
-// Who is what an identity of a name may do. role finds the roles that people have made.
+// Principal computes the effective permissions of the identity with the given name. role looks up a
+// user-defined role, and returns nil if there is none.
 func (i *Identity) Who(name string, role func(string) *Identity) *Who {
 	w := &Who{
 		Name: name, Tenant: cmp.Or(i.Tenant, DefaultTenant),

@@ -8,12 +8,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Limit is one of the things that a quota bounds.
+// Limit identifies a resource that a quota restricts.
 type Limit int
 
-// The limits.
+// The resources that a quota can restrict.
 const (
-	// Storage is the bytes in topics, of one copy.
+	// Storage is the number of bytes stored in topics, counting one replica.
 	Storage Limit = iota
 	Topics
 	Connections
@@ -27,13 +27,13 @@ var limitNames = [...]string{"storage", "topics", "connections", "write-records"
 
 func (l Limit) String() string { return limitNames[l] }
 
-// Quota is how much a tenant or an identity may use, by Limit. Zero is no limit.
+// Quota holds the limits of a tenant or an identity, indexed by Limit. Zero means unlimited.
 type Quota [len(limitNames)]uint64
 
-// maxLimit is the largest number that every reader of JSON keeps exact.
+// maxLimit is the largest integer that every JSON parser represents exactly.
 const maxLimit = 1 << 53
 
-// With changes the limits that are named.
+// With returns a copy of q with the named limits changed.
 func (q Quota) With(changes map[string]uint64) (Quota, error) {
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
 		l := slices.Index(limitNames[:], name)
@@ -47,7 +47,7 @@ func (q Quota) With(changes map[string]uint64) (Quota, error) {
 	return q, nil
 }
 
-// Values are the limits that are set, by name.
+// Values returns the nonzero limits by name.
 func (q Quota) Values() map[string]uint64 {
 	values := map[string]uint64{}
 	for l, n := range q {

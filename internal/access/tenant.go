@@ -7,15 +7,15 @@ import (
 )
 
 const (
-	// TenantEntry begins the name under which the catalog keeps a tenant.
+	// TenantEntry is the name prefix of a tenant's catalog entry.
 	TenantEntry = "tenant/"
-	// DefaultTenant always exists. It has the identities that were given no other.
+	// DefaultTenant always exists. Identities belong to it unless they are assigned to another.
 	DefaultTenant = "default"
-	// defaultNamespace is that of a short name.
+	// defaultNamespace is the namespace of a short topic name.
 	defaultNamespace = "default/"
 )
 
-// CheckTenant refuses what no tenant can be called.
+// CheckTenant returns an error if name is not a valid tenant name.
 func CheckTenant(name string) error {
 	if !isPart(name) || name == "." || name == ".." || internal(name) {
 		return status.New(status.InvalidName, "%q is no name for a tenant", name)
@@ -25,8 +25,8 @@ func CheckTenant(name string) error {
 
 func isPart(text string) bool { return text != "" && len(text) <= maxPart && isWord(text, "._-") }
 
-// Resolve gives the name by which the broker knows a topic. A short name is in the default namespace of the
-// identity's own tenant.
+// Resolve converts a client's topic name to the broker's. A short name refers to the default namespace of w's
+// tenant.
 func (w *Who) Resolve(topic string) string {
 	if w.Tenant == DefaultTenant || topic == "" || strings.IndexByte(topic, '/') >= 0 {
 		return topic
@@ -34,8 +34,8 @@ func (w *Who) Resolve(topic string) string {
 	return w.Tenant + "/" + defaultNamespace + topic
 }
 
-// within gives a name or a pattern relative to a tenant: TOPIC in its default namespace, else NAMESPACE/TOPIC. It is
-// false for one of another tenant.
+// relativeToTenant strips the tenant from a name or pattern. It returns TOPIC for the default namespace and
+// NAMESPACE/TOPIC otherwise, and false if the name belongs to another tenant.
 func within(tenant, name string) (string, bool) {
 	owner, rest, long := strings.Cut(name, "/")
 	if !long {

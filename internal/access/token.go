@@ -13,38 +13,39 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// tokenPrefix begins each token, so that programs which look for secrets in files find it.
+// tokenPrefix starts every token, so that secret scanners can recognize it.
 const tokenPrefix = "quire_"
 
 const (
 	secretSize = 32
 	tokenSize  = len(tokenPrefix) + 58
-	// maxCredential bounds what is looked at before anybody has logged in.
+	// maxCredential limits the input that is parsed for an unauthenticated client.
 	maxCredential = 3*MaxName + 1 + tokenSize
 )
 
 var letters = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// NewToken is the token of 32 random bytes: the prefix, and behind the bytes their checksum, so that one that
-// was cut short is told from one that is not known.
+// NewToken encodes 32 random bytes as a token. A checksum follows the bytes, so that a truncated token can be
+// distinguished from an unknown one.
 func NewToken(random [secretSize]byte) string {
 	return tokenPrefix + letters.EncodeToString(binary.BigEndian.AppendUint32(random[:], crc32.ChecksumIEEE(random[:])))
 }
 
-// Hash is what is stored of a token. It needs no salt and no slow function: nobody guesses 256 random bits.
+// Hash is the stored form of a token. It needs no salt or slow hash function, because a token has 256 random
+// bits.
 type Hash [sha256.Size]byte
 
-// HashOf is the hash of a token.
+// HashOf returns the hash of a token.
 func HashOf(token string) Hash { return sha256.Sum256([]byte(token)) }
 
-// ID names a token to people.
+// ID returns a short identifier of the token that is safe to display.
 func (h Hash) ID() string { return hex.EncodeToString(h[:4]) }
 
 func (h Hash) is(other Hash) bool { return subtle.ConstantTimeCompare(h[:], other[:]) == 1 }
 
 var anyToken = regexp.MustCompile(tokenPrefix + "[a-z2-7]{58}")
 
-// Redact replaces the tokens in a text by their ids.
+// Redact replaces every token in text with its ID.
 func Redact(text string) string {
 	return anyToken.ReplaceAllStringFunc(text, func(token string) string { return HashOf(token).ID() })
 }
@@ -52,11 +53,13 @@ func Redact(text string) string {
 // Credential joins a name and a token as clients present them, NAME.TOKEN.
 func Credential(name, token string) string { return name + "." + token }
 
-// ErrLogin is what everybody is told whose name or token is not known: not which of them.
+// ErrLogin is returned for both an unknown name and an invalid token, so that it does not reveal which names
+// exist.
 var ErrLogin = status.New(status.LoginNeeded, "the name or the token is not known here, or has expired or been revoked")
 
-// ParseCredential reads NAME.TOKEN. It says more than ErrLogin only of what the token itself shows. The name may be
-// escaped as in a URL, from which people copy it.
+// ParseCredential splits NAME.TOKEN and verifies the token's checksum. Its errors describe only the input's
+// format, so they reveal nothing about stored identities. A slash in the name may be escaped as %2F, because
+// users copy credentials from URLs.
 func ParseCredential(text string) (name, token string, err error) {
 	if text == "" {
 		return "", "", status.New(status.LoginNeeded, "this broker wants to know who you are")

@@ -1,12 +1,10 @@
-// Package backup copies a cluster into a directory, and makes a cluster or a topic of it again. A backup
-// has the bytes of the segments as the brokers store them, and one manifest with the catalog that
-// they belong to. FORMAT.md draws the files.
+// Package backup copies a cluster to a directory, and restores a whole cluster or single topics from it. A
+// backup consists of the segments' bytes, as the brokers store them, and a manifest with the matching catalog.
+// FORMAT.md describes the files.
 //
-// What always holds: a manifest is there only when all that it names is on stable storage, and whatever is
-// read back is compared with the chain of checksums that the catalog has. A restored cluster has what one
-// manifest says, or is none.
-//
-// internal/cli calls it.
+// A manifest is written only after everything that it references is durable. All data that is read back is
+// verified against the checksum chain in the catalog. A cluster restore is atomic: the data directory either
+// matches one manifest or cannot be opened.
 package backup
 
 import (
@@ -21,13 +19,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Dir is a directory with backups of one cluster.
+// Dir is a directory that holds the backups of one cluster.
 type Dir struct {
 	fs   vfs.FS
 	path string
 }
 
-// In is a directory. Nothing has to be there yet.
+// NewDir returns the backup directory at path, which need not exist yet.
 func In(fsys vfs.FS, path string) *Dir { return &Dir{optionalDirSync{fsys}, path} }
 
 const (
@@ -41,7 +39,7 @@ func (d *Dir) at(elem ...string) string {
 	return d.fs.PathJoin(append([]string{d.path}, elem...)...)
 }
 
-// syncNames makes the names in a part of the directory durable.
+// syncNames syncs a subdirectory, making its entries durable.
 func (d *Dir) syncNames(elem ...string) error { return syncDir(d.fs, d.at(elem...)) }
 
 func syncDir(fsys vfs.FS, path string) error {
@@ -52,10 +50,10 @@ func syncDir(fsys vfs.FS, path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// makeDir makes a directory and what is missing above it, durably.
+// makeDir durably creates a directory and any missing parents.
 func makeDir(fsys vfs.FS, path string) error { return segment.MakeDir(fsys, path, 0o700) }
 
-// write calls f to fill a new file, which has its name once all is on stable storage.
+// write creates a file atomically: f fills a temporary file, which is synced and then renamed to name.
 func (d *Dir) write(dir, name string, f func(vfs.File) error) error {
 	temp := d.at(dir, name+tempSuffix)
 	file, err := d.fs.Create(temp, vfs.WriteCategoryUnspecified)
@@ -81,7 +79,8 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// told gives the errors of the operating system a code that users know.
+// wrapOSError converts an operating system error to a status error, prefixed with doing. Errors that already
+// have a code are returned unchanged.
 func told(doing string, err error) error {
 	switch {
 	case err == nil:
@@ -98,7 +97,7 @@ func told(doing string, err error) error {
 	return status.New(status.Internal, "%s: %w", doing, err)
 }
 
-// room refuses to begin what does not fit on the disk.
+// checkFreeSpace returns an error if the disk at path cannot hold bytes more bytes plus reservedBytes.
 func room(fsys vfs.FS, path string, bytes uint64) error {
 	usage, err := fsys.GetDiskUsage(path)
 	if errors.Is(err, vfs.ErrUnsupported) {

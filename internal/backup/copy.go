@@ -18,7 +18,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// copyTopics copies the topics of a catalog, but for some.
+// copyTopics copies all topics in state except those named in without.
 func (c *creation) copyTopics(ctx context.Context, state *catalog.State, without []string) error {
 	for _, t := range slices.Collect(state.After(catalog.Name{})) {
 		if slices.Contains(without, t.Name.Short()) {
@@ -31,13 +31,14 @@ func (c *creation) copyTopics(ctx context.Context, state *catalog.State, without
 	return nil
 }
 
-// errMoved: what was to be copied has left the log, and stands elsewhere in it by now.
+// errSegmentGone means that compaction or retention removed a segment before it could be copied.
 var errMoved = errors.New("the log was compacted")
 
-// rounds is how often a topic is looked at again whose log loses segments before they are copied.
+// maxCopyAttempts limits how often the copy of a topic is restarted because segments were removed.
 const rounds = 20
 
-// copyTopic copies a topic, unless it was deleted meanwhile.
+// copyTopic copies a topic, restarting from a fresh catalog if a needed segment disappears. A topic that has
+// been deleted in the meantime is skipped.
 func (c *creation) copyTopic(ctx context.Context, state *catalog.State, name catalog.Name) error {
 	for range rounds {
 		t, ok := state.Lookup(name)
@@ -66,8 +67,9 @@ func (c *creation) copyTopic(ctx context.Context, state *catalog.State, name cat
 	return status.New(status.Overloaded, "its log changes faster than it is copied: raise --rate")
 }
 
-// copyRange copies the segments of a range, newest first. Retention takes the oldest ones meanwhile, and the
-// backup does without them. What leaves a log that is compacted is needed, and was written again.
+// copyRange copies a range's segments, newest first. If retention removes the oldest ones meanwhile, the backup
+// omits them. In a compacted log the live records of a removed segment were rewritten elsewhere and are still
+// needed, so errSegmentGone is returned.
 func (c *creation) copyRange(ctx context.Context, state *catalog.State, t *catalog.Topic, r *catalog.Range) error {
 	if r.Open != nil {
 		seal, err := c.copySegment(ctx, t, r, r.Open, nil)
@@ -89,8 +91,8 @@ func (c *creation) copyRange(ctx context.Context, state *catalog.State, t *catal
 	return nil
 }
 
-// copySegment has a segment be in the directory, and says how it ends there. sealed is nil for one that was
-// open: then all is copied that is committed.
+// copySegment ensures that a segment is in the backup directory, and returns the seal that describes the copy.
+// sealed is nil for an open segment, which is copied up to its commit offset.
 func (c *creation) copySegment(
 	ctx context.Context, t *catalog.Topic, r *catalog.Range, open *catalog.OpenSegment, sealed *catalog.SealedSegment,
 ) (catalog.Seal, error) {
@@ -106,7 +108,7 @@ func (c *creation) copySegment(
 		q.End = uint64(sealed.End)
 	} else {
 		ask := q
-		ask.From = math.MaxUint64 // it says how far to go, and brings nothing
+		ask.From = math.MaxUint64 // request only the commit offset, without data
 		answer, err := c.from.BackupRecords(ctx, ask)
 		if err != nil {
 			return catalog.Seal{}, err
@@ -140,23 +142,23 @@ func (c *creation) copySegment(
 	return seal, nil
 }
 
-// same says whether a segment that is there is the one that the cluster has.
+// matchesStored reports whether the stored copy of g matches the cluster's segment.
 func (c *creation) same(g *catalog.SealedSegment) bool {
 	if have := c.have[g.ID]; have.End == g.End {
 		return have.Digest == g.Digest
 	}
-	return c.read(g, func([]byte) error { return nil }) == nil // it was to go on, and a power cut has taken that
+	return c.read(g, func([]byte) error { return nil }) == nil // the copy is longer, since a power failure truncated the segment
 }
 
-// setBack refuses a cluster that has given the number of a segment to another one since the last backup: it was
-// set back to an earlier state, as by a snapshot of a disk, and has gone on from there.
+// rolledBackError returns the error for a segment ID that the cluster has reused since the last backup. That
+// happens if the cluster was rolled back, for example to a disk snapshot, and continued from there.
 func (c *creation) setBack(id ident.SegmentID) error {
 	return status.New(status.InvalidArgument,
 		"%s has backups of a time that the cluster has forgotten: it was set back, and segment %v is another one now. Choose another directory", c.path, id)
 }
 
-// has says whether a segment needs no copying up to an offset. The file of a copy that was cut off may have its
-// length, and not its bytes.
+// has reports whether the segment is already stored up to end. The file's size alone is not proof, because an
+// interrupted copy can leave a file with the right length but without the data.
 func (c *creation) has(id ident.SegmentID, end ident.Offset) (bool, error) {
 	have, ok := c.have[id]
 	if !ok || have.End < end {
@@ -172,8 +174,8 @@ func (c *creation) has(id ident.SegmentID, end ident.Offset) (bool, error) {
 	return uint64(info.Size()) >= have.Bytes, nil
 }
 
-// begin is how much of a segment its file has, up to an end. What is there for sure is not read again: the cluster
-// has to have the last batch of it.
+// resumePoint returns how much of a segment, up to q.End, is already in file. A prefix that is known to be
+// durable is not read again; instead its last batch is compared with the cluster's.
 func (c *creation) begin(ctx context.Context, open *catalog.OpenSegment, q client.BackupPart, file io.Reader) (walker, error) {
 	have := c.have[open.ID]
 	there, err := c.has(open.ID, have.End)
@@ -184,7 +186,7 @@ func (c *creation) begin(ctx context.Context, open *catalog.OpenSegment, q clien
 	q.From, q.End = uint64(have.End)-1, uint64(have.End)
 	answer, err := c.from.BackupRecords(ctx, q)
 	if err != nil || answer.Gone || answer.Lost {
-		return w, err // the next question is answered in the same way
+		return w, err // the caller's next request gets the same response
 	}
 	h, err := batch.ParseHeader(answer.Batches)
 	if err == nil && (h.End() != have.End || int(h.Size) != len(answer.Batches) || batch.NextChain(answer.Batches) != have.Digest) {
@@ -193,18 +195,18 @@ func (c *creation) begin(ctx context.Context, open *catalog.OpenSegment, q clien
 	return w, err
 }
 
-// progress says that so many bytes more are there. All are those of sealed segments.
+// progress reports that bytes more bytes are stored. The total counts only sealed segments.
 func (c *creation) progress(bytes uint64) {
 	if c.done += bytes; c.cfg.Progress != nil && c.all > 0 {
 		c.cfg.Progress(min(c.done, c.all), c.all)
 	}
 }
 
-// errLost: a repair has given up the end of a segment, or a power cut has taken it.
+// errLost means that the tail of a segment was abandoned by a repair or lost in a power failure.
 var errLost = errors.New("no broker has the end of the segment")
 
-// fetch copies what the file of a segment lacks, and returns when it is on stable storage. With errLost that
-// is all that there is.
+// fetch copies the missing part of a segment to its file and syncs it. If it returns errLost, the file holds
+// everything that still exists.
 func (c *creation) fetch(ctx context.Context, open *catalog.OpenSegment, q client.BackupPart) (w walker, err error) {
 	file, err := c.fs.OpenReadWrite(c.at(segmentDir, segmentName(open.ID)), vfs.WriteCategoryUnspecified)
 	if err != nil {

@@ -15,48 +15,48 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Source is the cluster that is backed up: a client.Client.
+// Source is the cluster to back up. client.Client implements it.
 type Source interface {
 	BackupCatalog(ctx context.Context, topic, after string) (client.BackupCatalog, error)
 	BackupRecords(ctx context.Context, p client.BackupPart) (client.BackupRecords, error)
 	BackupAccess(ctx context.Context, after string) (page []byte, next string, err error)
 }
 
-// Config says how a backup is made.
+// Config holds the options of Create.
 type Config struct {
-	// Rate bounds what is read of the cluster, in bytes a second; 0 does not.
+	// Rate limits reads from the cluster, in bytes per second. 0 means unlimited.
 	Rate int64
-	// Keep is how many backups stay; 0 keeps all.
+	// Keep is the number of backups to retain. 0 keeps all.
 	Keep int
-	// Without are topics that are left out, as when no node that has them can be reached. Each must be the short
-	// or the full name of an existing topic.
+	// Without lists topics to omit, for example because their nodes are unreachable. Each entry must be the
+	// short or the full name of an existing topic.
 	Without []string
-	// Reread has the files that are there read, and those that are damaged copied again.
+	// Reread verifies the segment files that are already stored, and copies damaged ones again.
 	Reread bool
-	// Clock is the time of day. Default time.Now.
+	// Clock returns the current time. Default time.Now.
 	Clock func() time.Time
-	// Progress is told how many of so many bytes are there; nil tells nobody.
+	// Progress, if not nil, is called with the bytes stored so far and the total.
 	Progress func(done, all uint64)
 }
 
-// spareBytes is what is left free on a disk.
+// reservedBytes is the disk space that a backup or restore leaves free.
 const spareBytes = 64 << 20
 
-// ledgers are the topics in which brokers remember what groups and queues have read and put off. They are
-// copied first, and in this order. So a record that one of them has let go of is in what is copied after it:
-// in the next ledger, or in the topic.
+// ledgers lists the internal topics with the state of groups and queues, the scheduled records and the dead
+// letters. They are copied in this order and before the other topics. A record that has left one of them is
+// therefore found in a later ledger or in its topic.
 var ledgers = append(ledger.States(), "_quire.delayed", "_quire.dead")
 
-// Created is what a backup came to.
+// Created is the result of Create.
 type Created struct {
 	About
-	// Copied counts the bytes that were read of the cluster. The others were there.
+	// Copied is the number of bytes read from the cluster. The rest was already stored.
 	Copied uint64
-	// Removed counts the old backups that went.
+	// Removed is the number of old backups that were pruned.
 	Removed int
 }
 
-// Create makes a backup.
+// Create takes a backup, copying only the data that the directory does not have yet.
 func (d *Dir) Create(ctx context.Context, from Source, cfg Config) (Created, error) {
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
@@ -83,7 +83,7 @@ func (d *Dir) Create(ctx context.Context, from Source, cfg Config) (Created, err
 	return done, told("back up to "+d.path, err)
 }
 
-// creation is a backup that is being made.
+// backupJob holds the state of one call to Create.
 type creation struct {
 	*Dir
 	from  Source
@@ -91,16 +91,16 @@ type creation struct {
 	began time.Time
 	pace  pace
 
-	// have is up to where the segments are in the directory for sure: the last backup says so, or this one has
-	// copied them.
+	// have records how much of each segment is known to be durably stored, according to the last backup's
+	// manifest or because this job copied it.
 	have   map[ident.SegmentID]catalog.Seal
 	topics []*catalog.Topic
-	// ends are how the segments end here that were open.
+	// ends holds the seals of the copies of open segments.
 	ends map[ident.SegmentID]catalog.Seal
-	// lost are those whose end no broker has.
+	// lost holds the segments whose tail no broker has.
 	lost   map[ident.SegmentID]Lost
 	copied uint64
-	done   uint64 // bytes that are there, of all
+	done   uint64 // bytes stored so far, out of all
 	all    uint64
 }
 
@@ -121,8 +121,8 @@ func (c *creation) run(ctx context.Context) (Created, error) {
 	if c.cfg.Reread {
 		clear(c.have)
 	}
-	// Most of it is copied now, which may take hours. What has changed meanwhile follows quickly, and that is
-	// what the backup shows.
+	// The first pass copies the bulk of the data and may take hours. The second pass copies only the changes
+	// since, and defines the backup's contents.
 	if err := c.copyTopics(ctx, state, c.cfg.Without); err != nil {
 		return Created{}, err
 	}
@@ -135,7 +135,7 @@ func (c *creation) run(ctx context.Context) (Created, error) {
 			return Created{}, err
 		}
 	}
-	// The topics as they are after that: no cursor in a ledger is ahead of them.
+	// Fetch the catalog after copying the ledgers, so that no stored cursor is ahead of its topic.
 	if state, _, err = c.catalog(ctx, "", ""); err != nil {
 		return Created{}, err
 	}
@@ -145,7 +145,8 @@ func (c *creation) run(ctx context.Context) (Created, error) {
 	return c.finish(ctx)
 }
 
-// catalog asks what the cluster has: one topic, or all.
+// catalog fetches the catalog of one topic, or of all topics if topic is empty. It also returns the ID of the
+// responding broker's store.
 func (c *creation) catalog(ctx context.Context, topic, after string) (*catalog.State, []byte, error) {
 	var topics []*catalog.Topic
 	for {
@@ -185,8 +186,8 @@ func resolveWithout(state *catalog.State, names []string) (short []string, err e
 	return short, nil
 }
 
-// prepare sums what is to be copied, and refuses to begin if there is no room for it. Of the segments that
-// are written still nobody knows yet how much that is.
+// prepare computes the total size for progress reports, and fails if the missing segments do not fit on the
+// disk. Open segments are not counted, because their size is unknown.
 func (c *creation) prepare(state *catalog.State) error {
 	var missing uint64
 	for g := range allSegments(state) {
@@ -204,7 +205,7 @@ func (c *creation) prepare(state *catalog.State) error {
 	return room(c.fs, c.path, missing)
 }
 
-// finish writes the manifest, and lets go of what no backup needs.
+// finish writes the manifest and prunes old backups.
 func (c *creation) finish(ctx context.Context) (Created, error) {
 	base, store, err := c.catalog(ctx, ledgers[0], "")
 	if err != nil {
@@ -251,7 +252,8 @@ func (c *creation) finish(ctx context.Context) (Created, error) {
 	return Created{About: a, Copied: c.copied, Removed: removed}, err
 }
 
-// name is the time at which the backup began. It comes after those of all others, whatever the clock says.
+// name returns the new backup's name, which is its start time. If the clock has gone backward, the name is
+// adjusted to sort after all existing backups.
 func (c *creation) name() (string, error) {
 	names, err := c.names()
 	if err != nil {
@@ -284,7 +286,7 @@ func (a *About) count(t *catalog.Topic, lost map[ident.SegmentID]Lost) {
 	}
 }
 
-// storesOf names the nodes of a cluster, or the store of a broker that is alone.
+// storesOf returns the store IDs of self and of all nodes in s.
 func storesOf(s *catalog.State, self []byte) []string {
 	list := []string{hex.EncodeToString(self)}
 	for _, n := range s.Nodes() {
@@ -295,8 +297,9 @@ func storesOf(s *catalog.State, self []byte) []string {
 	return list
 }
 
-// sameCluster refuses a directory that has backups of another cluster: to keep so many would remove those.
-// A broker that was alone and got others is the cluster that it was.
+// checkSameCluster fails if the directory holds backups of another cluster, which pruning would delete. A
+// single-node broker that has since grown into a cluster counts as the same. It also fills c.have from the
+// latest manifest.
 func (c *creation) sameCluster(state *catalog.State, store []byte) error {
 	names, err := c.names()
 	if err != nil || len(names) == 0 {
@@ -322,14 +325,14 @@ func (c *creation) sameCluster(state *catalog.State, store []byte) error {
 	return nil
 }
 
-// placed is a sealed segment, and where it is.
+// segmentRef is a sealed segment with its topic and range.
 type placed struct {
 	*catalog.SealedSegment
 	topic *catalog.Topic
 	in    *catalog.Range
 }
 
-// allSegments goes over the sealed segments of a catalog, a range after the other and the oldest first.
+// allSegments iterates over the sealed segments of a catalog, range by range and oldest first.
 func allSegments(s *catalog.State) iter.Seq[placed] {
 	return func(yield func(placed) bool) {
 		for t := range s.After(catalog.Name{}) {

@@ -14,11 +14,11 @@ import (
 	"github.com/quirelog/quire/internal/catalog"
 )
 
-// keysAtOnce is how many keys are written beside each other.
+// maxConcurrentKeys is the number of keys that are written concurrently.
 const keysAtOnce = 256
 
-// keys gives a cache or a counter the values that the backup has. What they are a broker finds out, of a
-// cluster that has this topic alone.
+// restoreKeys copies the values of a cache or counter to the topic as, and returns the number of keys. To
+// compute the current values from the log, it restores the topic into a temporary embedded broker and scans it.
 func (r *copying) keys(ctx context.Context, t *catalog.Topic, as string) (uint64, error) {
 	dir, err := os.MkdirTemp(r.to.Scratch, "quire-restore-")
 	if err != nil {
@@ -61,7 +61,7 @@ func (r *copying) keys(ctx context.Context, t *catalog.Topic, as string) (uint64
 	return w.written.Load(), err
 }
 
-// keyWriter writes keys beside each other.
+// keyWriter writes keys concurrently.
 type keyWriter struct {
 	*copying
 	group   *errgroup.Group
@@ -70,7 +70,7 @@ type keyWriter struct {
 	written atomic.Uint64
 }
 
-// write calls f with what is left of a key's time, if it has any.
+// write calls f in the background, passing the key's remaining TTL if it has one. Expired keys are skipped.
 func (w *keyWriter) write(size int, expires time.Time, f func(...client.PutOption) error) error {
 	if err := w.pace.wait(w.ctx, size); err != nil {
 		return err

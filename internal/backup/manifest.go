@@ -23,48 +23,48 @@ const (
 	manifestMagic   = "QBAK"
 	manifestVersion = 1
 	manifestSuffix  = ".manifest"
-	// maxManifest bounds a manifest that is read: the catalog of ten million segments.
+	// maxManifest is the size of the largest manifest that is read, enough for about ten million segments.
 	maxManifest = 1 << 30
-	// nameLayout is how a backup is named, by the time at which it began.
+	// nameLayout is the time format of a backup's name.
 	nameLayout = "2006-01-02T150405Z"
 )
 
-// About says what a backup is.
+// Summary is the metadata of a backup.
 type About struct {
-	// Name is that of the manifest, without its suffix.
+	// Name is the manifest's file name without its suffix.
 	Name string `json:"-"`
-	// Began and Ended are when it was made: it shows each topic as it was at some time between.
+	// Began and Ended bracket the final copy. Each topic is captured as it was at some moment between them.
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended"`
-	// Cluster is the identity of the cluster, empty for a broker that is alone. Stores are those of its
-	// nodes.
+	// Cluster is the cluster's ID, or empty for a single-node broker. Stores lists the store IDs of its nodes.
 	Cluster string   `json:"cluster,omitempty"`
 	Stores  []string `json:"stores"`
-	// Topics are those of users. Segments, Records and Bytes are of all topics.
+	// Topics counts only user topics. Segments, Records and Bytes include internal topics.
 	Topics   int    `json:"topics"`
 	Segments int    `json:"segments"`
 	Records  uint64 `json:"records"`
 	Bytes    uint64 `json:"bytes"`
-	// Without are topics that were left out.
+	// Without lists the topics that were omitted.
 	Without []string `json:"without,omitempty"`
-	// Lost are the segments whose end nobody had any more.
+	// Lost lists the segments whose tail no broker had.
 	Lost []Lost `json:"lost,omitempty"`
 	// Access holds the tenants, roles and identities, and the encrypted secrets. It is nil if the broker could not
 	// export them.
 	Access *access.Export `json:"access,omitempty"`
 }
 
-// Lost is a segment of which only the beginning is there.
+// Lost describes a segment of which only a prefix could be copied.
 type Lost struct {
 	Topic   string          `json:"topic"`
 	Segment ident.SegmentID `json:"segment"`
-	// End is where it ends, Digest that of the chain through there, and Records are missing behind it.
+	// End is the end offset of the prefix and Digest the checksum chain at that offset. Records is the number
+	// of missing records.
 	End     ident.Offset `json:"end"`
 	Digest  uint64       `json:"digest"`
 	Records uint64       `json:"records"`
 }
 
-// stored is a segment as the backup has it, and how many records it lacks.
+// stored returns g truncated to the part that the backup has, and the number of missing records.
 func (a *About) stored(g *catalog.SealedSegment) (*catalog.SealedSegment, uint64) {
 	for _, l := range a.Lost {
 		if l.Segment == g.ID {
@@ -76,7 +76,7 @@ func (a *About) stored(g *catalog.SealedSegment) (*catalog.SealedSegment, uint64
 	return g, 0
 }
 
-// encodeManifest gives the bytes of a manifest.
+// encodeManifest serializes a backup's summary and catalog.
 func encodeManifest(a *About, state *catalog.State) ([]byte, error) {
 	about, err := json.Marshal(a)
 	if err != nil {
@@ -96,7 +96,7 @@ func appendPart(b, part []byte) []byte {
 	return append(binary.LittleEndian.AppendUint32(b, uint32(len(part))), part...)
 }
 
-// decodeManifest reads what encodeManifest gave.
+// decodeManifest verifies and parses the output of encodeManifest.
 func decodeManifest(b []byte) (a About, state *catalog.State, err error) {
 	head := len(manifestMagic) + 4
 	if len(b) < head+4+8 || string(b[:len(manifestMagic)]) != manifestMagic {
@@ -143,7 +143,7 @@ func loadState(chunks [][]byte) (*catalog.State, error) {
 	return l.State()
 }
 
-// names are those of the backups, oldest first.
+// names returns the names of the backups, oldest first.
 func (d *Dir) names() ([]string, error) {
 	files, err := d.fs.List(d.at(manifestDir))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -162,7 +162,7 @@ func (d *Dir) names() ([]string, error) {
 	return names, nil
 }
 
-// load reads a manifest.
+// load reads the manifest of the named backup.
 func (d *Dir) load(name string) (About, *catalog.State, error) {
 	path := d.at(manifestDir, name+manifestSuffix)
 	b, err := d.readFile(path)
@@ -196,7 +196,7 @@ func (d *Dir) readFile(path string) ([]byte, error) {
 	return b, err
 }
 
-// save writes a manifest, which makes the backup one.
+// save writes the manifest, which commits the backup.
 func (d *Dir) save(a *About, state *catalog.State) error {
 	b, err := encodeManifest(a, state)
 	if err != nil {
@@ -208,7 +208,7 @@ func (d *Dir) save(a *About, state *catalog.State) error {
 	})
 }
 
-// List gives the backups, oldest first, and what is wrong with the others.
+// List returns the backups, oldest first, and a Problem for each manifest that cannot be read.
 func (d *Dir) List() (list []About, bad []Problem, err error) {
 	names, err := d.names()
 	if err != nil {
@@ -225,7 +225,7 @@ func (d *Dir) List() (list []About, bad []Problem, err error) {
 	return list, bad, nil
 }
 
-// pick loads a backup: the newest, or the one of a name.
+// pick loads the named backup, or the newest if name is empty.
 func (d *Dir) pick(name string) (About, *catalog.State, error) {
 	if name == "" {
 		names, err := d.names()

@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// records goes over the batches of users' records of a topic, in the order in which they were appended: those
-// of a range behind those of the ranges that it continues. A batch belongs to the caller until the next one.
+// records iterates over a topic's user batches in append-time order, with child ranges after their parents. A
+// batch is valid only until the next iteration.
 func (d *Dir) records(a *About, t *catalog.Topic) iter.Seq2[*batch.Reader, error] {
 	return func(yield func(*batch.Reader, error) bool) {
 		m := merge{d: d, about: a, topic: t, ended: map[ident.RangeID]bool{}}
@@ -37,7 +37,7 @@ func (d *Dir) records(a *About, t *catalog.Topic) iter.Seq2[*batch.Reader, error
 	}
 }
 
-// merge has the ranges that are being read, the one with the oldest batch first.
+// merge is a k-way merge of a topic's ranges by append time.
 type merge struct {
 	d     *Dir
 	about *About
@@ -46,7 +46,7 @@ type merge struct {
 	ended map[ident.RangeID]bool
 }
 
-// log is a range that is being read.
+// rangeReader reads the batches of one range.
 type log struct {
 	in    *catalog.Range
 	batch batch.Reader
@@ -54,7 +54,7 @@ type log struct {
 	stop  func()
 }
 
-// open begins a range if all that it continues was read, and it was not begun.
+// open starts reading r, unless it was already started or a parent is unfinished.
 func (m *merge) open(r *catalog.Range) error {
 	waits := slices.ContainsFunc(r.Parents, func(id ident.RangeID) bool {
 		_, kept := m.topic.Range(id)
@@ -78,7 +78,7 @@ func (m *merge) open(r *catalog.Range) error {
 	return m.end(l)
 }
 
-// next goes on behind the first batch.
+// next advances past the oldest batch.
 func (m *merge) next() error {
 	l := m.logs[0]
 	more, err := l.advance()
@@ -93,7 +93,7 @@ func (m *merge) next() error {
 	return m.end(l)
 }
 
-// end lets those begin that continue a range.
+// end marks a range as finished and opens its child ranges.
 func (m *merge) end(l *log) error {
 	l.stop()
 	m.ended[l.in.ID] = true
@@ -113,7 +113,7 @@ func (m *merge) close() {
 	}
 }
 
-// advance reads the next batch of users' records. It says false at the end.
+// advance reads the next batch of user records. It returns false at the end of the range.
 func (l *log) advance() (bool, error) {
 	for {
 		b, err, ok := l.next()
@@ -131,7 +131,7 @@ func (l *log) advance() (bool, error) {
 
 var errStopped = errors.New("nobody reads on")
 
-// batches goes over those of a range.
+// batches iterates over the stored batches of a range.
 func (d *Dir) batches(a *About, r *catalog.Range) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for i := range r.Segments {
@@ -153,7 +153,7 @@ func (d *Dir) batches(a *About, r *catalog.Range) iter.Seq2[[]byte, error] {
 	}
 }
 
-// logs is a heap.
+// readerHeap is a min-heap of range readers, ordered by the append time of their current batch.
 type logs []*log
 
 func (l logs) Len() int      { return len(l) }

@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/tasks"
 )
 
-// pace keeps to so many bytes a second.
+// pacer limits throughput to rate bytes per second.
 type pace struct {
 	rate int64
 	due  time.Time
@@ -16,12 +16,12 @@ type pace struct {
 
 func (p *pace) begin(rate int64) { p.rate, p.due = rate, time.Now() }
 
-// wait returns when n bytes more would have been copied at the rate.
+// wait accounts for n bytes and sleeps as long as the rate requires.
 func (p *pace) wait(ctx context.Context, n int) error {
 	if p.rate > 0 {
 		now := time.Now()
 		if p.due.Before(now.Add(-time.Second)) {
-			p.due = now.Add(-time.Second) // what was slow is not made up for with a burst
+			p.due = now.Add(-time.Second) // allow at most one second of burst after a slow period
 		}
 		p.due = p.due.Add(time.Duration(float64(n) / float64(p.rate) * float64(time.Second)))
 		tasks.Pause(ctx, p.due.Sub(now))
@@ -29,7 +29,7 @@ func (p *pace) wait(ctx context.Context, n int) error {
 	return ctx.Err()
 }
 
-// size is a number of bytes for people.
+// formatBytes formats a byte count with a binary unit, such as "1.5 MiB".
 func size(n uint64) string {
 	const unit = 1024
 	if n < unit {

@@ -14,18 +14,18 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// pendingDir has an empty file for each topic that is being restored into a cluster, named by its identity. One
-// that is left is of a process that was killed: its topic lacks records, and nobody could tell.
+// pendingDir holds an empty marker file, named by topic ID, for each topic that is being restored into a
+// running cluster. A marker left by a killed process is the only evidence that its topic is incomplete.
 const pendingDir = "restoring"
 
-// pending are the topics that one process restores.
+// pendingRestores manages the marker files of one process.
 type pending struct {
 	*Dir
 	lock io.Closer
 }
 
-// beginRestore deletes the topics that an earlier process has left incomplete, and names them. A directory that
-// cannot be written to has no such memory.
+// beginRestore locks the marker directory, deletes the topics that an earlier process left incomplete, and
+// returns their names. If the backup directory is read-only, no markers are kept.
 func (d *Dir) beginRestore(ctx context.Context, c *client.Client) (p *pending, left []string, err error) {
 	err = makeDir(d.fs, d.at(pendingDir))
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
@@ -72,7 +72,7 @@ func (p *pending) clear(ctx context.Context, c *client.Client) (left []string, e
 	return left, nil
 }
 
-// begin notes that a topic is incomplete, end that it is not, or gone.
+// begin marks a topic as incomplete until end is called.
 func (p *pending) begin(id string) error {
 	if p.Dir == nil {
 		return nil
@@ -89,6 +89,6 @@ func (p *pending) end(id string) error {
 
 func (p *pending) close() {
 	if p.lock != nil {
-		_ = p.lock.Close() // it ends with the process at the latest
+		_ = p.lock.Close() // released at process exit in any case
 	}
 }

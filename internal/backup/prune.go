@@ -2,7 +2,8 @@ package backup
 
 import "strings"
 
-// prune removes the backups that are too many, and the files that none of the others needs.
+// prune deletes the oldest backups beyond Config.Keep, and the segment files that no remaining backup
+// references.
 func (c *creation) prune() (removed int, err error) {
 	names, err := c.names()
 	if err != nil || c.cfg.Keep == 0 {
@@ -21,7 +22,7 @@ func (c *creation) prune() (removed int, err error) {
 		names = names[n:]
 	}
 	needed := map[string]bool{}
-	for _, name := range names { // they may share segments
+	for _, name := range names { // backups can share segments
 		_, state, err := c.load(name)
 		if err != nil {
 			return removed, err

@@ -19,45 +19,46 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Target says where a cluster is made of a backup.
+// Target specifies the backup to restore and the data directory to create.
 type Target struct {
-	// FS is where the data directory Path is to be. It may be there, and has to be empty.
+	// FS and Path locate the data directory. It may exist, but must not contain a broker's data.
 	FS   vfs.FS
 	Path string
-	// Backup is the name of the backup. Default the newest.
+	// Backup is the name of the backup. Default: the newest.
 	Backup string
 	// Key decrypts the token hashes and the certificate authority. If it is nil they are not restored.
 	Key *access.BackupKey
-	// Clock is the time of day. Default time.Now.
+	// Clock returns the current time. Default time.Now.
 	Clock func() time.Time
-	// Progress is told how many of so many bytes are there; nil tells nobody.
+	// Progress, if not nil, is called with the bytes restored so far and the total.
 	Progress func(done, all uint64)
 
-	// only, if not nil, picks the topics.
+	// only, if not nil, filters and may modify the topics. It returns nil to omit one.
 	only func(*catalog.Topic) *catalog.Topic
 }
 
-// Files of a data directory, in the order in which they get their place. The identity comes last: a store
-// without it is refused.
+// storeFiles lists the entries of a data directory in the order in which they are moved into place. The
+// identity file is last, because a broker does not open a store without it.
 var storeFiles = []string{"MANIFEST", "BALLAST", "journal", "segments", "STORE"}
 
-// restoring is where the store is until all is there.
+// stagingDir is the subdirectory in which the store is built.
 const restoring = "restoring"
 
-// Restored is what a new cluster has.
+// Restored is the result of Restore.
 type Restored struct {
 	About
-	// Later are settings that would do harm now, and that somebody has to set again: those that one node cannot
-	// keep, and a retention that would take records as soon as the cluster starts.
+	// Later lists the settings that were relaxed and that the operator must set again: those that a single node
+	// cannot satisfy, and retention that would delete records as soon as the cluster starts.
 	Later []Setting
 	// AccessRestored is how much of the access configuration the new cluster has.
 	AccessRestored Coverage
 }
 
-// Setting is one of a topic.
+// Setting is the value of one setting of a topic.
 type Setting struct{ Topic, Name, Value string }
 
-// Restore makes the data directory of a new cluster of one node. One that was cut off goes on.
+// Restore creates the data directory of a new single-node cluster from a backup. Running it again resumes an
+// interrupted restore.
 func (d *Dir) Restore(ctx context.Context, to Target) (Restored, error) {
 	a, state, err := d.pick(to.Backup)
 	if err != nil {
@@ -89,7 +90,7 @@ func (d *Dir) Restore(ctx context.Context, to Target) (Restored, error) {
 	return Restored{a, later, coverage}, told("restore to "+to.Path, r.run(ctx))
 }
 
-// postpone lets go of the settings that are for later, and says which.
+// relaxSettings removes the settings described at Restored.Later from state and returns them.
 func postpone(state *catalog.State, now ident.Timestamp) (later []Setting, err error) {
 	for _, t := range slices.Collect(state.After(catalog.Name{})) {
 		s, own := t.Settings, t.Settings.Values()
@@ -116,7 +117,7 @@ func postpone(state *catalog.State, now ident.Timestamp) (later []Setting, err e
 	return later, nil
 }
 
-// expired says whether retention would take something of a topic at once.
+// expired reports whether age-based retention would immediately delete part of t.
 func expired(t *catalog.Topic, now ident.Timestamp) bool {
 	return t.Settings.RetentionAge > 0 && slices.ContainsFunc(t.Ranges, func(r *catalog.Range) bool {
 		return len(r.Segments) > 0 && now.Sub(r.Segments[0].LastTime) > t.Settings.RetentionAge
@@ -168,9 +169,10 @@ func (r *restoration) writeCatalog(store *segment.Store) error {
 	return control.Begin(store, r.to.Clock, state)
 }
 
-// reserve takes the data directory, and says whether an earlier attempt was cut off when all was there. Until
-// the end the directory has a store's segments without the identity, which a broker refuses to open: it would
-// begin an empty cluster beside what is restored.
+// reserve prepares the data directory. If an earlier attempt was interrupted after copying everything, reserve
+// completes it and returns true. Until the restore finishes, the directory has a segments subdirectory but no
+// identity file. A broker refuses to open that, and so cannot start an empty cluster beside the partial
+// restore.
 func (r *restoration) reserve() (whole bool, err error) {
 	names, err := r.to.FS.List(r.to.Path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -188,18 +190,18 @@ func (r *restoration) reserve() (whole bool, err error) {
 		return false, status.New(status.InvalidArgument,
 			"%s has the data of a broker, which stays as it is: name a new directory, or an empty one", r.to.Path)
 	}
-	if err := makeDir(r.to.FS, r.to.Path); err != nil { // private, which a directory above another one is not
+	if err := makeDir(r.to.FS, r.to.Path); err != nil { // created separately, because makeDir does not make parents private
 		return false, err
 	}
 	return false, makeDir(r.to.FS, r.path("segments"))
 }
 
-// publish gives the files of the store their places.
+// publish moves the store's files from the staging directory into place.
 func (r *restoration) publish() error {
 	for _, name := range storeFiles {
 		from := r.path(restoring, name)
 		if _, err := r.to.FS.Stat(from); errors.Is(err, fs.ErrNotExist) {
-			continue // it has its place, from an attempt that was cut off here
+			continue // already moved by an interrupted attempt
 		}
 		if name == "segments" {
 			if err := ignoreMissing(r.to.FS.Remove(r.path(name))); err != nil {
@@ -219,7 +221,7 @@ func (r *restoration) publish() error {
 	return syncDir(r.to.FS, r.to.Path)
 }
 
-// fill gives a store the segments of the backup.
+// fill copies the backup's segments into store and deletes any others.
 func (r *restoration) fill(ctx context.Context, store *segment.Store) error {
 	wanted := map[ident.SegmentID]bool{}
 	for g := range allSegments(r.state) {
@@ -234,7 +236,7 @@ func (r *restoration) fill(ctx context.Context, store *segment.Store) error {
 			r.to.Progress(r.done, r.all)
 		}
 	}
-	var others []ident.SegmentID // of an attempt with another backup
+	var others []ident.SegmentID // left by an attempt with another backup
 	for _, info := range store.Segments() {
 		if !wanted[info.ID] {
 			others = append(others, info.ID)
@@ -243,7 +245,7 @@ func (r *restoration) fill(ctx context.Context, store *segment.Store) error {
 	return store.Delete(others...)
 }
 
-// segment copies one segment, unless an attempt that was cut off has done it.
+// segment copies one segment, unless an interrupted attempt has already done so.
 func (r *restoration) segment(store *segment.Store, in *catalog.Range, g *catalog.SealedSegment) error {
 	g, lost := r.about.stored(g)
 	if seg, ok := store.Segment(g.ID); ok {
@@ -264,7 +266,7 @@ func (r *restoration) segment(store *segment.Store, in *catalog.Range, g *catalo
 	appends := appender{seg: seg, answers: make(chan error, waitingBatches)}
 	err = errors.Join(r.read(g, appends.add), appends.wait(0))
 	switch {
-	case status.CodeOf(err) != status.Internal: // of the disk that is written to
+	case status.CodeOf(err) != status.Internal: // an error of the target disk
 		return err
 	case err != nil:
 		return status.New(status.DataCorrupt, "%w", err)
@@ -273,10 +275,10 @@ func (r *restoration) segment(store *segment.Store, in *catalog.Range, g *catalo
 	return err
 }
 
-// waitingBatches is how many batches may wait for the disk.
+// maxPendingBatches limits the appends in flight.
 const waitingBatches = 64
 
-// appender hands batches to a segment.
+// appender pipelines appends to a segment.
 type appender struct {
 	seg     *segment.Segment
 	answers chan error
@@ -295,7 +297,7 @@ func (a *appender) add(b []byte) error {
 	return nil
 }
 
-// wait returns when at most n batches have no answer.
+// wait blocks until at most n appends are in flight, and returns the errors so far.
 func (a *appender) wait(n int) error {
 	for ; a.waiting > n; a.waiting-- {
 		a.err = errors.Join(a.err, <-a.answers)

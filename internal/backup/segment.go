@@ -13,11 +13,11 @@ import (
 
 const segmentSuffix = ".batches"
 
-// segmentName is the file of a segment. It may have more of it than a backup needs: a later one has copied
-// more of what was open, or a copy was cut off. What is there once never changes.
+// segmentName returns the name of a segment's file. The file may hold more than a given backup needs, because a
+// later backup extended it or a copy was interrupted. Valid data in it never changes.
 func segmentName(id ident.SegmentID) string { return fmt.Sprintf("%016x%s", uint64(id), segmentSuffix) }
 
-// walker goes over the batches of a segment and checks that each continues the one before.
+// walker verifies a segment's batches in order, and tracks the end offset, checksum chain and totals.
 type walker struct {
 	epoch ident.Epoch
 	end   ident.Offset
@@ -29,10 +29,10 @@ type walker struct {
 
 func walk(g *catalog.OpenSegment) walker { return walker{epoch: g.Epoch, end: g.Base, chain: g.Chain} }
 
-// errChain: a whole batch does not continue the one before.
+// errChain means that an intact batch does not follow from the previous one.
 var errChain = errors.New("a batch does not continue the one before")
 
-// next takes the first batch of b, and gives its size.
+// next verifies and consumes the first batch in b, and returns its size.
 func (w *walker) next(b []byte) (int, error) {
 	h, err := batch.ParseHeader(b)
 	if err == nil && int(h.Size) > len(b) {
@@ -53,7 +53,7 @@ func (w *walker) next(b []byte) (int, error) {
 	return int(h.Size), nil
 }
 
-// seal is how a segment ends that ends here.
+// seal returns the seal of a segment that ends at w's position.
 func (w *walker) seal(g *catalog.OpenSegment) catalog.Seal {
 	if w.end == g.Base {
 		return catalog.EmptySeal(*g)
@@ -61,8 +61,7 @@ func (w *walker) seal(g *catalog.OpenSegment) catalog.Seal {
 	return catalog.Seal{End: w.end, Digest: w.chain, Users: w.users, Bytes: w.bytes, LastTime: w.last}
 }
 
-// batches calls f for each batch of a file, as long as they continue w. The bytes belong to f until it
-// returns.
+// batches verifies each batch in r and passes it to f. The slice is valid only during the call.
 func (w *walker) batches(r io.Reader, f func(b []byte) error) error {
 	in := bufio.NewReaderSize(r, 1<<20)
 	var b []byte
@@ -95,13 +94,14 @@ func (w *walker) batches(r io.Reader, f func(b []byte) error) error {
 }
 
 var (
-	// errEnough ends the reading of a file.
+	// errStopWalk is returned by a callback to stop reading early.
 	errEnough = errors.New("all that is wanted is read")
-	// errIncomplete: a file has only the beginning of its segment.
+	// errIncomplete means that a file holds only a prefix of its segment.
 	errIncomplete = errors.New("it ends before the segment does")
 )
 
-// read calls f for the batches of a segment as About.stored gives it, and checks that they are all.
+// read calls f for each batch of g, which must be as returned by Summary.stored, and verifies that the file
+// matches g's seal.
 func (d *Dir) read(g *catalog.SealedSegment, f func(b []byte) error) error {
 	if g.End == g.Base {
 		return nil
@@ -130,8 +130,9 @@ func (d *Dir) read(g *catalog.SealedSegment, f func(b []byte) error) error {
 	return nil
 }
 
-// begun is how much of a segment an open file has, up to an end. What is damaged, or torn, is copied from the
-// cluster. It fails with errChain if the file is of another segment.
+// validPrefix returns a walker positioned after the last intact batch of file, up to end. A damaged or torn
+// tail is not an error, since it will be copied again. It returns errChain if the file belongs to another
+// segment.
 func begun(g *catalog.OpenSegment, end ident.Offset, file io.Reader) (walker, error) {
 	w := walk(g)
 	whole := w

@@ -17,32 +17,32 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Into says which topics are made again in a running cluster.
+// TopicTarget specifies the topics to restore into a running cluster.
 type Into struct {
-	// Client is of the cluster.
+	// Client is connected to the target cluster.
 	Client *client.Client
-	// Backup is the name of the backup. Default the newest.
+	// Backup is the name of the backup. Default: the newest.
 	Backup string
-	// Topic is the only one that is restored, under the name As. Without it those are that the cluster does
-	// not have.
+	// Topic selects a single topic, and As optionally renames it. If Topic is empty, all topics that the
+	// cluster lacks are restored.
 	Topic, As string
-	// Rate bounds what is written, in bytes a second; 0 does not.
+	// Rate limits writes, in bytes per second. 0 means unlimited.
 	Rate int64
-	// Scratch is where the values of caches and counters are sorted out. Default the system's place for
-	// temporary files.
+	// Scratch is the directory for the temporary broker that restores caches and counters. Default: the
+	// system's temporary directory.
 	Scratch string
-	// Progress is told how many of so many bytes are there; nil tells nobody.
+	// Progress, if not nil, is called with the bytes restored so far and the total.
 	Progress func(done, all uint64)
 }
 
-// Copy is a topic that was made again, or was there.
+// Copy is the result of restoring one topic.
 type Copy struct {
 	Topic, As, Type string
-	// There: the cluster has such a topic, and it was left as it is.
+	// There is true if the topic already existed and was left unchanged.
 	There bool
-	// Records counts those of a log, or the keys of a cache or counter.
+	// Records is the number of restored records of a log, or keys of a cache or counter.
 	Records uint64
-	// Later are settings that the cluster has too few nodes for.
+	// Later lists the settings that were relaxed because the cluster has too few nodes or zones.
 	Later []Setting
 	// Streams counts the Durable Streams, which have new offsets. IncompleteStreams names the ones for which the backup
 	// lacks records.
@@ -50,15 +50,15 @@ type Copy struct {
 	IncompleteStreams []string
 }
 
-// Copies are what a RestoreTopics has come to.
+// Copies is the result of RestoreTopics.
 type Copies struct {
 	Topics []Copy
-	// Deleted are topics that an earlier RestoreTopics had left incomplete.
+	// Deleted lists the incomplete topics of an earlier RestoreTopics call that were deleted.
 	Deleted []string
 }
 
-// RestoreTopics appends what a backup has to new topics of a running cluster. One that cannot be finished is
-// deleted again. After an error the topics are those that were finished.
+// RestoreTopics creates topics in a running cluster and writes the backup's data to them. A topic that cannot
+// be completed is deleted. After an error, done lists the topics that were completed.
 func (d *Dir) RestoreTopics(ctx context.Context, to Into) (done Copies, err error) {
 	a, state, err := d.pick(to.Backup)
 	if err != nil {
@@ -102,7 +102,7 @@ func topicBytes(t *catalog.Topic) (n uint64) {
 	return n
 }
 
-// copying is a RestoreTopics.
+// topicRestore holds the state of one call to RestoreTopics.
 type copying struct {
 	*Dir
 	to      Into
@@ -113,7 +113,7 @@ type copying struct {
 	all     uint64
 }
 
-// topic makes one topic again.
+// restoreTopic creates and fills one topic.
 func (r *copying) topic(ctx context.Context, t *catalog.Topic) (c Copy, err error) {
 	c = Copy{Topic: t.Name.Short(), As: t.Name.Short(), Type: t.Type.String()}
 	if r.to.As != "" {
@@ -157,7 +157,7 @@ func (r *copying) fill(ctx context.Context, t *catalog.Topic, c *Copy) (err erro
 	return err
 }
 
-// discard deletes a topic that lacks something.
+// discard deletes an incomplete topic, even if ctx is canceled.
 func (r *copying) discard(ctx context.Context, made client.Topic) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
@@ -167,11 +167,12 @@ func (r *copying) discard(ctx context.Context, made client.Topic) error {
 	return r.pending.end(made.ID)
 }
 
-// meanwhile are settings that a topic has until all is there. A message may be in the log several times, and a
-// value may be larger than what is allowed today. Retention waits, because Durable Streams are read back.
+// temporarySettings apply to a topic while it is being restored. Deduplication is off because a message ID may
+// occur in the log more than once, and the value size limit is raised because old values may exceed the current
+// one. Retention is off because Durable Streams are read back afterwards.
 var meanwhile = map[string]string{"duplicate-window": "0", "retention-bytes": "0", "retention-age": "0", "max-value-bytes": fmt.Sprint(record.MaxValueBound)}
 
-// create makes the new topic. What the cluster has too few nodes for is left for later.
+// create creates the target topic. Settings that the cluster cannot satisfy are relaxed and added to c.Later.
 func (r *copying) create(ctx context.Context, t *catalog.Topic, c *Copy) (client.Topic, error) {
 	settings := changed(t.Settings)
 	for name, value := range meanwhile {
@@ -226,14 +227,14 @@ func (r *copying) adoptEmpty(ctx context.Context, t *catalog.Topic, name string,
 	return c.AlterTopic(ctx, name, changes)
 }
 
-// changed are the settings that are not the default.
+// nonDefaultSettings returns the settings in s that differ from the defaults.
 func changed(s catalog.Settings) map[string]string {
 	values, usual := s.Values(), catalog.DefaultSettings().Values()
 	maps.DeleteFunc(values, func(name, value string) bool { return usual[name] == value })
 	return values
 }
 
-// settle gives the topic its own settings.
+// applyFinalSettings replaces the temporary settings with the topic's own.
 func (r *copying) settle(ctx context.Context, t *catalog.Topic, made client.Topic) error {
 	changes, own := map[string]string{}, t.Settings.Values()
 	for name := range meanwhile {
@@ -254,10 +255,10 @@ func (r *copying) progress(bytes uint64) {
 	}
 }
 
-// log appends the records of a log again.
+// restoreLog appends the records of t to the topic as, and returns their number.
 func (r *copying) log(ctx context.Context, t *catalog.Topic, as string, streams *streamIndex) (records uint64, err error) {
 	p := r.to.Client.NewProducer(as)
-	var failed failure // the first one: those behind it follow from it
+	var failed failure // later errors are consequences of the first
 	for b, err := range r.records(r.about, t) {
 		failed.note(err)
 		for failed.get() == nil && b.Next() {
@@ -277,7 +278,7 @@ func (r *copying) log(ctx context.Context, t *catalog.Topic, as string, streams 
 	return records, failed.get()
 }
 
-// failure keeps the first error.
+// firstError stores the first non-nil error. It is safe for concurrent use.
 type failure struct {
 	mu  sync.Mutex
 	err error

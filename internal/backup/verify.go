@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Verified is what reading backups has found.
+// Verified is the result of Verify.
 type Verified struct {
 	Backups  int
 	Segments int
@@ -20,20 +20,21 @@ type Verified struct {
 	Problems []Problem
 }
 
-// Problem is something that a backup lacks.
+// Problem describes missing or damaged data in a backup.
 type Problem struct {
-	// Backup is the name of the backup, and Topic that of the topic; it is empty for the manifest.
+	// Backup and Topic name the affected backup and topic. Topic is empty if the manifest is damaged.
 	Backup, Topic string
 	Err           error
 }
 
-// use is a segment as one backup needs it.
+// segmentUse is one backup's reference to a segment.
 type use struct {
 	backup, topic string
 	segment       *catalog.SealedSegment
 }
 
-// Verify reads all that the backups have, or the one of a name, and compares it with its checksums.
+// Verify reads all data of the named backup, or of all backups if name is empty, and checks it against its
+// checksums.
 func (d *Dir) Verify(ctx context.Context, name string, progress func(done, all uint64)) (Verified, error) {
 	names := []string{name}
 	if name == "" {
@@ -79,7 +80,8 @@ func (d *Dir) Verify(ctx context.Context, name string, progress func(done, all u
 
 func shorter(a, b use) int { return cmp.Compare(a.segment.End, b.segment.End) }
 
-// check reads the file of a segment once for all backups that need it, those that need least first.
+// check verifies a segment's file for all backups that reference it, in a single pass. uses must be sorted by
+// end offset.
 func (d *Dir) check(uses []use) (bad []Problem) {
 	err := d.read(uses[len(uses)-1].segment, func(b []byte) error {
 		h, err := batch.ParseHeader(b)

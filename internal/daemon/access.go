@@ -19,7 +19,8 @@ func (d *daemon) clock() func() time.Time {
 	return time.Now
 }
 
-// certificates makes those of this node and finds out who else says who clients are. It reads the files of the configuration as long as ctx goes on.
+// initTLS sets up the node's certificates and the identity provider, if one is configured. Configured
+// certificate files are watched for changes until ctx is canceled.
 func (d *daemon) certificates(ctx context.Context) error {
 	advertised, _ := d.cfg.advertised()
 	d.certs = transport.NewCertificates(d.clock(), advertised)
@@ -42,18 +43,18 @@ func (d *daemon) certificates(ctx context.Context) error {
 	}
 	d.fronts.Go(func() { d.certs.Follow(ctx, files, d.cfg.Node.Log) })
 	if files.Cert == "" {
-		return nil // a date of none would raise alarms
+		return nil // exporting a zero expiry time would trigger alerts
 	}
 	return d.cfg.Node.Registry.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "quire_certificate_expiry_timestamp_seconds", Help: "When the certificate of tls-cert ends.",
 	}, func() float64 { return float64(d.certs.Expires().Unix()) }))
 }
 
-// foundAgain is the pause after the catalog could not be changed.
+// bootstrapRetryInterval is the pause after a failed attempt to update the catalog.
 const foundAgain = 250 * time.Millisecond
 
-// found gives the cluster an authority and a first administrator, unless it has them. That waits until the nodes have
-// a leader, and until all of them know what that is.
+// bootstrapAccess creates the cluster's certificate authority and first administrator if they do not exist. It
+// retries until the catalog has a leader and all nodes support access control.
 func (d *daemon) found(ctx context.Context) error {
 	for tried := 0; ; tried++ {
 		done := func() {}

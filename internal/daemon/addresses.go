@@ -15,7 +15,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// checkAddresses refuses what is no address.
+// checkAddresses returns an error if an address in cfg is malformed.
 func checkAddresses(cfg Config) error {
 	_, err := asks(&cfg)
 	if err != nil {
@@ -30,13 +30,14 @@ func checkAddresses(cfg Config) error {
 	return err
 }
 
-// needsTLS says whether connections to an address have to be encrypted.
+// needsTLS reports whether connections to addr must be encrypted.
 func needsTLS(cfg *Config, addr string) (bool, error) {
 	local, err := node.IsLoopback(addr)
 	return (cfg.Secure || !local) && !cfg.Insecure, err
 }
 
-// asks says whether clients have to speak TLS and to say who they are.
+// requiresAuth reports whether clients must use TLS and authenticate, which is the case if any client listener
+// needs TLS.
 func asks(cfg *Config) (bool, error) {
 	asked, err := needsTLS(cfg, cfg.Listen)
 	for _, addr := range []string{cfg.HTTP, cfg.Redis} {
@@ -49,7 +50,8 @@ func asks(cfg *Config) (bool, error) {
 	return asked && err == nil, err
 }
 
-// expose says, to whoever looks after the broker, that others reach it without TLS and without a login.
+// reportExposure determines whether other hosts can reach the broker without TLS and authentication, and
+// reports that to operators through the quire_insecure metric and the node's attributes.
 func expose(cfg *Config) error {
 	open := false
 	for _, addr := range []string{cfg.Listen, cfg.HTTP, cfg.Redis} {
@@ -79,7 +81,8 @@ func expose(cfg *Config) error {
 	return nil
 }
 
-// told is the address that others are told of a listener, which was asked to listen on addr.
+// advertisedAddr returns the address under which clients and peers should reach l. addr is the configured
+// listen address. It returns "" if l is nil.
 func (d *daemon) told(l net.Listener, addr string) string {
 	if l == nil {
 		return ""
@@ -98,7 +101,7 @@ func (d *daemon) told(l net.Listener, addr string) string {
 		return net.JoinHostPort(outward(), port)
 	}
 	if name, _, _ := net.SplitHostPort(addr); name != "" && name != "localhost" && net.ParseIP(name) == nil {
-		return net.JoinHostPort(name, port) // it may lead elsewhere tomorrow
+		return net.JoinHostPort(name, port) // keep the host name, whose IP address may change
 	}
 	return net.JoinHostPort(host, port)
 }
@@ -108,7 +111,8 @@ func (d *daemon) urlAddresses() string {
 	return transport.AddressList([]string{d.told(d.nativeListener, d.cfg.Listen)}, d.broker.ClientAddresses())
 }
 
-// followAddresses calls Config.AddressesChanged until ctx ends.
+// followAddresses calls Config.AddressesChanged initially and after every change of the nodes, until ctx is
+// canceled.
 func (d *daemon) followAddresses(ctx context.Context) {
 	for {
 		_, changed := d.broker.Brokers()
@@ -121,7 +125,7 @@ func (d *daemon) followAddresses(ctx context.Context) {
 	}
 }
 
-// advertised splits Advertise. What it does not say is empty.
+// advertised splits cfg.Advertise into host and port. A missing component is empty.
 func (cfg *Config) advertised() (host, port string) {
 	host, port, err := net.SplitHostPort(cfg.Advertise)
 	if err != nil {
@@ -130,9 +134,10 @@ func (cfg *Config) advertised() (host, port string) {
 	return host, port
 }
 
-// outward is an address of this host that others reach, or its name.
+// externalHost returns a non-loopback unicast address of this host, preferring IPv4. It falls back to the host
+// name.
 func outward() string {
-	addrs, _ := net.InterfaceAddrs() // without any the name is left
+	addrs, _ := net.InterfaceAddrs() // on error, fall back to the host name
 	var found string
 	for _, a := range addrs {
 		n, ok := a.(*net.IPNet)

@@ -17,12 +17,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// clients gives each server what its clients may use, in the form that it wants.
+// authenticator logs clients in, and adapts the resulting session to each server's Login type.
 type clients struct {
 	guard  *guard.Guard
 	broker *node.Broker
 	coord  *coordinator.Coordinator
-	// current says that this node has the catalog as it is. Before that it may not know of a new token.
+	// catalogSynced is true once this node has caught up with the catalog. Until then it may not know a
+	// recently created token.
 	current *atomic.Bool
 }
 
@@ -46,7 +47,8 @@ func (c clients) login(claim transport.Claim) (*guard.Session, error) {
 	return c.guard.Login(claim, c.broker, c.coord)
 }
 
-// all is the whole broker, for a server whose clients need not say who they are.
+// unrestricted returns the broker without authorization checks, for a server that does not require
+// authentication.
 func (c clients) all() native.Broker { return open{native.Node(c.broker, c.coord), c.guard} }
 
 type open struct {
@@ -54,7 +56,7 @@ type open struct {
 	guard *guard.Guard
 }
 
-// Access answers everybody: whoever may do everything may also say who may do what.
+// Access serves access requests without authorization, since every client already has full access.
 func (o open) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
 	return o.guard.Ask(ctx, nil, q)
 }
@@ -92,7 +94,7 @@ func (c clients) redis(claim transport.Claim) (redis.Login, error) {
 	}}, nil
 }
 
-// forNative gives a subscription as the native server's interface.
+// nativeAdapter adapts the return type of guard.Broker.Subscribe to the native server's interface.
 type forNative struct{ *guard.Broker }
 
 func (b forNative) Subscribe(ctx context.Context, req stream.SubscribeRequest) (native.Subscription, error) {

@@ -1,7 +1,6 @@
-// Package daemon is a broker with its doors open: it opens a node, listens,
-// serves the fronts, and stops everything in order. The command line and the
-// program that injects faults both run it, so that what is tested under faults
-// is what is shipped.
+// Package daemon runs a broker with its servers: it opens the node, listens for native, HTTP and Redis clients,
+// and shuts everything down in order. Both the quire command and the fault-injection binary use it, so fault
+// tests exercise the code that ships.
 package daemon
 
 import (
@@ -26,76 +25,76 @@ import (
 	"github.com/quirelog/quire/internal/transport"
 )
 
-// DrainLimit is how long a stopping daemon waits for requests under way.
+// DrainTimeout is how long a stopping daemon waits for in-flight requests.
 const DrainLimit = 10 * time.Second
 
-// HandOverLimit is how long of that it has for other nodes to lead what it leads.
+// HandOverTimeout is the part of DrainTimeout that may be spent transferring leadership to other nodes.
 const HandOverLimit = 5 * time.Second
 
-// redisValues are the values that are kept in memory where there are Redis clients, which expect that of all.
+// redisValueCacheBytes is the default size of the value cache when the Redis server is enabled. Redis clients
+// expect all values to be served from memory.
 const redisValues = 256 << 20
 
-// Config is what a daemon is told. Node.Dir and Listen must be set.
+// Config configures a daemon. Node.Dir and Listen must be set.
 type Config struct {
-	// Node configures the broker itself. Its Log and Registry are used by the
-	// fronts too; their defaults are a log that is dropped and a registry of
-	// its own.
+	// Node configures the broker. The servers share its Log and Registry. By default, logs are discarded and a
+	// private registry is used.
 	Node node.Config
-	// Name is what clients are told of the broker: program and version.
+	// Name is the program name and version reported to clients.
 	Name string
-	// Listen is the address of the native front.
+	// Listen is the address of the native protocol server.
 	Listen string
-	// HTTP is the address of the HTTP front; empty for none.
+	// HTTP is the address of the HTTP server, or empty to disable it.
 	HTTP string
-	// HTTPHosts are further names under which clients reach that, HTTPOrigins the web pages that may use it.
+	// HTTPHosts lists additional host names that the HTTP server accepts. HTTPOrigins lists the web origins
+	// that may use it.
 	HTTPHosts, HTTPOrigins []string
-	// Redis is the address of the server for Redis clients; empty for none.
+	// Redis is the address of the Redis server, or empty to disable it.
 	Redis string
-	// RedisPrefixes give keys of Redis clients to other topics than those that are made for them.
+	// RedisPrefixes maps Redis key prefixes to topics other than the default ones.
 	RedisPrefixes []redis.Prefix
-	// Cluster has the broker work with others; nil is a broker that is alone.
+	// Cluster configures membership in a cluster. It is nil for a single-node broker.
 	Cluster *ClusterConfig
-	// Insecure has nobody say who he is, and nothing encrypted but what other nodes want so, whoever reaches the
-	// addresses. Secure has clients of this host do both as well. Without either those have to which come from
-	// elsewhere: if an address is not loopback, all clients.
+	// By default, all clients must use TLS and authenticate if any client address is not a loopback address.
+	// Secure requires that on loopback too. Insecure disables authentication on all addresses, and encryption
+	// unless other nodes require it.
 	Insecure, Secure bool
-	// Audit is the file of who did what and was refused, if clients are asked who they are; empty for none.
+	// Audit is the path of the audit log, or empty to disable it. It is used only if clients must authenticate.
 	Audit string
-	// Provider says who its tokens are of; without an Issuer there is none.
+	// Provider configures an OpenID Connect identity provider. It is disabled if Issuer and Audience are empty.
 	Provider provider.Config
-	// Certificates are files of somebody else's authority.
+	// Certificates names certificate files from an external certificate authority.
 	Certificates transport.Files
-	// Advertise is where clients and other brokers are told to reach this one, HOST or HOST:PORT, if that is not where
-	// it listens. The port is that of the native server.
+	// Advertise is the HOST or HOST:PORT under which clients and other brokers reach this one, if that differs
+	// from the listen address. The port applies to the native server.
 	Advertise string
-	// FirstAdmin keeps the URL of the first administrator, before anybody can know of him. The function that it
-	// gives is called when he can log in.
+	// FirstAdmin must save the credential URL of the first administrator. It is called before the identity is
+	// stored, and the function that it returns is called once the administrator can log in.
 	FirstAdmin func(url string) (made func(), err error)
 	// AddressesChanged, if not nil, receives the addresses for a credential URL when a node of a cluster starts, and
 	// again whenever the nodes change.
 	AddressesChanged func(addrs string)
-	// Ready, if not nil, is called once when the daemon serves. http and redis are
-	// nil where there is no such server.
+	// Ready, if not nil, is called once when the daemon starts serving. http and redis are nil if those servers
+	// are disabled.
 	Ready func(native, http, redis net.Addr)
 }
 
-// ClusterConfig is what a broker needs to work with others; see node.ClusterConfig.
+// ClusterConfig configures a broker's membership in a cluster; see node.ClusterConfig.
 type ClusterConfig struct {
 	Name       string
-	Peer       string // the address of its listener for other brokers
+	Peer       string // listen address for other brokers
 	Join       []string
 	FoundWith  int
 	Secret     []byte
 	Attributes map[string]string
-	// Secure has connections between brokers encrypted on loopback as well; others always are.
+	// Secure encrypts connections between brokers on loopback addresses too.
 	Secure bool
-	// Dial makes connections to other brokers. Default: TCP.
+	// Dial opens connections to other brokers. Default: TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// Run opens the broker and serves it until ctx ends, the store fails or a
-// listener does. It returns nil only after a clean stop: nothing that was
-// acknowledged needs recovery then.
+// Run opens the broker and serves it until ctx is canceled or the store or a listener fails. It returns nil
+// only after a clean shutdown, when no acknowledged data needs recovery.
 func Run(ctx context.Context, cfg Config) error {
 	if err := checkAddresses(cfg); err != nil {
 		return err
@@ -113,7 +112,7 @@ func Run(ctx context.Context, cfg Config) error {
 		cfg.Node.ValueCacheBytes = redisValues
 	}
 	d := &daemon{cfg: cfg, failed: make(chan error, 3)}
-	// The others are told the addresses, so that these come first.
+	// Open the listeners before the node, which advertises their addresses to its peers.
 	var err error
 	if d.asks, err = asks(&cfg); err != nil {
 		return err
@@ -155,19 +154,19 @@ func Run(ctx context.Context, cfg Config) error {
 	return err
 }
 
-// daemon is one run.
+// daemon holds the state of one call to Run.
 type daemon struct {
 	cfg    Config
 	broker *node.Broker
-	// asks: clients speak TLS and say who they are. guard knows who there is.
+	// authRequired is true if clients must use TLS and authenticate with guard.
 	asks  bool
 	guard *guard.Guard
-	// current: this node has the catalog as it is.
+	// catalogSynced is true once this node has caught up with the catalog.
 	current atomic.Bool
 	certs   *transport.Certificates
-	// provider is nil for none.
+	// provider is nil if no identity provider is configured.
 	provider *provider.Provider
-	// end ends what goes on as long as the daemon runs.
+	// cancel stops the daemon's background goroutines.
 	end context.CancelFunc
 
 	nativeListener, httpListener, redisListener, peerListener net.Listener
@@ -178,7 +177,7 @@ type daemon struct {
 	http   *httpfront.Server
 	redis  *redis.Server
 	fronts sync.WaitGroup
-	// failed has the errors of fronts; it has room for all.
+	// failed receives the servers' errors. It is buffered so that no server blocks.
 	failed chan error
 }
 

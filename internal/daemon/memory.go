@@ -10,14 +10,15 @@ import (
 )
 
 const (
-	// idleLook is how often it is looked whether the process is idle: it has allocated less than idleBytes since.
+	// The process counts as idle if it allocates less than idleBytes during one idleCheckInterval.
 	idleLook  = 2 * time.Second
 	idleBytes = 4 << 20
-	// spareBytes is how much a process has to have allocated and to hold beyond its need before that is given back.
+	// Memory is released only if the process has allocated more than minReleaseBytes since the last release,
+	// and holds that much beyond its live heap.
 	spareBytes = 256 << 20
 )
 
-// memory is what the runtime says of its heap, in bytes.
+// memory holds the runtime's heap statistics, in bytes.
 type memory struct{ allocated, live, held uint64 }
 
 func readMemory() memory {
@@ -31,8 +32,9 @@ func readMemory() memory {
 	return memory{s[0].Value.Uint64(), s[1].Value.Uint64(), s[2].Value.Uint64() + s[3].Value.Uint64()}
 }
 
-// ReleaseMemory gives the system back what a burst of work has left, once the process is idle, until ctx ends. The
-// runtime would keep twice the live heap for ever. It is for a process that does nothing but serve.
+// ReleaseMemory returns unused heap memory to the operating system whenever the process becomes idle after a
+// burst of work. The runtime would otherwise keep twice the live heap indefinitely. It runs until ctx is
+// canceled, and is meant for a process that only runs a broker.
 func ReleaseMemory(ctx context.Context) { releaseMemory(ctx, readMemory, debug.FreeOSMemory) }
 
 func releaseMemory(ctx context.Context, read func() memory, release func()) {

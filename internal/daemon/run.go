@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// serve starts the fronts.
+// serve starts the coordinator, the guard and the servers.
 func (d *daemon) serve() (err error) {
 	d.coordinator = coordinator.New(d.broker, coordinator.Config{})
 	var audit *guard.Audit
@@ -50,7 +50,7 @@ func (d *daemon) serve() (err error) {
 	return nil
 }
 
-// openGuard has the guard tell what it sees: in the audit topic, and as metrics.
+// openGuard starts publishing to the audit topic and registers the guard's metrics.
 func (d *daemon) openGuard(c clients) error {
 	name := ""
 	if d.cfg.Cluster != nil {
@@ -71,7 +71,7 @@ func (d *daemon) openHTTP(c clients) error {
 	cfg := httpfront.Config{
 		Broker: d.broker, Coordinator: d.coordinator, Metrics: d.cfg.Node.Registry, Registerer: d.cfg.Node.Registry, Log: d.cfg.Node.Log,
 		MaxConnections: max(mostClients(segment.ProcessFiles())/4, 256),
-		// Whoever can be reached by clients of this host only, is so over HTTP too, where others may read the metrics.
+		// If the native server is local only, so is the HTTP API. Other hosts can still read the metrics.
 		Local: local,
 		Hosts: d.cfg.HTTPHosts, Origins: d.cfg.HTTPOrigins,
 	}
@@ -112,17 +112,17 @@ func (d *daemon) openRedis(c clients) (err error) {
 	return err
 }
 
-// secured has the clients of a listener speak TLS.
+// withTLS wraps ln so that its clients must use TLS.
 func (d *daemon) secured(ln net.Listener) net.Listener {
 	return transport.Listen(ln, d.certs.Config(), d.guard.Throttle(), mostClients(segment.ProcessFiles()))
 }
 
-// mostClients is how many clients may be connected if the process may have so many files
-// open. The store has half of them, and some are for the HTTP front, other brokers and the
-// journal: clients must not take what an append needs.
+// maxClients returns the connection limit for a process that may open the given number of files. Half of the
+// descriptors are reserved for the store, and some more for the HTTP server, peers and the journal, so that
+// clients cannot use up those that an append needs.
 func mostClients(files int) int { return min(max(files/2-64, 16), 10_000) }
 
-// run runs one front until it is stopped.
+// run starts one server in a goroutine and reports its error on d.failed.
 func (d *daemon) run(name string, serve func() error) {
 	d.fronts.Go(func() {
 		if err := serve(); err != nil {
@@ -131,7 +131,7 @@ func (d *daemon) run(name string, serve func() error) {
 	})
 }
 
-// wait returns when the daemon is to stop: nil if it was asked to.
+// wait blocks until the daemon must stop. It returns nil if ctx was canceled, and the failure otherwise.
 func (d *daemon) wait(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -146,9 +146,9 @@ func (d *daemon) wait(ctx context.Context) error {
 	}
 }
 
-// stop takes no new work and lets what is under way end, for a while. Nobody
-// is sent here any more from the first moment, but health and metrics answer
-// until the last.
+// stop shuts the daemon down gracefully, giving in-flight requests up to DrainTimeout. The HTTP server reports
+// that it is draining from the start, so that no new clients are sent here, but serves health and metrics until
+// the end.
 func (d *daemon) stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), DrainLimit)
 	defer cancel()

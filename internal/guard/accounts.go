@@ -18,10 +18,11 @@ func newHits() *prometheus.CounterVec {
 	}, []string{"tenant", "quota", "outcome"})
 }
 
-// Metrics are those of quotas.
+// Metrics returns the collector of the quota metrics.
 func (g *Guard) Metrics() prometheus.Collector { return g.hits }
 
-// openAccounts gives each quota of a new book its account. One that has not changed keeps what it has used.
+// openAccounts attaches a quota account to every entry of next that has a quota. An entry whose quota and
+// permissions are unchanged keeps its account from old, and with it its usage.
 func (g *Guard) openAccounts(next, old *book) {
 	for name, e := range next.entries {
 		switch was := old.entries[name]; {
@@ -39,7 +40,8 @@ func (g *Guard) openAccounts(next, old *book) {
 	}
 }
 
-// newAccount is that of a tenant, with all its topics, or of an identity, with those that it may create or write.
+// newAccount creates the account of a tenant or an identity. A tenant's covers all its topics. An identity's
+// counts the topics that it may manage, and the storage of those that it may write.
 func (g *Guard) newAccount(name string, e *entry) *quota.Account {
 	tenant, who := strings.TrimPrefix(name, aTenant), e.who
 	if who != nil {
@@ -69,8 +71,8 @@ func (g *Guard) newAccount(name string, e *entry) *quota.Account {
 	})
 }
 
-// meter has the accounts of an identity and of its tenant. Those who look after the cluster count for no tenant: they
-// are needed most when a quota is used up.
+// meter returns the accounts of an identity and of its tenant. The admin, monitor and backup roles are exempt
+// from the tenant's quota, because they are needed most when it is exhausted.
 func (b *book) meter(who *access.Who) (m quota.Meter) {
 	if own := b.entries[anIdentity+who.Name].account; own != nil {
 		m = append(m, own)

@@ -15,36 +15,38 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Limits of an audit log.
+// Limits of the audit log.
 const (
-	// MaxAudit is how large its file gets. Then it is renamed to FILE.1, in the place of the one before.
+	// MaxAudit is the size at which the audit file is rotated. It is renamed to FILE.1, replacing the previous
+	// one.
 	MaxAudit = 64 << 20
-	// Whoever is refused again and again does not push out what others have done: so many refusals are noted a
-	// second, after the first ones, and the rest is counted.
+	// Failures are rate-limited so that a client that is rejected repeatedly cannot push other events out of
+	// the log. Failures beyond failuresPerSecond and failureBurst are only counted.
 	refusalsPerSecond = 10
 	refusalsAtOnce    = 100
-	// floodPerSecond are those of them that hosts get which are slowed for their refusals: the rest is for other hosts.
+	// floodPerSecond is the part of that rate available to throttled hosts. The rest is reserved for other
+	// hosts.
 	floodPerSecond = 1
-	// maxAbout bounds the text of a client in an event. The longest name of a topic fits.
+	// maxAboutBytes limits the client-supplied text in an event. It fits the longest topic name.
 	maxAbout = 750
 )
 
-// Event is what somebody has done or was refused.
+// Event is an entry in the audit log: an action that a client performed or was denied.
 type Event struct {
 	Time time.Time `json:"time"`
-	// Who is the name that the client has, or claims to have.
+	// Who is the client's identity, or the name that it presented.
 	Who    string `json:"who,omitempty"`
 	From   string `json:"from,omitempty"`
 	Action string `json:"action"`
-	// About is a topic, a node, or somebody's name.
+	// About is the object of the action: a topic, a node or an identity.
 	About string `json:"about,omitempty"`
-	// Code is that of the error, ok if there was none.
+	// Code is the error code, or "ok" on success.
 	Code status.Code `json:"code"`
-	// Left counts the refusals before this one that were not noted.
+	// Left is the number of preceding events that were omitted.
 	Left int `json:"left_out,omitempty"`
 }
 
-// Audit is a log of who did what: lines of JSON, without values and without secrets.
+// Audit is an audit log in JSON Lines format. It never contains record values or secrets.
 type Audit struct {
 	path  string
 	clock func() time.Time
@@ -56,11 +58,11 @@ type Audit struct {
 	refusals, flood *rate.Limiter
 	left            int
 	failed          bool
-	// backlog has the lines that wait for the audit topic.
+	// backlog holds the lines that are not yet published to the audit topic.
 	backlog backlog
 }
 
-// OpenAudit goes on with the file at path, which only its owner reads.
+// OpenAudit opens the audit file at path for appending, creating it with mode 0600 if necessary.
 func OpenAudit(path string, clock func() time.Time, log *slog.Logger) (*Audit, error) {
 	a := &Audit{path: path, clock: clock, log: log, refusals: rate.NewLimiter(refusalsPerSecond, refusalsAtOnce)}
 	a.flood = rate.NewLimiter(floodPerSecond, 1)
@@ -84,7 +86,7 @@ func (a *Audit) open() error {
 	return nil
 }
 
-// Close ends the log.
+// Close closes the audit file. It does nothing if a is nil.
 func (a *Audit) Close() error {
 	if a == nil {
 		return nil
@@ -94,7 +96,8 @@ func (a *Audit) Close() error {
 	return a.file.Close()
 }
 
-// samplesFlood says whether a refusal of a host that is slowed is to be noted, and counts it if not.
+// sampleThrottled reports whether a failure of a throttled host should be logged. If not, it counts the failure
+// as omitted.
 func (a *Audit) samplesFlood() bool {
 	if a == nil {
 		return false
@@ -108,7 +111,7 @@ func (a *Audit) samplesFlood() bool {
 	return false
 }
 
-// note writes an event, and what came of it.
+// logEvent writes e with the outcome err. Failures are subject to the rate limit.
 func (a *Audit) note(e Event, err error) {
 	if a == nil {
 		return
@@ -126,7 +129,7 @@ func (a *Audit) note(e Event, err error) {
 	}
 	e.Who, e.About = access.Redact(e.Who), access.Redact(e.About)
 	e.About = e.About[:min(len(e.About), maxAbout)]
-	line, _ := json.Marshal(e) // it has strings, a time and a number
+	line, _ := json.Marshal(e) // cannot fail for an Event
 	err = a.write(append(line, '\n'))
 	a.backlog.add(line)
 	if err != nil && !a.failed {
@@ -148,7 +151,7 @@ func (a *Audit) write(line []byte) error {
 		}
 	}
 	n, err := a.file.Write(line)
-	if err == nil || a.file.Truncate(a.size) != nil { // a full disk leaves no half line
+	if err == nil || a.file.Truncate(a.size) != nil { // remove a partial line left by a full disk
 		a.size += int64(n)
 	}
 	return err

@@ -18,15 +18,16 @@ import (
 )
 
 const (
-	// maxBacklog is how many events wait for the audit topic. More are only counted there; the file has them.
+	// maxBacklog limits the events queued for the audit topic. Further events are only counted in the topic,
+	// but are still written to the file.
 	maxBacklog = 1024
-	// publishPause lies between two appends, so that a flood of refusals costs the disk few syncs.
+	// publishPause is the pause between appends, so that a flood of failures causes few disk syncs.
 	publishPause = 250 * time.Millisecond
-	// lastPublish is how long a stopping node tries to append what is left.
+	// finalPublishTimeout is how long a stopping node tries to append the remaining events.
 	lastPublish = time.Second
 )
 
-// backlog is a queue of lines that never makes anybody wait.
+// backlog is a bounded queue of lines. When it is full, add drops the line instead of blocking.
 type backlog struct {
 	lines   chan []byte
 	dropped atomic.Int64
@@ -40,7 +41,8 @@ func (b *backlog) add(line []byte) {
 	}
 }
 
-// PublishAudit copies the audit log to its topic until the guard is closed. The key of the records is the node's name.
+// PublishAudit copies audit events to the audit topic in the background until the guard is closed. name is the
+// node's name and becomes the key of the records.
 func (g *Guard) PublishAudit(b *node.Broker, name string) {
 	if g.audit == nil {
 		return
@@ -50,7 +52,8 @@ func (g *Guard) PublishAudit(b *node.Broker, name string) {
 	})
 }
 
-// publish hands the backlog to write, again and again until that succeeds.
+// publish passes batches of queued lines to write until running is canceled, retrying a batch until it
+// succeeds.
 func (a *Audit) publish(running context.Context, write func(context.Context, [][]byte) error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(running))
 	defer cancel()
@@ -81,13 +84,14 @@ func (a *Audit) publish(running context.Context, write func(context.Context, [][
 	}
 }
 
-// takeBacklog appends the waiting lines, and one that counts those for which there was no room.
+// takeBacklog appends the queued lines to lines, followed by an event with the number of dropped lines if there
+// were any.
 func (a *Audit) takeBacklog(lines [][]byte) [][]byte {
 	for range len(a.backlog.lines) {
 		lines = append(lines, <-a.backlog.lines)
 	}
 	if n := a.backlog.dropped.Swap(0); n > 0 {
-		line, _ := json.Marshal(Event{Time: a.clock().UTC(), Action: "audit", Code: status.Overloaded, Left: int(n)}) // as in note
+		line, _ := json.Marshal(Event{Time: a.clock().UTC(), Action: "audit", Code: status.Overloaded, Left: int(n)}) // cannot fail for an Event
 		lines = append(lines, line)
 	}
 	return lines
@@ -118,7 +122,7 @@ func appendAudit(ctx context.Context, b *node.Broker, key string, lines [][]byte
 	}
 }
 
-// openAuditTopic creates it if there is none.
+// openAuditTopic returns the audit topic, creating it if necessary.
 func openAuditTopic(ctx context.Context, b *node.Broker) (*topics.Topic, error) {
 	if err := b.Needs(tenantLevel, "the audit topic"); err != nil {
 		return nil, err
@@ -134,5 +138,5 @@ func openAuditTopic(ctx context.Context, b *node.Broker) (*topics.Topic, error) 
 	return b.LookupName(name)
 }
 
-// audits says whether the client names the audit topic and may read it.
+// isAuditRead reports whether topic is the audit topic and the client may read it.
 func (l *Broker) audits(topic string) bool { return l.who.Admin && topic == access.AuditTopic }

@@ -12,10 +12,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// backupLevel is the feature level from which all nodes know the backup role and the backup key.
+// backupLevel is the feature level from which all nodes support the backup role and the backup key.
 const backupLevel = 4
 
-// mayBackUp returns an error unless the client is authorized to take backups.
+// requireBackupRole returns an error unless the client is authorized to take backups.
 func (l *Broker) mayBackUp() error {
 	if l.who.Admin || l.who.Backup {
 		return nil

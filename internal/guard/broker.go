@@ -23,8 +23,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Broker is a broker as somebody may use it. It embeds nothing: see the package comment. Its methods are those of
-// [node.Broker] and of the coordinator.
+// Broker wraps a [node.Broker] and a coordinator for one authenticated client, and authorizes every call. It
+// deliberately embeds neither; see the package comment.
 type Broker struct {
 	g     *Guard
 	b     *node.Broker
@@ -34,20 +34,20 @@ type Broker struct {
 	meter quota.Meter
 }
 
-// Who is the one that may use it.
+// Principal returns the authenticated client.
 func (l *Broker) Who() *access.Who { return l.who }
 
-// Meter holds the client to its quotas. The servers have it admit requests and count what is read; writes are
-// counted here.
+// Meter returns the client's quota meter. The servers use it to admit requests and count reads. Broker counts
+// writes itself.
 func (l *Broker) Meter() quota.Meter { return l.meter }
 
-// same says whether the client has the same rights and quotas in another book.
+// sameAccess reports whether who has the same permissions and quota accounts in the snapshot in as this client.
 func (l *Broker) same(who *access.Who, in *book) bool {
 	return who.Same(l.who) && slices.Equal(in.meter(who), l.meter)
 }
 
-// May says nil if the client may do something to a topic. Whoever has no right on it is told what everybody is told
-// of a topic that is not there.
+// Authorize returns nil if the client has right on topic. A client with no permission at all on the topic gets
+// the same error as for a missing topic. Denials are written to the audit log.
 func (l *Broker) May(right access.Rights, topic string) error {
 	if l.who.May(right, topic) {
 		return nil
@@ -59,14 +59,15 @@ func (l *Broker) May(right access.Rights, topic string) error {
 	return l.note(right.String(), topic, err)
 }
 
-// reach is May, and replaces the client's name of the topic by the broker's.
+// authorizeAndResolve calls Authorize and replaces *topic with its name qualified by the client's tenant.
 func (l *Broker) reach(right access.Rights, topic *string) error {
 	err := l.May(right, *topic)
 	*topic = l.who.Resolve(*topic)
 	return err
 }
 
-// knows is reach for any right.
+// resolveVisible qualifies *topic with the client's tenant, and returns TopicNotFound if the client has no
+// permission on it.
 func (l *Broker) knows(topic *string) error {
 	*topic = l.who.Resolve(*topic)
 	name, err := catalog.ParseName(*topic)
@@ -76,13 +77,14 @@ func (l *Broker) knows(topic *string) error {
 	return err
 }
 
-// note tells the audit log what the client has done, or was refused.
+// audit writes an action of the client to the audit log and returns err.
 func (l *Broker) note(action, about string, err error) error {
 	l.g.audit.note(Event{Who: l.who.Name, From: l.from, Action: action, About: about}, err)
 	return err
 }
 
-// discreet keeps the refusal of a cursor from naming the topic that issued it, which may be one of others.
+// redactCursorError replaces the message of a cursor error with a generic one, except for administrators. The
+// original names the topic that issued the cursor, which the client may not be allowed to see.
 func (l *Broker) discreet(err error) error {
 	if code := status.CodeOf(err); !l.who.Admin && (code == status.CursorInvalid || code == status.CursorTopicGone) {
 		return status.New(code, "%s", status.Lookup(code).What)
@@ -90,7 +92,7 @@ func (l *Broker) discreet(err error) error {
 	return err
 }
 
-// operates says nil if the client may change the cluster.
+// requireAdmin returns an error unless the client is an administrator.
 func (l *Broker) operates() error {
 	if l.who.Admin {
 		return nil
@@ -120,7 +122,7 @@ func (l *Broker) Produce(req topics.ProduceRequest, done func(leader.Result, err
 		return
 	}
 	if l.meter != nil {
-		h, _ := batch.ParseHeader(req.Batch) // the broker refuses a damaged one
+		h, _ := batch.ParseHeader(req.Batch) // the broker rejects a malformed batch
 		l.meter.CountWrite(int(min(h.Count, batch.MaxRecords)), len(req.Batch))
 	}
 	l.b.Produce(req, done)
@@ -137,7 +139,7 @@ func (l *Broker) WriteKey(w leader.KeyWrite, done func(keys.KeyResult, error)) {
 
 func (l *Broker) ReadKeyNow(q keys.KeyRead) (keys.KeyValue, bool) {
 	if !l.who.May(access.Read, q.Topic) {
-		return keys.KeyValue{}, false // ReadKey says why
+		return keys.KeyValue{}, false // the fallback to ReadKey reports the error
 	}
 	q.Topic = l.who.Resolve(q.Topic)
 	return l.b.ReadKeyNow(q)
@@ -213,14 +215,14 @@ func (l *Broker) CreateTopic(ctx context.Context, name string, typ catalog.Topic
 		return err
 	})
 	if status.CodeOf(err) == status.Quota {
-		if _, missing := l.b.Lookup(name); missing == nil { // programs create their topics at each start
+		if _, missing := l.b.Lookup(name); missing == nil { // applications often create their topics on every start
 			err = status.New(status.TopicExists, "topic %s exists", name)
 		}
 	}
 	return t, l.note("create topic", name, err)
 }
 
-// ListTopics lists those that the client may know of.
+// ListTopics lists the topics that are visible to the client.
 func (l *Broker) ListTopics(ctx context.Context, internal bool, after string, limit int) (list []topics.TopicInfo, more bool, err error) {
 	if l.who.Admin {
 		return l.b.ListTopics(ctx, internal, after, limit)
@@ -243,7 +245,7 @@ func (l *Broker) DescribeTopic(ctx context.Context, name string) (topics.TopicDe
 	return d, err
 }
 
-// withoutKeys leaves out what only those may see who read the topic.
+// redactHotKeys removes the hot keys from d unless the client may read the topic.
 func (l *Broker) withoutKeys(d *topics.TopicDescription) {
 	if l.who.May(access.Read, d.Name) {
 		return
@@ -261,7 +263,7 @@ func (l *Broker) AlterTopic(ctx context.Context, name string, changes map[string
 	return t, l.note("alter topic", name, err)
 }
 
-// managed does something to a topic that only those may who manage it.
+// manageTopic runs do if the client may manage the topic, and audits it as the action what.
 func (l *Broker) managed(ctx context.Context, what, name string, do func(context.Context, string) error) error {
 	if err := l.reach(access.Manage, &name); err != nil {
 		return err
@@ -298,7 +300,7 @@ func (l *Broker) ClusterStatus(ctx context.Context) (node.ClusterStatus, error) 
 	return l.b.ClusterStatus(ctx)
 }
 
-// operated does something to a node that only administrators may.
+// runAsAdmin runs do if the client is an administrator, and audits it as the action what.
 func (l *Broker) operated(ctx context.Context, what, name string, do func(context.Context, string) error) error {
 	if err := l.operates(); err != nil {
 		return err
@@ -334,7 +336,7 @@ func (l *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequ
 	if err := l.mayBackUp(); err != nil {
 		return nil, err
 	}
-	if q.After == "" { // the first of many requests
+	if q.After == "" { // audit only the first page
 		_ = l.note("back up", q.Topic, nil)
 	}
 	return l.b.BackupCatalog(ctx, q)
@@ -360,7 +362,8 @@ func (l *Broker) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1
 	return m, err
 }
 
-// Ask is about a group or a queue: those who share a topic work with them, and those who manage it change them.
+// Handle authorizes a group or queue request and passes it to the coordinator. Consuming, inspecting and
+// handling dead letters require access.Share. Altering, resetting and deleting require access.Manage.
 func (l *Broker) Ask(ctx context.Context, t wire.Type, m wire.Message) (wire.Message, error) {
 	right := access.Manage
 	switch m.(type) {
@@ -383,20 +386,21 @@ func (l *Broker) Ask(ctx context.Context, t wire.Type, m wire.Message) (wire.Mes
 	return answer, l.discreet(err)
 }
 
-// Begin begins a claim or a verdict. Ask tells who may not.
+// Begin is the non-blocking fast path for claims and acks. It returns nil for an unauthorized client, so that
+// Handle reports the error.
 func (l *Broker) Begin(m wire.Message) *wire.Begun {
 	about, ok := m.(interface{ GetTopic() string })
 	if !ok || !l.who.May(access.Share, about.GetTopic()) {
 		return nil
 	}
 	if l.who.Resolve(about.GetTopic()) != about.GetTopic() {
-		m = proto.Clone(m).(wire.Message) // Ask may get it yet
+		m = proto.Clone(m).(wire.Message) // the caller may still pass the original to Handle
 		l.resolveIn(m, about.GetTopic())
 	}
 	return l.coord.Begin(m)
 }
 
-// resolveIn replaces the client's name of the topic of a request by the broker's.
+// resolveIn qualifies the topic field of m with the client's tenant.
 func (l *Broker) resolveIn(m wire.Message, topic string) {
 	if name := l.who.Resolve(topic); name != topic {
 		fields := m.ProtoReflect()
@@ -404,7 +408,7 @@ func (l *Broker) resolveIn(m wire.Message, topic string) {
 	}
 }
 
-// actionOf is what a request that changes a group or a queue does.
+// actionOf returns the audit action of a request that changes a group or queue.
 func actionOf(t wire.Type) string {
 	switch t {
 	case wire.TypeAlterQueueRequest:

@@ -17,8 +17,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// change puts what f makes of the present book into the catalog. When somebody else was faster it is asked again.
-// f gives no name if there is nothing to change.
+// updateEntry stores the catalog entry that f computes from the current snapshot. If a concurrent change
+// conflicts, it calls f again. f returns an entry without a name if there is nothing to change.
 func (g *Guard) change(ctx context.Context, f func(*book) (catalog.Access, error)) error {
 	for {
 		entries, token, _ := g.catalog.AccessEntries()
@@ -41,8 +41,10 @@ func (g *Guard) change(ctx context.Context, f func(*book) (catalog.Access, error
 	}
 }
 
-// Found gives the cluster what it lacks: an authority, and if first is not nil an administrator. first keeps what he
-// logs in with, before anybody else can know that he is there; it is called again when another node was faster.
+// Bootstrap creates the cluster's certificate authority if it has none. If first is not nil and there is no
+// administrator, it also creates one and reports that in made. first must save the credentials. It is called
+// before the identity is stored, so that they cannot be lost, and may be called again after a conflict with
+// another node.
 func (g *Guard) Found(ctx context.Context, first func(login, pin string) error) (made bool, err error) {
 	err = g.change(ctx, func(b *book) (catalog.Access, error) {
 		if b.authority != nil {
@@ -59,7 +61,7 @@ func (g *Guard) Found(ctx context.Context, first func(login, pin string) error) 
 		return false, err
 	}
 	err = g.change(ctx, func(b *book) (catalog.Access, error) {
-		// Somebody who cannot be read here may be one.
+		// An entry that this version cannot decode may be an administrator.
 		if made = b.admins()+len(b.unread) == 0; !made {
 			return catalog.Access{}, nil
 		}
@@ -70,10 +72,10 @@ func (g *Guard) Found(ctx context.Context, first func(login, pin string) error) 
 	return made && err == nil, err
 }
 
-// newToken gives an identity a further token, which expires after so long unless that is 0.
+// newToken adds a token to i and returns it. The token expires after life, or never if life is 0.
 func (g *Guard) newToken(i *access.Identity, life time.Duration) string {
 	var random [32]byte
-	_, _ = rand.Read(random[:]) // it never fails: it crashes the program instead
+	_, _ = rand.Read(random[:]) // never returns an error
 	token := access.NewToken(random)
 	t := access.Token{Hash: access.HashOf(token), Created: g.clock()}
 	if life > 0 {
@@ -83,7 +85,7 @@ func (g *Guard) newToken(i *access.Identity, life time.Duration) string {
 	return token
 }
 
-// admins counts the administrators who can log in for ever.
+// admins counts the administrators that have a non-expiring token.
 func (b *book) admins() (n int) {
 	for name, e := range b.entries {
 		if strings.HasPrefix(name, anIdentity) && e.lasting() {
@@ -99,7 +101,8 @@ func lasting(i *access.Identity) bool {
 	return slices.Contains(i.Roles, access.RoleAdmin) && slices.ContainsFunc(i.Tokens, func(t access.Token) bool { return t.Expires.IsZero() })
 }
 
-// keepsAdmin refuses to take the last administrator away, whose entry would become next.
+// checkKeepsAdmin returns an error if replacing the named entry with next would leave no administrator with a
+// non-expiring token. A nil next means deletion.
 func (b *book) keepsAdmin(name string, next *access.Identity) error {
 	if e := b.entries[name]; e != nil && e.lasting() && b.admins() == 1 && (next == nil || !lasting(next)) {
 		return status.New(status.ConditionFailed, "%s is the last administrator whose token does not expire: make another one first, with `quire access create NAME --role admin`",
@@ -108,7 +111,8 @@ func (b *book) keepsAdmin(name string, next *access.Identity) error {
 	return nil
 }
 
-// Ask answers a request about who may do what. who is nil for somebody who may do all.
+// HandleAccess serves a request that manages identities, roles, tenants or quotas. A nil who is authorized for
+// everything.
 func (g *Guard) Ask(ctx context.Context, who *access.Who, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
 	if q.Action == quirev1.AccessRequest_ACTION_EXPORT {
 		return g.export(ctx, who, q.Name)
@@ -121,7 +125,7 @@ func (g *Guard) Ask(ctx context.Context, who *access.Who, q *quirev1.AccessReque
 		q.Name = who.Name
 	}
 	answer := &quirev1.AccessResponse{Asked: g.asks}
-	if changeOf(q) != "" { // it may be about something that another node has made a moment ago
+	if changeOf(q) != "" { // the request may refer to an entry that another node has just created
 		if err := g.catalog.SyncCatalog(ctx); err != nil {
 			return nil, err
 		}
@@ -153,7 +157,7 @@ func (g *Guard) Ask(ctx context.Context, who *access.Who, q *quirev1.AccessReque
 	return nil, status.New(status.NotSupported, "this broker does not know action %d about access: upgrade it", q.Action)
 }
 
-// changeOf is what the audit log calls a request; empty for one that changes nothing.
+// auditAction returns the audit action of q, or "" if q changes nothing.
 func changeOf(q *quirev1.AccessRequest) string {
 	return map[quirev1.AccessRequest_Action]string{
 		quirev1.AccessRequest_ACTION_CREATE:           "create access",
@@ -228,11 +232,11 @@ func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *qu
 	})
 }
 
-// maxLife is a hundred years, in seconds.
+// maxTokenLifetimeSeconds is 100 years.
 const maxLife = 100 * 365 * 24 * 3600
 
 func (g *Guard) revoke(ctx context.Context, q *quirev1.AccessRequest) error {
-	// The token itself, given in the place of its id, must come into no error and no audit log.
+	// A user may pass the token itself instead of its ID. Keep it out of errors and the audit log.
 	q.Token = access.Redact(q.Token)
 	name := entryName(q)
 	return g.change(ctx, func(b *book) (catalog.Access, error) {

@@ -1,7 +1,9 @@
-// Package guard stands between the servers and a broker. It knows from the catalog who there is, says who a client is
-// by its token, and gives each client a broker that does only what package access allows: every server has its
-// clients use that, so that no request can forget to ask. Each method of that broker is written out, and a new one
-// does not compile before somebody has decided who may call it.
+// Package guard authenticates clients and enforces their permissions. It keeps a snapshot of the identities in
+// the catalog, and gives each authenticated client a Broker that permits only what package access allows.
+//
+// Servers serve requests through that Broker, so a request handler cannot forget the authorization check.
+// Broker spells out each method instead of embedding the real broker, so code that uses a new method does not
+// compile until its authorization has been written.
 package guard
 
 import (
@@ -29,59 +31,60 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Catalog has who may do what: a [node.Broker].
+// Catalog stores the access configuration. [node.Broker] implements it.
 type Catalog interface {
-	// AccessEntries has who may do what, the token of its last change, and a channel that is closed when there may
-	// be another.
+	// AccessEntries returns all access entries, a token that identifies their last change, and a channel that
+	// is closed when they may have changed again.
 	AccessEntries() ([]*catalog.Access, ident.Incarnation, <-chan struct{})
-	// PutAccess changes an entry. It is a catalog.ErrConflict if before is not the token of the last change.
+	// PutAccess stores an entry. It returns catalog.ErrConflict if before is not the token of the last change.
 	PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error
-	// SyncCatalog returns when all changes that were made before the call are known here.
+	// SyncCatalog waits until this node has applied all changes made before the call.
 	SyncCatalog(ctx context.Context) error
-	// Needs refuses what nodes of an older version do not know.
+	// RequireFeatureLevel returns an error that names the feature what if the cluster's feature level is below
+	// level.
 	Needs(level int, what string) error
-	// TopicsOf lists the topics of a tenant, and StoredBytes measures topics.
+	// TopicsOf lists a tenant's topics, and StoredBytes returns the total size of the given topics.
 	TopicsOf(tenant string) []*catalog.Topic
 	StoredBytes(ctx context.Context, list []*catalog.Topic) uint64
 }
 
-// Provider is an identity provider.
+// Provider verifies the tokens of an external identity provider.
 type Provider interface {
-	// Verify gives the name of a token's holder, and when the token ends.
+	// Verify returns the name of the token's holder and the token's expiry.
 	Verify(ctx context.Context, token string) (name string, ends time.Time, err error)
 }
 
-// Coordinator answers what is about groups and queues.
+// Coordinator serves group and queue requests.
 type Coordinator interface {
 	Ask(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
-	// Begin waits for nothing. Nil says that the request is for Ask.
+	// Begin is the non-blocking fast path. If it returns nil, the caller must use Handle.
 	Begin(request wire.Message) *wire.Begun
 }
 
-// Guard knows who there is. Close it.
+// Guard authenticates clients and tracks their sessions. It must be closed after use.
 type Guard struct {
 	catalog Catalog
 	clock   func() time.Time
 	log     *slog.Logger
 	certs   *transport.Certificates
-	// asks: clients have to say who they are.
+	// authRequired is true if clients must authenticate.
 	asks bool
 
 	throttle transport.Throttle
 	provider Provider
 	loginLog *loginLog
-	// audit is told of changes and refusals, nil for nobody.
+	// audit records changes and denials. It may be nil.
 	audit *Audit
 
 	book     atomic.Pointer[book]
-	learning sync.Mutex // held by whoever changes the book
+	learning sync.Mutex // serializes updates of acl
 
 	mu       sync.Mutex
 	sessions map[*Session]struct{}
-	// used has the sessions whose token was not used today before.
+	// used queues the sessions whose token needs its last-used time updated.
 	used chan *Session
 
-	// hits counts the requests that a quota has slowed or refused.
+	// hits counts the requests that a quota has delayed or rejected.
 	hits *prometheus.CounterVec
 
 	running context.Context
@@ -89,22 +92,22 @@ type Guard struct {
 	tasks   tasks.Group
 }
 
-// Config is what a Guard is told.
+// Config configures a Guard.
 type Config struct {
 	Catalog Catalog
 	Clock   func() time.Time
 	Log     *slog.Logger
-	// Certificates get the authority of the cluster.
+	// Certificates is updated with the cluster's certificate authority when that is known.
 	Certificates *transport.Certificates
-	// Asks has clients say who they are.
+	// AuthRequired is true if clients must authenticate.
 	Asks bool
-	// Provider says who the holder of its token is. Nil: there is none.
+	// Provider verifies external tokens. It may be nil.
 	Provider Provider
-	// Audit is told of changes and refusals. Nil: nobody is.
+	// Audit records changes and denials. It may be nil.
 	Audit *Audit
 }
 
-// New begins to follow the catalog.
+// New returns a Guard that tracks the catalog's access entries in the background.
 func New(cfg Config) *Guard {
 	g := &Guard{
 		catalog: cfg.Catalog, clock: cfg.Clock, log: cfg.Log, certs: cfg.Certificates, asks: cfg.Asks, audit: cfg.Audit, provider: cfg.Provider, sessions: map[*Session]struct{}{},
@@ -128,17 +131,18 @@ func New(cfg Config) *Guard {
 	return g
 }
 
-// Throttle slows down whoever is refused again and again.
+// Throttle returns the throttle that delays hosts after repeated failed logins.
 func (g *Guard) Throttle() *transport.Throttle { return &g.throttle }
 
-// Close ends it, and the audit log. Clients stay as they are.
+// Close stops the background work and closes the audit log. It does not end open sessions.
 func (g *Guard) Close() {
 	g.stop()
 	g.tasks.Stop()
-	_ = g.audit.Close() // each line has gone to the system
+	_ = g.audit.Close() // the file is unbuffered, so no line is lost
 }
 
-// learn takes over what the catalog has, and ends the sessions of those whose rights are others now.
+// reload rebuilds the snapshot from the catalog, and ends the sessions whose credentials, permissions or quotas
+// have changed. It returns a channel that is closed on the next change.
 func (g *Guard) learn() <-chan struct{} {
 	g.learning.Lock()
 	defer g.learning.Unlock()
@@ -163,11 +167,12 @@ func (g *Guard) learn() <-chan struct{} {
 	return changed
 }
 
-// Session is a client that has said who it is.
+// Session is the login of an authenticated client.
 type Session struct {
-	// Broker does for the client what that has a right to.
+	// Broker serves the client's requests, subject to its permissions.
 	Broker *Broker
-	// Over ends when the client has other rights than it had, or none any more.
+	// Over is canceled when the client's credentials expire or are revoked, or its permissions or quotas
+	// change.
 	Over context.Context
 	// Scope is set if the client logged in with a read token.
 	Scope *readtoken.Scope
@@ -175,14 +180,16 @@ type Session struct {
 	guard *Guard
 
 	name string
-	// token is what it has logged in with, nil if somebody else has said who it is.
+	// token is the hash of the login token, or nil if a certificate or an identity provider authenticated the
+	// client.
 	token *access.Hash
-	// expires is when its credentials expire, zero for never.
+	// expires is when the credentials expire, or zero for never.
 	expires time.Time
 	end     context.CancelFunc
 }
 
-// Login finds who a client is, and gives it the part of a broker that it may use. Close the session.
+// Login authenticates a client and returns its session, which the caller must close. A failure is audited, and
+// delayed if the host has failed repeatedly.
 func (g *Guard) Login(claim transport.Claim, b *node.Broker, c Coordinator) (*Session, error) {
 	s := &Session{guard: g}
 	err := g.login(s, claim, b, c)
@@ -202,9 +209,10 @@ func (g *Guard) Login(claim transport.Claim, b *node.Broker, c Coordinator) (*Se
 	return s, nil
 }
 
-// login authenticates the claim and opens s. After a failure, s.name is set if the claim got as far as a name.
+// login checks the credentials in claim and opens s. After a failure, s.name is set if the credentials yielded
+// a name.
 func (g *Guard) login(s *Session, claim transport.Claim, b *node.Broker, c Coordinator) error {
-	var ends time.Time // of a read token or a token of the provider
+	var ends time.Time // expiry of a read token or a provider's token
 	switch {
 	case claim.ReadToken != "":
 		var err error
@@ -227,7 +235,7 @@ func (g *Guard) login(s *Session, claim transport.Claim, b *node.Broker, c Coord
 		hash := access.HashOf(token)
 		s.name, s.token = name, &hash
 	}
-	// Under the lock, so that a change which this look does not see ends the session.
+	// Load the snapshot under the lock, so that a concurrent reload either is seen here or finds this session.
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now, book := g.clock(), g.book.Load()
@@ -250,7 +258,7 @@ func (g *Guard) login(s *Session, claim transport.Claim, b *node.Broker, c Coord
 	if s.token != nil && book.isNew(s.name, *s.token, now) {
 		select {
 		case g.used <- s:
-		default: // it comes again
+		default: // queue is full; the next login tries again
 		}
 	}
 	return nil
@@ -267,25 +275,26 @@ func (s *Session) Close() {
 	}
 }
 
-// book is who there is. It does not change.
+// aclSnapshot is an immutable snapshot of all identities, roles and tenants, and the certificate authority.
 type book struct {
 	token     ident.Incarnation
 	entries   map[string]*entry
 	authority *transport.Authority
-	// unread are the entries that this program cannot read, of a later version perhaps. They are left as they are.
+	// unreadable holds the errors of entries that could not be decoded, perhaps because a later version wrote
+	// them. Such entries are never overwritten.
 	unread map[string]error
 }
 
-// entry is one of the catalog's, as it was read.
+// entry is a decoded access entry of the catalog.
 type entry struct {
 	from     *catalog.Access
 	identity *access.Identity
 	who      *access.Who
-	// account is nil without a quota.
+	// account is nil if the entry has no quota.
 	account *quota.Account
 }
 
-// The names of entries.
+// Names and name prefixes of catalog entries.
 const (
 	theAuthority = "authority"
 	anIdentity   = access.IdentityEntry
@@ -293,7 +302,8 @@ const (
 	aTenant      = access.TenantEntry
 )
 
-// read reads the entries of the catalog; those that are as they were, it takes from the book before.
+// buildSnapshot decodes the catalog's entries, reusing the decoded identities of old for those that have not
+// changed.
 func read(old *book, entries []*catalog.Access, token ident.Incarnation, log *slog.Logger) *book {
 	b := &book{token: token, entries: make(map[string]*entry, len(entries)), unread: map[string]error{}}
 	for _, a := range entries {
@@ -336,7 +346,8 @@ func (b *book) role(name string) *access.Identity {
 	return nil
 }
 
-// known is the first name of somebody whom others may vouch for.
+// firstExternal returns the first of names that is an externally authenticated identity, or "" if there is
+// none.
 func (b *book) known(names []string) string {
 	i := slices.IndexFunc(names, func(name string) bool {
 		e := b.entries[anIdentity+name]
@@ -348,7 +359,8 @@ func (b *book) known(names []string) string {
 	return names[i]
 }
 
-// find says who has a token now, and when that expires. Without a token somebody else vouches for the name.
+// authenticate checks token against the named identity and returns the principal and the token's expiry. A nil
+// token means that the name was authenticated externally, which the identity must allow.
 func (b *book) find(name string, token *access.Hash, now time.Time) (*access.Who, time.Time, error) {
 	e := b.entries[anIdentity+name]
 	if e == nil || !b.hasTenant(e.who.Tenant) {

@@ -23,7 +23,8 @@ func (b *book) readTokenKey() ([]byte, error) {
 	return b.authority.DeriveKey("quire read token")
 }
 
-// NewReadToken returns a token that reads the scope for ttl, or until the session's own credentials expire.
+// NewReadToken returns a token that grants read access to scope for ttl, or until the session's own credentials
+// expire.
 func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token string, expires time.Time, err error) {
 	g, who := s.guard, s.Broker.who
 	if s.Scope != nil {

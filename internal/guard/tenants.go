@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// tenantLevel is the level from which on all nodes know tenants, quotas and the audit topic.
+// tenantLevel is the feature level from which all nodes support tenants, quotas and the audit topic.
 const tenantLevel = 3
 
 func (b *book) hasTenant(name string) bool {
@@ -22,7 +22,8 @@ func noTenant(name string) error {
 	return status.New(status.TenantNotFound, "there is no tenant %q", name)
 }
 
-// put is the entry of an identity, a role or a tenant, if all nodes can read it.
+// encodeEntry validates an identity, role or tenant and encodes it as a catalog entry. It fails if some nodes
+// are too old to read the entry.
 func (g *Guard) put(name string, i *access.Identity) (catalog.Access, error) {
 	err := i.Check()
 	if err == nil && strings.HasPrefix(name, anIdentity) {
@@ -41,7 +42,7 @@ func (g *Guard) put(name string, i *access.Identity) (catalog.Access, error) {
 	return catalog.Access{Name: name, Value: value}, err
 }
 
-// withQuota is an entry whose quota has changed.
+// withQuota returns the named entry with changes applied to its quota.
 func (g *Guard) withQuota(b *book, name string, changes map[string]uint64) (_ catalog.Access, err error) {
 	var next access.Identity
 	if e := b.entries[name]; e != nil {
@@ -83,7 +84,8 @@ func (g *Guard) setTenantQuota(ctx context.Context, q *quirev1.AccessRequest) er
 	})
 }
 
-// deleteTenant deletes an empty one, so that the next tenant of the name inherits nothing.
+// deleteTenant deletes a tenant. The tenant must have no identities or topics, so that a later tenant with the
+// same name inherits nothing.
 func (g *Guard) deleteTenant(ctx context.Context, name string) error {
 	if name == access.DefaultTenant {
 		return status.New(status.InvalidArgument, "the tenant default cannot be deleted")
@@ -104,7 +106,8 @@ func (g *Guard) deleteTenant(ctx context.Context, name string) error {
 	})
 }
 
-// listTenants lists all tenants for an administrator. Others see their own, and what the topics use that they may know of.
+// listTenants returns all tenants to an administrator. Other clients get their own tenant, with the usage of
+// only the topics visible to them.
 func (g *Guard) listTenants(ctx context.Context, who *access.Who) (list []*quirev1.Tenant) {
 	b, all := g.book.Load(), who == nil || who.Admin
 	names := b.tenants()
@@ -133,7 +136,8 @@ func (b *book) tenants() []string {
 	return slices.Compact(names)
 }
 
-// join puts a new identity into a tenant. One that exists stays where it is: its tokens would open another tenant.
+// assignTenant sets the tenant of a new identity. An existing identity cannot be moved, because its tokens
+// would then grant access to another tenant.
 func (b *book) join(next *access.Identity, q *quirev1.AccessRequest) error {
 	switch e := b.entries[entryName(q)]; {
 	case q.Role && (q.Tenant != "" || len(q.Quota) > 0):

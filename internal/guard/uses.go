@@ -11,13 +11,14 @@ import (
 )
 
 const (
-	// noteAfter is for how long a use of a token stands for all that come after it.
+	// tokenUseInterval is the minimum time between updates of a token's last-used time.
 	noteAfter = 24 * time.Hour
-	// notePause keeps the catalog from many uses that are new at the same time. They come again.
+	// tokenUsePause is the pause between updates, which protects the catalog from a burst of logins. A dropped
+	// update is retried on the next login.
 	notePause = time.Second
 )
 
-// isNew says whether the use of a token is to be noted.
+// shouldRecordUse reports whether the token is valid and its last-used time is due for an update.
 func (b *book) isNew(name string, token access.Hash, now time.Time) bool {
 	e := b.entries[anIdentity+name]
 	if e == nil {
@@ -27,14 +28,15 @@ func (b *book) isNew(name string, token access.Hash, now time.Time) bool {
 	return ok && now.Sub(t.Used) >= noteAfter
 }
 
-// noteUses has the catalog note which tokens are used, so that people see which are not.
+// recordTokenUses stores the last-used times of tokens in the catalog, so that operators can find unused
+// tokens. It runs until ctx is canceled.
 func (g *Guard) noteUses(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case s := <-g.used:
-			_ = g.noteUse(ctx, s.name, *s.token) // or with the next login
+			_ = g.noteUse(ctx, s.name, *s.token) // retried on the next login
 		}
 		tasks.Pause(ctx, notePause)
 	}

@@ -68,7 +68,7 @@ func (c *keyCache) current(ctx context.Context) (*keySet, error) {
 		return c.refresh(ctx)
 	case c.clock().Before(set.expires):
 	case set.stale:
-		c.fetching.DoChan("", c.update) // it ends within answerTime
+		c.fetching.DoChan("", c.update) // finishes within fetchTimeout
 	default:
 		if fresh, err := c.refresh(ctx); err == nil {
 			return fresh, nil

@@ -15,11 +15,11 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Config says whose tokens count.
+// Config specifies which tokens are accepted and how to reach the provider.
 type Config struct {
-	// Issuer is the URL of the provider, and Audience what a token has to be for.
+	// Issuer is the provider's URL. Audience is the value required in a token's aud claim.
 	Issuer, Audience string
-	// Claim is what a token calls its holder. Default: sub.
+	// Claim is the token claim that holds the identity's name. Default: sub.
 	Claim string
 	// AssumeEmailVerified accepts the claim email from a token that has no email_verified claim. A token that marks
 	// the address as unverified is still rejected.
@@ -29,20 +29,20 @@ type Config struct {
 	TokenFile string
 	// CAFile contains the certificate authorities of the provider in PEM. Default: those of the system.
 	CAFile string
-	// Clock tells the time.
+	// Clock returns the current time.
 	Clock func() time.Time
 	// Log receives failures to refresh the keys. Default: they are dropped.
 	Log *slog.Logger
-	// Transport asks the provider. Default: http.DefaultTransport, with CAFile if that is set.
+	// Transport sends the requests to the provider. Default: http.DefaultTransport, with CAFile if that is set.
 	Transport http.RoundTripper
 }
 
 const (
-	// answerTime is how long the provider has for an answer.
+	// fetchTimeout limits one fetch of the keys, including discovery.
 	answerTime = 5 * time.Second
-	// skew is how far the clocks of the provider and of this host may be apart.
+	// maxClockSkew is the tolerated difference between the provider's clock and this host's.
 	skew = time.Minute
-	// maxToken bounds a token.
+	// maxTokenBytes is the maximum size of a token.
 	maxToken = 16 << 10
 )
 
@@ -52,7 +52,7 @@ type Provider struct {
 	keys *keyCache
 }
 
-// New does not ask the provider yet.
+// New validates cfg and returns a Provider. It does not contact the identity provider.
 func New(cfg Config) (*Provider, error) {
 	if !isPrivate(cfg.Issuer) {
 		return nil, status.New(status.UsageError, "oidc-issuer is %q; it is a URL that begins with https://", cfg.Issuer)
@@ -73,12 +73,12 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{cfg: cfg, keys: newKeyCache(c, cfg.Clock, cfg.Log)}, nil
 }
 
-// IsToken says whether a login looks like a token of a provider, and not like NAME.TOKEN.
+// IsToken reports whether login looks like a JWT rather than NAME.TOKEN.
 func IsToken(login string) bool {
 	return strings.HasPrefix(login, "ey") && strings.Count(login, ".") == 2 && !strings.Contains(login, ".quire_")
 }
 
-// Verify gives the name that a token has for its holder, and when it ends.
+// Verify validates a token and returns its holder's name and its expiry, extended by the tolerated clock skew.
 func (p *Provider) Verify(ctx context.Context, token string) (name string, ends time.Time, err error) {
 	if len(token) > maxToken {
 		return "", ends, status.New(status.LoginNeeded, "a token of %d bytes, at most %d", len(token), maxToken)

@@ -16,18 +16,18 @@ import (
 
 // Config describes an account. All fields must be set.
 type Config struct {
-	// Owner is how errors name it, such as "tenant acme".
+	// Owner names the account in errors, for example "tenant acme".
 	Owner string
 	Quota access.Quota
-	// Topics counts the topics of the account.
+	// Topics returns the account's current number of topics.
 	Topics func(context.Context) (int, error)
-	// Measure finds out in the background how many bytes the account stores, and calls done.
+	// Measure computes the account's stored bytes in the background and passes the result to done.
 	Measure func(done func(bytes uint64))
-	// Hit is told of each request that was slowed or refused.
+	// Hit is called for each request that is delayed or rejected.
 	Hit func(limit access.Limit, refused bool)
 }
 
-// Account is what one tenant or identity uses of its quota.
+// Account tracks the usage of one tenant or identity against its quota.
 type Account struct {
 	cfg         Config
 	rates       [len(access.Quota{})]*bucket
@@ -36,7 +36,7 @@ type Account struct {
 	storage     storage
 }
 
-// NewAccount is one that has used nothing.
+// NewAccount returns an account with no usage.
 func NewAccount(cfg Config) *Account {
 	a := &Account{cfg: cfg, creating: semaphore.NewWeighted(1)}
 	for _, limit := range append(Read.rates(), Write.rates()...) {
@@ -54,7 +54,7 @@ func (a *Account) refuse(limit access.Limit, retryAfter time.Duration, advice st
 	return err
 }
 
-// bucket is a token bucket that may go into debt. Nil has no limit.
+// bucket is a token bucket that can go into debt. A nil bucket is unlimited.
 type bucket struct {
 	mu     sync.Mutex
 	tokens *rate.Limiter
@@ -67,17 +67,17 @@ func (b *bucket) take(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	if burst := b.tokens.Burst(); n > burst { // a limiter lends no more than its burst at once
+	if burst := b.tokens.Burst(); n > burst { // a rate.Limiter cannot reserve more than its burst
 		b.tokens.SetBurstAt(now, n)
 		defer b.tokens.SetBurstAt(now, burst)
 	}
 	b.tokens.ReserveN(now, n)
 }
 
-// maxDebt bounds the wait that is told at once.
+// maxDebt caps the wait that debt returns.
 const maxDebt = 24 * time.Hour
 
-// debt is how long it takes until nothing is owed.
+// debt returns the time until the bucket's balance is no longer negative.
 func (b *bucket) debt() time.Duration {
 	if b == nil {
 		return 0

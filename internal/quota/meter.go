@@ -1,8 +1,9 @@
-// Package quota holds clients to the quotas of their identity and their tenant, at one broker.
+// Package quota enforces the quotas of identities and tenants on a single broker.
 //
-// A rate is a token bucket with one second of burst that may go into debt: a request is admitted while there is no
-// debt, and is counted afterwards, whatever its size. The next one waits for the debt, or is refused if that takes
-// longer than MaxDelay. Servers call Admit before they take a lock or a turn that other clients need.
+// A rate limit is a token bucket that holds one second of burst and can go into debt. A request is admitted if
+// there is no debt and is charged afterwards, whatever its size. The next request waits until the debt is
+// repaid, or is rejected if that would take longer than MaxDelay. Admit can block, so servers must call it
+// before acquiring anything that other clients need.
 package quota
 
 import (
@@ -14,20 +15,21 @@ import (
 )
 
 const (
-	// MaxDelay is the longest that a request is slowed down before it is refused instead.
+	// MaxDelay is the longest that a request is delayed. A request that would have to wait longer is rejected.
 	MaxDelay = time.Second
-	// refusalDelay keeps a client that tries again at once from keeping the broker busy.
+	// refusalDelay delays each rejection, so that a client that retries immediately cannot keep the broker
+	// busy.
 	refusalDelay = 10 * time.Millisecond
 )
 
-// Use is what a request does.
+// Use classifies a request by the limits that apply to it.
 type Use int
 
-// The uses.
+// The kinds of request.
 const (
 	Read Use = iota
 	Write
-	// Free is a write that deletes or settles something. It is admitted when the storage is used up.
+	// Free is a write that deletes or acknowledges data. It is admitted even if the storage quota is exhausted.
 	Free
 )
 
@@ -38,10 +40,10 @@ func (u Use) rates() []access.Limit {
 	return []access.Limit{access.WriteRecords, access.WriteBytes}
 }
 
-// Meter has the accounts that a client is counted in. Nil is a client without a quota.
+// Meter is the set of accounts that a client is charged to. It is nil for a client without quotas.
 type Meter []*Account
 
-// Admit slows a request down, or refuses it with the code quota.
+// Admit delays a request as long as the rate limits require, or rejects it with status.Quota.
 func (m Meter) Admit(ctx context.Context, use Use) error {
 	if m == nil {
 		return nil
@@ -54,7 +56,7 @@ func (m Meter) admit(ctx context.Context, use Use) error {
 	if debt > 0 && debt <= MaxDelay {
 		a.cfg.Hit(limit, false)
 		tasks.Pause(ctx, debt)
-		debt, a, limit = m.debt(use) // other clients of the account have waited as well
+		debt, a, limit = m.debt(use) // other clients of the account may have added debt meanwhile
 	}
 	var err error
 	if debt > MaxDelay {
@@ -69,7 +71,7 @@ func (m Meter) admit(ctx context.Context, use Use) error {
 	return err
 }
 
-// CheckStorage is the part of Admit that refuses a write when the storage is used up.
+// CheckStorage returns an error if a storage quota is exhausted. Admit calls it for writes.
 func (m Meter) CheckStorage(ctx context.Context) error {
 	for _, a := range m {
 		if err := a.checkStorage(ctx); err != nil {
@@ -79,7 +81,8 @@ func (m Meter) CheckStorage(ctx context.Context) error {
 	return nil
 }
 
-// Wait slows down a stream that has begun, for as long as that takes or until ctx ends.
+// Wait throttles an established stream. It blocks until the debt is repaid or ctx is canceled, and never
+// rejects.
 func (m Meter) Wait(ctx context.Context, use Use) {
 	if debt, a, limit := m.debt(use); debt > 0 {
 		a.cfg.Hit(limit, false)
@@ -87,13 +90,13 @@ func (m Meter) Wait(ctx context.Context, use Use) {
 	}
 }
 
-// Behind says whether a request would have to wait.
+// InDebt reports whether a request would have to wait.
 func (m Meter) Behind(use Use) bool {
 	debt, _, _ := m.debt(use)
 	return debt > 0
 }
 
-// debt is the longest one, with where it is.
+// debt returns the longest debt among m's accounts, with its account and limit.
 func (m Meter) debt(use Use) (longest time.Duration, in *Account, of access.Limit) {
 	for _, a := range m {
 		for _, limit := range use.rates() {
@@ -105,7 +108,7 @@ func (m Meter) debt(use Use) (longest time.Duration, in *Account, of access.Limi
 	return longest, in, of
 }
 
-// CountWrite counts what a client has written.
+// CountWrite charges a write to all accounts.
 func (m Meter) CountWrite(records, bytes int) {
 	for _, a := range m {
 		a.rates[access.WriteRecords].take(records)
@@ -114,14 +117,15 @@ func (m Meter) CountWrite(records, bytes int) {
 	}
 }
 
-// CountRead counts what a client has read.
+// CountRead charges a read to all accounts.
 func (m Meter) CountRead(bytes int) {
 	for _, a := range m {
 		a.rates[access.ReadBytes].take(bytes)
 	}
 }
 
-// ReadSize lowers the size of a read to half of what a second allows, so that a reader is slowed and not refused.
+// ReadSize caps the size of a read at half of the per-second limit, so that the reader is delayed rather than
+// rejected.
 func (m Meter) ReadSize(size int) int {
 	for _, a := range m {
 		if most := a.cfg.Quota[access.ReadBytes]; most > 0 {
@@ -131,7 +135,8 @@ func (m Meter) ReadSize(size int) int {
 	return size
 }
 
-// Connect counts a connection until Disconnect, or refuses it.
+// Connect counts a new connection, or returns an error if that would exceed a limit. After success, the caller
+// must eventually call Disconnect.
 func (m Meter) Connect() error {
 	for i, a := range m {
 		if n, most := a.connections.Add(1), a.cfg.Quota[access.Connections]; most > 0 && uint64(n) > most {
@@ -142,14 +147,15 @@ func (m Meter) Connect() error {
 	return nil
 }
 
-// Disconnect ends what Connect has begun.
+// Disconnect releases a connection counted by Connect.
 func (m Meter) Disconnect() {
 	for _, a := range m {
 		a.connections.Add(-1)
 	}
 }
 
-// CreateTopic calls create if there is room for another topic. Calls for one account run one after the other.
+// CreateTopic calls create unless a topic limit has been reached. Calls for an account with such a limit are
+// serialized.
 func (m Meter) CreateTopic(ctx context.Context, create func() error) error {
 	for _, a := range m {
 		most := a.cfg.Quota[access.Topics]

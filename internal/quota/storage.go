@@ -10,22 +10,24 @@ import (
 )
 
 const (
-	// measureEvery is how often the storage of an account is measured while its clients write.
+	// measureInterval is the minimum time between measurements of an account's storage.
 	measureEvery = time.Second
-	// measureShare: an account with many topics is measured for at most one part in so many of the time.
+	// measureCostFactor limits the cost of measuring a large account: the next measurement waits at least this
+	// many times as long as the last one took.
 	measureShare = 10
 )
 
-// storage estimates what an account stores: the last measurement, which has what came through other brokers and what
-// was deleted, and what was written here since. An idle account is not measured.
+// storage estimates an account's stored bytes as the last measurement plus the bytes written through this
+// broker since. Only measurements reflect deletions and writes through other brokers. An idle account is not
+// measured.
 type storage struct {
 	written atomic.Uint64
 
 	mu sync.Mutex
-	// measured is the last result, and before is what written was when that measurement began.
+	// measured is the result of the last measurement, and before the value of written when it started.
 	measured, before uint64
 	due              time.Time
-	// measuring is closed when the running measurement ends; nil if there is none.
+	// measuring is closed when the running measurement finishes. It is nil if none is running.
 	measuring chan struct{}
 }
 
@@ -35,7 +37,7 @@ func (a *Account) checkStorage(ctx context.Context) error {
 		return nil
 	}
 	s := &a.storage
-	// Only a write after a pause, or one that would be refused, waits for the measurement.
+	// Wait for the measurement only if the estimate is stale or would reject the write.
 	if done, stale := s.refresh(a.cfg.Measure); done != nil && (stale || s.estimate() >= most) {
 		select {
 		case <-done:
@@ -55,7 +57,8 @@ func (s *storage) estimate() uint64 {
 	return s.measured + s.written.Load() - s.before
 }
 
-// refresh begins a measurement if one is due, and gives the one that runs. stale says that it is long overdue.
+// refresh starts a measurement if one is due, and returns the channel of the running measurement, if any. stale
+// is true if it was overdue by more than measureInterval.
 func (s *storage) refresh(measure func(done func(uint64))) (done <-chan struct{}, stale bool) {
 	s.mu.Lock()
 	began := time.Now()
