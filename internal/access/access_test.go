@@ -41,11 +41,11 @@ func TestOnlyWhatARuleAllowsIsAllowed(t *testing.T) {
 		{Share, "orders.eu", false, true},
 		{Manage, "orders.eu", false, true},
 		{Manage, "orders.tmp", true, true},
-		{Read | Manage, "orders.tmp", true, true}, // by two rules
+		{Read | Manage, "orders.tmp", true, true}, // granted by two rules together
 		{Read, "orders", false, false},
 		{Read, "orders.", true, true},
 		{Share, "mails", true, true},
-		{Read, "mails", true, true}, // a member of a group reads
+		{Read, "mails", true, true}, // Share implies Read
 		{Write, "mails", false, true},
 		{Read, "mails2", false, false},
 		{Read, "invoices", true, true},
@@ -110,7 +110,7 @@ func TestATokenLogsInUntilItExpires(t *testing.T) {
 	}
 }
 
-// A token that was cut short, or mistyped, is told from one that is not known.
+// A truncated or mistyped token gets a different error than an unknown one.
 func TestDamagedTokensAreSaidToBeThat(t *testing.T) {
 	whole := Credential("shop", NewToken([32]byte{7}))
 	for cut := range len(whole) {
@@ -169,7 +169,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// tenRules is somebody whose last rule is the one that decides.
+// tenRules returns a principal for which only the last rule matches.
 func tenRules(t testing.TB, n int) *Who {
 	var texts []string
 	for i := range 9 {

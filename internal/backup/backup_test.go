@@ -23,7 +23,7 @@ type cluster struct {
 	*client.Client
 	t *testing.T
 	n int
-	// dir is its data directory, close ends it.
+	// dir is the broker's data directory, and close stops the broker.
 	dir   string
 	close func()
 }
@@ -39,7 +39,7 @@ func newCluster(t *testing.T) *cluster {
 	return c
 }
 
-// open begins a process of the broker.
+// open starts the broker.
 func (c *cluster) open() {
 	c.t.Helper()
 	b, err := quire.Open(c.dir)
@@ -52,7 +52,7 @@ func (c *cluster) open() {
 	}
 }
 
-// produce appends records, several of which fill a segment.
+// produce appends records that are large enough for a few to fill a segment.
 func (c *cluster) produce(records int) {
 	c.t.Helper()
 	for range records {
@@ -67,8 +67,8 @@ func (c *cluster) produce(records int) {
 	}
 }
 
-// TestAPowerCutLeavesNoFalseBackup cuts the power at each change of the disk that a backup makes. Whatever is
-// listed then is whole, and the next backup is.
+// This test simulates a power failure at every disk operation of a backup. Every backup that is listed
+// afterwards must be complete, and so must the next one.
 func TestAPowerCutLeavesNoFalseBackup(t *testing.T) {
 	from := newCluster(t)
 	from.produce(8)
@@ -99,8 +99,8 @@ func TestAPowerCutLeavesNoFalseBackup(t *testing.T) {
 	}
 }
 
-// TestAFullDiskIsSaid: before a backup begins if it is known, and otherwise when it is met. Then it goes on
-// where there is room.
+// A full disk is reported before the backup starts if it can be predicted, and otherwise when a write fails.
+// The backup resumes once there is space.
 func TestAFullDiskIsSaid(t *testing.T) {
 	from := newCluster(t)
 	from.produce(8)
@@ -131,8 +131,8 @@ func TestAFullDiskIsSaid(t *testing.T) {
 	}
 }
 
-// TestARestoreThatIsCutOffIsNoCluster cuts the power again and again while a data directory is made. No broker
-// opens it before all is there, and the same command brings it to its end.
+// This test repeatedly simulates power failures during a restore. No broker opens the directory until it is
+// complete, and repeating the restore completes it.
 func TestARestoreThatIsCutOffIsNoCluster(t *testing.T) {
 	from := newCluster(t)
 	from.produce(8)
@@ -175,7 +175,7 @@ func TestARestoreThatIsCutOffIsNoCluster(t *testing.T) {
 	}
 }
 
-// compare finds all records of the cluster at a broker.
+// compare checks that b has all of the cluster's records.
 func (c *cluster) compare(b *node.Broker) {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(c.t.Context())

@@ -23,7 +23,7 @@ var update = flag.Bool("update", false, "write the golden file of today's versio
 
 const golden = "testdata/manifest-v1.txt"
 
-// example is what the golden file has.
+// example returns the contents of the golden file.
 func example(t testing.TB) (About, *catalog.State) {
 	t.Helper()
 	state := catalog.New()
@@ -44,7 +44,7 @@ func example(t testing.TB) (About, *catalog.State) {
 	}, state
 }
 
-// TestManifestsAreReadForEver compares with the bytes that the first version wrote.
+// The golden file holds the bytes that the first version wrote.
 func TestManifestsAreReadForEver(t *testing.T) {
 	about, state := example(t)
 	now, err := encodeManifest(&about, state)
@@ -124,7 +124,7 @@ func TestManifestWithAccessStaysReadable(t *testing.T) {
 	}
 }
 
-// FuzzManifest: whatever a file has, it is refused, or is a catalog that holds.
+// FuzzManifest checks that any input is either rejected or decodes to a consistent catalog.
 func FuzzManifest(f *testing.F) {
 	about, state := example(f)
 	whole, err := encodeManifest(&about, state)
@@ -134,7 +134,7 @@ func FuzzManifest(f *testing.F) {
 	f.Add(whole)
 	f.Add(whole[:len(whole)/2])
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if n := len(b) - 8; n >= 0 { // with the right checksum, to get behind it
+		if n := len(b) - 8; n >= 0 { // fix the checksum so that the rest is parsed
 			b = binary.LittleEndian.AppendUint64(b[:n:n], xxh3.Hash(b[:n]))
 		}
 		about, state, err := decodeManifest(b)

@@ -12,14 +12,14 @@ import (
 	"github.com/quirelog/quire/internal/faultfs"
 )
 
-// moving is a cluster in which something is written when most of it is copied, and something happens when the
-// backup has seen that in the catalog, and copies it.
+// moving is a cluster that changes during a backup. It calls write after the first pass, and happen once the
+// second pass has fetched the catalog and starts copying.
 type moving struct {
 	*cluster
 	write, happen func()
 	looked        int
 	seen          bool
-	// late: it happens when the open segment is copied already.
+	// late delays happen until the open segment has been copied.
 	late bool
 	open uint64
 }
@@ -35,7 +35,7 @@ func (m *moving) BackupCatalog(ctx context.Context, topic, after string) (client
 }
 
 func (m *moving) BackupRecords(ctx context.Context, p client.BackupPart) (client.BackupRecords, error) {
-	if p.End == 0 { // only that of an open segment is not known
+	if p.End == 0 { // only an open segment has no known end
 		m.open = p.File
 	}
 	if m.seen && m.happen != nil && (!m.late || p.File != m.open) {
@@ -45,7 +45,7 @@ func (m *moving) BackupRecords(ctx context.Context, p client.BackupPart) (client
 	return m.cluster.BackupRecords(ctx, p)
 }
 
-// until waits for what a broker does by itself.
+// until waits for the topic's description to satisfy f.
 func (c *cluster) until(what string, f func(*client.Description) bool, topic string) {
 	c.t.Helper()
 	deadline := time.After(time.Minute)
@@ -67,7 +67,7 @@ func (c *cluster) until(what string, f func(*client.Description) bool, topic str
 	}
 }
 
-// TestABackupGoesWithoutWhatRetentionTook: the oldest segments leave the log while it is copied.
+// Retention removes the oldest segments while the log is being copied.
 func TestABackupGoesWithoutWhatRetentionTook(t *testing.T) {
 	c := newCluster(t)
 	c.produce(5)
@@ -94,8 +94,7 @@ func TestABackupGoesWithoutWhatRetentionTook(t *testing.T) {
 	}
 }
 
-// TestABackupHasWhatACompactionMoved: the values of a cache leave the oldest segments while those are copied, and
-// stand in new ones.
+// Compaction moves a cache's values from the oldest segments to new ones while the log is being copied.
 func TestABackupHasWhatACompactionMoved(t *testing.T) {
 	t.Run("before the open segment is copied", func(t *testing.T) { backUpBesideCompaction(t, false) })
 	t.Run("after it", func(t *testing.T) { backUpBesideCompaction(t, true) })

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/faultfs"
 )
 
-// reading is a cluster in which a group reads on whenever a backup asks what groups have read.
+// reading is a cluster in which a group consumes more records whenever the backup fetches the groups' state.
 type reading struct {
 	*cluster
 	member *client.Member
@@ -24,7 +24,7 @@ func (r *reading) BackupCatalog(ctx context.Context, topic, after string) (clien
 	return r.cluster.BackupCatalog(ctx, topic, after)
 }
 
-// take has a member read so many records, and commit them.
+// take reads and commits n records as the member m.
 func (c *cluster) take(m *client.Member, n int) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
@@ -41,8 +41,7 @@ func (c *cluster) take(m *client.Member, n int) {
 	}
 }
 
-// TestNoGroupIsAheadOfItsTopic: what a group has read is in the backup, so that in the restored cluster it goes on
-// with the next record.
+// Every record that a group has committed is in the backup, so the restored group resumes with the next record.
 func TestNoGroupIsAheadOfItsTopic(t *testing.T) {
 	c := newCluster(t)
 	c.produce(3)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestPaceKeepsToItsRate: what is copied takes its time, and what was slow is not made up for at once.
+// The pacer enforces its rate, and does not make up for a slow period with a burst.
 func TestPaceKeepsToItsRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p pace
@@ -23,7 +23,7 @@ func TestPaceKeepsToItsRate(t *testing.T) {
 		if took := copied(10); took != 10*time.Second {
 			t.Errorf("10 MiB take %v", took)
 		}
-		time.Sleep(time.Minute) // a slow disk, in the time of this test
+		time.Sleep(time.Minute) // a slow disk, in simulated time
 		if took := copied(10); took < 9*time.Second {
 			t.Errorf("10 MiB take %v after a pause", took)
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// restored is a cluster that is made of a backup.
+// restored restores the backup in dir to a new cluster and returns a client for it.
 func (c *cluster) restored(dir *backup.Dir) *client.Client {
 	c.t.Helper()
 	there := &cluster{t: c.t, dir: filepath.Join(c.t.TempDir(), "data")}
@@ -29,7 +29,7 @@ func (c *cluster) restored(dir *backup.Dir) *client.Client {
 	return there.Client
 }
 
-// TestAQueueGoesOnWithAllThatItHas: what is settled stays so, what is put off comes, and dead letters are there.
+// After a restore, settled records stay settled, delayed records are delivered, and dead letters are kept.
 func TestAQueueGoesOnWithAllThatItHas(t *testing.T) {
 	c := newCluster(t)
 	for _, value := range []string{"done", "dead", "later", "new"} {
@@ -85,7 +85,7 @@ func TestAQueueGoesOnWithAllThatItHas(t *testing.T) {
 	}
 }
 
-// TestNoRetentionTakesWhatIsRestored: an old backup is not deleted when its cluster starts, for being old.
+// Age-based retention must not delete the records of an old backup when the restored cluster starts.
 func TestNoRetentionTakesWhatIsRestored(t *testing.T) {
 	c := newCluster(t)
 	c.produce(1)
@@ -113,8 +113,8 @@ func TestNoRetentionTakesWhatIsRestored(t *testing.T) {
 	}
 }
 
-// TestWhatCameAfterABackupMeansNothingElse: cursors and versions that clients were given after the backup are not
-// taken for others in the restored cluster, which has gone on as well.
+// Cursors and versions issued after the backup must not be mistaken for positions of new records in the
+// restored cluster.
 func TestWhatCameAfterABackupMeansNothingElse(t *testing.T) {
 	c := newCluster(t)
 	c.produce(5)
@@ -162,8 +162,7 @@ func TestWhatCameAfterABackupMeansNothingElse(t *testing.T) {
 	}
 }
 
-// TestAClusterThatWasSetBackIsRefused: a broker whose disk is that of an earlier time gives numbers to other
-// segments than those that the backups have of it.
+// A broker whose disk was rolled back reuses segment IDs that the backups already have for other data.
 func TestAClusterThatWasSetBackIsRefused(t *testing.T) {
 	c := newCluster(t)
 	dir := backup.In(faultfs.New(faultfs.Config{}), "/b")

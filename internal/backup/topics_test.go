@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// topics are the names of a cluster's topics.
+// topics returns the names of the cluster's topics.
 func (c *cluster) topics() (names []string) {
 	c.t.Helper()
 	for t, err := range c.Topics(c.t.Context()) {
@@ -29,8 +29,7 @@ func (c *cluster) topics() (names []string) {
 	return names
 }
 
-// TestATopicIsRestoredInItsOrder: the records of a topic that was split and merged come as they were appended,
-// with all that they have.
+// The records of a topic that was split and merged are restored in append order, with all their fields.
 func TestATopicIsRestoredInItsOrder(t *testing.T) {
 	c := newCluster(t)
 	var want []record.Record
@@ -82,8 +81,7 @@ func TestATopicIsRestoredInItsOrder(t *testing.T) {
 	}
 }
 
-// TestNoTopicIsLeftIncomplete: one that cannot be finished is deleted, and one that a killed process has left
-// by the next restore.
+// A topic that cannot be completed is deleted. One left by a killed process is deleted by the next restore.
 func TestNoTopicIsLeftIncomplete(t *testing.T) {
 	c := newCluster(t)
 	c.produce(8)

@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/internal/faultfs"
 )
 
-// TestDamageIsThatOfTheBackupsWhichNeedIt: backups share the file of a segment, and the older one needs only its
-// beginning. What the cluster still has is copied again when that is asked for.
+// Two backups share a segment file, and the older one needs only a prefix of it. With Reread, damaged data that
+// the cluster still has is copied again.
 func TestDamageIsThatOfTheBackupsWhichNeedIt(t *testing.T) {
 	c := newCluster(t)
 	disk := faultfs.New(faultfs.Config{})

@@ -15,7 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// backlog writes at least so many records, of so many keys in turn.
+// backlog appends at least the given number of records, cycling through the given number of keys.
 func (d *session) backlog(records, keys int) {
 	for n := 0; n < records; {
 		b := batch.NewBuilder(batch.Options{})
@@ -29,7 +29,8 @@ func (d *session) backlog(records, keys int) {
 	}
 }
 
-// Eight workers claim and acknowledge the records of a backlog one by one, without a disk or a network.
+// BenchmarkClaimAndAck has eight workers that claim and ack a backlog one record at a time, without disk or
+// network I/O.
 func BenchmarkClaimAndAck(b *testing.B) {
 	for _, c := range []struct {
 		order string
@@ -57,7 +58,7 @@ func BenchmarkClaimAndAck(b *testing.B) {
 	}
 }
 
-// Each ack writes the state of its queue. That stays small, however long the backlog of an ordered queue is.
+// Every ack writes the queue's state, which must stay small however long the backlog of an ordered queue is.
 func TestAnAckWritesLittleWhateverTheBacklog(t *testing.T) {
 	for _, keys := range []int{2, 100, 10_000} {
 		d := openWith(t, vfs.NewMem(), 0, coordinator.Config{})

@@ -20,7 +20,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// trio is a broker that takes itself for three, and a queue for busy as long as there is a topic "busy".
+// threeNodeBroker is a single broker that reports three nodes. It considers a queue busy while a topic named
+// "busy" exists.
 type trio struct{ *node.Broker }
 
 func (trio) NodeCount() int   { return 3 }
@@ -38,7 +39,7 @@ func openTrio(t *testing.T, fs vfs.FS, ahead time.Duration) *session {
 	return openAs(t, fs, ahead, cfg, func(b *node.Broker) coordinator.Broker { return trio{b} })
 }
 
-// oneEach gives a value for each of three parts, with a key from a letter on.
+// oneEach returns one value for each of three parts. Each value starts with its key, a letter at or after from.
 func oneEach(from byte, suffix string) []string {
 	list := make([]string, 3)
 	for key := from; slices.Contains(list, ""); key++ {
@@ -47,7 +48,7 @@ func oneEach(from byte, suffix string) []string {
 	return list
 }
 
-// all claims what there is.
+// all claims all available records.
 func (d *session) all() (records []*quirev1.QueueRecord) {
 	d.t.Helper()
 	for {
@@ -59,7 +60,7 @@ func (d *session) all() (records []*quirev1.QueueRecord) {
 	}
 }
 
-// wantAll claims what there is, which are these values in any order.
+// wantAll claims all available records and checks that they have the wanted values, in any order.
 func (d *session) wantAll(want ...string) []*quirev1.QueueRecord {
 	d.t.Helper()
 	records := d.all()
@@ -70,7 +71,7 @@ func (d *session) wantAll(want ...string) []*quirev1.QueueRecord {
 	return records
 }
 
-// cut keeps the queue busy until it is cut.
+// cut keeps the queue busy until it is sharded.
 func (d *session) cut() {
 	d.t.Helper()
 	d.create("busy")
@@ -134,7 +135,7 @@ func TestNoPartStarvesBehindTheBacklogOfAnother(t *testing.T) {
 	if depth := d.describe().Depth; depth != 100_002 || len(got) >= rq.Window {
 		t.Errorf("the depth is %d, after %d claims", depth, len(got))
 	}
-	// More than is counted lies between the parts.
+	// Put more records between the parts' cursors than unread counts exactly.
 	flood()
 	d.produce("t", each[1])
 	eventually(t, "the last record", func() bool { return slices.Contains(values(d.claim(1, time.Hour)), each[1]+"/1") })
@@ -222,7 +223,7 @@ func TestRetentionWaitsForEachPart(t *testing.T) {
 		d.produce("t", last)
 	}
 	held := d.all()
-	d.set("max-attempts", "9") // the first part stores that it has passed them all
+	d.set("max-attempts", "9") // makes the first part save its cursor, which is past all of them
 	d.passes()
 	d.settle(nack, held...)
 	before := d.start()

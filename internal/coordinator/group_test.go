@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// say tells group g of topic t something of a member.
+// say sends a member's sync request to group g of topic t.
 func (d *session) say(m *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
 	m.Topic, m.Group = "t", "g"
 	answer, err := d.Ask(d.t.Context(), wire.TypeSyncGroupRequest, m)
@@ -32,7 +32,7 @@ func (d *session) joins(member uint64) *quirev1.SyncGroupResponse {
 	return res
 }
 
-// commit says how far a member is in a topic of one range.
+// commit commits a member's offset in a topic with one range.
 func (d *session) commit(at lineage.Cursor, member, turn uint64, offset ident.Offset) error {
 	at.Entries[0].Place.Offset = offset
 	_, err := d.say(&quirev1.SyncGroupRequest{Member: member, Turn: turn, HeardTurn: turn, Cursor: at.Encode()})
@@ -63,8 +63,8 @@ func TestACommitOutlivesAPowerCut(t *testing.T) {
 	}
 }
 
-// The members of a group share a range, so that its topic is never split for them. What older versions
-// have split for groups is merged. What was split by a user stays.
+// Members share a range, so a topic is never split for a group. Splits that older versions made for groups are
+// merged again, but splits made by a user are kept.
 func TestWhatOlderVersionsSplitForGroupsIsMerged(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
@@ -98,7 +98,7 @@ func TestWhatOlderVersionsSplitForGroupsIsMerged(t *testing.T) {
 	}
 }
 
-// shared waits until so many members have each a share of the topic.
+// shared waits until the given number of members each own part of the topic.
 func (d *session) shared(members int) {
 	d.t.Helper()
 	turns := make([]uint64, members)
@@ -118,8 +118,8 @@ func (d *session) shared(members int) {
 	})
 }
 
-// A member that was given up cannot commit any more, nor can one that says that it has read what
-// another one reads. A commit that goes back is a late duplicate, and changes nothing.
+// A member cannot commit after it has been removed, or for keys that another member owns. A commit that moves
+// backward is a late duplicate and has no effect.
 func TestAMemberCommitsOnlyWhatItReads(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")

@@ -8,8 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Who has records of a queue when its broker is restarted as planned keeps them, and settles them with the
-// receipts that it has.
+// Consumers keep their leases across a planned restart, and can settle them with their old receipts.
 func TestLeasesOutliveAPlannedRestart(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)

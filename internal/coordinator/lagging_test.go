@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/coordinator"
 )
 
-// One record of a key is worked on, and thousands wait behind it: the records of other keys are handed
-// out, those of the key follow in their order, and none comes twice, also after a restart and a split.
+// One record of a key is leased and thousands are queued after it. Other keys are still delivered, the key's
+// records follow in order, and no record is delivered twice, even after a restart and a split.
 func TestALongBacklogOfAKeyHoldsUpNoOther(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := coordinator.Config{MaintenanceEvery: 10 * time.Millisecond, MaxLine: 20}
@@ -62,7 +62,8 @@ func TestALongBacklogOfAKeyHoldsUpNoOther(t *testing.T) {
 	}
 }
 
-// Whoever claims until nothing comes has had all, also if a key lags and no memory is left to read ahead.
+// A consumer that claims until it gets an empty response has received every record, even if a key is lagging
+// and the prefetch memory is exhausted.
 func TestAQueueIsDrainedWithoutWaiting(t *testing.T) {
 	d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaxLine: 4, ReadAheadBytes: 1})
 	d.create("t")
@@ -81,7 +82,7 @@ func TestAQueueIsDrainedWithoutWaiting(t *testing.T) {
 	}
 }
 
-// A single worker always finds a record of the key that lags. Other keys get their turn all the same.
+// A single worker always finds a ready record of the lagging key. Other keys must be delivered nevertheless.
 func TestOtherKeysDoNotWaitForTheEndOfABacklog(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")

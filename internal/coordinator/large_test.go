@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// large makes values of a size that differ in their first characters.
+// large returns n values of the given size, each with a distinct prefix.
 func large(n, size int) (list []string) {
 	for i := range n {
 		list = append(list, fmt.Sprintf("%03d", i)+strings.Repeat("x", size-3))
@@ -24,8 +24,7 @@ func large(n, size int) (list []string) {
 	return list
 }
 
-// A claim leases what its answer has, however large the records are, also those that nobody has read
-// ahead.
+// A claim leases only the records that fit in its response, even if they are large or were not prefetched.
 func TestAClaimGivesWhatFits(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
@@ -52,7 +51,7 @@ func TestAClaimGivesWhatFits(t *testing.T) {
 		got += claim()
 	}
 	d.close()
-	d = open(t, fs) // the records are open, and nothing of them is in memory
+	d = open(t, fs) // the records are open, but their payloads are not in memory
 	for got := 0; got < records*size; {
 		got += claim()
 	}
@@ -63,8 +62,7 @@ func TestAClaimGivesWhatFits(t *testing.T) {
 	}
 }
 
-// What queues have read ahead is bounded for all of them together, and a queue that nobody uses has
-// nothing.
+// The prefetch memory of all queues together is limited, and an idle queue releases its share.
 func TestWhatIsReadAheadIsBounded(t *testing.T) {
 	const limit, size = 4 << 20, 100_000
 	d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaintenanceEvery: 10 * time.Millisecond, RestAfter: 200 * time.Millisecond, ReadAheadBytes: limit})
@@ -80,7 +78,7 @@ func TestWhatIsReadAheadIsBounded(t *testing.T) {
 		}
 		most = max(most, d.gauge("quire_queue_read_ahead_bytes"))
 	}
-	// Several queues may read at once before it is used up.
+	// Several concurrent fetches can overshoot the limit.
 	if most == 0 || most > 2*limit {
 		t.Errorf("%v bytes are read ahead", most)
 	}
@@ -106,7 +104,7 @@ func (d *session) gauge(name string) float64 {
 	return 0
 }
 
-// The largest records that a topic takes are dead letters, are redriven and delayed as any other.
+// Records of the maximum size can be dead-lettered, redriven and delayed like any other.
 func TestTheLargestRecordsAreDeadLettersAndDelayed(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
@@ -152,7 +150,7 @@ func TestTheLargestRecordsAreDeadLettersAndDelayed(t *testing.T) {
 	}
 }
 
-// However many bytes are rejected at once, they become dead letters.
+// Rejected records become dead letters regardless of their total size.
 func TestManyLargeRecordsAreRejectedAtOnce(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")

@@ -24,7 +24,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// session is a broker with its coordinator.
+// session is a test fixture: a broker with its coordinator.
 type session struct {
 	t testing.TB
 	*node.Broker
@@ -49,7 +49,7 @@ func openWith(t testing.TB, fs vfs.FS, ahead time.Duration, cfg coordinator.Conf
 	return openAs(t, fs, ahead, cfg, func(b *node.Broker) coordinator.Broker { return b })
 }
 
-// openAs opens a broker that its coordinator sees in another way.
+// openAs opens a broker and passes it to the coordinator wrapped by as.
 func openAs(t testing.TB, fs vfs.FS, ahead time.Duration, cfg coordinator.Config, as func(*node.Broker) coordinator.Broker) *session {
 	t.Helper()
 	b, err := node.Open(node.Config{
@@ -96,7 +96,7 @@ func (d *session) append(topic string, b *batch.Builder) {
 	}
 }
 
-// ask puts a request, which has to be answered.
+// ask sends a request and fails the test on error.
 func ask[R wire.Message](d *session, t wire.Type, m wire.Message) R {
 	d.t.Helper()
 	answer, err := d.Ask(d.t.Context(), t, m)
@@ -112,7 +112,7 @@ func (d *session) claim(n uint32, lease time.Duration) []*quirev1.QueueRecord {
 	return ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, m).Records
 }
 
-// await waits for a first record.
+// await claims up to n records, waiting for the first.
 func (d *session) await(n uint32) []*quirev1.QueueRecord {
 	d.t.Helper()
 	m := &quirev1.ClaimRequest{Topic: "t", Queue: "q", Max: n, WaitMs: 10_000}
@@ -192,7 +192,7 @@ func TestARecordIsHandedOutUntilItIsSettled(t *testing.T) {
 	}
 }
 
-// after opens the broker as it is after a power cut.
+// after reopens the broker after a simulated power failure.
 func (d *session) after(fs *vfs.MemFS) *session {
 	d.t.Helper()
 	return open(d.t, fs.CrashClone(vfs.CrashCloneCfg{}))
@@ -237,7 +237,7 @@ func TestARecordIsGivenUpAfterItsAttempts(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
 	d.create("t")
-	// It has an identity, by which the topic would know it when it is redriven.
+	// The record has a message ID, which must not make the topic drop the redrive as a duplicate.
 	b := batch.NewBuilder(batch.Options{})
 	if err := b.Add(&batch.Record{Key: []byte("a"), Value: []byte("a1"), Headers: []record.Header{record.MessageID("a1")}}); err != nil {
 		t.Fatal(err)
@@ -252,7 +252,7 @@ func TestARecordIsGivenUpAfterItsAttempts(t *testing.T) {
 		Topic: "t", Queue: "q", Verdict: nack, Receipts: []string{second[0].Receipt}, Reason: "no such address",
 	})
 	d.want(d.claim(10, 0), "b1/1")
-	dead := d.dead() // whoever has rejected a record finds it there
+	dead := d.dead() // a rejected record is listed immediately
 	if len(dead) != 1 || d.describe().Depth != 1 {
 		t.Fatalf("the dead letters are %v", dead)
 	}
@@ -281,7 +281,7 @@ func (d *session) set(name, value string) map[string]string {
 	}).Settings.Values
 }
 
-// Whoever has rejected a record finds it among the dead letters.
+// A listing that follows a reject includes the new dead letter.
 func TestARejectedRecordIsADeadLetterAtOnce(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
@@ -294,8 +294,7 @@ func TestARejectedRecordIsADeadLetterAtOnce(t *testing.T) {
 	}
 }
 
-// A record that comes back waits, longer after each attempt, and its dead letter says that nobody has
-// settled it.
+// The redelivery delay grows with each attempt, and the dead letter's reason is that the lease expired.
 func TestTheBackoffOfAQueue(t *testing.T) {
 	t.Parallel() // the shortest lease is a second
 	fs := vfs.NewMem()
@@ -330,7 +329,7 @@ func TestTheBackoffOfAQueue(t *testing.T) {
 	}
 }
 
-// What is outside the bounds is refused, and changes nothing.
+// A request with a value out of range is rejected and has no effect.
 func TestRequestsOutsideTheirBounds(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
@@ -353,7 +352,7 @@ func TestRequestsOutsideTheirBounds(t *testing.T) {
 		{"a long session", session, &quirev1.SyncGroupRequest{Topic: "t", Group: "g", Member: 1, Join: true, SessionMs: 3600*1000 + 1}},
 		{"a long name", session, &quirev1.SyncGroupRequest{Topic: "t", Group: strings.Repeat("g", 250), Member: 1, Join: true}},
 	} {
-		d.claim(1, 0) // there is a queue
+		d.claim(1, 0) // creates the queue
 		if _, err := d.Ask(t.Context(), c.t, c.m); status.CodeOf(err) != status.InvalidArgument {
 			t.Errorf("%s: %v", c.what, err)
 		}
@@ -387,7 +386,7 @@ func eventually(t testing.TB, what string, f func() bool) {
 	}
 }
 
-// Nothing is left of a queue when its topic is deleted.
+// Deleting a topic removes all stored data of its queues.
 func TestAQueueGoesWithItsTopic(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
@@ -403,7 +402,7 @@ func TestAQueueGoesWithItsTopic(t *testing.T) {
 	d.awaitEmpty("_quire.readers", "_quire.dead", "_quire.delayed")
 }
 
-// awaitEmpty returns when some ledgers have no keys.
+// awaitEmpty waits until the named ledgers have no keys.
 func (d *session) awaitEmpty(ledgers ...string) {
 	t := d.t
 	t.Helper()
@@ -419,7 +418,7 @@ func (d *session) awaitEmpty(ledgers ...string) {
 	}
 }
 
-// later produces a record that queues are to hand out after a while.
+// later appends a record that queues must not deliver before delay has elapsed.
 func (d *session) later(topic, value string, delay time.Duration) {
 	d.t.Helper()
 	b := batch.NewBuilder(batch.Options{})
@@ -453,8 +452,7 @@ func TestDelayedRecordsComeInTime(t *testing.T) {
 	}
 }
 
-// The schedule hands a record out when its time has come, also after a restart, and only once it
-// is settled never again.
+// A scheduled record is delivered when it is due, even after a restart, and is redelivered until it is settled.
 func TestTheScheduleOutlivesARestart(t *testing.T) {
 	t.Parallel()
 	fs := vfs.NewMem()

@@ -21,7 +21,7 @@ func (d *session) flood(settings map[string]string) {
 	if _, err := d.CreateTopic(d.t.Context(), "t", catalog.Log, settings); err != nil {
 		d.t.Fatal(err)
 	}
-	d.claim(1, 0) // the queue begins here
+	d.claim(1, 0) // the queue starts at this position
 	ask[*quirev1.SyncGroupResponse](d, wire.TypeSyncGroupRequest, &quirev1.SyncGroupRequest{Topic: "t", Group: "g", Member: 1, Join: true})
 	pad := strings.Repeat("x", 10_000)
 	for range 40 {
@@ -29,7 +29,7 @@ func (d *session) flood(settings map[string]string) {
 	}
 }
 
-// passes returns when retention has looked at all topics: it has taken something of another one twice.
+// passes waits for a complete retention pass, which it detects by another topic being trimmed twice.
 func (d *session) passes() {
 	d.t.Helper()
 	settings := map[string]string{"segment-bytes": "64KiB", "retention-bytes": "64KiB"}
@@ -56,7 +56,7 @@ func (d *session) startOf(topic string) uint64 {
 	return uint64(info.Ranges[0].Start)
 }
 
-// What retention takes before a queue has handed it out is counted.
+// Records that retention removes before the queue has delivered them are counted as missed.
 func TestAQueueIsToldWhatRetentionHasTaken(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.flood(map[string]string{})
@@ -71,7 +71,7 @@ func TestAQueueIsToldWhatRetentionHasTaken(t *testing.T) {
 	}
 }
 
-// It keeps no more for them than it may.
+// Retention holds records back for groups and queues only up to the configured limit.
 func TestRetentionWaitsUpToItsLimit(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.flood(map[string]string{"retention-hold-bytes": "192KiB"})
@@ -82,7 +82,7 @@ func TestRetentionWaitsUpToItsLimit(t *testing.T) {
 	}
 }
 
-// A topic may keep what its groups and queues have not read yet.
+// A topic can be configured to keep the records that its groups and queues have not read yet.
 func TestRetentionWaitsForGroupsAndQueues(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.flood(map[string]string{"retention-hold-bytes": "10MiB"})
@@ -98,8 +98,8 @@ func TestRetentionWaitsForGroupsAndQueues(t *testing.T) {
 	eventually(t, "retention", func() bool { return d.start() > 10 })
 }
 
-// Retention takes records of a key that lags: the queue has missed those, and none of the others there,
-// which were acked.
+// When retention removes records of a lagging key, only those count as missed, not the acked records of other
+// keys in the same span.
 func TestOnlyWhatAKeyLeftBehindIsMissed(t *testing.T) {
 	for _, unread := range []int{0, 40} {
 		t.Run(fmt.Sprint(unread, " others are not read"), func(t *testing.T) { missBehindAKey(t, unread) })
@@ -130,7 +130,7 @@ func missBehindAKey(t *testing.T, unread int) {
 		eventually(t, "retention of what was not read", func() bool { return d.start() > 60 })
 	}
 	acked := 41
-	for range min(unread, 4) { // the other keys are read on first
+	for range min(unread, 4) { // the other keys are read first
 		d.settle(ack, d.await(1)...)
 		acked++
 	}
@@ -148,7 +148,7 @@ func missBehindAKey(t *testing.T, unread int) {
 		d.settle(ack, got...)
 		acked++
 	}
-	// The last record of the key was left behind as well, and may be taken for one that has gone.
+	// The key's last record was deferred too, and may be miscounted as missed.
 	if got, want := d.describe(), uint64(51+unread-acked); got.Missed < want || got.Missed > want+1 || got.Depth != 0 {
 		t.Errorf("of %d records %d were acked: the queue has missed %d and has %d", 51+unread, acked, got.Missed, got.Depth)
 	}

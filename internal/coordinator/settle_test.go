@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The answer to a verdict may be lost with the broker. Whoever says it again is told that it was made,
-// or that this is not known, and never that it had no effect.
+// The response to a settle request may be lost when the broker crashes. A retry must report success or an
+// unknown outcome, never that the request had no effect.
 func TestAVerdictIsRecognizedByTheNextCoordinator(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
@@ -46,7 +46,7 @@ func TestAVerdictIsRecognizedByTheNextCoordinator(t *testing.T) {
 	}
 	d.produce("t", "d1")
 	for range 3 {
-		d.settle(nack, d.await(1)...) // some more writes
+		d.settle(nack, d.await(1)...) // cause a few more writes
 	}
 	d.close()
 	d = open(t, fs)
@@ -56,8 +56,8 @@ func TestAVerdictIsRecognizedByTheNextCoordinator(t *testing.T) {
 	}
 }
 
-// A broker may end after it has written down an ack and before the record has left the schedule. The next
-// one recognizes the ack, and the record is gone for good all the same.
+// A broker may crash after saving an ack but before deleting the record from the schedule. The next coordinator
+// must recognize the retried ack and still delete the record.
 func TestAnAckThatIsRecognizedEmptiesTheSchedule(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)

@@ -24,19 +24,20 @@ import (
 )
 
 const (
-	// seedVariable names the one seed to run, countVariable how many instead of the default.
+	// seedVariable is the environment variable that selects a single seed. countVariable overrides the number
+	// of seeds.
 	seedVariable  = "QUIRE_READERS_SEED"
 	countVariable = "QUIRE_READERS_SEEDS"
 	usualSeeds    = 450
 	simBrokers    = 3
-	// faulty is for how long there are faults in a run, and patience how long it may take after
-	// that until everything is settled, in simulated time.
+	// faultDuration is how long a run injects faults, and settleTimeout how long it may then take to settle all
+	// records. Both are simulated time.
 	faulty   = 40 * time.Second
 	patience = 10 * time.Minute
 )
 
-// Groups and queues keep their rules while brokers crash, are deposed and do not know it, writes
-// are made that nobody hears of, ranges are split and merged, and retention takes records.
+// The invariants of groups and queues hold while brokers crash or are deposed without noticing, write responses
+// are lost, ranges are split and merged, and retention removes records.
 func TestReadersKeepTheirRulesUnderFaults(t *testing.T) { underFaults(t, false) }
 
 // At feature level 4 the rules also hold when writes of dead letters and delayed records are applied long after
@@ -68,20 +69,20 @@ func (w *world) withLateWrites() {
 	w.topic.window = 5 * time.Second
 }
 
-// Queues keep the same rules under the same faults while they are cut, and while their parts move.
+// The same invariants hold under the same faults while queues are sharded and their parts move.
 func TestCutQueuesKeepTheirRulesUnderFaults(t *testing.T) {
 	underFaults(t, true, "plain cut", "ordered cut", "parts moved", "deleted when cut")
 }
 
-// In this run a consumer gives up the ack of a delayed record before that has left the schedule, and the queue
-// is cut afterwards.
+// With this seed, a consumer abandons the ack of a delayed record before the record is deleted from the
+// schedule, and the queue is then sharded.
 func TestAnAckThatWasCutShortOutlivesAHandOver(t *testing.T) {
 	for _, broken := range run(t, 1846, true, false).broken {
 		t.Error(broken)
 	}
 }
 
-// underFaults runs the seeds, in which the usual things have to happen and some more.
+// underFaults runs all seeds, and checks that the standard events and those named in more occurred.
 func underFaults(t *testing.T, cuts bool, more ...string) {
 	first, last := seeds(t)
 	sum := map[string]int{}
@@ -108,7 +109,7 @@ func underFaults(t *testing.T, cuts bool, more ...string) {
 	}
 }
 
-// The race detector has goroutines run in an order of its own, so there is nothing to compare there.
+// The race detector randomizes goroutine scheduling, so runs cannot be compared under it.
 func TestTheSameSeedGivesTheSameRun(t *testing.T) {
 	for seed := uint64(1); seed <= usual(5); seed++ {
 		if a, b := run(t, seed, false, true), run(t, seed, false, true); !slices.Equal(a.trace, b.trace) {
@@ -117,8 +118,8 @@ func TestTheSameSeedGivesTheSameRun(t *testing.T) {
 	}
 }
 
-// run is one run in a bubble. The order of goroutines is that of the seed if one runs at a time, and none
-// is interrupted.
+// run executes one simulation in a synctest bubble. The seed determines the order of goroutines, provided that
+// only one runs at a time and none is preempted.
 func run(t *testing.T, seed uint64, cuts, tracing bool, options ...func(*world)) (w *world) {
 	runtime.GC()
 	threads, collects := runtime.GOMAXPROCS(1), debug.SetGCPercent(-1)
@@ -148,7 +149,7 @@ func seeds(t *testing.T) (first, last uint64) {
 	return 1, usual(usualSeeds)
 }
 
-// usual is a number of runs for the plain test command, a tenth of it under the race detector.
+// defaultRuns returns n, or a tenth of it under the race detector.
 func usual(n uint64) uint64 {
 	info, ok := debug.ReadBuildInfo()
 	if ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
@@ -157,28 +158,29 @@ func usual(n uint64) uint64 {
 	return n
 }
 
-// world is what the brokers of a simulation share, and those who use them.
+// world is the state shared by the brokers and clients of a simulation.
 type world struct {
 	mu      sync.Mutex
 	rng     *rand.Rand
 	topic   *simTopic
 	caches  map[string]*simCache
 	brokers []*simBroker
-	// home is the broker that has the lease of the caches' ranges, in an epoch. It cannot be sure
-	// of it all the time.
+	// home is the broker that leads the caches' ranges in the current epoch. It is sometimes unable to confirm
+	// its lease.
 	home   int
 	epoch  ident.Epoch
 	unsure bool
-	// cuts: the cluster is upgraded so far that queues are cut. level is the one that it has then.
+	// cuts is true if the run upgrades the cluster far enough to shard queues. level is the current feature
+	// level in such a run.
 	cuts  bool
 	level atomic.Int32
 	// lateWrites is set by withLateWrites.
 	lateWrites atomic.Bool
-	// calm: there are no more faults.
+	// calm is true once fault injection has stopped.
 	calm   bool
 	broken []string
 	counts map[string]int
-	// began is when the run did, and trace what happened, if that is wanted.
+	// began is the start time of the run. If tracing is set, trace records its events.
 	began   time.Time
 	tracing bool
 	trace   []string
@@ -196,7 +198,7 @@ func newWorld(seed uint64, cuts, tracing bool) *world {
 		w.caches[name] = newSimCache()
 	}
 	for at := range simBrokers {
-		time.Sleep(draw(w.rng, time.Millisecond)) // what happens at one moment has no order
+		time.Sleep(draw(w.rng, time.Millisecond)) // simultaneous events would have no defined order
 		w.brokers = append(w.brokers, w.start(at))
 	}
 	return w
@@ -208,7 +210,7 @@ func (w *world) close() {
 	}
 }
 
-// live is one run.
+// live is the body of one simulation run.
 func live(seed uint64, cuts, tracing bool, options []func(*world)) *world {
 	w := newWorld(seed, cuts, tracing)
 	queues, group := w.openQueues(), w.openGroup()
@@ -240,7 +242,7 @@ func live(seed uint64, cuts, tracing bool, options []func(*world)) *world {
 	return w
 }
 
-// fail notes what must not be, note what is. The caller has the lock.
+// fail records an invariant violation. The caller must hold w.mu.
 func (w *world) fail(format string, args ...any) {
 	w.broken = append(w.broken, fmt.Sprintf(format, args...))
 	w.note("BROKEN "+format, args...)
@@ -252,7 +254,7 @@ func (w *world) note(format string, args ...any) {
 	}
 }
 
-// draw gives a part of a time.
+// draw returns a random duration in [0, d).
 func draw(rng *rand.Rand, d time.Duration) time.Duration { return time.Duration(rng.Int64N(int64(d))) }
 
 func (w *world) isCalm() bool {
@@ -261,15 +263,15 @@ func (w *world) isCalm() bool {
 	return w.calm
 }
 
-// travel is the way of a message from or to a broker. It may be lost, as long as it is not calm. The
-// caller has the lock, which is free meanwhile.
+// travel simulates the latency of a message to or from a broker, and may lose the message while faults are
+// enabled. The caller must hold w.mu, which is released during the delay.
 func (w *world) travel(b *simBroker, rng *rand.Rand) error {
 	takes, lost := draw(rng, 3*time.Millisecond), !w.calm && rng.IntN(60) == 0
 	if lost {
 		takes = draw(rng, 2*time.Second)
 	}
 	w.mu.Unlock()
-	<-time.After(takes) // of the bubble: brokers travel as well, and the gate does not see that they are in one
+	<-time.After(takes) // simulated time; not time.Sleep, because the gate cannot tell that brokers run in the bubble
 	w.mu.Lock()
 	if lost || b.dead {
 		return status.New(status.Unknown, "the connection broke")
@@ -277,14 +279,14 @@ func (w *world) travel(b *simBroker, rng *rand.Rand) error {
 	return nil
 }
 
-// user is a program that uses the brokers. It has randomness of its own, so that it does not matter
-// which of two goes on first that have waited for the same.
+// user is a simulated client. It has its own random source, so the result does not depend on which of two
+// clients wakes first from the same event.
 type user struct {
 	w   *world
 	rng *rand.Rand
 }
 
-// userKey has the user in the context of a request.
+// userKey is the context key for a request's user.
 type userKey struct{}
 
 func (w *world) user() *user {
@@ -293,7 +295,7 @@ func (w *world) user() *user {
 	return &user{w, w.split()}
 }
 
-// split gives randomness of its own to somebody. The caller has the lock.
+// split derives an independent random source. The caller must hold w.mu.
 func (w *world) split() *rand.Rand { return rand.New(rand.NewPCG(w.rng.Uint64(), 0)) }
 
 func (u *user) draw(d time.Duration) time.Duration { return draw(u.rng, d) }
@@ -304,7 +306,7 @@ func (u *user) travel(b *simBroker) error {
 	return u.w.travel(b, u.rng)
 }
 
-// request has any broker answer. The error is unknown_outcome if nobody can know what became of it.
+// request sends m to a random broker. It returns an unknown_outcome error if the outcome is ambiguous.
 func request[R wire.Message](ctx context.Context, u *user, t wire.Type, m wire.Message) (res R, err error) {
 	u.w.mu.Lock()
 	b := u.w.brokers[u.rng.IntN(len(u.w.brokers))]
@@ -323,7 +325,7 @@ func request[R wire.Message](ctx context.Context, u *user, t wire.Type, m wire.M
 	return answer.(R), nil
 }
 
-// write appends records of a few keys, some of which are to be handed out later.
+// write appends records with a few different keys, some of them delayed.
 func (u *user) write() {
 	w := u.w
 	for n := 0; !w.isCalm(); n++ {
@@ -353,7 +355,7 @@ func (w *world) append(r *batch.Record) {
 	w.mu.Unlock()
 }
 
-// misfortune has something happen now and then, until it is calm.
+// injectFaults injects random faults for faultDuration.
 func (w *world) misfortune() {
 	for began := time.Now(); time.Since(began) < faulty; {
 		w.mu.Lock()
@@ -384,7 +386,8 @@ func (w *world) misfortune() {
 	w.calm, w.unsure = true, false
 }
 
-// depose gives the lease to a broker. The others hear of it some time. The caller has the lock.
+// depose moves leadership to the broker to. The other brokers learn of it after a delay. The caller must hold
+// w.mu.
 func (w *world) depose(to int) {
 	w.home, w.unsure = to, false
 	w.epoch++
@@ -400,7 +403,7 @@ func (w *world) depose(to int) {
 	}
 }
 
-// restart ends a broker, which loses its memory, and begins another one.
+// restart stops a broker, discarding its memory, and starts a new process in its place.
 func (w *world) restart(at int, crash bool) {
 	w.mu.Lock()
 	b := w.brokers[at]

@@ -25,14 +25,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// simBroker is one process of a broker. The world's lock is that of its fields.
+// simBroker is one simulated broker process. Its fields are guarded by world.mu.
 type simBroker struct {
 	w   *world
 	rng *rand.Rand
-	at  int // its place among the brokers, which its next process has as well
-	// home is the broker that it takes for the one that coordinates.
+	at  int // index among the brokers, kept across restarts
+	// home is the broker that this one believes to be the coordinator.
 	home int
-	// dead: nothing that it does has any effect, and nobody hears of it. Before, it is ending.
+	// ending is true while the process shuts down. Once dead is set, its actions have no effect and its
+	// messages are dropped.
 	ending, dead bool
 	answer       func(context.Context, rq.Part, wire.Message) (wire.Message, error)
 	c            *coordinator.Coordinator
@@ -42,22 +43,22 @@ func (w *world) start(at int) *simBroker {
 	w.mu.Lock()
 	b := &simBroker{w: w, rng: w.split(), at: at, home: w.home}
 	w.mu.Unlock()
-	cfg := coordinator.Config{SweepEvery: 20*time.Second + time.Second/3, RestAfter: time.Second} // no two clocks tick at once
+	cfg := coordinator.Config{SweepEvery: 20*time.Second + time.Second/3, RestAfter: time.Second} // an odd interval, so that no two timers fire together
 	cfg.BusyFor = time.Millisecond
 	if b.rng.IntN(2) == 0 {
-		cfg.ReadAheadBytes = 20_000 // room for a few records
+		cfg.ReadAheadBytes = 20_000 // enough for only a few records
 	}
 	if b.rng.IntN(2) == 0 {
 		cfg.MaxLine = 2
 	}
 	if b.rng.IntN(2) == 0 {
-		cfg.MaxStored = 1 // nothing fits with its key
+		cfg.MaxStored = 1 // every record needs an overflow entry
 	}
 	b.c = coordinator.New(b, cfg)
 	return b
 }
 
-// travel is the way of a message from or to the broker.
+// travel simulates the transit of a message to or from the broker.
 func (b *simBroker) travel() error {
 	b.w.mu.Lock()
 	defer b.w.mu.Unlock()
@@ -68,7 +69,7 @@ func (b *simBroker) Log() *slog.Logger               { return slog.New(slog.Disc
 func (b *simBroker) Registry() prometheus.Registerer { return prometheus.NewRegistry() }
 func (b *simBroker) Now() ident.Timestamp            { return now() }
 
-// Level is that of a cluster that is upgraded on the way.
+// Level returns the feature level, which rises during the run.
 func (b *simBroker) Level() int {
 	if b.w.lateWrites.Load() {
 		return 4
@@ -88,7 +89,7 @@ func storeOf(at int) ident.StoreID { return ident.StoreID{byte(at + 1)} }
 
 func (b *simBroker) Forward(ctx context.Context, to ident.StoreID, part rq.Part, _ wire.Type, m wire.Message) (wire.Message, error) {
 	u, ok := ctx.Value(userKey{}).(*user)
-	if !ok { // the broker asks for itself
+	if !ok { // the request originates in the broker itself
 		u = &user{b.w, b.rng}
 	}
 	b.w.mu.Lock()
@@ -111,13 +112,14 @@ func (b *simBroker) Ledger(_ context.Context, name string) (*ledger.Ledger, erro
 
 func (b *simBroker) HasLedger(name string) bool { return b.w.caches[name] != nil }
 
-// simCache has the keys of one of the brokers' own caches.
+// simCache simulates an internal cache.
 type simCache struct {
 	values map[string]keys.KeyValue
 	writes int
-	// waiting are changes of a key that are in the log and not committed. They are with the next one.
+	// waiting holds, by key, changes that are appended but not committed. They commit with the key's next
+	// change.
 	waiting map[string][]func()
-	// heard is told each change, that of a deletion without a value.
+	// heard is called for every change, with an empty value for a deletion.
 	heard func(key string, value []byte)
 }
 
@@ -127,7 +129,7 @@ func newSimCache() *simCache {
 
 var errCondition = status.New(status.ConditionFailed, "the key has another version")
 
-// change makes a change, and those of the key that wait before.
+// change applies w after any uncommitted changes of the same key.
 func (c *simCache) change(w *leader.KeyWrite) (keys.KeyResult, error) {
 	key := string(w.Key)
 	waiting := c.waiting[key]
@@ -152,15 +154,15 @@ func (c *simCache) change(w *leader.KeyWrite) (keys.KeyResult, error) {
 	return keys.KeyResult{Version: now.Version}, nil
 }
 
-// simKeys are those of a cache as a broker has them.
+// simKeys is one broker's view of a simCache.
 type simKeys struct {
 	b *simBroker
 	*simCache
-	// part is that of the states in the cache.
+	// part is the part number of the states in the cache.
 	part int
 }
 
-// leader is the broker that leads the cache while another one leads that of the first parts.
+// leader returns the broker that leads this cache when home leads the cache of the first parts.
 func (k simKeys) leader(home int) int { return (home + k.part) % simBrokers }
 
 func (k simKeys) Change(w leader.KeyWrite, done func(keys.KeyResult, error)) {
@@ -185,7 +187,7 @@ func (k simKeys) Change(w leader.KeyWrite, done func(keys.KeyResult, error)) {
 			return
 		}
 		if !world.calm && k.b.rng.IntN(30) == 0 {
-			// It is made some time, or with the next one of this key.
+			// The write is applied after a delay, or with the key's next write.
 			made := false
 			late := func() {
 				if !made {
@@ -292,10 +294,10 @@ func (k simKeys) LeaderEpoch([]byte) ident.Epoch {
 	return k.b.w.epoch
 }
 
-// letterOf reads a dead letter.
+// letterOf decodes a stored dead letter.
 func letterOf(value []byte) *quirev1.DeadLetter {
 	letter := &quirev1.DeadLetter{}
-	if value[0] == 0 { // without the value of its record
+	if value[0] == 0 { // the record's value is in an overflow entry
 		value = value[1:]
 	}
 	if err := letter.UnmarshalVT(value); err != nil {

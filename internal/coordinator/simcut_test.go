@@ -18,7 +18,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// BusyQueueRate makes any queue that delivers records busy, in runs that cut queues.
+// BusyQueueRate makes any queue that delivers records count as busy, in runs with sharding.
 func (b *simBroker) BusyQueueRate() int {
 	if !b.w.cuts {
 		return math.MaxInt32
@@ -29,7 +29,7 @@ func (b *simBroker) BusyQueueRate() int {
 func (b *simBroker) NodeCount() int   { return simBrokers }
 func (b *simBroker) NodeName() string { return fmt.Sprint("n", b.at) }
 
-// PlanMove wants parts moved now and then.
+// PlanMove occasionally requests that parts be moved.
 func (b *simBroker) PlanMove([]string, int) func(context.Context) {
 	w := b.w
 	w.mu.Lock()
@@ -47,7 +47,7 @@ func (b *simBroker) PlanMove([]string, int) func(context.Context) {
 	}
 }
 
-// upgrade raises the level while consumers have records. No queue is cut before.
+// upgrade raises the feature level while consumers hold leases. No queue is sharded before that.
 func (w *world) upgrade() {
 	w.level.Store(2)
 	<-time.After(w.user().draw(faulty / 4)) // see world.travel
@@ -59,7 +59,7 @@ func (w *world) upgrade() {
 	w.level.Store(3)
 }
 
-// isCut says whether it is stored that a queue is cut. The caller has the lock.
+// isCut reports whether the queue's stored state is sharded. The caller must hold w.mu.
 func (w *world) isCut(queue string) bool {
 	for key, v := range w.caches[ledger.Readers].values {
 		if in := (varint.Scanner{Rest: v.Value}); strings.HasSuffix(key, queue) {
@@ -71,7 +71,8 @@ func (w *world) isCut(queue string) bool {
 	return false
 }
 
-// cutAndDelete uses a queue until it is cut, and deletes it at once. No part of it is served afterwards.
+// cutAndDelete uses a queue until it is sharded and then deletes it immediately. None of its parts may be
+// served afterwards.
 func (u *user) cutAndDelete() {
 	const name = "doomed"
 	w, ctx := u.w, context.Background()
@@ -110,7 +111,8 @@ func (u *user) cutAndDelete() {
 	}
 }
 
-// A claim that waits gets a record as soon as it is there, whichever part has it and whichever broker is asked.
+// A waiting claim receives a new record immediately, regardless of which part owns the record and which broker
+// serves the claim.
 func TestAWaitingClaimGetsARecordOfAnyPartAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(1, true, false)
@@ -122,7 +124,7 @@ func TestAWaitingClaimGetsARecordOfAnyPartAtOnce(t *testing.T) {
 		u := w.user()
 		for n := range 60 {
 			after, key := u.draw(300*time.Millisecond), oneEach('a', "")[u.rng.IntN(3)]
-			if n > 30 { // it is cut by now, and watches end between the records
+			if n > 30 { // the queue is sharded by now; let watches time out between records
 				after = u.draw(20 * time.Second)
 			}
 			due := time.Now().Add(after)

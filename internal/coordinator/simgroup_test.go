@@ -15,38 +15,38 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// simGroup is a group as its members see it. The world's lock is that of its fields.
+// simGroup is the members' view of a group. Its fields are guarded by world.mu.
 type simGroup struct {
 	w *world
-	// readings are those of each record, committed the records of which a commit was answered, maybe
-	// those of which one may have been made.
+	// readings lists the reads of each record. committed holds the records whose commit was acknowledged, and
+	// maybe those whose commit was ambiguous.
 	readings  map[ident.Timestamp][]*reading
 	committed map[ident.Timestamp]time.Time
 	maybe     map[ident.Timestamp]bool
 }
 
-// reading is a record in the hands of a member. From the time at which that read it until the last one
-// at which it was told after that it is a member, nobody else is to have the record.
+// reading is one member's read of a record. No other member may have the record between from, the time of the
+// read, and until, when the member's membership was last confirmed.
 type reading struct {
 	*simRecord
 	by          *member
 	from, until time.Time
 }
 
-// member is one of those who share the topic, as package client has them.
+// member is a simulated group member that behaves like the one in package client.
 type member struct {
 	*user
 	g        *simGroup
 	id, turn uint64
-	// next: there is another turn to follow, which is heard and gives it what is in to.
+	// next is true if a new generation has been announced. heard is its number, and to its assignment.
 	next  bool
-	may   bool // let go of a part of what it has before it follows
+	may   bool // may release some keys before adopting the new generation
 	heard uint64
 	to    []keyspace.KeyRange
 	at    lineage.Cursor
-	// pending are the records that it has read and not committed.
+	// pending holds the records that are read but not committed.
 	pending []*reading
-	// gone: it has to join again. fenced: the group has said so.
+	// gone is true if the member must rejoin, and fenced if the group has told it so.
 	gone, fenced bool
 }
 
@@ -54,7 +54,7 @@ func (w *world) openGroup() *simGroup {
 	return &simGroup{w: w, readings: map[ident.Timestamp][]*reading{}, committed: map[ident.Timestamp]time.Time{}, maybe: map[ident.Timestamp]bool{}}
 }
 
-// sync tells the group something of a member. It says false if there is no answer, or the member is none.
+// sync sends a sync request for m and records any new generation or fencing in the response.
 func (m *member) sync(req *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -87,7 +87,8 @@ func (m *member) sync(req *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse
 	return res, nil
 }
 
-// present notes that the member was one when it asked, and checks what it has read before.
+// present records that m was still a member at the time asked, and checks that its pending reads were
+// exclusive.
 func (m *member) present(asked time.Time) {
 	g := m.g
 	for i, r := range m.pending {
@@ -106,7 +107,7 @@ func (m *member) present(asked time.Time) {
 	}
 }
 
-// inOrder sees that the earlier records of the key were read.
+// inOrder checks that all earlier records with r's key have been read.
 func (m *member) inOrder(r *reading, before []*reading) {
 	read := map[ident.Timestamp]bool{}
 	for _, b := range before {
@@ -122,7 +123,7 @@ func (m *member) inOrder(r *reading, before []*reading) {
 	}
 }
 
-// commit says that the member is done with what it has read.
+// commit commits everything that m has read, and reports whether it succeeded.
 func (m *member) commit() bool {
 	if len(m.at.KeyRanges()) == 0 {
 		return true
@@ -146,7 +147,7 @@ func (m *member) commit() bool {
 	return err == nil
 }
 
-// follow has the member read what another turn wants, once all is committed that it has read.
+// follow commits and then adopts the latest generation's assignment.
 func (m *member) follow() {
 	if !m.commit() {
 		return
@@ -164,7 +165,7 @@ func (m *member) follow() {
 	m.live()
 }
 
-// letGo gives up what another turn takes away, but for where it has records that are not committed.
+// letGo releases the revoked key ranges in which m has no uncommitted records.
 func (m *member) letGo() {
 	var gone, stays []keyspace.KeyRange
 	for _, has := range m.at.KeyRanges() {
@@ -187,12 +188,12 @@ func (m *member) letGo() {
 	}
 }
 
-// live has the group hear of the member, and of the turn that it follows.
+// live sends a heartbeat that acknowledges m's current generation.
 func (m *member) live() {
 	_, _ = m.sync(&quirev1.SyncGroupRequest{Turn: m.turn, HeardTurn: m.turn})
 }
 
-// read reads some records from any broker.
+// read reads a few records from a random broker.
 func (m *member) read() {
 	w := m.w
 	if len(m.at.KeyRanges()) == 0 {
@@ -229,7 +230,7 @@ func (g *simGroup) join(u *user) *member {
 	return m
 }
 
-// share is the life of a program that reads as a member, again and again as another one.
+// share simulates an application that repeatedly joins the group and consumes from it.
 func (g *simGroup) share(u *user) {
 	for m := g.join(u); !u.w.isCalm(); {
 		time.Sleep(u.draw(500 * time.Millisecond))
@@ -246,7 +247,7 @@ func (g *simGroup) share(u *user) {
 			_, _ = m.sync(&quirev1.SyncGroupRequest{Turn: m.turn, HeardTurn: m.turn, Leave: true})
 			m = g.join(u)
 		case what == 1:
-			time.Sleep(u.draw(15 * time.Second)) // it may be given up meanwhile
+			time.Sleep(u.draw(15 * time.Second)) // the session may expire meanwhile
 		case what < 7:
 			m.commit()
 		case what < 9:
@@ -257,7 +258,7 @@ func (g *simGroup) share(u *user) {
 	}
 }
 
-// settleAll reads what is left when it is calm, and sees that nothing is missing.
+// settleAll consumes the remaining records after the faults have stopped, and checks that none is missing.
 func (g *simGroup) settleAll(u *user) {
 	m := g.join(u)
 	for began := time.Now(); ; {
@@ -281,7 +282,7 @@ func (g *simGroup) settleAll(u *user) {
 	}
 }
 
-// missing is a record that nobody has committed.
+// missing returns a record that no member has committed, or nil.
 func (g *simGroup) missing() *simRecord {
 	g.w.mu.Lock()
 	defer g.w.mu.Unlock()

@@ -14,62 +14,63 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// simQueue is a queue as its consumers see it, and what they have been told of each record. The
-// world's lock is that of its fields.
+// simQueue is the consumers' view of a queue: the responses that they received for each record. Its fields are
+// guarded by world.mu.
 type simQueue struct {
 	w       *world
 	name    string
 	ordered bool
 	fates   map[ident.Timestamp]*fate
 	letters map[ident.Timestamp]*letter
-	// grants are those that a consumer may still say something about.
+	// grants holds the leases that a consumer may still try to settle.
 	grants []*grant
-	// seals are those of its coordinators.
+	// seals lists the receipt nonces of the queue's coordinators.
 	seals []string
-	// claiming: somebody waits for a record. Of two who do nobody could say who gets the next one.
+	// claiming is true while a claim is waiting. With two waiting claims, the winner would be nondeterministic.
 	claiming bool
 }
 
-// fate is what has become of a record in a queue.
+// recordHistory is the observed history of one record in a queue.
 type fate struct {
 	*simRecord
 	grants []*grant
-	// acked is when an ack was answered, maybe: one may have been made; acking are on their way.
+	// acked is when an ack succeeded. maybe is true if an ack had an ambiguous outcome. acking counts the acks
+	// in flight.
 	acked  time.Time
 	maybe  bool
 	acking int
-	// died is when it was written as a dead letter.
+	// died is when the record's dead letter was written.
 	died time.Time
-	// free is when it may be handed out at the earliest.
+	// free is the earliest time at which the record may be delivered.
 	free time.Time
 }
 
-// grant is a record in the hands of a consumer.
+// grant is one lease, as seen by its consumer.
 type grant struct {
 	*fate
 	receipt string
 	attempt uint32
-	// It was claimed between asked and answered. until is when the lease ends at the earliest, which is
-	// zero as soon as a verdict was sent.
+	// The lease was granted between asked and answered. until is its earliest possible expiry, or zero once an
+	// ack, nack or reject has been sent.
 	asked, answered, until time.Time
-	// extending are extensions of which the outcome is not known, extended is when one was answered
-	// last: of two at a time nobody can say which the lease has.
+	// extending counts the extensions with an unknown outcome, and extended is when one last succeeded. With
+	// concurrent extensions the resulting expiry is unknown.
 	extending int
 	extended  time.Time
-	// back is when it may be handed out again at the earliest by the nacks that were sent.
+	// back is the earliest redelivery time allowed by the nacks that were sent.
 	back  time.Time
 	acked bool
 }
 
-// letter is a dead letter that somebody has seen.
+// letter is a dead letter that a client has listed.
 type letter struct {
 	value string
-	// redriven: somebody has wanted that, again: it was answered that it is, settled: that it is redriven
-	// or discarded.
+	// redriven is true if a redrive was requested, again if a redrive succeeded, and settled if a redrive or a
+	// discard succeeded.
 	redriven, again, settled bool
 }
 
-// openQueues makes a queue that keeps the order of keys, and one that does not.
+// openQueues creates one unordered and one ordered queue.
 func (w *world) openQueues() (list []*simQueue) {
 	u := w.user()
 	for _, name := range []string{"plain", "ordered"} {
@@ -90,7 +91,7 @@ func (w *world) openQueues() (list []*simQueue) {
 	}
 	w.caches["_quire.dead"].heard = func(key string, value []byte) {
 		if key[0] == 0xff {
-			return // the value of a record
+			return // an overflow entry
 		}
 		if len(value) == 0 {
 			w.note("dead letter %v of %s is deleted", placeOf(key), queueOf(key))
@@ -132,7 +133,7 @@ func (q *simQueue) fate(name ident.Timestamp) *fate {
 	return f
 }
 
-// consume does what consumers do, also what they should not.
+// consume performs random consumer operations, including invalid ones.
 func (u *user) consume(queues []*simQueue) {
 	for !u.w.isCalm() {
 		time.Sleep(u.draw(500 * time.Millisecond))
@@ -183,7 +184,7 @@ func (q *simQueue) claim(u *user, n int, wait time.Duration) (got int, err error
 	return len(res.Records), nil
 }
 
-// given checks a record that was handed out.
+// given checks a delivery against the invariants.
 func (q *simQueue) given(g *grant) {
 	w, now := q.w, time.Now()
 	w.note("%s of %s at %v is handed out by coordinator %d, attempt %d, since %v for %v", g.value, q.name, g.place, q.coordinator(g), g.attempt, now.Sub(g.asked), g.until.Sub(g.asked))
@@ -228,7 +229,7 @@ func (q *simQueue) given(g *grant) {
 	}
 }
 
-// after says whether the record was given to o before, as far as that can be known.
+// after reports whether g is known to have been granted after o.
 func (g *grant) after(o *grant) bool {
 	if sealOf(o) == sealOf(g) {
 		return o.attempt < g.attempt
@@ -236,10 +237,10 @@ func (g *grant) after(o *grant) bool {
 	return o.answered.Before(g.asked)
 }
 
-// sealOf tells the coordinators of a queue apart: it begins their receipts.
+// sealOf returns the start of g's receipt, which identifies the coordinator.
 func sealOf(g *grant) string { return g.receipt[:10] }
 
-// coordinator numbers them.
+// coordinator returns the sequence number of the coordinator that granted g.
 func (q *simQueue) coordinator(g *grant) int {
 	if !slices.Contains(q.seals, sealOf(g)) {
 		q.seals = append(q.seals, sealOf(g))
@@ -247,7 +248,7 @@ func (q *simQueue) coordinator(g *grant) int {
 	return slices.Index(q.seals, sealOf(g))
 }
 
-// settle says something about a record that somebody had once, or that another queue gave.
+// settle sends a settle request for an earlier lease, possibly one of the other queue.
 func (q *simQueue) settle(u *user, other *simQueue) {
 	w := q.w
 	w.mu.Lock()
@@ -267,7 +268,7 @@ func (q *simQueue) settle(u *user, other *simQueue) {
 	q.say(u, g, verdict, u.draw(15*time.Second).Truncate(time.Millisecond))
 }
 
-// ackLast acks the records that were handed out last.
+// ackLast acks the n most recently delivered records.
 func (q *simQueue) ackLast(u *user, n int) {
 	q.w.mu.Lock()
 	last := slices.Clone(q.grants[len(q.grants)-n:])
@@ -277,7 +278,7 @@ func (q *simQueue) ackLast(u *user, n int) {
 	}
 }
 
-// say gives a verdict on one record. The duration is the delay of a nack, or the lease of an extension.
+// say sends a settle request for one lease. d is the delay of a nack or the duration of an extension.
 func (q *simQueue) say(u *user, g *grant, verdict quirev1.SettleRequest_Verdict, d time.Duration) {
 	w := q.w
 	m := &quirev1.SettleRequest{Topic: "t", Queue: q.name, Verdict: verdict, Receipts: []string{g.receipt}}
@@ -300,14 +301,14 @@ func (q *simQueue) say(u *user, g *grant, verdict quirev1.SettleRequest_Verdict,
 		if back := asked.Add(d); g.back.IsZero() || back.Before(g.back) {
 			g.back = back
 		}
-		g.until = time.Time{} // it may be given to others from now on
+		g.until = time.Time{} // the record may be redelivered from now on
 	}
 	w.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second+u.draw(20*time.Second))
 	defer cancel()
 	res, err := request[*quirev1.SettleResponse](ctx, u, wire.TypeSettleRequest, m)
 	maybe := isMaybe(err)
-	for verdict == ack && err != nil && maybe { // until it is known, as clients do
+	for verdict == ack && err != nil && maybe { // retry until the outcome is known, as clients do
 		if <-time.After(u.draw(time.Second)); ctx.Err() != nil { // see world.travel
 			break
 		}
@@ -362,7 +363,7 @@ func isMaybe(err error) bool {
 	return err != nil && status.Lookup(status.CodeOf(err)).Outcome == status.Maybe
 }
 
-// settleDead redrives or discards dead letters, some of them again.
+// settleDead redrives or discards dead letters, some of them repeatedly.
 func (q *simQueue) settleDead(u *user) {
 	w := q.w
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
@@ -403,7 +404,7 @@ func (q *simQueue) settleDead(u *user) {
 	}
 }
 
-// settleAll acks what is left when it is calm, and sees that nothing is missing.
+// settleAll acks the remaining records after the faults have stopped, and checks that none is missing.
 func (q *simQueue) settleAll(u *user) {
 	w := q.w
 	var left *quirev1.DescribeQueueResponse
@@ -449,8 +450,8 @@ func (q *simQueue) settleAll(u *user) {
 	}
 }
 
-// checkLetters sees that the dead letters that were redriven are in the topic once again each, and that
-// none has gone by itself.
+// checkLetters checks that each redriven dead letter was appended exactly once, and that no other dead letter
+// has disappeared.
 func (w *world) checkLetters(queues []*simQueue) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -482,7 +483,7 @@ func (w *world) checkLetters(queues []*simQueue) {
 	}
 }
 
-// keeps says whether there is the dead letter of a record.
+// keeps reports whether a dead letter is stored for f.
 func (q *simQueue) keeps(f *fate) bool {
 	for key, v := range q.w.caches["_quire.dead"].values {
 		if key[0] != 0xff && !ledger.IsReservation(v.Value) && queueOf(key) == q.name && placeOf(key) == f.place {
@@ -492,7 +493,7 @@ func (q *simQueue) keeps(f *fate) bool {
 	return false
 }
 
-// queueOf and placeOf read the keys of dead letters and of the schedule.
+// queueOf returns the queue name in the key of a dead letter or a scheduled record.
 func queueOf(key string) string {
 	return key[1+1+len(ident.TopicID{}):][:key[0]]
 }

@@ -17,12 +17,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// simTopic is the topic of a simulation. Each of its batches has one record, whose time of append
-// is its name: no two have the same. The world's lock is that of its fields.
+// simTopic is the simulated topic. Each batch has one record, which is identified by its unique append time.
+// The fields are guarded by world.mu.
 type simTopic struct {
 	graph lineage.Graph
 	logs  map[ident.RangeID][]*simRecord
-	all   []*simRecord // in the order of their appends
+	all   []*simRecord // in append order
 	// messages holds the append time of each message ID. window is the duplicate window, or 0 for an unlimited one.
 	messages map[string]time.Time
 	window   time.Duration
@@ -37,8 +37,8 @@ type simRecord struct {
 	value     string
 	notBefore ident.Timestamp
 	place     keytable.Place
-	gone      bool // retention has taken it
-	again     bool // it is a dead letter that was redriven
+	gone      bool // removed by retention
+	again     bool // appended by a redrive
 }
 
 var simTopicID = ident.TopicID{1}
@@ -58,7 +58,7 @@ func (s *simTopic) add(keyRange keyspace.KeyRange) ident.RangeID {
 	return id
 }
 
-// activeRanges are the ranges that take records, in the order of their key ranges.
+// activeRanges returns the ranges that accept appends, in key order.
 func (s *simTopic) activeRanges() (list []*lineage.Range) {
 	for i := range s.graph.Ranges {
 		if r := &s.graph.Ranges[i]; !r.Sealed {
@@ -78,7 +78,7 @@ func (s *simTopic) end(r *lineage.Range, children ...ident.RangeID) {
 	r.Sealed, r.End, r.Children = true, ident.Offset(len(s.logs[r.ID])), children
 }
 
-// split cuts an active range in two, merge makes one of two neighbours.
+// split splits an active range in two.
 func (s *simTopic) split(activeRange int) {
 	r := s.activeRanges()[activeRange]
 	keyRange := r.KeyRange
@@ -97,7 +97,7 @@ func (s *simTopic) merge(activeRange int) {
 	s.add(keyRange)
 }
 
-// retain takes the first records of a range away.
+// retain simulates retention by removing the first n records of a range.
 func (s *simTopic) retain(i, n int) {
 	r := &s.graph.Ranges[i]
 	log := s.logs[r.ID]
@@ -145,7 +145,7 @@ func (s *simTopic) append(b []byte) (*simRecord, error) {
 
 func now() ident.Timestamp { return ident.Timestamp(time.Now().UnixMicro()) }
 
-// read gives some records from a cursor on. It says whether there was anything.
+// read returns up to most records from the cursor at, and reports whether it found anything.
 func (s *simTopic) read(at lineage.Cursor, most int) (d stream.Delivery, any bool, err error) {
 	f, err := s.graph.Normalize(at)
 	if err != nil {
@@ -196,12 +196,12 @@ func (s *simTopic) read(at lineage.Cursor, most int) (d stream.Delivery, any boo
 	return d, len(d.Slices) > 0 || gap > 0, nil
 }
 
-// belongs says whether a record of a range is read by who has an entry.
+// belongs reports whether rec, a record of r, is within the key range of the cursor entry e.
 func (s *simTopic) belongs(r *lineage.Range, e *lineage.Entry, rec *simRecord) bool {
 	return e.KeyRange.Contains(lineage.Position(r.KeyRange, []byte(rec.key), rec.place.Offset))
 }
 
-// lag counts what is to come of a cursor.
+// lag counts the records after the cursor at.
 func (s *simTopic) lag(at lineage.Cursor) (lag stream.Lag, err error) {
 	for {
 		d, any, err := s.read(at, 1<<30)
@@ -228,7 +228,7 @@ func (s *simTopic) endCursor(at lineage.Cursor) (lineage.Cursor, error) {
 	}
 }
 
-// The methods of a broker that are about the topic.
+// The following methods implement the topic operations of coordinator.Broker.
 
 func (b *simBroker) TopicID(string) (ident.TopicID, error)    { return simTopicID, nil }
 func (b *simBroker) QueueTopic(string) (ident.TopicID, error) { return simTopicID, nil }
@@ -291,7 +291,7 @@ func (b *simBroker) Fetch(ctx context.Context, req stream.FetchRequest) (stream.
 		return stream.Delivery{}, err
 	}
 	b.w.mu.Lock()
-	timer := time.NewTimer(req.Wait + draw(b.rng, time.Millisecond)) // it is not over when that of a claim is
+	timer := time.NewTimer(req.Wait + draw(b.rng, time.Millisecond)) // jitter, so that it does not fire together with a claim's timer
 	b.w.mu.Unlock()
 	defer timer.Stop()
 	for {
@@ -333,7 +333,7 @@ func (b *simBroker) RecordsAt(_ context.Context, _ string, places []keytable.Pla
 	return nil
 }
 
-// Produce may append and not know it.
+// Produce may return an ambiguous error after appending.
 func (b *simBroker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
 	go func() {
 		err := b.travel()

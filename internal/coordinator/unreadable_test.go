@@ -11,8 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// scheduled opens a broker whose queue has some delayed records that are due, and gives their keys in the
-// schedule.
+// scheduled opens a broker whose queue has n scheduled records that are due, and returns their schedule keys.
 func scheduled(t *testing.T, n int) (d *session, keys [][]byte) {
 	t.Helper()
 	fs := vfs.NewMem()
@@ -39,7 +38,7 @@ func scheduled(t *testing.T, n int) (d *session, keys [][]byte) {
 	return d, keys
 }
 
-// damage has a record of the schedule stored in a way that nobody can read.
+// damage overwrites a scheduled record with bytes that cannot be decoded.
 func (d *session) damage(key []byte) {
 	d.t.Helper()
 	schedule, err := d.Ledger(d.t.Context(), "_quire.delayed")
@@ -54,7 +53,7 @@ func (d *session) damage(key []byte) {
 func TestARecordThatCannotBeReadHoldsUpNoClaim(t *testing.T) {
 	for _, c := range []struct {
 		what string
-		had  bool // all were handed out before one of them was damaged
+		had  bool // all records were delivered once before one was damaged
 		want []string
 	}{
 		{"before it is due", false, []string{"late1/1", "late2/1"}},
@@ -89,7 +88,7 @@ func TestARecordThatCannotBeReadHoldsUpNoClaim(t *testing.T) {
 }
 
 func TestARecordThatCannotBeReadHoldsUpNoDeadLetter(t *testing.T) {
-	t.Parallel() // what has failed is tried again after a second
+	t.Parallel() // a failed write is retried after a second
 	d, keys := scheduled(t, 4)
 	var all []*quirev1.QueueRecord
 	for len(all) < 4 {

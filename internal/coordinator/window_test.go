@@ -17,8 +17,8 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// slowFetch is a broker whose first fetch goes on when it is told to. The schedule is not read before it
-// has begun.
+// slowFetch is a broker whose first fetch blocks until the test releases it. Reads of the schedule wait until
+// that fetch has started.
 type slowFetch struct {
 	*node.Broker
 	first     sync.Once
@@ -46,7 +46,7 @@ func (b *slowFetch) Ledger(ctx context.Context, name string) (*ledger.Ledger, er
 	return b.Broker.Ledger(ctx, name)
 }
 
-// delayed appends records that are to be handed out in 20 minutes.
+// delayed appends n records that are due in 20 minutes.
 func (d *session) delayed(n int) {
 	d.t.Helper()
 	b, now := batch.NewBuilder(batch.Options{}), d.Now()
@@ -59,7 +59,7 @@ func (d *session) delayed(n int) {
 	d.append("t", b)
 }
 
-// Delayed records fall due while the topic is read: all together are no more than the window has.
+// Delayed records become due while a fetch is in flight. Together they must not exceed the window.
 func TestDueRecordsLeaveRoomForWhatIsBeingRead(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
@@ -90,7 +90,7 @@ func TestDueRecordsLeaveRoomForWhatIsBeingRead(t *testing.T) {
 	}
 }
 
-// A claim that does not wait finds what is ready, however many delayed records are before it.
+// A claim that does not wait still finds a ready record, however many delayed records precede it.
 func TestAClaimLooksBehindDelayedRecords(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")

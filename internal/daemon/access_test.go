@@ -26,7 +26,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// secured is a broker that asks its clients who they are, and its first administrator.
+// secured starts a broker that requires authentication, and returns it with its first administrator's client.
 func secured(t *testing.T) (r *running, admin *client.Client) {
 	t.Helper()
 	var first string
@@ -62,7 +62,7 @@ func create(t *testing.T, c *client.Client, name, typ string) {
 	}
 }
 
-// requests are all that a client can ask about a topic, by the right that it takes.
+// requests returns all client operations on a topic, grouped by the right that they require.
 func requests() map[string]map[string]func(context.Context, *client.Client, string) error {
 	type ask = func(context.Context, *client.Client, string) error
 	return map[string]map[string]ask{
@@ -119,12 +119,13 @@ func requests() map[string]map[string]func(context.Context, *client.Client, stri
 	}
 }
 
-// Each request needs its right. Without any right on a topic, its answer is that for a topic which is not there.
+// Every request requires its right. A client with no right on a topic gets the same response as for a missing
+// topic.
 func TestEachRequestNeedsItsRight(t *testing.T) {
 	_, admin := secured(t)
 	create(t, admin, "mine", "cache")
 	create(t, admin, "theirs", "cache")
-	if _, err := admin.Cache("mine").Put(t.Context(), []byte("k"), []byte("v")); err != nil { // for who subscribes
+	if _, err := admin.Cache("mine").Put(t.Context(), []byte("k"), []byte("v")); err != nil { // gives subscribers a record to receive
 		t.Fatal(err)
 	}
 	for right, asks := range requests() {
@@ -142,7 +143,7 @@ func TestEachRequestNeedsItsRight(t *testing.T) {
 			if status.CodeOf(there) != status.TopicNotFound || strings.ReplaceAll(there.Error(), "theirs", "nothing") != gone.Error() {
 				t.Errorf("%s tells a topic of others (%v) from one that is not there (%v)", name, there, gone)
 			}
-			// The long form is the same name.
+			// The full name refers to the same topic.
 			if err := ask(t.Context(), with, "default/default/theirs"); status.CodeOf(err) != status.TopicNotFound {
 				t.Errorf("%s by the long name: %v", name, err)
 			}
@@ -190,7 +191,7 @@ func TestARevokedClientIsOutWithinASecond(t *testing.T) {
 			t.Fatalf("after the revocation: %v, %v", rec, err)
 		}
 	}
-	// The machine may be busy. An idle one needs milliseconds.
+	// The limit allows for a loaded machine. An idle one takes milliseconds.
 	if took := time.Since(revoked); took > patience {
 		t.Errorf("it took %v", took)
 	}
@@ -279,7 +280,8 @@ func TestHTTPWantsTLSAndALogin(t *testing.T) {
 	}
 }
 
-// The nodes of a cluster have one authority, one first administrator and the same rights, and talk over TLS.
+// The nodes of a cluster share one certificate authority, one first administrator and the same permissions, and
+// use TLS between them.
 func TestAClusterIsOneForItsClients(t *testing.T) {
 	port, err := fleet.FreePort(1)
 	if err != nil {
@@ -308,7 +310,7 @@ func TestAClusterIsOneForItsClients(t *testing.T) {
 		_, rest, _ := strings.Cut(shop, "?")
 		login, _, _ := strings.Cut(shop, "@")
 		var c *client.Client
-		eventually(t, func() bool { // the other nodes hear of it a moment later
+		eventually(t, func() bool { // the other nodes learn of the identity shortly afterwards
 			c, err = client.Dial(t.Context(), login+"@"+n.native+"?"+rest)
 			return status.CodeOf(err) != status.LoginNeeded
 		})
@@ -324,7 +326,7 @@ func TestAClusterIsOneForItsClients(t *testing.T) {
 		}
 		clients = append(clients, c)
 	}
-	// Each node counts the storage that was filled through another.
+	// Each node counts the storage that was written through other nodes.
 	_, err = admin.SetQuota(t.Context(), "shop", client.Quota{"storage": 900_000})
 	must(t, err)
 	_, err = admin.Produce(t.Context(), "orders", record.Record{Value: make([]byte, 900_000)})
@@ -350,9 +352,9 @@ func eventually(t *testing.T, f func() bool) {
 	}
 }
 
-// Only a name that was made for that logs in by a certificate.
+// Only an identity marked as external can log in with a certificate.
 func TestAClientLogsInByItsCertificate(t *testing.T) {
-	// Its only certificate signs itself, which is an authority as well.
+	// The certificate is self-signed, so it also serves as the certificate authority.
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -380,7 +382,7 @@ func TestAClientLogsInByItsCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	grant(t, admin, "127.0.0.1", "write:orders") // has tokens, and no certificate counts for it
+	grant(t, admin, "127.0.0.1", "write:orders") // a token identity, for which certificates are not accepted
 	_, addr, _ := strings.Cut(first, "@")
 	c, err := client.Dial(t.Context(), "quire://"+addr, client.WithCertificate(func() (*tls.Certificate, error) {
 		return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
@@ -397,7 +399,7 @@ func TestAClientLogsInByItsCertificate(t *testing.T) {
 	}
 }
 
-// Behind NAT a client dials an address that the broker does not see, and TLS does not tell it.
+// Behind NAT, a client dials an address that the broker cannot learn from the socket or from TLS.
 func TestTheCertificateNamesTheAdvertisedAddress(t *testing.T) {
 	cfg := config(faultfs.New(faultfs.Config{}))
 	cfg.Secure, cfg.Advertise = true, "127.0.0.77:31460"

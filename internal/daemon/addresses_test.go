@@ -18,7 +18,7 @@ func TestAddressesAreCheckedBeforeAnythingIsOpened(t *testing.T) {
 	}{
 		{"0.0.0.0:0", "", false, false, "", true},
 		{":4600", "", false, false, "", true},
-		{"", "", false, false, status.UsageError, false}, // the system would take it for all interfaces
+		{"", "", false, false, status.UsageError, false}, // the OS would treat it as all interfaces
 		{"", "", true, false, status.UsageError, false},
 		{"[::]:4600", "", false, false, "", true},
 		{"192.0.2.1:4600", "", false, false, "", true},
@@ -49,7 +49,7 @@ func TestAddressesAreCheckedBeforeAnythingIsOpened(t *testing.T) {
 	}
 }
 
-// Others are told an address that leads here, whatever this node listens on.
+// The advertised address must reach this node, whatever address it listens on.
 func TestOthersAreToldWhereABrokerIs(t *testing.T) {
 	all, err := net.Listen("tcp", "0.0.0.0:0")
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// work writes and then acknowledges records one by one, so many that loops serve the connection.
+// work appends records and then acks them one by one, enough for the connection to move to an event loop.
 func work(t *testing.T, c *client.Client, worker int, seen *sync.Map) error {
 	const records = 3 * transport.LongStreak
 	for i := range records {
@@ -67,7 +67,7 @@ func TestABusyWorkerGetsNothingOfAnotherTenant(t *testing.T) {
 	create(t, admin.Client, "jobs", "log")
 	create(t, acme.Client, "jobs", "log")
 	for range 10 {
-		must(t, admin.produce("jobs", 1)) // all alike: work notices the second
+		must(t, admin.produce("jobs", 1)) // identical values, so work would detect a leak as a duplicate
 	}
 	_, err := admin.Queue("jobs", "q").Claim(t.Context(), 1)
 	must(t, err)

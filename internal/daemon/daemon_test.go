@@ -17,10 +17,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// patience bounds what a test waits for.
+// testTimeout limits every wait in these tests.
 const patience = time.Minute
 
-// running is a daemon on a file system in memory.
+// running is a daemon on an in-memory file system.
 type running struct {
 	native, http, redis string
 	stop                context.CancelFunc
@@ -63,7 +63,7 @@ func config(fs *faultfs.FS) Config {
 	}
 }
 
-// end waits for the daemon's end.
+// end waits for the daemon to exit and returns its error.
 func (r *running) end(t *testing.T) error {
 	t.Helper()
 	select {
@@ -85,7 +85,7 @@ func (r *running) client(t *testing.T) *client.Client {
 	return c
 }
 
-// ready asks the HTTP front.
+// ready queries the HTTP server's readiness endpoint.
 func (r *running) ready(t *testing.T) (code int, body string) {
 	t.Helper()
 	resp, err := http.Get("http://" + r.http + "/readyz")
@@ -126,7 +126,7 @@ func TestADaemonServesAndStopsCleanlyWhileReadersWait(t *testing.T) {
 			}
 		}
 	}()
-	<-seen // from here on it waits for a second record
+	<-seen // the reader now waits for a second record
 	begin := time.Now()
 	d.stop()
 	if err := d.end(t); err != nil {

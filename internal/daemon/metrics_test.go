@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Whoever watches a broker sees which groups and queues fall behind, also those that nobody uses.
+// The metrics show the backlog of every group and queue, including those without active consumers.
 func TestTheBacklogOfReadersIsMeasured(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	r := start(t, disk)

@@ -19,7 +19,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// user is an identity with a client of each protocol.
+// user is an identity with a client for each protocol.
 type user struct {
 	*client.Client
 	t     *testing.T
@@ -36,7 +36,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// administrator is that of a new broker with all its servers.
+// administrator starts a broker with all servers and returns its administrator.
 func administrator(t *testing.T) *user {
 	t.Helper()
 	return administratorOn(t, faultfs.New(faultfs.Config{}))
@@ -63,7 +63,7 @@ func newUser(t *testing.T, r *running, url string) *user {
 	return u
 }
 
-// tenant creates one, with an identity of the same name that has all rights there.
+// tenant creates a tenant and an identity of the same name that has all rights in it.
 func (u *user) tenant(name string, q client.Quota) *user {
 	u.t.Helper()
 	_, err := u.CreateTenant(u.t.Context(), name, q)
@@ -88,7 +88,7 @@ func (u *user) http(want int, method, path, body string) (string, http.Header) {
 	return string(b), resp.Header
 }
 
-// redis checks how the answer to a command begins; its lines are joined by spaces.
+// redis sends a command and checks that the reply, with its lines joined by spaces, starts with want.
 func (u *user) redis(command, want string) {
 	u.t.Helper()
 	if u.resp == nil {
@@ -174,11 +174,11 @@ func TestEachTenantHasARedisOfItsOwn(t *testing.T) {
 	acme.redis("PUBSUB CHANNELS", "*0")
 	acme.redis("PUBLISH news x", ":0")
 	acme.redis("FLUSHALL", "+OK")
-	other.redis("AUTH "+other.login, "+OK") // with a renewed token, say
+	other.redis("AUTH "+other.login, "+OK") // as a client would after renewing its token
 	other.redis("PUBSUB CHANNELS", "*1")
 	other.redis("GET k", "$6 theirs")
 
-	// The next tenant of a name inherits nothing, not from memory either.
+	// A new tenant with the same name inherits nothing, not even in-memory state.
 	must(t, admin.Revoke(t.Context(), client.Access{Name: "other"}, ""))
 	for _, topic := range []string{"redis", "redis.streams", "redis.messages"} {
 		must(t, admin.DeleteTopic(t.Context(), "other/default/"+topic))
@@ -226,7 +226,7 @@ func TestATenantWithoutAQuotaFillsTheDisk(t *testing.T) {
 
 func TestEachServerTellsWhenToTryAgain(t *testing.T) {
 	admin := administrator(t)
-	value := strings.Repeat("x", 10_000) // hours of the quota
+	value := strings.Repeat("x", 10_000) // worth hours of quota
 	for name, use := range map[string]func(*user){
 		"native": func(u *user) {
 			_, err := u.Cache("redis").Put(t.Context(), []byte("k"), []byte(value))
@@ -301,7 +301,7 @@ func TestOnlyAdministratorsReadTheAuditTopic(t *testing.T) {
 	if err := admin.produce("_quire.audit", 1); err == nil || admin.DeleteTopic(t.Context(), "_quire.audit") == nil {
 		t.Error("an administrator changes the audit topic")
 	}
-	// A token in the place of its id revokes it, and stays a secret.
+	// Passing the token instead of its ID revokes it without leaking it.
 	_, token, _ := strings.Cut(shop.login, ".")
 	must(t, admin.Revoke(t.Context(), client.Access{Name: "shop"}, token))
 	var log string

@@ -26,7 +26,7 @@ func TestTheAuditLogHasALimitAndKeepsItsLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer a.Close()
-	// Somebody tries to log in a million times, while an administrator works.
+	// A client fails to log in a million times while an administrator works.
 	for range 1_000_000 {
 		a.note(Event{Who: "x\"\n", From: "192.0.2.1:1", Action: "log in"}, access.ErrLogin)
 	}
@@ -44,7 +44,7 @@ func TestTheAuditLogHasALimitAndKeepsItsLines(t *testing.T) {
 		!strings.HasSuffix(string(b), `"code":"login_needed","left_out":999900}`+"\n") {
 		t.Errorf("it ends with %s", b[len(b)-300:])
 	}
-	// A full file makes room for the next one.
+	// A full file is rotated.
 	a.size = MaxAudit
 	a.note(Event{Who: "admin", Action: "create topic"}, status.New(status.TopicExists, "no"))
 	before, err := os.ReadFile(path + ".1")
@@ -55,7 +55,7 @@ func TestTheAuditLogHasALimitAndKeepsItsLines(t *testing.T) {
 		t.Errorf("the next file is %v, %v", info, err)
 	}
 	var none *Audit
-	none.note(Event{}, io.EOF) // nobody is told
+	none.note(Event{}, io.EOF) // a nil log discards events
 	if err := none.Close(); err != nil {
 		t.Error(err)
 	}
@@ -86,7 +86,7 @@ func TestAFloodOfLoginsHidesNoOtherRefusal(t *testing.T) {
 	})
 }
 
-// BenchmarkRefusedLogin is what somebody costs the others who tries tokens on one connection.
+// BenchmarkRefusedLogin measures the cost of repeated failed logins on one connection.
 func BenchmarkRefusedLogin(b *testing.B) {
 	audit, err := OpenAudit(filepath.Join(b.TempDir(), "audit.jsonl"), time.Now, slog.New(slog.DiscardHandler))
 	if err != nil {

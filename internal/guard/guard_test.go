@@ -18,13 +18,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// shared is a catalog as several nodes see it.
+// shared is a fake catalog shared by several nodes.
 type shared struct {
 	mu      sync.Mutex
 	state   *catalog.State
 	changed chan struct{}
 	tokens  byte
-	// old: a node is of an earlier version.
+	// old simulates a cluster with a node of an earlier version.
 	old bool
 }
 
@@ -107,7 +107,7 @@ func TestASessionEndsWithItsRights(t *testing.T) {
 		second := created(t, here, "shop", 0)
 		third := created(t, here, "other", 0, "read:orders")
 		fourth := created(t, here, "brief", time.Minute, "read:orders")
-		synctest.Wait() // the other node hears of them
+		synctest.Wait() // let the other node see the changes
 		a, b, other, brief := login(t, there, first), login(t, there, second), login(t, there, third), login(t, there, fourth)
 
 		id := ask(t, here, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_LIST}).Identities[2].Tokens[0].Id
@@ -142,7 +142,7 @@ func TestASessionEndsWithItsRights(t *testing.T) {
 func TestThereIsAlwaysAnAdministrator(t *testing.T) {
 	catalog := newShared()
 	nodes := []*Guard{open(t, catalog), open(t, catalog), open(t, catalog)}
-	// All nodes of a new cluster begin at the same time: one of them makes the administrator.
+	// All nodes of a new cluster start at the same time, and exactly one creates the administrator.
 	var kept sync.Map
 	var made sync.WaitGroup
 	wins := make(chan string, len(nodes))
@@ -210,7 +210,7 @@ func TestWhatIsStoredOfATokenLogsNobodyIn(t *testing.T) {
 	}
 }
 
-// company is an identity provider whose tokens are good for a minute.
+// company is a fake identity provider whose tokens are valid for a minute.
 type company struct{}
 
 func (company) Verify(_ context.Context, token string) (string, time.Time, error) {
@@ -222,7 +222,7 @@ func (company) Verify(_ context.Context, token string) (string, time.Time, error
 	return name, time.Now().Add(time.Minute), nil
 }
 
-// Whoever a provider or a certificate vouches for needs a name here that was made for that.
+// A client authenticated by a provider or a certificate needs an identity that is marked as external.
 func TestOthersVouchForThoseWhoAreSaidToBeExternal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := New(Config{
@@ -258,7 +258,7 @@ func TestTheLastUseOfATokenIsNoted(t *testing.T) {
 		created(t, here, "shop", 0, "read:orders")
 		second := created(t, here, "shop", 0)
 		synctest.Wait()
-		for range 3 { // the first login of a day is enough
+		for range 3 { // only the first login of each day is recorded
 			for range 1000 {
 				login(t, there, second)
 			}
@@ -271,7 +271,7 @@ func TestTheLastUseOfATokenIsNoted(t *testing.T) {
 	})
 }
 
-// A program that cannot read an entry, because a later version has written it, neither replaces it nor does without.
+// An entry that a later version wrote and this one cannot decode is neither overwritten nor treated as absent.
 func TestWhatCannotBeReadStays(t *testing.T) {
 	for name, ask := range map[string]*quirev1.AccessRequest{
 		theAuthority:       {Action: quirev1.AccessRequest_ACTION_CREATE, Name: "x", Allow: []string{"read:orders"}},
@@ -291,7 +291,7 @@ func TestWhatCannotBeReadStays(t *testing.T) {
 	}
 }
 
-// The hot key of a range is part of a record: whoever only writes does not see those of others.
+// A range's hot key is record data, so a client with only write permission must not see it.
 func TestOnlyReadersSeeKeys(t *testing.T) {
 	g := open(t, newShared())
 	for right, sees := range map[string]bool{"read": true, "write": false, "manage": false} {

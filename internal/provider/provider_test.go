@@ -20,7 +20,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// idp is an identity provider, which has one key at a time.
+// idp is a fake identity provider with one signing key at a time.
 type idp struct {
 	*httptest.Server
 	t testing.TB
@@ -66,7 +66,7 @@ func (p *idp) answer(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(m)
 }
 
-// token signs claims over those of an ordinary token.
+// token returns a signed token with the default claims, overridden by change.
 func (p *idp) token(now time.Time, change map[string]any) string {
 	p.t.Helper()
 	p.mu.Lock()
@@ -161,7 +161,7 @@ func TestNewKeysAndOutagesOfTheProvider(t *testing.T) {
 	if _, _, err := v.Verify(t.Context(), p.token(now, nil)); status.CodeOf(err) != status.Unavailable {
 		t.Errorf("it is down, and the key is new: %v", err)
 	}
-	// Nobody has the provider asked again and again.
+	// Tokens with unknown keys cannot trigger unlimited fetches.
 	strange := newIDP(t)
 	for range 5 {
 		strange.rotate()
@@ -187,7 +187,7 @@ func TestAProviderNeedsItsSettings(t *testing.T) {
 	}
 }
 
-// silent is a provider that never answers.
+// silent is a provider that never responds.
 type silent struct{}
 
 func (silent) RoundTrip(r *http.Request) (*http.Response, error) {

@@ -43,7 +43,7 @@ func TestClientsAreSlowedToTheLowestRate(t *testing.T) {
 func TestAClientFarAheadIsToldWhenToTryAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := Meter{account(access.Quota{access.WriteBytes: 1000, access.ReadBytes: 1000}, nil)}
-		for range 2 { // a large write leaves no larger burst
+		for range 2 { // a large write must not enlarge the burst permanently
 			time.Sleep(time.Hour)
 			m.CountWrite(1, 6000)
 			err := m.Admit(t.Context(), Write)

@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/lineage"
 )
 
-// world is a topic whose ranges are split and merged, with a group and its members.
+// world simulates a group and its members on a topic whose ranges are split and merged.
 type world struct {
 	graph   lineage.Graph
 	group   *State
@@ -22,7 +22,7 @@ type world struct {
 	joined  uint64
 }
 
-// reader is a member as its program sees it.
+// reader is the client-side state of a member.
 type reader struct {
 	id, turn uint64
 	at       lineage.Cursor
@@ -61,7 +61,7 @@ func (w *world) leaves() (list []int) {
 	return list
 }
 
-// end seals a range after some records.
+// end seals a range after a few records.
 func (w *world) end(i int, children ...ident.RangeID) {
 	r := &w.graph.Ranges[i]
 	r.Sealed, r.End, r.Children = true, 10, children
@@ -109,7 +109,7 @@ func (w *world) join(t *rapid.T) {
 	w.members = append(w.members, &reader{id: m.ID, at: lineage.Cursor{Topic: topic, Entries: []lineage.Entry{{KeyRange: keyspace.Full()}}}})
 }
 
-// read has a member read so much of each range that it can read.
+// read advances a member by records() in each range that it can read.
 func (w *world) read(t *rapid.T, r *reader, records func() int) {
 	r.at = w.normal(t, r.at)
 	for _, p := range w.graph.Parts(&r.at) {
@@ -123,7 +123,7 @@ func (w *world) read(t *rapid.T, r *reader, records func() int) {
 	}
 }
 
-// sync has a member commit, and do what the group wants. It says false if it is none any more.
+// sync commits a member's position and adopts its assignment. It returns false if the member has been fenced.
 func (w *world) sync(t *rapid.T, r *reader) bool {
 	r.at = w.normal(t, r.at)
 	m, _, err := w.group.See(w.now, r.id, r.turn)
@@ -144,7 +144,7 @@ func (w *world) sync(t *rapid.T, r *reader) bool {
 	return true
 }
 
-// check holds what always holds: no two members that the group knows read the same key range.
+// check verifies that no two current members read the same key range.
 func (w *world) check(t *rapid.T) {
 	for i, r := range w.members {
 		m := w.group.Find(r.id)
@@ -169,8 +169,8 @@ func (w *world) check(t *rapid.T) {
 	}
 }
 
-// A group's members never read the same, whatever becomes of them and of the ranges; and when
-// nothing happens any more all of the topic is read, evenly.
+// Members never read the same keys, whatever happens to them or to the ranges. Once the changes stop, the whole
+// topic is assigned evenly.
 func TestMembersShareATopic(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(rapid.Bool().Draw(t, "whole"))
@@ -236,7 +236,7 @@ func TestMembersShareATopic(t *testing.T) {
 	})
 }
 
-// sharedByRange sees that all ranges are read, about as many by each member.
+// sharedByRange checks that all ranges are assigned, in roughly equal numbers per member.
 func (w *world) sharedByRange(t *rapid.T) {
 	most, least, all := 0, len(w.leaves()), 0
 	for _, r := range w.members {
@@ -253,7 +253,7 @@ func (w *world) sharedByRange(t *rapid.T) {
 	}
 }
 
-// sharedByKey sees that all keys are read, and that no member has a quarter more of them than another.
+// sharedByKey checks that all keys are assigned, and that no member has a quarter more than another.
 func (w *world) sharedByKey(t *rapid.T) {
 	var all []keyspace.KeyRange
 	most, least := 0.0, 1.0

@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/lineage"
 )
 
-// assigned says who reads each entry, when every member has done what it was told.
+// assigned lets all members acknowledge their assignments and returns the owner of each cursor entry.
 func (s *State) assigned(t *testing.T) []uint64 {
 	t.Helper()
 	for range 3 {
@@ -32,7 +32,7 @@ func (s *State) assigned(t *testing.T) []uint64 {
 	return by
 }
 
-// spread is a cursor in a topic of 64 ranges or less.
+// spread returns a cursor for a topic with the given number of ranges, at most 64.
 func spread(entries int) lineage.Cursor {
 	at := lineage.Cursor{Topic: topic}
 	for i := range ident.Position(entries) {
@@ -43,15 +43,15 @@ func spread(entries int) lineage.Cursor {
 	return at
 }
 
-// A member that joins takes its part from the others, and one that leaves gives them its own:
-// nothing else changes hands.
+// A joining member takes its share from the others, and a leaving member's keys go to the others. No other keys
+// move.
 func TestFewBandsChangeHands(t *testing.T) {
 	t.Run("parts of ranges", func(t *testing.T) { fewChangeHands(t, false, 2) })
 	t.Run("whole ranges", func(t *testing.T) { fewChangeHands(t, true, 0) })
 }
 
-// fewChangeHands lets members come and go. Some key ranges more may change hands, since the keyspace is
-// cut at other places than the entries of the cursor.
+// checkMinimalMovement adds and removes members and checks how many key ranges move. It tolerates more extra
+// moves, because part boundaries differ from those of the cursor's entries.
 func fewChangeHands(t *testing.T, whole bool, more uint64) {
 	const entries, most = 64, 8
 	s := New(spread(entries))
@@ -82,7 +82,7 @@ func fewChangeHands(t *testing.T, whole bool, more uint64) {
 	}
 }
 
-// In a topic of one range each member has its share, as large as that of any other.
+// In a topic with one range, all members get equal shares.
 func TestOneRangeIsSharedByAll(t *testing.T) {
 	for _, members := range []int{2, 3, 7, 8, 50, 300} {
 		s := New(lineage.Cursor{Topic: topic, Entries: []lineage.Entry{{KeyRange: keyspace.Full(), Place: lineage.Place{Range: 1}}}})
@@ -106,12 +106,13 @@ func TestOneRangeIsSharedByAll(t *testing.T) {
 	}
 }
 
-// A range that fits into a share has one reader, who gets it without copying, whenever its members came.
+// A range that fits in one member's share gets a single owner, so that it is read without copying, regardless
+// of when the members joined.
 func TestRangesStayWholeWhereTheyFit(t *testing.T) {
 	const ranges = 16
 	s := New(spread(ranges))
 	s.cursor.Entries[ranges-1].KeyRange.Last = keyspace.Full().Last
-	for i := range s.cursor.Entries { // of one size
+	for i := range s.cursor.Entries { // equal widths
 		const width = 1 << 60
 		s.cursor.Entries[i].KeyRange = keyspace.KeyRange{First: ident.Position(i) * width, Last: ident.Position(i)*width + width - 1}
 	}
@@ -147,7 +148,7 @@ func TestAFullGroupTakesNobodyIn(t *testing.T) {
 	}
 }
 
-// BenchmarkComeAndGo has a member leave a full group, and another one join.
+// BenchmarkLeaveAndJoin replaces one member of a full group.
 func BenchmarkComeAndGo(b *testing.B) {
 	s := New(spread(64))
 	id, now := uint64(0), time.Second
@@ -167,8 +168,8 @@ func BenchmarkComeAndGo(b *testing.B) {
 	}
 }
 
-// After a merge two members come to the beginning of the same range, one before and one after its
-// first epoch has ended without a record. One of them reads the range then.
+// After a merge, two members reach the start of the child range, one before and one after its first epoch ended
+// without records. One of them must then read the range.
 func TestMembersMeetInAMergedRangeWhateverItsEpoch(t *testing.T) {
 	s := New(spread(2))
 	s.Whole = true
@@ -194,8 +195,8 @@ func TestMembersMeetInAMergedRangeWhateverItsEpoch(t *testing.T) {
 	}
 }
 
-// A state in which members wait for each other at the beginning of a merged range is one that older
-// versions have written. Whoever takes it over ends that.
+// Older versions could store a state in which members wait for each other at the start of a merged range. The
+// next coordinator must resolve that deadlock.
 func TestAStateWhoseMembersWaitForEachOtherIsTakenOver(t *testing.T) {
 	at := spread(2)
 	at.Entries[1].KeyRange.Last = keyspace.Full().Last
@@ -221,8 +222,7 @@ func TestAStateWhoseMembersWaitForEachOtherIsTakenOver(t *testing.T) {
 	}
 }
 
-// A member that does not get on is left with a part, and the others read the rest. The keys of the
-// others stay where they are.
+// A stalled member is left with one part, and the others take over the rest without giving up their own keys.
 func TestWhoIsBehindIsRelieved(t *testing.T) {
 	s := New(lineage.Cursor{Topic: topic, Entries: []lineage.Entry{{KeyRange: keyspace.Full(), Place: lineage.Place{Range: 1, Epoch: 1}}}})
 	for id := range uint64(4) {
@@ -261,7 +261,7 @@ func TestWhoIsBehindIsRelieved(t *testing.T) {
 			t.Errorf("member 2 has lost a part of %v", b)
 		}
 	}
-	// When all of them keep up, they have as much to read as each other again.
+	// Once all members keep up, their shares become equal again.
 	if !s.Even() {
 		t.Error("nothing changes when the shares become even")
 	}

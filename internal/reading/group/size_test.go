@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/lineage"
 )
 
-// What is written with each commit stays small, though each member is at a place of its own.
+// The state written on every commit stays small even if every member is at a different offset.
 func TestTheStateOfAGroupIsSmall(t *testing.T) {
 	for _, test := range []struct{ members, most int }{{8, 2000}, {50, 8000}, {MaxMembers, 1_000_000}} {
 		s := New(lineage.Cursor{Topic: topic, Entries: []lineage.Entry{{KeyRange: keyspace.Full(), Place: lineage.Place{Range: 1, Epoch: 1}}}})
@@ -36,7 +36,7 @@ func TestTheStateOfAGroupIsSmall(t *testing.T) {
 		}
 		for i, m := range s.Members() {
 			if i > 500 {
-				break // the rest may stay at the beginning
+				break // the other members can stay at the start
 			}
 			share := s.Share(m)
 			for j := range share.Entries {

@@ -20,7 +20,7 @@ var update = flag.Bool("update", false, "write the golden files anew that no rel
 
 const day = 1_700_000_000_000_000
 
-// example is a queue with a record in each state.
+// example returns a queue with a record in each phase.
 func example() *State {
 	at := lineage.Cursor{Topic: ident.TopicID{1}, Entries: []lineage.Entry{{KeyRange: keyspace.Full(), Place: lineage.Place{Range: 3, Epoch: 2, Offset: 20}}}}
 	s := New(Settings{MaxAttempts: 2, Ordered: true}, at)
@@ -41,8 +41,8 @@ func example() *State {
 	return s
 }
 
-// What released brokers have stored is read for ever, and what brokers of level 1 read is written as long
-// as there are any.
+// States stored by released versions must stay readable, and version 1 must be written while the cluster is at
+// feature level 1.
 func TestStatesOfAllVersionsAreRead(t *testing.T) {
 	for _, level := range []int{1, 2} {
 		file := fmt.Sprintf("testdata/version%d.hex", level)
@@ -80,8 +80,8 @@ func TestStatesOfAllVersionsAreRead(t *testing.T) {
 	}
 }
 
-// Released brokers have stored more records than the window has. Such a queue opens, and takes in no more
-// until there is room.
+// Released versions could store more records than the window holds. Such a queue loads, and ingests nothing
+// until it has free slots.
 func TestAQueueBeyondItsWindowIsRead(t *testing.T) {
 	s := New(Settings{}, start)
 	read := make([]Taken, 16_023)
@@ -98,7 +98,7 @@ func TestAQueueBeyondItsWindowIsRead(t *testing.T) {
 	}
 }
 
-// Two brokers take a queue over, one soon after the other: the second one knows the verdicts as well.
+// After two takeovers in quick succession, the second coordinator still has the ack history.
 func TestVerdictsOutliveTwoTakeovers(t *testing.T) {
 	s := New(Settings{}, start)
 	read := make([]Taken, 1000)

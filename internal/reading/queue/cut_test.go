@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// cutExample is the example, cut in three.
+// shardedExample returns the example queue sharded into three parts.
 func cutExample(t testing.TB, id uint64) (stored []byte, first *State) {
 	stored, err := example().Cut(nil, 1, day, [8]byte{7}, id, 3)
 	if err == nil {
@@ -56,7 +56,8 @@ func TestPartsTileTheKeyspaceAsReceiptsSay(t *testing.T) {
 	}
 }
 
-// A backup may have the parts of a queue that it has as a whole, since it copies them later.
+// A backup copies the other parts after the first, so it can contain parts that do not belong to the first
+// part's layout.
 func TestWhatAnotherCutLeftBehindIsIgnored(t *testing.T) {
 	_, before := cutExample(t, 1)
 	_, first := cutExample(t, 2)

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Programs keep the ids of records in their databases: they never change.
+// Applications store record IDs in their databases, so the encoding must never change.
 func TestTheIDOfARecordStaysTheSame(t *testing.T) {
 	topic, p := ident.TopicID{1, 2, 3}, keytable.Place{Range: 7, Offset: 300}
 	id := RecordID(topic, p, 1_700_000_000_000_000)

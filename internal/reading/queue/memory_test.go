@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// BenchmarkLeasedRecords measures the memory of a record that a consumer has.
+// BenchmarkLeasedRecords measures the memory per leased record.
 func BenchmarkLeasedRecords(b *testing.B) {
 	for b.Loop() {
 		var before, after runtime.MemStats

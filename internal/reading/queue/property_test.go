@@ -14,23 +14,23 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// naive is a queue as one would explain it: a list of records, looked through each time.
+// naive is the reference model of a queue: a list of records that is scanned for every operation.
 type naive struct {
 	Settings
 	records []*plain
-	said    map[uint64]bool // marks of all verdicts that were accepted
+	said    map[uint64]bool // keys of all applied acks, nacks and rejects
 }
 
-// plain is a record of it that is not settled.
+// plain is an open record of the reference model.
 type plain struct {
 	place    keytable.Place
 	key      uint64
 	attempts uint32
-	lease    time.Duration // until when it is leased, 0 if it is not
-	wait     time.Duration // until when it is not to be handed out
+	lease    time.Duration // lease expiry, or 0 if not leased
+	wait     time.Duration // earliest delivery time
 	dying    bool
 	parking  bool
-	acked    bool // and the next one of its key waits until that is stored
+	acked    bool // blocks its key until the ack is stored
 	reason   string
 	due      ident.Timestamp
 }
@@ -92,7 +92,7 @@ func (n *naive) claim(now time.Duration, most int, lease time.Duration) (out []L
 	return out
 }
 
-// anything fits.
+// anything is a fits function for Claim that accepts every record.
 func anything(keytable.Place) bool { return true }
 
 func (n *naive) held(now time.Duration, l Lease) *plain {
@@ -105,19 +105,19 @@ func (n *naive) held(now time.Duration, l Lease) *plain {
 
 var start = lineage.Cursor{Topic: ident.TopicID{1}, Entries: []lineage.Entry{{KeyRange: keyspace.Full(), Place: lineage.Place{Range: 1}}}}
 
-// A queue does what its explanation does, whatever consumers do, and also when it is taken
-// over in between: then all leases are over, unless it was handed over.
+// The queue behaves like the reference model for any sequence of operations, including takeovers. A takeover
+// ends all leases unless the state was handed over.
 func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		settings := Settings{MaxAttempts: uint32(rapid.IntRange(0, 3).Draw(t, "attempts")), Ordered: rapid.Bool().Draw(t, "ordered")}
 		settings.Backoff = rapid.SampledFrom([]time.Duration{0, 0, time.Millisecond, time.Minute}).Draw(t, "backoff")
 		s, n := New(settings, start), &naive{Settings: settings, said: map[uint64]bool{}}
 		now, offset := time.Duration(1), ident.Offset(0)
-		var leases []Lease         // all that there ever were
-		handed := time.Duration(0) // when it was handed over last
+		var leases []Lease         // every lease ever granted
+		handed := time.Duration(0) // time of the last handover
 		var schedule []Taken
 		buried := uint64(0)
-		var log, unread []Taken // unread was given back
+		var log, unread []Taken // unread holds the records dropped by ReleaseReadAhead
 		open := func() (sum int) {
 			for _, r := range n.records {
 				if !r.acked {
@@ -132,7 +132,7 @@ func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
 			}
 			return rapid.SampledFrom(leases).Draw(t, "lease")
 		}
-		// told checks the answer to a verdict: it is the first one, it was said before, or it has no effect.
+		// told checks the result of an ack, nack or reject, which may be a first attempt, a retry or too late.
 		told := func(t *rapid.T, v verdict, l Lease, got Answer, held *plain) {
 			if held != nil {
 				if n.said[mark(l, v)] = true; got != Accepted {
@@ -141,7 +141,7 @@ func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
 				return
 			}
 			said, r := n.said[mark(l, v)], n.find(l.Place)
-			seen := r == nil || r.dying || r.wait > now // what a verdict may have left behind
+			seen := r == nil || r.dying || r.wait > now // states that an earlier attempt could have produced
 			switch {
 			case l.Since >= handed && l.Since > 0 && (got == Accepted) == said && got != Unknown:
 			case (l.Since == 0 || l.Since < handed) && (got == Unknown || got == Accepted && said || got == Refused && (!said || v == nacked && !seen)):
@@ -177,7 +177,7 @@ func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
 					t.Fatal(err)
 				}
 				if len(unread) > 0 {
-					return // nothing was taken since
+					return // nothing was ingested since the last release
 				}
 				at := s.Cursor().Entries[0].Place.Offset
 				for _, r := range log {
@@ -299,7 +299,7 @@ func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
 				level := rapid.IntRange(1, 2).Draw(t, "level")
 				b := s.Store(nil, now, day, level)
 				n.stored()
-				if level == 1 { // it has neither a back-off nor reasons
+				if level == 1 { // version 1 stores neither the backoff nor reasons
 					n.Backoff = 0
 					for _, r := range n.records {
 						r.reason = ""
