@@ -14,28 +14,30 @@ type config struct {
 	insecure bool
 }
 
-// Option changes how a broker is opened.
+// Option configures [Open].
 type Option func(*config)
 
-// WithLogger gives the broker's log a home. Default: it is dropped.
+// WithLogger sets the broker's logger. By default, log output is discarded.
 func WithLogger(l *slog.Logger) Option { return func(c *config) { c.log = l } }
 
-// WithListener has the broker listen on an address too, HOST:PORT, as `quire serve --listen`
-// does. The command line can then look inside the program, and clients of other programs can use
-// the broker. With port 0 the system chooses one, which [Broker.Addr] tells. An address that other
-// hosts can reach is refused as insecure_listen, unless [WithInsecure] is given.
+// WithListener makes the broker also listen on the TCP address HOST:PORT, like `quire serve --listen`, so that
+// the command line and other programs can connect to it. With port 0 the system picks a port, which
+// [Broker.Addr] returns.
+//
+// An address that is reachable from other hosts is rejected with
+// [github.com/quirelog/quire/status.InsecureListen] unless [WithInsecure] is set.
 func WithListener(addr string) Option {
 	return func(c *config) { c.listens, c.addr = true, addr }
 }
 
-// WithInsecure allows [WithListener] an address that other hosts can reach. There is neither TLS
-// nor authentication: whoever reaches it can read, write and delete everything.
+// WithInsecure allows [WithListener] to use an address that is reachable from other hosts. The listener has no
+// TLS or authentication, so anyone who can connect can read, write and delete all data.
 func WithInsecure() Option { return func(c *config) { c.insecure = true } }
 
-// check refuses an address at which the broker shall not listen.
+// check returns an error if the listen address is not allowed.
 func (c *config) check() error { return node.CheckListen(c.addr, c.insecure) }
 
-// listen opens the listener that the options ask for, or none.
+// listen opens the configured listener. It returns nil if there is none.
 func (c *config) listen() (net.Listener, error) {
 	if !c.listens {
 		return nil, nil

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// pipeListener accepts connections through memory.
+// pipeListener is a net.Listener for in-memory connections.
 type pipeListener struct {
 	conns     chan net.Conn
 	closeOnce sync.Once
@@ -20,7 +20,8 @@ func newPipeListener() *pipeListener {
 	return &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
-// errClosed ends a client whose broker is closed: nobody will answer it any more.
+// errClosed is the dial error after the broker is closed. It wraps client.ErrClosed so that clients stop
+// reconnecting.
 var errClosed = &status.Error{Code: status.Canceled, Message: "the embedded broker is closed", Err: client.ErrClosed}
 
 func (l *pipeListener) dial(ctx context.Context) (net.Conn, error) {
@@ -35,7 +36,7 @@ func (l *pipeListener) dial(ctx context.Context) (net.Conn, error) {
 	}
 }
 
-// Accept gives the next connection.
+// Accept waits for and returns the next connection.
 func (l *pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.conns:
@@ -45,13 +46,13 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close ends Accept and dial. It is idempotent.
+// Close unblocks Accept and dial. It is idempotent.
 func (l *pipeListener) Close() error {
 	l.closeOnce.Do(func() { close(l.closed) })
 	return nil
 }
 
-// Addr names the listener.
+// Addr returns a placeholder address.
 func (l *pipeListener) Addr() net.Addr { return pipeAddr{} }
 
 type pipeAddr struct{}

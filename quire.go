@@ -1,13 +1,13 @@
-// Package quire embeds a Quire broker in a program: the same broker that
-// `quire serve` runs, without a socket.
+// Package quire embeds a Quire broker in a Go program. It is the same broker that `quire serve` runs, but needs
+// no network socket.
 //
 //	broker, err := quire.Open("data")
 //	…
 //	defer broker.Close()
 //	c, err := broker.Client(ctx)
 //
-// The client is that of package client, over connections in memory. With [WithListener]
-// the command line and other programs can use the broker as well.
+// [Broker.Client] returns an ordinary [client.Client] that uses in-memory connections. Use [WithListener] to
+// let the command line and other programs connect as well.
 package quire
 
 import (
@@ -27,16 +27,16 @@ type Broker struct {
 	coordinator *coordinator.Coordinator
 	server      *native.Server
 	ln          *pipeListener
-	// outer is the listener for other programs, nil without WithListener.
+	// outer is the TCP listener, or nil without WithListener.
 	outer net.Listener
 }
 
-// Open opens the data directory dir, making it if it is not there, recovers
-// what a crash left, and starts a broker on it. One process may have a
-// directory open. Errors are [github.com/quirelog/quire/status.Error] with the
-// codes data_locked, data_corrupt, data_newer, data_read_only or disk_full, and
-// invalid_argument for the directory of a broker that has joined a cluster; of an
-// address that [WithListener] cannot have usage, insecure_listen or unavailable.
+// Open starts a broker on the data directory dir. It creates the directory if necessary, and runs crash
+// recovery. Only one process can have a directory open at a time.
+//
+// Errors are [github.com/quirelog/quire/status.Error] values. Problems with the directory have the code
+// DataLocked, DataCorrupt, DataNewer, DataReadOnly or DiskFull, or InvalidArgument if it belongs to a cluster
+// node. Problems with the [WithListener] address have the code UsageError, InsecureListen or Unavailable.
 func Open(dir string, opts ...Option) (*Broker, error) {
 	var cfg config
 	for _, o := range opts {
@@ -53,7 +53,7 @@ func Open(dir string, opts ...Option) (*Broker, error) {
 		}
 		return nil, err
 	}
-	go func() { _ = b.server.Serve(b.ln) }() // ends with Shutdown, and so does the other
+	go func() { _ = b.server.Serve(b.ln) }() // both Serve calls return on Shutdown
 	if b.outer = outer; outer != nil {
 		go func() { _ = b.server.Serve(outer) }()
 	}
@@ -75,7 +75,7 @@ func open(dir string, cfg *config) (*Broker, error) {
 	return &Broker{node: n, coordinator: c, server: server, ln: newPipeListener()}, nil
 }
 
-// Addr is where clients of other programs reach the broker, nil without [WithListener].
+// Addr returns the address of the broker's network listener, or nil without [WithListener].
 func (b *Broker) Addr() net.Addr {
 	if b.outer == nil {
 		return nil
@@ -83,31 +83,30 @@ func (b *Broker) Addr() net.Addr {
 	return b.outer.Addr()
 }
 
-// Client connects a client to the broker, through memory. Close it when it is
-// not needed any more. Once the broker is closed, requests of the client fail at once with
-// [client.ErrClosed] in their chain; a broker that is opened afterwards has clients of its own.
+// Client returns a new client that is connected to the broker in memory. The caller must close it. After the
+// broker is closed, the client's requests fail immediately with an error that wraps [client.ErrClosed]. The
+// client does not reconnect if the directory is opened again.
 func (b *Broker) Client(ctx context.Context, opts ...client.Option) (*client.Client, error) {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return b.ln.dial(ctx) }
 	return client.Dial(ctx, "embedded:0", append([]client.Option{client.WithDialer(dial)}, opts...)...)
 }
 
-// Done is closed when the broker has stopped for ever because its disk failed;
-// Err says why. Close it then, and open it again: it recovers what was
-// acknowledged.
+// Done returns a channel that is closed if the broker stops because of a disk failure. [Broker.Err] then
+// returns the cause. To recover all acknowledged writes, close the broker and open it again.
 func (b *Broker) Done() <-chan struct{} { return b.node.Done() }
 
-// Err is why the broker stopped; nil while it works.
+// Err returns the error that stopped the broker, or nil while it is running.
 func (b *Broker) Err() error { return b.node.Err() }
 
-// drainTime is how long Close waits for requests in flight.
+// drainTimeout is how long Close waits for requests in flight.
 const drainTime = 10 * time.Second
 
-// Close answers what is in flight, for at most 10 s, and releases the data
-// directory. It is idempotent.
+// Close waits up to 10 seconds for requests in flight, stops the broker and releases the data directory. It is
+// idempotent.
 func (b *Broker) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTime)
 	defer cancel()
-	_ = b.server.Shutdown(ctx) // what did not drain in time was cut
+	_ = b.server.Shutdown(ctx) // connections that do not drain in time are closed
 	b.coordinator.Close()
 	return b.node.Close()
 }

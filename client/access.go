@@ -11,42 +11,46 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Access is what somebody may do, or if it is a role, all who have that.
+// Access describes the permissions of an identity or, if Role is set, of a role.
 type Access struct {
 	Name string
 	Role bool
-	// Allow are rules: rights, a colon, and a topic or the beginning of names with a * at its end, such as
-	// read,write:orders.* The rights are read, write, share and manage.
+	// Allow lists permission rules. A rule is a list of permissions, a colon, and a topic name or a prefix
+	// ending in *, for example "read,write:orders.*". The permissions are read, write, share and manage.
 	Allow []string
-	// Roles are admin, monitor, and those that were made.
+	// Roles lists the assigned roles: the built-in "admin" and "monitor", or user-defined ones.
 	Roles []string
-	// Tokens are those with which somebody logs in. Roles have none.
+	// Tokens lists the identity's login tokens. Roles have none.
 	Tokens []AccessToken
-	// External: somebody else says who this is, by a certificate that has the name.
+	// External indicates that the identity authenticates with an externally issued certificate for its name.
 	External bool
-	// Tenant is the one that the identity belongs to for good; empty is the default one. Short names of topics, in its
-	// rules and its requests, are those of that tenant.
+	// Tenant is the tenant that the identity belongs to, or empty for the default tenant. It cannot be changed.
+	// Short topic names in the identity's rules and requests are resolved within this tenant.
 	Tenant string
-	// Quota is its own, beside that of its tenant.
+	// Quota is the identity's own quota, which applies in addition to the tenant's.
 	Quota Quota
 }
 
-// AccessToken is what is known of a token. The token itself is told only once.
+// AccessToken is the metadata of a login token. The token itself is returned only once, by [Client.Grant].
 type AccessToken struct {
 	ID      string
 	Created time.Time
-	// Expires is zero for a token that does not.
+	// Expires is the expiry time, or zero if the token never expires.
 	Expires time.Time
-	// Used is when somebody logged in by it last, to the day; zero is never.
+	// Used is the day of the last login with this token, or zero if it was never used.
 	Used time.Time
 }
 
-// Grant makes a name that may do something, or gives one that is there a further token, and tells the URL with which a
-// client logs in by that. It is told only once. A Life of 0 is for ever. What is named of Allow and Roles takes the place
-// of what there is. A role has no URL, nor has somebody external. asked says whether the broker wants to know who its clients are: one that only
-// its own host reaches does not.
+// Grant creates an identity or a role, or issues an additional token for an existing identity. It returns a URL
+// for [Dial] that contains the token, which cannot be retrieved again. The token expires after life, or never
+// if life is 0. If a.Allow or a.Roles is set, it replaces the current value. The URL is empty for roles and
+// external identities.
 //
-// The URL has the addresses that this client was given and those of other nodes, so it works while a node is down.
+// The second result reports whether the broker requires authentication. A broker that is reachable only from
+// its own host does not.
+//
+// The URL lists this client's addresses and the addresses of other nodes, so it keeps working while a node is
+// down.
 func (c *Client) Grant(ctx context.Context, a Access, life time.Duration) (url string, asked bool, err error) {
 	m, err := c.access(ctx, &quirev1.AccessRequest{
 		Action: quirev1.AccessRequest_ACTION_CREATE, Name: a.Name, Role: a.Role, Allow: a.Allow, Roles: a.Roles, External: a.External,
@@ -58,8 +62,8 @@ func (c *Client) Grant(ctx context.Context, a Access, life time.Duration) (url s
 	return transport.URL(m.Login, transport.AddressList(c.cfg.addrs, c.link.known()), m.Pin), m.Asked, nil
 }
 
-// Revoke takes a token away by its id, or if that is empty the name with all that it may do. Clients that are logged
-// in by it lose their connections within a second.
+// Revoke revokes the token with the given ID. If token is empty, it deletes the identity or role and all its
+// permissions. Affected clients are disconnected within a second.
 func (c *Client) Revoke(ctx context.Context, a Access, token string) error {
 	_, err := c.access(ctx, &quirev1.AccessRequest{
 		Action: quirev1.AccessRequest_ACTION_REVOKE, Name: a.Name, Role: a.Role, Token: token,
@@ -67,7 +71,7 @@ func (c *Client) Revoke(ctx context.Context, a Access, token string) error {
 	return err
 }
 
-// ListAccess lists who may do what.
+// ListAccess returns the identities and roles with their permissions.
 func (c *Client) ListAccess(ctx context.Context) ([]Access, error) {
 	m, err := c.access(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_LIST}, "listing who may do what")
 	if err != nil {
@@ -90,7 +94,8 @@ func (c *Client) ListAccess(ctx context.Context) ([]Access, error) {
 	return list, nil
 }
 
-// ExplainAccess says whether a name may do something to a topic, and which rule decides. An empty name is the client's.
+// ExplainAccess reports whether the named identity has a permission on a topic, and which rule decides it. An
+// empty name means the client's own identity.
 func (c *Client) ExplainAccess(ctx context.Context, name, right, topic string) (allowed bool, why string, err error) {
 	m, err := c.access(ctx, &quirev1.AccessRequest{
 		Action: quirev1.AccessRequest_ACTION_EXPLAIN, Name: name, Right: right, Topic: topic,
@@ -98,7 +103,8 @@ func (c *Client) ExplainAccess(ctx context.Context, name, right, topic string) (
 	return m.GetAllowed(), m.GetWhy(), err
 }
 
-// Authority is the certificate of the cluster's authority in PEM, for programs that want it as a file.
+// Authority returns the cluster's CA certificate in PEM format, for programs that need it as a file. It fails
+// with [status.NotSupported] if the connection does not use TLS.
 func (c *Client) Authority(ctx context.Context) ([]byte, error) {
 	p := patienceOf(ctx)
 	cn, err := c.link.get(ctx, &p)

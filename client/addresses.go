@@ -8,14 +8,14 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// addresses are where a client looks for brokers. Those that it was given stay.
-// Those that a broker has told it may lead nowhere, or to somebody else, and are
-// replaced by what the next broker tells.
+// addresses is the list of broker addresses to dial. The seed addresses passed to Dial are kept permanently.
+// Addresses advertised by a broker may be unreachable or belong to another server, so each advertisement
+// replaces the previous one.
 type addresses struct {
 	given []string
-	// order has each address once. Those that failed last are at the end.
+	// order lists each address once, with the most recently failed ones last.
 	order []string
-	// cluster is the one that the addresses are of that were not given.
+	// cluster is the ID of the cluster that advertised the non-seed addresses.
 	cluster string
 }
 
@@ -25,8 +25,8 @@ func newAddresses(given []string) addresses {
 	return a
 }
 
-// learn takes over what a broker has told. Its order is by chance, so that the
-// clients of a broker that is lost spread over the others.
+// learn replaces the advertised addresses with the ones in m. It shuffles them so that the clients of a failed
+// broker spread over the remaining brokers.
 func (a *addresses) learn(m *quirev1.Brokers) {
 	var told []string
 	if a.cluster = m.GetCluster(); a.cluster != "" {
@@ -51,14 +51,14 @@ func (a *addresses) add(more []string) {
 
 func (a *addresses) isGiven(addr string) bool { return slices.Contains(a.given, addr) }
 
-// postpone puts the addresses behind all others.
+// deprioritize moves the failed addresses to the end of the list.
 func (a *addresses) postpone(failed []string) {
 	isFailed := func(addr string) bool { return slices.Contains(failed, addr) }
 	last := slices.DeleteFunc(slices.Clone(a.order), func(addr string) bool { return !isFailed(addr) })
 	a.order = append(slices.DeleteFunc(a.order, isFailed), last...)
 }
 
-// beside says whether there is an address that is none of these.
+// hasOther reports whether the list contains an address other than the given ones.
 func (a *addresses) beside(these []string) bool {
 	return slices.ContainsFunc(a.order, func(addr string) bool { return !slices.Contains(these, addr) })
 }

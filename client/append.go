@@ -9,13 +9,14 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Append writes records of one key as one batch, all or none, if the log of the key is as
-// [IfAbsent] or [IfVersion] says, and gives the version of the last one. This is what event
-// sourcing calls the expected version: read the history of a key ([Key], [Reading.Version]),
-// decide, and append what follows from it unless somebody else was faster. That is
-// [status.ConditionFailed], with the present version in its message.
+// Append atomically writes records that share one key, provided that the condition [IfAbsent] or [IfVersion]
+// holds for that key. It returns the version of the last record.
 //
-// The topic is a log with the setting key-index. The limits are those of [Client.Produce].
+// This is the "expected version" check of event sourcing: read the key's history (see [Key] and
+// [Reading.Version]), make a decision, and append the resulting events. If another writer appended first,
+// Append fails with [status.ConditionFailed] and the error message contains the current version.
+//
+// The topic must be a log with the key-index setting. The limits of [Client.Produce] apply.
 func (c *Client) Append(ctx context.Context, topic string, recs []record.Record, condition PutOption) (version string, err error) {
 	p := put{m: &quirev1.WriteKeyRequest{}}
 	if condition != nil {

@@ -11,20 +11,20 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// BackupCatalog is what a cluster knows of topics, in bytes that `quire backup` understands.
+// BackupCatalog is a page of topic metadata, in the format that `quire backup` reads.
 type BackupCatalog struct {
 	Chunks [][]byte
-	// More is what the next question begins behind, empty for nothing.
+	// More is the "after" argument for the next page, or empty on the last page.
 	More string
-	// Store is the identity of the data directory of the broker that has answered.
+	// Store is the ID of the responding broker's data directory.
 	Store []byte
 }
 
-// maxBackupChunk bounds a chunk, unpacked.
+// maxBackupChunk is the maximum size of a chunk after decompression.
 const maxBackupChunk = 1 << 20
 
-// BackupCatalog asks for one topic, or with none for those behind a name. It is for `quire backup`, as is
-// [Client.BackupRecords].
+// BackupCatalog returns the metadata of one topic or, if topic is empty, of the topics whose names sort after
+// the given name. Like [Client.BackupRecords], it is intended for `quire backup`.
 func (c *Client) BackupCatalog(ctx context.Context, topic, after string) (BackupCatalog, error) {
 	var resp quirev1.BackupCatalogResponse
 	_, err := c.do(ctx, call{
@@ -52,26 +52,26 @@ func (c *Client) BackupCatalog(ctx context.Context, topic, after string) (Backup
 	return BackupCatalog{resp.Chunks, resp.More, resp.Store}, nil
 }
 
-// BackupPart is a stretch of what is stored of a topic, numbered as the bytes of [BackupCatalog] say.
+// BackupPart identifies a span of a topic's stored data, using the IDs from [BackupCatalog].
 type BackupPart struct {
 	Topic     []byte
 	Log, File uint64
 	From      uint64
-	// End is what an earlier answer said; 0 asks how far all goes that was acknowledged.
+	// End is the End of an earlier response. Pass 0 to have the broker report the end of the acknowledged data.
 	End uint64
 }
 
-// BackupRecords has such a stretch.
+// BackupRecords holds the data read for a [BackupPart].
 type BackupRecords struct {
-	// Gone: it has left the topic, or the topic was deleted.
+	// Gone indicates that the span was removed from the topic, or that the topic was deleted.
 	Gone    bool
 	End     uint64
 	Batches []byte
-	// Lost: no broker has the rest, up to End, any more.
+	// Lost indicates that no broker has the remaining data up to End.
 	Lost bool
 }
 
-// BackupRecords reads some of what is stored of a topic.
+// BackupRecords reads stored batches from the span p.
 func (c *Client) BackupRecords(ctx context.Context, p BackupPart) (BackupRecords, error) {
 	var resp quirev1.BackupRecordsResponse
 	_, err := c.do(ctx, call{

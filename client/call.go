@@ -12,50 +12,48 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// call is a request with one answer.
+// call is a request with a single response, together with its retry policy and retry state.
 type call struct {
 	typ     wire.Type
 	req     wire.Message
 	payload []byte
-	// What the answer must be, and where it goes.
+	// want is the expected response type. The response is decoded into resp.
 	want wire.Type
 	resp wire.Message
-	// again is how often the request may be sent again when its outcome is
-	// unknown; always is without limit.
+	// retries is the number of retries allowed after an ambiguous failure, or unlimitedRetries.
 	again int
-	// once: the broker recognizes the request, so that it may be sent again after a
-	// connection broke, for an hour.
+	// idempotent indicates that the broker deduplicates the request, so it may be retried for up to retryTime
+	// after a connection failure.
 	once bool
-	// final: a condition that does not hold will never do, also not for an earlier try that
-	// may still arrive.
+	// conditionFinal indicates that a failed condition can never become true again, not even for an earlier
+	// attempt that is still in transit.
 	final bool
-	// waits: the broker may answer only when something happens.
+	// longPoll indicates that the broker may hold the request until an event occurs.
 	waits bool
-	// cancel says that the broker is told when the caller gives up.
+	// cancel makes the client send a Cancel frame when the caller's context is done.
 	cancel bool
-	// level is what the broker has to know, see HelloResponse.
+	// level is the feature level that the broker must support. See HelloResponse.
 	level uint32
-	// doing says what the call is, after "while". A frequent call has %s in it, which stands for topic.
+	// op describes the call in error messages, following the word "while". Frequent calls avoid a concatenation
+	// by using %s, which is replaced by topic.
 	doing, topic string
 	// unavailable, if not nil, is called with the time waited so far whenever a broker responds that it
 	// cannot serve the call. An error from it ends the retries.
 	unavailable func(waited time.Duration) error
 
-	// unknown says that it was sent before, had no answer, and is not one that
-	// changes nothing.
+	// ambiguous indicates that an earlier attempt got no response and may have taken effect.
 	unknown bool
-	since   time.Time // that is so, if once
-	// refusal is the last one of a broker that could not serve.
+	since   time.Time // time of the first ambiguous failure, if idempotent
+	// lastRejection is the most recent error from a broker that was unable to serve the call.
 	refusal error
 }
 
 const always = -1
 
-// longestRefusal is how long a broker waits for others before it refuses, at most.
+// maxBrokerWait is the longest that a broker waits for its peers before it rejects a request.
 const longestRefusal = 5 * time.Second
 
-// do makes the call, again where that is safe, and gives the payload of its
-// answer.
+// do performs the call, retrying when that is safe, and returns the payload of the response.
 func (c *Client) do(ctx context.Context, call call) ([]byte, error) {
 	payload, err := c.tryAll(ctx, &call)
 	if call.refusal != nil && errors.Is(err, context.DeadlineExceeded) {
@@ -86,7 +84,8 @@ func (c *Client) tryAll(ctx context.Context, call *call) ([]byte, error) {
 		}
 		c.throttle.note(err)
 		if away(err) {
-			// The broker has waited as well; but a long poll, for records.
+			// Time spent at the broker counts against the timeout. Cap it, since a long poll also waited for
+			// records.
 			p.waited += min(time.Since(began), longestRefusal)
 		}
 		_, broken := asBroken(err)
@@ -104,7 +103,7 @@ func (c *Client) tryAll(ctx context.Context, call *call) ([]byte, error) {
 	}
 }
 
-// on makes the call once.
+// roundTrip makes a single attempt on cn.
 func (call *call) on(ctx context.Context, cn *conn) ([]byte, error) {
 	if err := cn.knows(call.level); err != nil {
 		return nil, err
@@ -125,8 +124,8 @@ func (call *call) on(ctx context.Context, cn *conn) ([]byte, error) {
 	return nil, contextError(ctx, strings.Replace(call.doing, "%s", call.topic, 1))
 }
 
-// mayRepeat says whether the call may be made again after it failed: it had no
-// effect, or another one does no harm.
+// canRetry reports whether the call may be retried after err, either because the attempt had no effect or
+// because a duplicate is acceptable. It updates the call's retry state.
 func (call *call) mayRepeat(err error) bool {
 	broken, is := asBroken(err)
 	switch {

@@ -10,19 +10,19 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Change is what a watch of a [Cache] tells.
+// Change is an event yielded by [Cache.Watch].
 type Change struct {
 	Kind ChangeKind
-	// Item is the key with its new value; of a deleted one the key and the version.
+	// Item is the key and its new value. For a deletion, it identifies the key and the version.
 	Item Item
 }
 
-// ChangeKind says what a [Change] is.
+// ChangeKind is the type of a [Change].
 type ChangeKind uint8
 
-// The kinds of changes. A watch that begins with the values that are there tells them
-// between ResyncBegin and ResyncEnd; keys that are not among them have no value. That a
-// value expires is not told: it says itself when it does.
+// The kinds of change. ValuePut and ValueDeleted report writes. ResyncBegin and ResyncEnd enclose the initial
+// values of a watch with [WatchConfig.Retained]; a key that does not appear between them has no value. Expiry
+// produces no event: use [Item.Expires].
 const (
 	ValuePut ChangeKind = iota
 	ValueDeleted
@@ -34,12 +34,12 @@ func (k ChangeKind) String() string {
 	return [...]string{"put", "deleted", "resync-begin", "resync-end"}[k]
 }
 
-// WatchConfig says what a watch tells. The zero value is all changes from now on.
+// WatchConfig configures a watch. The zero value watches all future changes.
 type WatchConfig struct {
-	// Key or Prefix, if not nil, picks the keys; at most one of them is set.
+	// Key or Prefix, if non-nil, restricts the watch to matching keys. Set at most one of them.
 	Key, Prefix []byte
-	// Retained has the watch begin with the values that are there. No change is missed
-	// between them and what comes later.
+	// Retained makes the watch start with the current values. No change is missed between those values and the
+	// later events.
 	Retained bool
 }
 
@@ -53,21 +53,23 @@ func (w *WatchConfig) options() []SubscribeOption {
 	return nil
 }
 
-// Watch tells the changes of a cache as they are made, those of one key in their order,
-// until ctx ends or the iteration is left. An error ends it, but for a [*GapError]: then
-// changes were missed, and a new watch with Retained has the present values.
+// Watch returns an iterator over the changes to the cache as they happen. Changes to the same key arrive in
+// order. The watch runs until ctx is done or the caller breaks out of the loop.
+//
+// Any error other than a [*GapError] ends the iteration. A GapError means that changes were missed; start a new
+// watch with Retained to get the current values.
 func (k *Cache) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		// From before the values are listed, so that nothing is missed between.
+		// Subscribe before listing the values, so that no change in between is missed.
 		sub, err := k.c.Subscribe(ctx, k.topic, End(), w.options()...)
 		if err != nil {
 			yield(Change{}, err)
 			return
 		}
 		defer sub.Close()
-		ctx = lasting(ctx, 0) // the values are read for as long as the watch goes on
+		ctx = lasting(ctx, 0) // the initial read waits through outages, like the watch
 		told := map[string]keytable.Version{}
 		if w.Retained && !k.retained(ctx, &w, told, yield) {
 			return
@@ -81,7 +83,7 @@ func (k *Cache) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Change, erro
 			}
 			version, kind := sub.walker.present()
 			if old, ok := told[string(rec.Key)]; ok && version.Compare(old) <= 0 {
-				continue // it was among the values
+				continue // already covered by the initial values
 			}
 			c := Change{Item: Item{Key: rec.Key, Value: rec.Value, Version: version.String(), Written: rec.AppendTime}}
 			c.Item.Expires = ident.Timestamp(sub.walker.reader.Record().Expiry).Time()
@@ -95,7 +97,7 @@ func (k *Cache) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Change, erro
 	}
 }
 
-// retained tells the values that are there, and notes which.
+// retained yields the current values and records their versions. It reports whether the watch should continue.
 func (k *Cache) retained(ctx context.Context, w *WatchConfig, told map[string]keytable.Version, yield func(Change, error) bool) bool {
 	if !yield(Change{Kind: ResyncBegin}, nil) {
 		return false
@@ -129,7 +131,7 @@ func (k *Cache) retained(ctx context.Context, w *WatchConfig, told map[string]ke
 	return yield(Change{Kind: ResyncEnd}, nil)
 }
 
-// present is the version and the kind of the record that next gave last.
+// current returns the version and kind of the record most recently returned by next.
 func (w *walker) present() (keytable.Version, batch.RecordKind) {
 	v := w.reader.Record()
 	return keytable.VersionOf(w.reader.Header(), v), v.Kind

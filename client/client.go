@@ -6,15 +6,17 @@ import (
 	"github.com/quirelog/quire/internal/tasks"
 )
 
-// Client is a connection to a broker, or to a cluster. Make one with [Dial],
-// share it, and close it. It makes more connections when more than 512 requests of it wait
-// for something to happen, as subscriptions, members and long polls do.
+// Client is a client for a broker or a cluster. Create one with [Dial] and close it when done. It is safe for
+// concurrent use and should be shared.
+//
+// A Client multiplexes its requests over one connection. It opens additional connections when more than 512
+// long-running requests (subscriptions, group members and long polls) are active.
 type Client struct {
 	cfg   *config
 	link  *link
 	waits waits
 
-	// ctx ends when the client is closed, and all tasks end with it.
+	// ctx is canceled by Close, which stops all tasks.
 	ctx    context.Context
 	cancel context.CancelFunc
 	tasks  *tasks.Group
@@ -23,17 +25,19 @@ type Client struct {
 	throttle throttle
 }
 
-// Dial connects to a broker at addr, which is host:port or a list of them
-// separated by commas: the client talks to one at a time and moves on to the
-// next when it loses it, or when it is not served for seconds. One broker of a
-// cluster is enough, which tells where the others are. Empty is [DefaultAddr]. A broker that other
-// hosts reach wants a URL, quire://NAME.TOKEN@HOST:PORT?pin=PIN, as `quire access create` prints it:
-// it has all that the client needs, and is a secret.
+// Dial connects to a broker and returns a [Client].
 //
-// Dial fails when no address answers, so that a wrong address is noticed at
-// once; ctx bounds only this first attempt. Later the client connects again
-// by itself when a request needs it, waiting a little longer after each
-// failure. [WithLazyDial] leaves the first connection to the first request.
+// addr is a host:port address or a comma-separated list of them. If it is empty, [DefaultAddr] is used. One
+// address is enough for a cluster, because the client discovers the other brokers. The client uses one broker
+// at a time, and fails over when the connection is lost or the broker cannot serve requests for several
+// seconds.
+//
+// For a broker that is reachable from other hosts, addr is the URL printed by `quire access create`:
+// quire://NAME.TOKEN@HOST:PORT?pin=PIN. The URL contains the credentials, so keep it secret.
+//
+// Dial fails if no address responds, so that a wrong address is detected early. ctx applies only to this first
+// attempt. Afterwards the client reconnects on demand, with exponential backoff. Use [WithLazyDial] to defer
+// the first connection until the first request.
 func Dial(ctx context.Context, addr string, opts ...Option) (*Client, error) {
 	cfg, err := newConfig(addr, opts)
 	if err != nil {
@@ -53,12 +57,12 @@ func Dial(ctx context.Context, addr string, opts ...Option) (*Client, error) {
 	return c, nil
 }
 
-// Close ends the connection and everything that uses it: requests that were
-// sent end with an unknown outcome, producers are given up, subscriptions
-// stop. It returns when all goroutines of the client have ended, so it must
-// not be called from a producer's callback. Close the producers first to have
-// their records written. The broker is told first, for a second at most, so that it need not
-// remember the client's writes. Closing again does nothing.
+// Close closes the client's connections, aborts its producers and stops its subscriptions. Requests in flight
+// fail with an unknown outcome. Close producers first to flush their records.
+//
+// Close spends up to one second telling the broker to discard the client's deduplication state. It then waits
+// for the client's goroutines to exit, so it must not be called from a producer callback. Further calls do
+// nothing.
 func (c *Client) Close() error {
 	c.signer.farewell(c.ctx, c.link)
 	c.cancel()

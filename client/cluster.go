@@ -7,82 +7,88 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// ClusterStatus is how a cluster is, as the broker sees it that was asked.
+// ClusterStatus is the state of a cluster as seen by the responding broker.
 type ClusterStatus struct {
-	// Cluster is its identity. It is empty for a broker that is alone, which has no
-	// Nodes.
+	// Cluster is the cluster ID. For a standalone broker, Cluster and Nodes are empty.
 	Cluster string
 	Nodes   []Node
-	// Led: the nodes have a leader, so that topics can be created and changed.
+	// Led indicates that the control plane has a leader, so topics can be created and changed.
 	Led bool
-	// VotersWanted is how many nodes should vote on such changes.
+	// VotersWanted is the target number of voters in the control plane.
 	VotersWanted int
-	// Topics counts all of them, internal ones too, UnhealthyTopics those that lack
-	// something. Unhealthy has the worst 1,000 of these.
+	// Topics is the total number of topics, including internal ones. UnhealthyTopics is the number of degraded
+	// topics, and Unhealthy lists the worst 1,000 of them.
 	Topics, UnhealthyTopics int
 	Unhealthy               []TopicHealth
-	// Rebalancing: sealed segments are moved to where new ones would be.
+	// Rebalancing indicates that a rebalance is in progress. See [Client.Rebalance].
 	Rebalancing bool
-	// Exposed are the nodes that others reach without TLS and without a login.
+	// Exposed lists the nodes that are reachable from other hosts without TLS or authentication.
 	Exposed []string
 	// Vnodes are the shards of the catalog, by number.
 	Vnodes []Vnode
 	// Warnings describe conditions that need an operator before they cause a failure.
 	Warnings []string
 
-	// Deprecated: AilingTopics is UnhealthyTopics, and Ailing is Unhealthy.
+	// Deprecated: Use UnhealthyTopics instead of AilingTopics, and Unhealthy instead of Ailing.
 	AilingTopics int
 	Ailing       []TopicHealth
 }
 
-// Node is one node of a cluster. Addresses are host:port, and empty if there is none.
+// Node describes a node of a cluster. Listen, HTTP and Peer are host:port addresses, or empty if the node has
+// no such listener.
 type Node struct {
 	Name string
-	// Store is the identity of its data directory.
+	// Store is the ID of the node's data directory.
 	Store              string
 	Listen, HTTP, Peer string
 	Attributes         map[string]string
 	Alive              bool
-	// Role is leader, voter, learner, or none for one that is not a member yet.
+	// Role is "leader", "voter", "learner", or "none" for a node that is not yet a member.
 	Role string
-	// DiskFull: its disk has no room for appends.
+	// DiskFull indicates that the node has no disk space for appends.
 	DiskFull bool
-	// Draining: it gives away what it leads and holds.
+	// Draining indicates that the node's leaderships and replicas are being moved to other nodes.
 	Draining bool
-	// Leads counts the ranges that it leads, Copies the pieces of logs that it is to hold, and Missing those of
-	// them that it has yet to copy.
+	// Leads is the number of ranges that the node leads. Copies is the number of segment replicas assigned to
+	// it, and Missing is the number of those that it has not copied yet.
 	Leads, Copies, Missing  int
 	CopyBytes, MissingBytes int64
-	// Written is how far its data directory has written: of two copies the one with more is newer.
+	// Written is the write position of the node's data directory. Of two copies of a directory, the one with
+	// the higher value is newer.
 	Written uint64
 }
 
-// TopicHealth counts what a topic lacks.
+// TopicHealth describes the replication health of a topic.
 type TopicHealth struct {
 	Topic string
-	// Ranges take records, but for the Blocked ones, too few of whose replicas are alive.
-	// UnderReplicated ones have fewer live replicas than the topic is to have.
+	// Ranges is the number of active ranges. Blocked counts the ranges with too few live replicas to accept
+	// writes, and UnderReplicated the ranges with fewer live replicas than configured.
 	Ranges, Blocked, UnderReplicated int
-	// Segments are sealed; UnderReplicatedSegments have fewer live replicas as well.
+	// Segments is the number of sealed segments. UnderReplicatedSegments counts those with fewer live replicas
+	// than configured.
 	Segments, UnderReplicatedSegments int
-	// Copies is the fewest replicas that any of them has, CopiesWanted how many are to be.
+	// Copies is the lowest replica count of any range or segment. CopiesWanted is the configured count.
 	Copies, CopiesWanted int
-	// TooFewZones counts the ranges with live replicas in fewer zones than the topic's spread-min
-	// asks for, ZonesWanted. Zones is the fewest that any has; both are 0 if it asks for none.
+	// TooFewZones counts the ranges whose live replicas span fewer zones than ZonesWanted, the topic's
+	// spread-min setting. Zones is the lowest zone count of any range. Zones and ZonesWanted are 0 if
+	// spread-min is not set.
 	TooFewZones, Zones, ZonesWanted int
 
-	// Deprecated: Thin is UnderReplicated, ThinSegments UnderReplicatedSegments, and Narrow TooFewZones.
+	// Deprecated: Use UnderReplicated instead of Thin, UnderReplicatedSegments instead of ThinSegments, and
+	// TooFewZones instead of Narrow.
 	Thin, ThinSegments, Narrow int
 }
 
-// RemoveNode gives up a node that is dead and will not come back, or was drained. Its replicas are made on other
-// nodes. It is refused with node_needed while the node is alive and not drained, or has what no other node has.
+// RemoveNode removes a drained or permanently dead node from the cluster. Its replicas are rebuilt on other
+// nodes. RemoveNode fails with [status.NodeNeeded] if the node is alive and not drained, or if it holds the
+// only copy of some data.
 func (c *Client) RemoveNode(ctx context.Context, name string) error {
 	return c.removeNode(ctx, &quirev1.RemoveNodeRequest{Name: name})
 }
 
-// RemoveNodeAndLose gives up a dead node whatever it has. What no other node has is lost, acknowledged or not, and
-// readers are told so; topics that had no majority without it take records again.
+// RemoveNodeAndLose removes a dead node even if that loses data. Records stored only on that node are lost,
+// including acknowledged ones, and readers are notified of the loss. Topics that had no quorum without the node
+// accept writes again.
 func (c *Client) RemoveNodeAndLose(ctx context.Context, name string) error {
 	return c.removeNode(ctx, &quirev1.RemoveNodeRequest{Name: name, AcceptLoss: true})
 }
@@ -101,24 +107,24 @@ func (c *Client) removeNode(ctx context.Context, req *quirev1.RemoveNodeRequest)
 	return err
 }
 
-// DrainNode has a node give away what it leads and holds, so that it can be removed. ClusterStatus says how far it
-// is; CancelDrain ends it.
+// DrainNode starts moving a node's leaderships and replicas to other nodes, so that it can be removed. Use
+// [Client.ClusterStatus] to follow the progress and [Client.CancelDrain] to stop it.
 func (c *Client) DrainNode(ctx context.Context, name string) error {
 	return c.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: name}, "draining node "+name)
 }
 
-// CancelDrain has a node stay. What has moved so far does not move back.
+// CancelDrain stops draining a node. Data that has already moved is not moved back.
 func (c *Client) CancelDrain(ctx context.Context, name string) error {
 	return c.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: name, Cancel: true}, "keeping node "+name)
 }
 
-// Rebalance has all sealed segments moved to where new ones would be, so that nodes which joined get their share.
-// ClusterStatus says when it is done; CancelRebalance ends it.
+// Rebalance starts redistributing sealed segments according to the current placement, so that newly added nodes
+// get their share. Use [Client.ClusterStatus] to see when it is done and [Client.CancelRebalance] to stop it.
 func (c *Client) Rebalance(ctx context.Context) error {
 	return c.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_REBALANCE}, "rebalancing")
 }
 
-// CancelRebalance has sealed segments stay where they are now.
+// CancelRebalance stops a rebalance and leaves sealed segments where they are.
 func (c *Client) CancelRebalance(ctx context.Context) error {
 	return c.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_REBALANCE, Cancel: true}, "ending a rebalance")
 }
@@ -131,7 +137,7 @@ func (c *Client) plan(ctx context.Context, req *quirev1.PlanRequest, doing strin
 	return err
 }
 
-// ClusterStatus asks how the nodes are, and the copies of all topics.
+// ClusterStatus returns the state of the nodes and the replication health of the topics.
 func (c *Client) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	var m quirev1.ClusterStatusResponse
 	_, err := c.do(ctx, call{

@@ -2,8 +2,8 @@ package client
 
 import "slices"
 
-// complete runs callbacks in order, as the batches at the front are settled,
-// until stopped is closed and none is left.
+// complete runs callbacks in Send order as the oldest batches finish. It returns once stopped is closed and no
+// finished batch remains.
 func (p *Producer) complete(stopped <-chan struct{}) {
 	var c completion
 	for {
@@ -19,23 +19,22 @@ func (p *Producer) complete(stopped <-chan struct{}) {
 	}
 }
 
-// completion is what is completed at a time. With many lanes the records of one
-// batch are far apart in the order, so that their spans are small: many are taken
-// for each time that the lock is.
+// completion is a group of spans whose callbacks run together. With many lanes, the records of a batch are
+// scattered through the Send order and spans are short, so many spans are dequeued per lock acquisition.
 type completion struct{ spans []completing }
 
-// completing is a span with its callbacks.
+// completedSpan is a finished span and its callbacks.
 type completing struct {
 	span
 	dones []func(error)
-	whole bool // nothing of the pack is left
+	whole bool // this is the last span of its batch
 }
 
-// maxCompletion bounds the spans that are completed at a time.
+// maxCompletion is the maximum number of spans in a completion.
 const maxCompletion = 1024
 
-// some runs the callbacks of the records at the front of the order that are
-// settled, of some of them at least if there are any.
+// runCallbacks runs the callbacks of up to maxCompletion finished spans at the front of the Send order. It
+// reports whether there were any.
 func (c *completion) some(p *Producer) bool {
 	c.take(p)
 	if len(c.spans) == 0 {
@@ -53,7 +52,7 @@ func (c *completion) some(p *Producer) bool {
 	return true
 }
 
-// take takes settled spans off the order.
+// dequeue moves finished spans from the front of p.order into c.
 func (c *completion) take(p *Producer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -71,7 +70,7 @@ func (c *completion) take(p *Producer) {
 	p.order = p.order[len(c.spans):]
 }
 
-// settle notes that the callbacks have run.
+// finish updates the producer's counters after the callbacks have run, and releases buffer space.
 func (c *completion) settle(p *Producer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,8 +93,7 @@ func (c *completion) settle(p *Producer) {
 	c.spans = c.spans[:0]
 }
 
-// forget takes a pack that is completed out of flight. The caller holds the
-// lock.
+// removePending removes a completed batch from p.pending. The caller must hold p.mu.
 func (p *Producer) forget(k *pack) {
 	if i := slices.Index(p.pending, k); i >= 0 {
 		p.pending = slices.Delete(p.pending, i, i+1)

@@ -14,76 +14,75 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// maxMessage bounds the message of a request. A broker ends the connection of
-// a client that sends more.
+// maxMessage is the maximum size of a request message, excluding its payload. The broker closes the connection
+// if it is exceeded.
 const maxMessage = 64 << 10
 
-// conn is one connection to a broker, from its handshake until it breaks. It
-// has three goroutines: the reader hands each frame to the request that it
-// answers, the writer sends whatever is waiting in one write, and the watch
-// notices when the broker falls silent. When the connection fails, the reader
-// tells every request that is left.
+// conn is a single multiplexed connection to a broker. It is not reused after a failure.
+//
+// It runs three goroutines. The reader dispatches each frame to the handler of its request. The writer
+// coalesces queued frames into one write. The watchdog detects an unresponsive broker. When the connection
+// fails, the reader fails all outstanding requests.
 type conn struct {
 	nc     net.Conn
 	reader *wire.Reader
 	ear    *ear
 	out    outbox
-	// addrs are those of its broker, as far as they are known.
+	// addrs holds the dialed and the advertised address of the broker.
 	addrs []string
-	// level is the newest one of requests that the broker knows.
+	// level is the highest feature level that the broker supports.
 	level uint32
-	// learn gets what the broker tells of its cluster.
+	// learn is called with the broker addresses that the broker advertises.
 	learn func(*quirev1.Brokers)
-	// doubted is called when others may know better whether the broker can serve.
+	// onSuspect is called when the broker may be partitioned from its cluster.
 	doubted func()
-	// slots has one token for each request in flight, at most as many as the
-	// broker allows.
+	// slots is a semaphore that enforces the broker's limit on requests in flight.
 	slots chan struct{}
-	// ended is closed when no more requests are taken.
+	// ended is closed when the connection stops accepting requests.
 	ended chan struct{}
-	// asked has a token when the watch has something to do.
+	// wakeWatchdog signals the watchdog that a request is outstanding.
 	asked chan struct{}
-	// lent has a token while a caller may read, see lend: nil, or why the connection ends. recall has one when the reader is
-	// to take that back.
+	// lent holds the read token while callers may read inline (see lend). The token is nil, or the error that
+	// ends the connection. recall signals the reader goroutine to take the token back.
 	lent        chan error
 	recall      chan struct{}
 	interrupter interrupter
-	// spare is the reply of a call that has ended.
+	// spare is a reply kept for reuse by the next call.
 	spare atomic.Pointer[reply]
 
 	mu      sync.Mutex
 	waiting map[uint64]*request
 	lastID  uint64
-	crowded bool // the last request found others in flight
-	lone    int  // calls in a row that found none
-	watched bool // the watch need not be woken
-	beats   int  // of the watch
+	crowded bool // the last request overlapped with others
+	lone    int  // consecutive calls that overlapped with no other request
+	watched bool // the watchdog is running or disabled, and needs no wakeup
+	beats   int  // watchdog ticks so far
 	refused refusals
-	cause   error // why the connection ended, the first reason
+	cause   error // the first error that ended the connection
 }
 
-// request is one that waits for an answer.
+// request is an outstanding request on a conn.
 type request struct {
 	handler
-	// sent says that the broker may have the whole frame. The outbox sets it.
+	// sent indicates that the broker may have received the whole frame. It is set by the outbox.
 	sent bool
-	// began and due are the beats in which it was made, and in which its answer should come.
+	// began and due are the watchdog ticks at which the request started and at which its response is expected.
 	began, due int
 }
 
-// handler gets what comes back for a request. The methods are called by whoever
-// reads the connection, one after the other, and must not block.
+// handler receives the responses to a request. Its methods are called sequentially by the goroutine that reads
+// the connection, and must not block.
 type handler interface {
-	// answer takes a frame and says whether it was the last one. The frame's
-	// message is valid during the call, its payload for ever. An error says
-	// that the frame makes no sense; it ends the connection.
+	// handleFrame processes a response frame and reports whether it was the last one. The frame's message is
+	// valid only during the call, but its payload may be retained. An error means that the frame is invalid,
+	// and closes the connection.
 	answer(f wire.Frame) (last bool, err error)
-	// fail says that no more frames come: err is the broker's refusal or a
-	// *brokenError.
+	// fail ends the request with err, which is either the broker's error or a *brokenError. No more frames
+	// follow.
 	fail(err error)
 }
 
-// newConn makes a connection of one that has shaken hands.
+// newConn returns a conn for a connection that has completed the handshake.
 func newConn(g *greeted, l *link) *conn {
 	inFlight := int(min(g.hello.MaxInFlight, wire.MaxInFlight))
 	if inFlight == 0 {
@@ -104,14 +103,14 @@ func newConn(g *greeted, l *link) *conn {
 		interrupter: interrupter{acted: make(chan struct{}, 1)},
 		waiting:     make(map[uint64]*request),
 		lastID:      helloID,
-		watched:     !g.hello.Pings, // a broker that knows no pings may be silent
+		watched:     !g.hello.Pings, // without ping support, silence does not indicate a failure
 	}
 	cn.doubted = func() { l.tasks.Go(func() { l.inquire(cn) }) }
 	cn.out.init(g.nc)
 	return cn
 }
 
-// run serves the connection until it breaks or ctx ends.
+// run serves the connection until it fails or ctx is done.
 func (cn *conn) run(ctx context.Context) {
 	stop := context.AfterFunc(ctx, func() { cn.end(closedError("client")) })
 	defer stop()
@@ -123,7 +122,7 @@ func (cn *conn) run(ctx context.Context) {
 	watch.Wait()
 }
 
-// broken says whether the connection takes no more requests.
+// broken reports whether the connection has stopped accepting requests.
 func (cn *conn) broken() bool {
 	select {
 	case <-cn.ended:
@@ -133,7 +132,7 @@ func (cn *conn) broken() bool {
 	}
 }
 
-// end stops the connection for the given cause. Both goroutines notice.
+// end closes the connection, which stops its goroutines. Only the first cause is recorded.
 func (cn *conn) end(cause error) {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
@@ -145,10 +144,11 @@ func (cn *conn) end(cause error) {
 	_ = transport.Cut(cn.nc)
 }
 
-// start sends a request whose answers go to h. It waits while too many
-// requests are in flight or too much waits to be sent. After an error nothing
-// was sent and h hears nothing; a *brokenError says that another connection
-// may do. The payload must not change until h has heard the end.
+// start sends a request and registers h for its responses. It blocks while too many requests are in flight or
+// the outbox is full. The payload must not be modified until h has received the last frame or an error.
+//
+// If start returns an error, nothing was sent and h is not called. After a *brokenError the caller may retry on
+// another connection.
 func (cn *conn) start(
 	ctx context.Context, typ wire.Type, msg wire.Message, payload []byte, h handler,
 ) (id uint64, err error) {
@@ -161,7 +161,7 @@ func (cn *conn) start(
 	}
 	select {
 	case cn.slots <- struct{}{}:
-	default: // the usual case costs less by itself
+	default: // the non-blocking select above is a cheaper fast path
 		select {
 		case cn.slots <- struct{}{}:
 		case <-cn.ended:
@@ -185,11 +185,12 @@ func (cn *conn) start(
 	}
 	id = cn.lastID + 1
 	r := &request{handler: h, began: cn.beats, due: cn.beats + patienceWith(typ, msg)}
-	// Callers that were answered together ask again together, and share a write.
+	// Callers that got their responses together tend to send their next requests together, so let them share a
+	// write.
 	alone := len(cn.waiting) == 0 && !cn.crowded
 	cn.crowded = len(cn.waiting) > 0
 	cn.countLone(h)
-	// Within the lock, so that frames are sent in the order of their ids.
+	// Enqueue under the lock, so that frames are sent in ID order.
 	if err := cn.out.put(typ, id, msg, payload, r, len(payload), alone); err != nil {
 		<-cn.slots
 		return 0, err
@@ -202,16 +203,15 @@ func (cn *conn) start(
 	return id, nil
 }
 
-// tell sends a small frame that concerns the request id and has no answer of
-// its own. On a broken connection it does nothing.
+// sendControl sends a small control frame for request id without waiting for a response. It does nothing on a
+// broken connection.
 func (cn *conn) tell(typ wire.Type, id uint64, msg wire.Message) {
 	if !cn.broken() {
-		_ = cn.out.put(typ, id, msg, nil, nil, 0, false) // it fails for large messages only
+		_ = cn.out.put(typ, id, msg, nil, nil, 0, false) // fails only for oversized messages
 	}
 }
 
-// cancel asks the broker to end the request id early. Its handler still hears
-// the end.
+// cancel asks the broker to end request id early. The handler still receives the final frame or error.
 func (cn *conn) cancel(id uint64) { cn.tell(wire.TypeCancel, id, &quirev1.Cancel{}) }
 
 func (cn *conn) brokenBy(sent bool) *brokenError {
@@ -220,13 +220,13 @@ func (cn *conn) brokenBy(sent bool) *brokenError {
 	return &brokenError{cause: cn.cause, sent: sent}
 }
 
-// write sends what the outbox has until the connection ends.
+// write flushes the outbox until the connection ends.
 func (cn *conn) write(written chan<- struct{}) {
 	defer close(written)
 	for {
 		select {
 		case <-cn.out.wake:
-			runtime.Gosched() // who is about to ask comes along
+			runtime.Gosched() // let runnable callers add their requests to this write
 			if err := cn.out.flush(cn.nc); err != nil {
 				cn.end(err)
 				return
@@ -237,8 +237,8 @@ func (cn *conn) write(written chan<- struct{}) {
 	}
 }
 
-// read hands out answers until the connection ends, then waits for the writer,
-// so that it is settled what was sent, and fails what is left.
+// read dispatches responses until the connection ends. It then waits for the writer to exit, so that the sent
+// flags are final, and fails the outstanding requests.
 func (cn *conn) read(written <-chan struct{}) {
 	var err error
 	for err == nil {
@@ -267,8 +267,8 @@ func (cn *conn) readFrame() error {
 	return cn.dispatch(f)
 }
 
-// goodbyeError is how a broker ends a connection in order: it has answered all
-// requests that it began, and those without an answer had no effect.
+// goodbyeError indicates a graceful close by the broker. The broker has responded to every request that it
+// started, so requests without a response had no effect.
 type goodbyeError struct{ error }
 
 func (e *goodbyeError) Unwrap() error { return e.error }
@@ -284,7 +284,7 @@ func (cn *conn) dispatch(f wire.Frame) error {
 	case f.Type == wire.TypeError:
 		return cn.refuse(f, r)
 	case f.Type == wire.TypePingResponse:
-		return nil // that it came is all it says
+		return nil // the watchdog has already seen the activity
 	case f.Type == wire.TypeBrokers:
 		var m quirev1.Brokers
 		if err := f.Unmarshal(&m); err != nil {
@@ -301,11 +301,12 @@ func (cn *conn) dispatch(f wire.Frame) error {
 	case !known || f.ID == 0:
 		return status.New(status.ProtocolViolation, "the broker answered request %d, which was not made", f.ID)
 	}
-	// The answer of a request crossed its end on the way.
+	// A late response to a request that has already ended.
 	return nil
 }
 
-// refuse hands out an Error, which ends the request r, or the connection.
+// handleError processes an Error frame. It fails the request r or, for ID 0, returns the error that ends the
+// connection.
 func (cn *conn) refuse(f wire.Frame, r *request) error {
 	err := refused(f)
 	switch {
@@ -323,7 +324,7 @@ func (cn *conn) refuse(f wire.Frame, r *request) error {
 	return nil
 }
 
-// forget frees the place of a request that has ended.
+// forget unregisters a finished request and releases its slot.
 func (cn *conn) forget(id uint64) {
 	cn.mu.Lock()
 	delete(cn.waiting, id)
@@ -331,7 +332,7 @@ func (cn *conn) forget(id uint64) {
 	<-cn.slots
 }
 
-// refused is the error that an Error frame carries.
+// decodeError returns the error carried by an Error frame.
 func refused(f wire.Frame) error {
 	var e quirev1.Error
 	if err := f.Unmarshal(&e); err != nil {
@@ -343,7 +344,7 @@ func refused(f wire.Frame) error {
 	return wire.StatusError(&e)
 }
 
-// expect checks the type of an answer and decodes its message.
+// expect checks the type of a response frame and decodes its message.
 func expect(f wire.Frame, typ wire.Type, into wire.Message) error {
 	if f.Type != typ {
 		return status.New(status.ProtocolViolation, "the broker answered with %v instead of %v", f.Type, typ)

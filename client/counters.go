@@ -9,60 +9,61 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// Counter reads and writes a topic of type "counter": each key has the sum of what was
-// added to it. It is safe for concurrent use.
+// Counter is a handle to a topic of type "counter", which keeps a running sum for each key. It is safe for
+// concurrent use.
 type Counter struct {
 	c     *Client
 	topic string
 }
 
-// Counter gives the topic as counters. Nothing is sent before its first use.
+// Counter returns a handle to a counter topic. It does not contact the broker.
 func (c *Client) Counter(topic string) *Counter { return &Counter{c, topic} }
 
-// Sum is a counter with its sum.
+// Sum is the key and value of a counter.
 type Sum struct {
 	Key []byte
 	Sum int64
-	// Deleted: there is no such counter any more, and its sum is 0. Only a [Counter.Watch] tells it.
+	// Deleted indicates that the counter no longer exists, in which case Sum is 0. It is set only by
+	// [Counter.Watch].
 	Deleted bool
-	// Expires is zero for a counter that stays.
+	// Expires is the expiry time, or zero if the counter does not expire.
 	Expires time.Time
 }
 
-// Add adds to a key, which is 0 at first, and gives the sum. A sum that would leave 64 bits
-// is refused and changes nothing. An add without an answer is sent again and counted once, as
-// long as the client tries to reach a broker. After
-// [github.com/quirelog/quire/status.Unknown] the delta may have been added.
+// Add adds delta to the counter for key and returns the new sum. A new counter starts at 0. An add that would
+// overflow an int64 is rejected and changes nothing.
 //
-// With [TTL] the counter expires so long after this add, and begins at 0 again; with [KeepTTL] as
-// well, so long after the first one. An add without TTL changes no expiry. With [MessageID] or
+// If a response is lost, Add retries until the client stops reconnecting, and the delta is counted once. If the
+// error is [github.com/quirelog/quire/status.Unknown], the delta may have been added. With [MessageID] or
 // [Sequence] the add counts once even if a restarted program repeats it.
+//
+// With [TTL], the counter expires that long after this add and then restarts at 0. With both TTL and [KeepTTL],
+// the time counts from the first add. Without TTL, the expiry is unchanged.
 func (k *Counter) Add(ctx context.Context, key []byte, delta int64, opts ...PutOption) (sum int64, err error) {
 	_, sum, err = k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_ADD, delta: delta}, opts)
 	return sum, err
 }
 
-// Touch has a counter expire after ttl from now, or stay for 0. One that is not there is
-// [github.com/quirelog/quire/status.KeyNotFound].
+// Touch sets the counter to expire after ttl, or removes its expiry if ttl is 0. It fails with
+// [github.com/quirelog/quire/status.KeyNotFound] if the counter does not exist.
 func (k *Counter) Touch(ctx context.Context, key []byte, ttl time.Duration) error {
 	_, _, err := k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_TOUCH}, []PutOption{TTL(ttl)})
 	return err
 }
 
-// Delete takes a counter away. One that is not there is no error. What is added later begins at 0:
-// to take out what was counted so far, and lose nothing that is added meanwhile, add the sum with a
-// minus instead.
+// Delete removes a counter, so that later adds start from 0. Deleting a missing counter is not an error. To
+// reset a counter without losing concurrent adds, add the negated sum instead.
 func (k *Counter) Delete(ctx context.Context, key []byte) error {
 	return k.DeleteWith(ctx, key)
 }
 
-// DeleteWith is [Counter.Delete] with the option [MessageID] or [Sequence].
+// DeleteWith is like [Counter.Delete] but accepts the option [MessageID] or [Sequence].
 func (k *Counter) DeleteWith(ctx context.Context, key []byte, opts ...PutOption) error {
 	_, _, err := k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_DELETE}, opts)
 	return err
 }
 
-// Get gives the sum of a key, which is 0 if there is no such counter.
+// Get returns the sum for key, or 0 if the counter does not exist.
 func (k *Counter) Get(ctx context.Context, key []byte, opts ...GetOption) (sum int64, err error) {
 	res, err := k.read(ctx, key, opts...)
 	return res.GetSum(), err
@@ -73,12 +74,12 @@ func (k *Counter) read(ctx context.Context, key []byte, opts ...GetOption) (*qui
 	return res, err
 }
 
-// Scan goes over the counters whose keys begin with prefix, as [Cache.Scan] does.
+// Scan returns an iterator over the counters whose keys start with prefix. See [Cache.Scan].
 func (k *Counter) Scan(ctx context.Context, prefix []byte) iter.Seq2[Sum, error] {
 	return scanAll(func(cursor string) ([]Sum, string, error) { return k.ScanPage(ctx, prefix, cursor, 0) })
 }
 
-// ScanPage gives a part of a scan, as [Cache.ScanPage] does.
+// ScanPage returns one page of a scan. See [Cache.ScanPage].
 func (k *Counter) ScanPage(ctx context.Context, prefix []byte, cursor string, limit int) (sums []Sum, next string, err error) {
 	page, next, err := k.scan(ctx, prefix, cursor, limit)
 	for _, m := range page.GetItems() {

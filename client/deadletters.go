@@ -12,22 +12,22 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// DeadLetter is a record that a queue has given up.
+// DeadLetter is a record that a queue no longer delivers, because it was rejected or ran out of attempts.
 type DeadLetter struct {
 	record.Record
-	// ID names it in its queue.
+	// ID identifies the dead letter within its queue.
 	ID string
-	// Attempts is how often it was handed out.
+	// Attempts is the number of times that the record was delivered.
 	Attempts int
 	Died     time.Time
-	// Reason is what the last consumer said of it, or that its lease ended. It is empty if nobody said
-	// anything.
+	// Reason is the reason given by the last consumer, or a note that the lease expired. It is empty if no
+	// reason was given.
 	Reason string
-	// RecordID is the ID that its jobs had.
+	// RecordID is the [Job.ID] under which the record was delivered.
 	RecordID string
 }
 
-// DeadLetters goes over the dead letters of the queue. After an error it ends.
+// DeadLetters returns an iterator over the queue's dead letters. The iteration stops after an error.
 func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 	return func(yield func(DeadLetter, error) bool) {
 		for after := ""; ; {
@@ -57,14 +57,14 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 	}
 }
 
-// Redrive appends dead letters to their topic again, each once, and all who read the topic see
-// them there. Readers recognize such a record by [record.Record.OriginalID]. An id that names no dead
-// letter is a [status.DeadLetterNotFound]; the others are redriven.
+// Redrive appends each of the given dead letters to its topic again, once. The new records are visible to all
+// readers of the topic, which can identify them with [record.Record.OriginalID]. If some IDs are unknown,
+// Redrive processes the others and returns [status.DeadLetterNotFound].
 func (q *Queue) Redrive(ctx context.Context, ids ...string) error {
 	return q.settleDead(ctx, true, ids)
 }
 
-// Discard throws dead letters away. Errors are those of Redrive.
+// Discard deletes the given dead letters. It returns the same errors as [Queue.Redrive].
 func (q *Queue) Discard(ctx context.Context, ids ...string) error {
 	return q.settleDead(ctx, false, ids)
 }

@@ -10,21 +10,22 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Gap is a stretch of records that a reader does not get.
+// Gap describes a span of records that a reader missed.
 type Gap struct {
-	// Reason is "retention" (they were removed before the reader came),
-	// "overflow" (the subscriber was slow, and asked for it with
-	// [WithOverflow]), "lost" (a topic that does not sync each write lost
-	// its end in a crash) or "compaction" (of a cache or a counter: newer values of
-	// the same keys have taken their place; what is still the newest follows).
+	// Reason is one of:
+	//   - "retention": the records were removed before the reader reached them.
+	//   - "overflow": a slow subscriber skipped them, as configured by [WithOverflow].
+	//   - "lost": a topic that does not sync every write lost its tail in a crash.
+	//   - "compaction": in a cache or counter topic, newer values replaced them.
+	//     The values that are still current follow.
 	Reason string
-	// Records is how many, or if that is not Known the most that it can be, and 0
-	// without even that.
+	// Records is the number of missed records. If Known is false, it is an upper bound, or 0 if no bound is
+	// known.
 	Records uint64
 	Known   bool
 }
 
-// String says how many records are missing and why.
+// String describes how many records are missing and why.
 func (g Gap) String() string {
 	count := ""
 	switch {
@@ -36,28 +37,28 @@ func (g Gap) String() string {
 	return count + "records are missing here (" + g.Reason + ")"
 }
 
-// delivery is a stretch of a topic as the broker sent it.
+// delivery is a span of a topic, as received from the broker in one frame.
 type delivery struct {
 	slices []slice
-	// start is the cursor before the first record, after the gap, cursor the one
-	// after the last record.
+	// start is the cursor after the gap and before the first record. cursor is the position after the last
+	// record.
 	start, cursor string
 	gap           *Gap
 	atEnd         bool
-	// records counts what the slices take, bytes is what they weigh.
+	// records is the number of records selected by the slices, and bytes is the payload size.
 	records int
 	bytes   int
 }
 
-// slice is a batch of which the records [skip, skip+take) are meant. They move
-// the entry of the cursor.
+// slice selects the records [skip, skip+take) of a batch. entry is the index of the cursor entry that they
+// advance.
 type slice struct {
 	batch      []byte
 	skip, take int
 	entry      int
 }
 
-// deliveryOf takes a Delivery apart. The slices keep the frame's payload.
+// deliveryOf validates and decodes a Delivery. The slices alias payload.
 func deliveryOf(m *quirev1.Delivery, payload []byte) (delivery, error) {
 	d := delivery{
 		start:  m.Start,
@@ -104,36 +105,36 @@ func gapOf(g *quirev1.Gap) *Gap {
 	return &Gap{Reason: reason, Records: g.Records, Known: g.Known}
 }
 
-// walker walks the records of deliveries and checks the batches' checksums.
-// The records keep the bytes of the delivery, or, of a compressed batch, bytes
-// that were made for it alone.
+// walker iterates over the records of a delivery and verifies batch checksums. The records alias the delivery's
+// payload or, for a compressed batch, a buffer allocated for that batch alone.
 type walker struct {
 	topic  string
 	slices []slice
-	left   int // records of the first slice still to come
+	left   int // records remaining in the first slice
 	begun  bool
 	reader batch.Reader
-	// packed says that the reader's memory belongs to records by now.
+	// decompressed indicates that returned records alias the reader's buffer, so the reader must not be reused.
 	packed bool
 
-	headers []record.Header // room for the headers of the next records
-	names   []string        // the header names of the record before
+	headers []record.Header // arena for the headers of upcoming records
+	names   []string        // header names of the previous record
 }
 
-// reset begins a delivery.
+// reset positions the walker at the start of d.
 func (w *walker) reset(d *delivery) {
 	w.slices, w.left, w.begun = d.slices, 0, false
 }
 
-// place is how far a reading is within one entry of its cursor.
+// place is a position within one entry of a cursor.
 type place struct {
 	entry int
 	step  lineage.Step
-	// copied: the record is a copy of one that had gone before the reader came there.
+	// copied indicates that the record is a compaction copy whose original was removed before the reader
+	// reached it.
 	copied bool
 }
 
-// next gives the next record and the place after it. It is false at the end.
+// next returns the next record and the position after it. ok is false at the end of the delivery.
 func (w *walker) next() (rec record.Record, at place, ok bool, err error) {
 	for {
 		if w.begun && w.left > 0 {
@@ -160,7 +161,7 @@ func (w *walker) next() (rec record.Record, at place, ok bool, err error) {
 	}
 }
 
-// open begins the first slice.
+// open starts reading the first remaining slice.
 func (w *walker) open() error {
 	s := w.slices[0]
 	if w.packed {
@@ -175,7 +176,7 @@ func (w *walker) open() error {
 	return nil
 }
 
-// short explains why a batch has fewer records than were announced.
+// short returns the error for a batch with fewer records than the broker announced.
 func (w *walker) short() error {
 	if err := w.reader.Err(); err != nil {
 		return w.damaged(err)
@@ -188,7 +189,7 @@ func (w *walker) damaged(err error) error {
 	return status.New(status.DataCorrupt, "a batch of topic %s arrived damaged: %w", w.topic, err)
 }
 
-// record makes a record of v that shares its bytes.
+// record converts v to a Record that aliases its bytes.
 func (w *walker) record(v *batch.View) record.Record {
 	rec := v.Bare()
 	if v.NumHeaders() > 0 {
@@ -197,9 +198,8 @@ func (w *walker) record(v *batch.View) record.Record {
 	return rec
 }
 
-// headersOf makes the headers of v. Most records of a topic have headers of
-// the same names in the same order, so the names of the record before are used
-// again.
+// headersOf returns the headers of v. Most records of a topic have the same header names in the same order, so
+// it reuses the previous record's strings to avoid allocations.
 func (w *walker) headersOf(v *batch.View) []record.Header {
 	n := v.NumHeaders()
 	if cap(w.headers)-len(w.headers) < n {
@@ -219,5 +219,5 @@ func (w *walker) headersOf(v *batch.View) []record.Header {
 	return w.headers[from:len(w.headers):len(w.headers)]
 }
 
-// headerRoom is for how many headers room is made at a time.
+// headerArenaSize is the number of headers allocated at a time.
 const headerRoom = 256

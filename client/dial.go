@@ -13,22 +13,22 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// nextAfter is how long an address is waited for before the next one is tried
-// beside it, so that one that leads nowhere costs little.
+// dialStagger is the delay before the next address is dialed in parallel, so that an unreachable address costs
+// little time.
 const nextAfter = 300 * time.Millisecond
 
-// toldTimeout is how long an address has at first that the client was not given.
+// advertisedDialTimeout is the initial dial timeout for an address learned from a broker.
 const toldTimeout = time.Second
 
-// attempt is what came of dialing an address.
+// attempt is the result of dialing one address.
 type attempt struct {
 	addr string
 	*greeted
 	err error
 }
 
-// connect tries each address once, and takes the first that answers. The others
-// that were tried are the last ones of the next round.
+// connect tries each address at most once and returns a connection to the first that responds. The other
+// addresses that were tried move to the end of the list.
 func (l *link) connect() (*conn, error) {
 	ctx, cancel := context.WithCancel(l.ctx)
 	defer cancel()
@@ -40,7 +40,8 @@ func (l *link) connect() (*conn, error) {
 	return l.adopt(g, addrs[:tried])
 }
 
-// first gives the first that answers of some addresses, and says how many were tried.
+// dialFirst dials addrs with staggered starts. It returns the first connection to complete its handshake, and
+// the number of addresses tried.
 func (l *link) first(ctx context.Context, addrs []string) (g *greeted, tried int, err error) {
 	answers := make(chan attempt)
 	var failure error
@@ -69,10 +70,11 @@ func (l *link) first(ctx context.Context, addrs []string) (g *greeted, tried int
 	return nil, tried, l.unanswered(cmp.Or(failure, errNowhere))
 }
 
-// errNowhere is said of addresses that the client was not given.
+// errNowhere is reported when only advertised addresses were tried and all failed.
 var errNowhere = errors.New("the addresses that a broker has told lead nowhere")
 
-// try dials an address and gives the outcome to whoever still waits for it.
+// try dials addr and sends the result on the channel. It closes the connection if the result is no longer
+// needed.
 func (l *link) try(ctx context.Context, addr string, answers chan<- attempt) {
 	g, err := greet(ctx, l.cfg, addr, l.timeout(addr))
 	if err == nil {
@@ -89,9 +91,8 @@ func (l *link) try(ctx context.Context, addr string, answers chan<- attempt) {
 	}
 }
 
-// timeout is how long an address may take to answer. One that was only told to the
-// client must not keep it for long from the others, and gets more time in each round
-// that fails, in case that the line is slow.
+// timeout returns the dial timeout for addr. An advertised address gets a short one, so that it does not hold
+// up the next round. That timeout grows with each failed round, in case the network is slow.
 func (l *link) timeout(addr string) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -101,8 +102,8 @@ func (l *link) timeout(addr string) time.Duration {
 	return min(toldTimeout+2*l.pause, l.cfg.dialTimeout)
 }
 
-// check refuses a broker of another cluster, unless the client was given its
-// address: what one broker has told may be another one where the client is.
+// check rejects a broker of a different cluster unless its address is a seed. An advertised address may resolve
+// to an unrelated broker on the client's network.
 func (l *link) check(g *greeted) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,7 +113,7 @@ func (l *link) check(g *greeted) error {
 	return status.New(status.Unavailable, "%s is of another cluster", g.addr)
 }
 
-// adopt makes the connection of the one that answered first of those tried.
+// adopt starts serving the connection g and deprioritizes the other addresses that were tried.
 func (l *link) adopt(g *greeted, tried []string) (*conn, error) {
 	l.mu.Lock()
 	l.addrs.postpone(slices.DeleteFunc(tried, func(addr string) bool { return addr == g.addr }))
@@ -139,8 +140,8 @@ func (l *link) known() []string {
 	return slices.Clone(l.addrs.order)
 }
 
-// list gives the addresses in the order in which they are to be tried. Those of a
-// broker that the client has left are the last.
+// list returns the addresses in dialing order. If the client abandoned its last broker, that broker's addresses
+// come last.
 func (l *link) list() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -150,9 +151,8 @@ func (l *link) list() []string {
 	return slices.Clone(l.addrs.order)
 }
 
-// worse is the error to tell of two. What was only told to the client may be
-// wrong and says little; of the others one that says more than "no answer" is
-// kept.
+// worse chooses which of two dial errors to report. It ignores errors from advertised addresses, which may
+// simply be wrong, and prefers a permanent error to a later one.
 func (l *link) worse(failure error, a attempt) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,7 +162,7 @@ func (l *link) worse(failure error, a attempt) error {
 	return a.err
 }
 
-// unanswered is what a round without an answer ends with.
+// unanswered wraps a round's error in status.Unavailable, unless it already has a more specific code.
 func (l *link) unanswered(err error) error {
 	if status.CodeOf(err) != status.Internal {
 		return err

@@ -8,14 +8,13 @@ import (
 	"github.com/quirelog/quire/internal/producers"
 )
 
-// straddles says whether a batch has records of several lanes.
+// straddles reports whether the key range of k spans several lanes.
 func (p *Producer) straddles(k *pack) bool {
 	return len(p.cuts) > 0 && p.laneAt(k.keyRange.First) != p.laneAt(k.keyRange.Last)
 }
 
-// divide puts batches in the place of one that straddles, one for each lane, and
-// gives the first of them. They are all in flight, the others as if they had
-// come back. The caller holds the lock.
+// divide replaces k in p.pending with one batch per lane, and returns the first. All parts start in the state
+// batchRetrying, so they are sent before any new batch. The caller must hold p.mu.
 func (p *Producer) divide(k *pack) *pack {
 	if k.builder != nil {
 		k.payload = k.builder.Finish()
@@ -57,7 +56,7 @@ func (p *Producer) divide(k *pack) *pack {
 	return parts[0]
 }
 
-// partOf begins the part of k that a lane takes.
+// partOf returns an empty batch for the records of k that belong to lane.
 func (p *Producer) partOf(k *pack, lane int, first uint64) *pack {
 	part := &pack{p: p, routingEpoch: k.routingEpoch, state: grounded, first: first, since: k.since, unknown: k.unknown, level: k.level}
 	part.keyRange, _ = p.keyRangeOf(lane).Intersect(k.keyRange)
@@ -65,7 +64,7 @@ func (p *Producer) partOf(k *pack, lane int, first uint64) *pack {
 	return part
 }
 
-// take adds record i of another pack, with its callback.
+// adoptRecord accounts for record i of whole in k, and copies its callback.
 func (k *pack) take(whole *pack, i int, sequence uint64) {
 	k.last = sequence
 	if i < len(whole.dones) && whole.dones[i] != nil {
@@ -77,7 +76,8 @@ func (k *pack) take(whole *pack, i int, sequence uint64) {
 	k.records++
 }
 
-// reorder says in the order of Send where the records of k are now.
+// reorder rewrites the spans of k in p.order to point to the new batches. The last argument gives the new batch
+// of each record.
 func (p *Producer) reorder(k *pack, homes []*pack) {
 	order := make([]span, 0, len(p.order)+len(homes))
 	for _, s := range p.order {

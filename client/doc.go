@@ -1,45 +1,47 @@
-// Package client talks to a Quire broker, or to a cluster of them.
+// Package client is the Go client for a Quire broker or cluster.
 //
-// A [Client] keeps one connection, over which all its requests travel at the
-// same time; it is made again when it breaks. Records are written with
-// [Client.Produce] (one batch, all or none) or a [Producer] (many records,
-// batched), and read with [Client.Read] (up to the present end),
-// [Client.Subscribe] (as they come) or [Client.Fetch] (one stretch). Where a
-// reader is, is a cursor: an opaque text that can be kept anywhere and
-// continues exactly there. Where several programs share a topic, the broker keeps it for them: the
-// members of a group ([Client.Join]) read each key in its order, and a [Queue] hands out records one by one.
+// [Dial] returns a [Client], which multiplexes concurrent requests over one connection and reconnects
+// automatically.
+//
+// To write records, use [Client.Produce] for one atomic batch, or a [Producer] for high throughput. To read
+// them, use [Client.Read] to read up to the current end of a topic, [Client.Subscribe] to receive records as
+// they are written, or [Client.Fetch] for a single request. A reader's position is a cursor: an opaque string
+// that you can store anywhere and later use to resume at exactly that position.
+//
+// When several programs share a topic, the broker tracks their progress. The members of a consumer group
+// ([Client.Join]) divide the keys among themselves and read each key in order. A [Queue] delivers records
+// individually, under leases.
 //
 // # Outages
 //
-// What a program begins to have it go on does so until the program ends it: a [Producer], a
-// [Subscription], [Member.Poll], [Queue.Process], and the watches of a [Cache] and a [Counter]. While no
-// broker can serve them they wait, as long as their contexts allow, and [Producer.Flush] with them. Single
-// calls fail after 15 s, and so does [Producer.Close] if its context has no deadline: a program that ends does
-// not wait for a broker for ever. [WithReconnectTimeout] has another time for all of them.
+// Long-running operations survive outages and run until you stop them. These are a [Producer] (including
+// [Producer.Flush]), a [Subscription], [Member.Poll], [Queue.Process], [Cache.Watch] and [Counter.Watch]. While
+// no broker is available, they wait for as long as their contexts allow.
+//
+// Single calls fail after 15 seconds without a broker. So does [Producer.Close] if its context has no deadline,
+// so that a program does not hang on exit. [WithReconnectTimeout] sets one timeout for both kinds of operation.
 //
 // # Outcomes
 //
-// Errors are [*status.Error] values, found with errors.As, errors.Is or
-// [status.CodeOf]. An error that ends a write says what became of it: most
-// codes mean that nothing was written; [status.Unknown], [status.Timeout], [status.NoQuorum] and
-// [status.Canceled] of a request that was under way mean that it may have
-// been. A [Producer] sends again what has no answer, and the broker recognizes
-// what it has: each record is there once, in the order of its key. So do [Client.Append] and
-// the writes of a [Cache] and a [Counter], which are made once. A plain
-// [Client.Produce] is not sent again unless [WithProduceRetries] allows it:
-// then a record is there at least once, perhaps more often. Reads are always
-// tried again.
+// Errors are [*status.Error] values; inspect them with errors.As, errors.Is or [status.CodeOf]. For a failed
+// write, most codes mean that nothing was written. [status.Unknown], [status.Timeout], [status.NoQuorum], and
+// [status.Canceled] for a request in flight, mean that the write may have been applied.
 //
-// Groups and queues give each record to be worked on at least once: one whose work was done comes again
-// if the program, or the way to the broker, ended before that was known there. [Member.ID] and [Job] have an
-// id by which a program recognizes it.
+// A [Producer] retries unacknowledged batches and the broker deduplicates them, so each record is stored once
+// and in order for its key. [Client.Append] and the writes of a [Cache] or [Counter] are also retried and
+// deduplicated. [Client.Produce] does not retry after an ambiguous failure unless you set [WithProduceRetries],
+// which makes it at-least-once. Reads are always retried.
+//
+// Groups and queues deliver at least once. A processed record is redelivered if the program or its connection
+// fails before the broker has recorded the commit or acknowledgement. Use [Member.ID] or [Job.ID] to detect
+// redeliveries.
 //
 // # Goroutines and memory
 //
-// A Client, a Producer and the Cursor and Close methods of a reading may be
-// used by many goroutines; an iterator belongs to one. Everything that waits
-// takes a context. Every buffer has a limit, which an option states. What
-// reads return belongs to the caller for ever: the bytes of a record are never
-// changed or used again. They share one buffer with their neighbours of the
-// same delivery, so a program that keeps a few out of many should copy those.
+// A Client, a Producer, and the Cursor and Close methods of a reader are safe for concurrent use. An iterator
+// must be used by one goroutine at a time. Blocking operations take a context, and buffers are bounded by
+// limits that options can set.
+//
+// The caller owns the records that reads return: their bytes are never modified or reused. Records from the
+// same response share one buffer, so copy a record if you keep only a few out of many.
 package client

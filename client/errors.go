@@ -7,8 +7,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// ErrClosed is in the chain of the errors of calls on a closed [Client],
-// [Producer], [Subscription] or [Member], and on a client whose embedded broker is closed.
+// ErrClosed is wrapped by the errors of calls on a closed [Client], [Producer], [Subscription] or [Member], or
+// on a client whose embedded broker is closed. Test for it with errors.Is.
 var ErrClosed = errors.New("closed")
 
 func closedError(what string) error {
@@ -19,11 +19,11 @@ func invalid(format string, args ...any) error {
 	return status.New(status.InvalidArgument, format, args...)
 }
 
-// brokenError is why a connection ended. It never reaches users as it is: a
-// request that was not sent is tried again, another becomes unknownOutcome.
+// brokenError reports a connection failure to a request. It is never returned to users directly: the request is
+// retried, or outcome converts the error.
 type brokenError struct {
 	cause error
-	// sent says that the broker may have the whole request.
+	// sent indicates that the broker may have received the whole request.
 	sent bool
 }
 
@@ -31,13 +31,13 @@ func (e *brokenError) Error() string { return "the connection broke: " + e.cause
 
 func (e *brokenError) Unwrap() error { return e.cause }
 
-// asBroken gives the *brokenError in err's chain, if there is one.
+// asBroken returns the *brokenError in err's chain, if any.
 func asBroken(err error) (*brokenError, bool) {
 	return errors.AsType[*brokenError](err)
 }
 
-// doubtful says whether a request that ended with err may have had an effect: it
-// has no answer, or the broker does not know either.
+// isAmbiguous reports whether a request that failed with err may have taken effect: its response was lost, or
+// the broker does not know the outcome either.
 func doubtful(err error) bool {
 	if broken, is := asBroken(err); is {
 		return broken.sent
@@ -46,7 +46,7 @@ func doubtful(err error) bool {
 	return code == status.Unknown || code == status.NoQuorum
 }
 
-// movedError refuses a batch because it has to be cut otherwise.
+// movedError rejects a batch that must be split at new key range boundaries.
 type movedError struct {
 	err  *status.Error
 	cuts []uint64
@@ -56,7 +56,8 @@ func (e *movedError) Error() string { return e.err.Error() }
 
 func (e *movedError) Unwrap() error { return e.err }
 
-// outcome is what a caller is told of err, which may be a *brokenError.
+// outcome converts a *brokenError to a user-facing error: status.Unknown for a write that was sent, and
+// status.Unavailable otherwise. Other errors are returned unchanged.
 func outcome(err error, write bool) error {
 	broken, is := asBroken(err)
 	switch {
@@ -73,9 +74,8 @@ func unknown(what string, cause error) error {
 	return &status.Error{Code: status.Unknown, Message: what + ": " + cause.Error(), Err: cause}
 }
 
-// afterUnknown is what a caller is told of err if an earlier try of the same
-// write had no answer: whatever became of this one, that may have been made. What
-// says so itself stays, with its cause.
+// afterUnknown converts err to status.Unknown. It is used when an earlier attempt of the same write got no
+// response and so may have been applied. Nil, Unknown and NoQuorum errors are returned unchanged.
 func afterUnknown(err error) error {
 	if code := status.CodeOf(err); err == nil || code == status.Unknown || code == status.NoQuorum {
 		return err
@@ -83,8 +83,8 @@ func afterUnknown(err error) error {
 	return unknown("no answer to a request that was sent, and then", err)
 }
 
-// starved is what a caller is told whose time ended with err while brokers refused to
-// serve: that, and not the time, is the cause. The last try may have had an effect.
+// explainTimeout converts a timeout that occurred while brokers were rejecting the request into
+// status.NoQuorum, because the rejection is the real cause. The last attempt may have taken effect.
 func starved(err, refusal error) error {
 	var late, last *status.Error
 	if !errors.As(err, &late) || !errors.As(refusal, &last) || last.Code == status.Unknown {
@@ -93,8 +93,8 @@ func starved(err, refusal error) error {
 	return &status.Error{Code: status.NoQuorum, Message: late.Message + ": " + last.Message, Err: late.Err}
 }
 
-// contextError says that ctx ended while the client did what is said. It
-// keeps context.Canceled or context.DeadlineExceeded in its chain.
+// contextError returns the error for an operation interrupted by ctx. It wraps context.Canceled or
+// context.DeadlineExceeded.
 func contextError(ctx context.Context, doing string) error {
 	code, what := status.Canceled, "canceled"
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -103,7 +103,7 @@ func contextError(ctx context.Context, doing string) error {
 	return &status.Error{Code: code, Message: what + " while " + doing, Err: ctx.Err()}
 }
 
-// asStatus gives every error that leaves the package its code.
+// asStatus wraps err in a *status.Error with the given code, unless err is nil or already has a code.
 func asStatus(code status.Code, err error) error {
 	var e *status.Error
 	if err == nil || errors.As(err, &e) {

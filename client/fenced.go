@@ -1,11 +1,11 @@
 package client
 
-// Fenced describes a member's loss of its place in a group. See [OnFenced].
+// Fenced describes the loss of a group membership. See [OnFenced].
 type Fenced struct {
 	// Uncommitted is the number of records of the last poll whose commit was not accepted. Expect the group to
 	// deliver them again, to this member or another one. It is 0 if everything polled had been committed.
 	Uncommitted int
-	// Err is the broker's error, with the code member_fenced.
+	// Err is the broker's error, with the code [github.com/quirelog/quire/status.MemberFenced].
 	Err error
 }
 

@@ -12,25 +12,24 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Fetched is a stretch of a topic.
+// Fetched is the result of [Client.Fetch].
 type Fetched struct {
-	// Records are what was found, in order. There may be none even if the end
-	// is not reached, when a filter picked none of many.
+	// Records holds the records in order. With a filter, it may be empty even though the end was not reached.
 	Records []record.Record
-	// Cursor continues after the last of them.
+	// Cursor is the position after the last record.
 	Cursor string
-	// Gap, if not nil, lies before the first record.
+	// Gap, if non-nil, describes records missing before the first record.
 	Gap *Gap
 	// AtEnd reports that Cursor is past every record that was acknowledged
 	// before the call. It is false if the broker could not confirm that.
 	AtEnd bool
-	// Version is that of the last record, empty without any: what [IfVersion] wants of a
-	// log, if all are of one [Key].
+	// Version is the version of the last record, or empty if there are no records. For a fetch of a single
+	// [Key], it can be passed to [IfVersion].
 	Version string
 }
 
-// Fetch reads one stretch of a topic. To go on, call it with the [Cursor] of
-// the last answer. It is tried again when the connection breaks.
+// Fetch reads the next records of a topic in a single request. To continue, call it again with the [Cursor] of
+// the result. Fetch retries if the connection fails.
 func (c *Client) Fetch(ctx context.Context, topic string, from From, opts ...FetchOption) (Fetched, error) {
 	var cfg fetchConfig
 	for _, opt := range opts {
@@ -105,7 +104,7 @@ func fetchCall(topic string, from From, cfg fetchConfig, resp *quirev1.Delivery)
 	}
 }
 
-// all gives the records of the delivery, and the step over the last one.
+// all returns the delivery's records and the cursor step of the last one.
 func (d *delivery) all(topic string) (recs []record.Record, last lineage.Step, err error) {
 	if d.records == 0 {
 		return nil, last, nil

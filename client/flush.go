@@ -9,13 +9,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// ProduceError is what [Producer.Flush] and [Producer.Close] return when
-// records were not written. errors.As finds the [*status.Error] of the first.
+// ProduceError is returned by [Producer.Flush] and [Producer.Close] when records were not acknowledged. It
+// wraps the [*status.Error] of the first failed record.
 type ProduceError struct {
-	// Failed is how many records failed since the last Flush, counting those
-	// whose outcome is unknown.
+	// Failed is the number of records that failed since the last Flush, including those with an unknown
+	// outcome.
 	Failed uint64
-	// First is why the first of them failed.
+	// First is the error of the first failed record.
 	First error
 }
 
@@ -26,22 +26,22 @@ func (e *ProduceError) Error() string {
 	return fmt.Sprintf("%d records were not acknowledged; the first: %v", e.Failed, e.First)
 }
 
-// Unwrap gives the error of the first record that failed.
+// Unwrap returns the error of the first failed record.
 func (e *ProduceError) Unwrap() error { return e.First }
 
-// Flush sends what is gathered without waiting for more, and returns when
-// every record that was sent before the call is answered and its callback has
-// run. It gives a [*ProduceError] if records failed since the last Flush. When
-// ctx ends first the records stay on their way.
+// Flush sends buffered records immediately and waits until every record passed to Send before the call has
+// completed and its callback has run. It returns a [*ProduceError] if any record failed since the last Flush.
+// If ctx is done first, Flush returns an error and the producer keeps sending the records.
 //
-// It waits through an outage as long as ctx allows: with [context.Background] until there is a broker again.
+// Flush waits through an outage for as long as ctx allows. With [context.Background], it waits until a broker
+// is available again.
 func (p *Producer) Flush(ctx context.Context) error { return p.flush(ctx, 0) }
 
-// errIdle says that nothing was completed for too long.
+// errIdle indicates that a flush made no progress for too long.
 var errIdle = errors.New("idle")
 
-// flush is Flush. If idle is not 0, it ends with errIdle when nothing was completed for so long, but for a
-// line that is slow or a quota.
+// flush implements Flush. If idle is non-zero, it returns errIdle when no record completes for that long,
+// unless the connection is still sending or a quota is throttling the client.
 func (p *Producer) flush(ctx context.Context, idle time.Duration) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,8 +75,7 @@ func (p *Producer) flush(ctx context.Context, idle time.Duration) error {
 	return p.takeFailure()
 }
 
-// takeFailure gives what failed since it was last called. The caller holds the
-// lock.
+// takeFailure returns and clears the failures recorded since the last call. The caller must hold p.mu.
 func (p *Producer) takeFailure() error {
 	if p.failed == 0 {
 		return nil
@@ -86,16 +85,17 @@ func (p *Producer) takeFailure() error {
 	return err
 }
 
-// Close takes no more records, flushes like [Producer.Flush], and returns when
-// the producer's goroutines have ended. When ctx ends first, what is left is
-// given up: callbacks are told that batches not yet sent were not written, and
-// of others that it is unknown. If ctx has ended before the call, as that of a program has
-// after Ctrl-C, what is left has 5 s.
+// Close stops accepting records, flushes like [Producer.Flush], and waits for the producer's goroutines to
+// exit. If ctx is done first, the remaining records fail: unsent ones as not written, and sent ones with an
+// unknown outcome. If ctx is already done when Close is called, for example after Ctrl-C, Close flushes for up
+// to 5 seconds.
 //
-// If ctx has no deadline, what is left is given up as well when no record was answered for 15 s, so that a
-// program ends also without a broker; with [WithReconnectTimeout] that time holds for an outage. The error is a
-// [*ProduceError]: [status.Unavailable] of records that were not written, [status.Unknown] of those that may
-// have been. To wait longer, call Flush before, or give ctx a deadline. Closing again waits and returns nil.
+// If ctx has no deadline, Close also stops after 15 seconds without progress, so that a program can exit while
+// no broker is available. With [WithReconnectTimeout], that timeout applies to an outage instead. Close then
+// returns a [*ProduceError] that wraps [status.Unavailable] for records that were not written, or
+// [status.Unknown] for records that may have been. To wait longer, call Flush first or give ctx a deadline.
+//
+// Further calls wait for the producer to stop and return nil.
 func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Lock()
 	if p.closing || p.err != nil {
@@ -121,11 +121,11 @@ func (p *Producer) Close(ctx context.Context) error {
 	var cause error
 	switch {
 	case err == errIdle:
-		cause, err = p.unserved(idle), nil // its records say so
+		cause, err = p.unserved(idle), nil // reported through the failed records
 	case during.Err() == nil:
 		p.farewell(during)
 	case during != ctx && err != nil:
-		err = contextError(ctx, "closing a producer") // that it had more time is no matter of the caller's
+		err = contextError(ctx, "closing a producer") // report the caller's context, not the grace period
 	}
 	p.cancel(cause)
 	<-p.done
@@ -137,7 +137,7 @@ func (p *Producer) Close(ctx context.Context) error {
 	return err
 }
 
-// unserved is why a producer that is closed waits no longer.
+// idleError returns the error for records that Close abandons after the idle timeout.
 func (p *Producer) unserved(idle time.Duration) error {
 	why := p.c.link.trouble()
 	p.mu.Lock()
@@ -157,8 +157,7 @@ func (p *Producer) unserved(idle time.Duration) error {
 	}
 }
 
-// lost is the error of a record that was never sent because its producer was
-// closed.
+// unsentError returns the error for a record that was never sent because the producer or client was closed.
 func (p *Producer) lost() error {
 	if p.c.ctx.Err() != nil {
 		return closedError("client")

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// From says where a reading begins. The zero value is [Start].
+// From is the position at which a reader starts. The zero value is [Start].
 type From struct {
 	kind   fromKind
 	time   time.Time
@@ -21,19 +21,19 @@ const (
 	fromCursor
 )
 
-// Start begins at the oldest record that the topic still has.
+// Start returns the position of the oldest retained record.
 func Start() From { return From{} }
 
-// End begins after the newest record: only what comes later is read.
+// End returns the position after the newest record, so that only new records are read.
 func End() From { return From{kind: fromEnd} }
 
-// At begins at the first record that the broker appended at t or later.
+// At returns the position of the first record that the broker appended at or after t.
 func At(t time.Time) From { return From{kind: fromTime, time: t} }
 
-// Cursor continues exactly where the reading was that gave the cursor.
+// Cursor returns the position saved in cursor, to resume exactly where an earlier reader stopped.
 func Cursor(cursor string) From { return From{kind: fromCursor, cursor: cursor} }
 
-// String describes f for a log line.
+// String describes f for logging.
 func (f From) String() string {
 	switch f.kind {
 	case fromEnd:

@@ -14,32 +14,34 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Member reads a topic together with the other members of a group: each record goes to one of
-// them, and the records of a key to the same one, in their order, as long as that lives. The
-// group remembers on the broker how far they are. Make one with [Client.Join], poll it from one
-// goroutine, and close it, from any.
+// Member is a member of a consumer group. Each record of the topic goes to one member, and records with the
+// same key go to the same member, in order, until the key is reassigned. The broker stores the group's
+// progress.
 //
-// Each record is worked on at least once: what was polled and not committed comes again when its
-// member is closed or dies, or has said nothing for the time of its session. [Member.ID] tells a
-// program what it has done already.
+// Create a Member with [Client.Join] and poll it from one goroutine. Close may be called from any goroutine.
+//
+// Delivery is at least once. Records that were polled but not committed are redelivered if the member closes or
+// dies, or its session expires. Use [Member.ID] to detect redeliveries.
 type Member struct {
 	c            *Client
 	topic, group string
 	cfg          memberConfig
 
-	// alive ends when the member is closed, or its client. Over is what runs for it: what tells the
-	// group that it lives, and a poll or a commit.
+	// alive is canceled when the member or its client is closed. wg tracks the heartbeat goroutine and any
+	// running poll or commit.
 	alive context.Context
 	stop  context.CancelFunc
 	over  sync.WaitGroup
 
-	// polls is held for reading by a poll or a commit. What follows belongs to them, and to letGo. At is the
-	// place up to which it has polled. Done and committed are the cursors up to which the program is done, and
-	// up to which the group knows it.
+	// polls guards the fields below. A poll or commit holds it for reading (there is only one at a time), and
+	// releaseKeys holds it for writing.
+	//
+	// at is the position polled so far. done is the cursor up to which the application has finished processing,
+	// and committed is the cursor that the group has stored.
 	polls           sync.RWMutex
 	at              lineage.Cursor
 	done, committed string
-	// refused is why what was polled before could not be committed, until it joins again.
+	// fenceErr is the error that prevented polled records from being committed. It is cleared on rejoining.
 	refused error
 	// uncommitted is the number of records that were polled and are not committed yet.
 	uncommitted int
@@ -49,15 +51,16 @@ type Member struct {
 	mu     sync.Mutex
 	closed bool
 	id     uint64
-	// turn is the last one that it has followed, next the one to follow, if that is another.
+	// generation identifies the assignment that the member has applied. next is a newer assignment that is yet
+	// to be applied, or nil.
 	turn uint64
 	next *quirev1.SyncGroupResponse
-	// changed is closed and replaced when there is another turn, or none any more.
+	// changed is closed and replaced when the assignment or the membership changes.
 	changed chan struct{}
-	// gone is why it is no member any more: others were given what it reads, and it joins again when it
-	// polls, or the group was deleted.
+	// membershipErr is non-nil if the membership has ended. Either the member was fenced, and rejoins on the
+	// next poll, or the group was deleted.
 	gone error
-	// heard is when the last request began that the group has answered.
+	// lastSync is the start time of the latest successful request to the group.
 	heard time.Time
 }
 
@@ -65,40 +68,38 @@ type memberConfig struct {
 	name    string
 	session time.Duration
 	from    From
-	patient bool // polls end only with records
+	patient bool // polls block until there are records
 	wait    time.Duration
 
 	onFenced *func(Fenced) // a pointer keeps the struct comparable
 }
 
-// defaultSession is that of the broker.
+// defaultSession matches the broker's default session timeout.
 const defaultSession = 10 * time.Second
 
-// MemberOption says more about a [Client.Join].
+// MemberOption configures [Client.Join].
 type MemberOption func(*memberConfig)
 
-// MemberName is what `quire group describe` shows of the member: at most 249 bytes of UTF-8, without
-// control characters.
+// MemberName sets the name that `quire group describe` shows for the member. It must be at most 249 bytes of
+// UTF-8, without control characters.
 func MemberName(name string) MemberOption { return func(cfg *memberConfig) { cfg.name = name } }
 
-// Session is for how long nothing may be heard of a member before others get what it reads: from
-// a second to an hour, 10 seconds by default. The member is heard of in the background, however
-// long the program works on its records.
+// Session sets the session timeout: the time without a heartbeat after which the member's keys are reassigned.
+// It must be between one second and one hour, and defaults to 10 seconds. Heartbeats are sent in the
+// background, so slow processing does not expire the session.
 func Session(d time.Duration) MemberOption { return func(cfg *memberConfig) { cfg.session = d } }
 
-// BeginAt is where the group begins if there is none of this name yet; by default at the start
-// of the topic.
+// BeginAt sets the starting position of the group if Join creates it. The default is the start of the topic.
 func BeginAt(from From) MemberOption { return func(cfg *memberConfig) { cfg.from = from } }
 
-// PollWait has a [Member.Poll] return without records when there were none for so long, also because
-// no broker could be reached. By default it waits for ever. A poll that has something to commit waits for
-// the broker as long as its context allows.
+// PollWait makes [Member.Poll] return an empty result if no records arrive within d, even if the reason is that
+// no broker is reachable. By default, Poll waits indefinitely. A poll that has records to commit waits for the
+// commit for as long as its context allows.
 func PollWait(d time.Duration) MemberOption {
 	return func(cfg *memberConfig) { cfg.patient, cfg.wait = false, max(d, 0) }
 }
 
-// Join makes the program a member of a group of readers of a topic. The first one to join makes the
-// group.
+// Join joins a consumer group on the topic, creating the group if it does not exist.
 func (c *Client) Join(ctx context.Context, topic, group string, opts ...MemberOption) (*Member, error) {
 	m := &Member{c: c, topic: topic, group: group, cfg: memberConfig{patient: true}, changed: make(chan struct{})}
 	for _, o := range opts {
@@ -112,7 +113,7 @@ func (c *Client) Join(ctx context.Context, topic, group string, opts ...MemberOp
 	return m, nil
 }
 
-// join makes it a new member.
+// join registers with the group under a new member ID.
 func (m *Member) join(ctx context.Context) error {
 	id := rand.Uint64() | 1
 	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{
@@ -130,7 +131,7 @@ func (m *Member) join(ctx context.Context) error {
 	return nil
 }
 
-// sync tells the group something of the member.
+// sync sends a SyncGroup request and, if it succeeds, updates lastSync.
 func (m *Member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
 	req.Topic, req.Group = m.topic, m.group
 	began := time.Now()
@@ -147,7 +148,8 @@ func (m *Member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quir
 	return &res, err
 }
 
-// still makes sure that this is a member, whose records nobody else has been given.
+// checkMembership confirms that the member has not been fenced. It contacts the broker only if the session may
+// have expired.
 func (m *Member) still(ctx context.Context) error {
 	m.mu.Lock()
 	silence := time.Since(m.heard)
@@ -159,7 +161,7 @@ func (m *Member) still(ctx context.Context) error {
 	return err
 }
 
-// hear notes another turn. The caller has the lock.
+// noteAssignment stores the assignment in res if it is new. The caller must hold m.mu.
 func (m *Member) hear(res *quirev1.SyncGroupResponse) {
 	if res.Cursor == "" || res.Turn == m.turn {
 		return
@@ -173,10 +175,10 @@ func (m *Member) wake() {
 	m.changed = make(chan struct{})
 }
 
-// liveWait is how long a member lets the broker wait for something to tell.
+// heartbeatWait is how long the broker may hold a heartbeat while it waits for a new assignment.
 const liveWait = 3 * time.Second
 
-// live has the broker hear of the member until that is closed.
+// heartbeatLoop keeps the session alive and receives new assignments until the member is closed.
 func (m *Member) live() {
 	for ctx := m.alive; ctx.Err() == nil; {
 		m.mu.Lock()
@@ -196,7 +198,7 @@ func (m *Member) live() {
 		res, err := m.sync(ctx, req)
 		m.mu.Lock()
 		switch {
-		case req.Member != m.id: // it has joined again
+		case req.Member != m.id: // the member has rejoined, so the response is stale
 		case err == nil:
 			m.hear(res)
 		case status.CodeOf(err) == status.MemberFenced, status.CodeOf(err) == status.ReaderNotFound:
@@ -210,17 +212,16 @@ func (m *Member) live() {
 	}
 }
 
-// closeTime is how long a member or a producer may take to say what is left when it is closed, and the
-// caller's time is over.
+// closeTimeout limits the final commit of a member, and the final flush of a producer whose caller's context is
+// already done.
 const closeTime = 5 * time.Second
 
-// Close commits what the program is done with, as it has said by a [Member.Commit] or another
-// [Member.Poll], and leaves the group, so that others get at once what this member has read. What was
-// polled last comes again, unless it was committed. A poll that waits ends with [ErrClosed], and so does
-// whatever comes later.
+// Close commits the records marked as processed by [Member.Commit] or a later [Member.Poll], and leaves the
+// group so that the member's keys are reassigned immediately. The records of the last poll are redelivered
+// unless they were committed. A blocked Poll and all later polls and commits fail with [ErrClosed].
 //
-// It takes no context, since it is called when that of the program has often ended, and gives the broker
-// 5 s. If it fails, what was not committed comes again. Closing again does nothing.
+// Close takes no context, because it is often called after the program's context is canceled. It waits up to 5
+// seconds for the broker. If it fails, uncommitted records are redelivered. Further calls do nothing.
 func (m *Member) Close() error {
 	m.mu.Lock()
 	again := m.closed
@@ -239,7 +240,7 @@ func (m *Member) Close() error {
 	defer cancel()
 	_, err := m.sync(ctx, farewell)
 	if code := status.CodeOf(err); farewell.Cursor == "" && (code == status.MemberFenced || code == status.ReaderNotFound) {
-		return nil // it was no member any more, and has nothing to say
+		return nil // no longer a member, and nothing to commit
 	}
 	return err
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// Lag is how far a reader is behind the end of a topic.
+// Lag describes how far a reader is behind the end of a topic.
 type Lag struct {
 	Records uint64
-	// Oldest is when the first of them was written; zero if there is none.
+	// Oldest is the write time of the oldest unread record, or zero if there is none.
 	Oldest time.Time
 }
 
@@ -24,24 +24,24 @@ func lagOf(m *quirev1.Lag) Lag {
 	return Lag{m.Records, ident.Timestamp(m.OldestUs).Time()}
 }
 
-// GroupInfo is a group as its operator sees it.
+// GroupInfo describes a consumer group.
 type GroupInfo struct {
-	// Cursor is what the group has committed: it continues there as any reader's.
+	// Cursor is the group's committed position. It can be used like any other cursor.
 	Cursor  string
 	Lag     Lag
 	Members []MemberInfo
 }
 
-// MemberInfo is a member of a group.
+// MemberInfo describes a member of a consumer group.
 type MemberInfo struct {
 	ID   uint64
 	Name string
-	// Parts is in how many parts of the topic it reads.
+	// Parts is the number of parts of the topic assigned to the member.
 	Parts int
 	Lag   Lag
 }
 
-// DescribeGroup says who the members of a group are, and how far they are.
+// DescribeGroup returns the members of a group and their lag.
 func (c *Client) DescribeGroup(ctx context.Context, topic, group string) (GroupInfo, error) {
 	var res quirev1.DescribeGroupResponse
 	_, err := c.do(ctx, call{
@@ -55,8 +55,8 @@ func (c *Client) DescribeGroup(ctx context.Context, topic, group string) (GroupI
 	return info, err
 }
 
-// ResetGroup moves a group to another place, forward or back, and gives the cursor of it. Its
-// members go on there.
+// ResetGroup moves a group forward or backward to the given position and returns the new cursor. The members
+// continue from there.
 func (c *Client) ResetGroup(ctx context.Context, topic, group string, to From) (cursor string, err error) {
 	var res quirev1.ResetGroupResponse
 	_, err = c.do(ctx, call{
@@ -66,12 +66,12 @@ func (c *Client) ResetGroup(ctx context.Context, topic, group string, to From) (
 	return res.Cursor, err
 }
 
-// DeleteGroup forgets a group. Who joins it afterwards begins a new one.
+// DeleteGroup deletes a group and its position. A later Join creates a new group.
 func (c *Client) DeleteGroup(ctx context.Context, topic, group string) error {
 	return c.deleteReader(ctx, &quirev1.DeleteReaderRequest{Topic: topic, Group: group})
 }
 
-// Delete forgets the queue with its dead letters. Who uses it afterwards begins a new one.
+// Delete deletes the queue and its dead letters. Using the queue afterwards creates a new one.
 func (q *Queue) Delete(ctx context.Context) error {
 	return q.c.deleteReader(ctx, &quirev1.DeleteReaderRequest{Topic: q.topic, Queue: q.name})
 }
@@ -85,12 +85,12 @@ func (c *Client) deleteReader(ctx context.Context, m *quirev1.DeleteReaderReques
 	return err
 }
 
-// Groups lists the names of the groups that a topic has. After an error it ends.
+// Groups returns an iterator over the names of a topic's groups. The iteration stops after an error.
 func (c *Client) Groups(ctx context.Context, topic string) iter.Seq2[string, error] {
 	return c.readers(ctx, topic, false)
 }
 
-// Queues lists the names of the queues that a topic has. After an error it ends.
+// Queues returns an iterator over the names of a topic's queues. The iteration stops after an error.
 func (c *Client) Queues(ctx context.Context, topic string) iter.Seq2[string, error] {
 	return c.readers(ctx, topic, true)
 }

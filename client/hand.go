@@ -2,29 +2,29 @@ package client
 
 import "time"
 
-// hand is how many records a [Member.Poll] gives at most. What a program works on, no other member can
-// take over: so it gets as many as it is done with in a moment, beginning with few. One that works on
-// its records together, as for a bulk insert, gets ever more of them, as that takes it less for each.
+// pollSizer adapts the number of records that [Member.Poll] returns. Records being processed cannot be
+// reassigned to another member, so it starts small and aims for a size that the application processes quickly.
+// If the processing time barely depends on the size, as with a bulk insert, the size keeps growing.
 type hand struct {
 	most int
-	// given is how many it got last, and at what time.
+	// given is the number of records returned by the last poll, and at is when they were returned.
 	given int
 	at    time.Time
-	// before is the last hand of another size, and how long that took.
+	// before and beforeTook are the record count and processing time of the last poll before the size changed.
 	before     int
 	beforeTook time.Duration
 }
 
 const (
 	firstHand = 16
-	mostHand  = 10_000 // what a broker sends at once
-	// A hand that takes less than shortHand is followed by a larger one, and one that takes more than
-	// longHand by one that takes about half as long.
+	mostHand  = 10_000 // the broker's limit for one response
+	// If processing takes less than fastPoll, the size grows. If it takes more than slowPoll, the size shrinks
+	// to take about half of slowPoll.
 	shortHand = 150 * time.Millisecond
 	longHand  = time.Second
 )
 
-// next is the size of the next hand, given the time at which the program is done with the last one.
+// next returns the size of the next poll. now is the time at which the application finished the previous one.
 func (h *hand) next(now time.Time) int {
 	took, most := now.Sub(h.at), h.most
 	switch byRecord := h.byRecord(took); {
@@ -43,8 +43,8 @@ func (h *hand) next(now time.Time) int {
 	return most
 }
 
-// byRecord says whether the last hand took long because of its number of records, as far as that can be
-// said from two of different sizes.
+// scalesWithSize reports whether the processing time was mostly per-record cost, as estimated from two polls of
+// different sizes.
 func (h *hand) byRecord(took time.Duration) bool {
 	n := h.given - h.before
 	if h.before == 0 || n == 0 {
@@ -53,5 +53,5 @@ func (h *hand) byRecord(took time.Duration) bool {
 	return (took-h.beforeTook)/time.Duration(n)*time.Duration(h.given) >= took/2
 }
 
-// give notes what the program got.
+// observe records that a poll returned n records.
 func (h *hand) give(n int, now time.Time) { h.given, h.at = n, now }

@@ -12,10 +12,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// helloID is the correlation id of the handshake.
+// helloID is the request ID of the handshake.
 const helloID = 1
 
-// greeted is a connection that has shaken hands.
+// dialedConn is a connection that has completed the handshake.
 type greeted struct {
 	addr   string
 	nc     net.Conn
@@ -24,7 +24,7 @@ type greeted struct {
 	hello  *quirev1.HelloResponse
 }
 
-// greet connects to one address and shakes hands.
+// dialBroker connects to addr and performs the handshake.
 func greet(ctx context.Context, cfg *config, addr string, timeout time.Duration) (*greeted, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -36,13 +36,13 @@ func greet(ctx context.Context, cfg *config, addr string, timeout time.Duration)
 		return nil, err
 	}
 	login := cfg.login
-	if cfg.token != nil && cfg.tls != nil { // which nobody else hears
+	if cfg.token != nil && cfg.tls != nil { // send the token only over TLS
 		if login, err = cfg.token(ctx); err != nil {
 			_ = nc.Close()
 			return nil, fmt.Errorf("get a token for the login: %w", err)
 		}
 	}
-	// A connection knows no context: what ends a handshake early is to close it.
+	// A net.Conn takes no context, so close it to abort the handshake.
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	ear := &ear{Reader: nc}
 	r := wire.NewReader(ear, wire.MaxHandshakeFrame)

@@ -12,15 +12,15 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// ID names the record that the iteration yielded last, and is asked for within its loop: empty means
-// that there is none. It is the same each time that the record is read, whoever does, also by a group or a
-// queue (see [Member.ID] and [Job]). What a compaction copies has another one.
+// ID returns the ID of the record most recently yielded, or "" if there is none. Call it inside the iteration
+// loop. A record has the same ID for every reader, including groups and queues (see [Member.ID] and [Job.ID]).
+// A copy made by compaction has a different ID.
 func (r *Reading) ID() string { return r.id() }
 
-// ID is as [Reading.ID].
+// ID returns the ID of the record most recently yielded. See [Reading.ID].
 func (s *Subscription) ID() string { return s.id() }
 
-// id is made when it is asked for, of where the walker is.
+// id computes the record ID on demand from the walker's position.
 func (p *passage) id() string {
 	if p.d == nil || !p.walker.begun {
 		return ""
@@ -28,36 +28,35 @@ func (p *passage) id() string {
 	begin, err := lineage.Decode(p.d.begin())
 	entry := p.walker.slices[0].entry
 	if err != nil || entry >= len(begin.Entries) {
-		return "" // of a newer broker
+		return "" // cursor format of a newer broker
 	}
 	v := p.walker.reader.Record()
 	return queue.RecordID(begin.Topic, keytable.Place{Range: begin.Entries[entry].Place.Range, Offset: v.Offset}, v.AppendTime)
 }
 
-// ID names record i of those that the last [Member.Poll] gave, until the next one. It is the same
-// each time that the record is read, also by other groups, and the one that a queue has in [Job].
+// ID returns the ID of record i of the last [Member.Poll]. It must be called before the next poll. A record has
+// the same ID every time it is read, including by other groups and as [Job.ID] in a queue.
 //
-// A record comes again if a program ended, or was cut off, after it had worked on it and before it was
-// committed. Who keeps the ids of what is done in a database of its own, in the same transaction as the
-// work, recognizes it.
+// A record is redelivered if the program exits or is disconnected between processing and committing it. To
+// detect that, store the IDs in your database in the same transaction as the results.
 func (m *Member) ID(i int) string { return m.given.id(i) }
 
-// given says where the records of a poll stand.
+// polledRecords holds the log positions of the records returned by a poll.
 type given struct {
 	begin lineage.Cursor
 	runs  []run
-	// busy is where they are in the keyspace, until the program is done with them.
+	// busy marks the parts of the keyspace that hold these records, until the application has processed them.
 	busy busy
 }
 
-// run is some records in a row, of one batch.
+// run is a sequence of records with consecutive offsets and the same append time.
 type run struct {
-	first, entry int // the index of the first one, and the entry of the cursor that they move
+	first, entry int // index of the first record in the poll, and of its cursor entry
 	from, next   ident.Offset
 	appended     ident.Timestamp
 }
 
-// take gives the records of a delivery, and notes where they are.
+// load returns the records of a delivery and remembers their positions.
 func (g *given) take(topic string, d *delivery) ([]record.Record, error) {
 	*g = given{}
 	if d.records == 0 {
@@ -86,10 +85,10 @@ func (g *given) take(topic string, d *delivery) ([]record.Record, error) {
 	}
 }
 
-// keyRange is that of an entry.
+// keyRange returns the key range of a cursor entry.
 func (g *given) keyRange(entry int) keyspace.KeyRange {
 	if entry >= len(g.begin.Entries) {
-		return keyspace.Full() // of a newer broker
+		return keyspace.Full() // cursor format of a newer broker
 	}
 	return g.begin.Entries[entry].KeyRange
 }

@@ -12,15 +12,18 @@ import (
 )
 
 const (
-	// inquiryTime bounds an inquiry. The others may have to elect a leader first.
+	// probeTimeout limits a probe. It allows time for the other brokers to elect a leader.
 	inquiryTime = 5 * time.Second
-	// inquiryPause is for how long brokers without a leader are left alone.
+	// probeInterval is the delay between status requests while the cluster has no leader.
 	inquiryPause = 200 * time.Millisecond
 )
 
-// inquire asks another broker of the cluster about the one of a connection, and leaves that if the others
-// have lost it: it may be cut off, and take long to find out that it can do nothing but answer pings. One
-// that is slow, or the only one, is kept. The client goes on with the broker that it has asked.
+// probe asks another broker whether the cluster considers the broker behind cn dead. If so, it closes cn and
+// switches to the broker that it asked.
+//
+// A partitioned broker still responds to pings and may take a long time to notice that it cannot serve
+// requests, so only its peers can tell. A broker that is merely slow, or is the only one, is kept. At most one
+// probe runs per link.
 func (l *link) inquire(cn *conn) {
 	l.mu.Lock()
 	busy := l.inquiring
@@ -55,7 +58,7 @@ func (l *link) inquire(cn *conn) {
 	}
 }
 
-// misses says whether a broker knows that the one of another connection is not there for the others.
+// reportsDead reports whether the broker behind cn considers the suspect's broker dead.
 func (cn *conn) misses(ctx context.Context, suspect *conn) bool {
 	for !suspect.broken() {
 		var m quirev1.ClusterStatusResponse
@@ -74,8 +77,8 @@ func (cn *conn) misses(ctx context.Context, suspect *conn) bool {
 	return false
 }
 
-// lost says whether the node at some addresses is dead. Several nodes may tell the same address, such as
-// [::]:4600 for all interfaces: while one of them lives, it may be the one.
+// isNodeDead reports whether the node listening on addrs is dead. Several nodes may advertise the same address,
+// such as [::]:4600, so it returns false if any matching node is alive.
 func lost(nodes []*quirev1.Node, addrs []string) bool {
 	dead := false
 	for _, n := range nodes {
@@ -90,7 +93,8 @@ func lost(nodes []*quirev1.Node, addrs []string) bool {
 	return dead
 }
 
-// replace makes another connection the present one, if that is still the one that is doubted.
+// replace switches the link from cn to other. It returns false if cn is no longer current or a dial round is
+// running.
 func (l *link) replace(cn, other *conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// interrupter has reads fail when a context has ended. It stays from call to call, since many come with the same. Only who has the
-// job of reading touches it.
+// interrupter aborts a blocked read when a context is done. The registration is kept between calls, because
+// consecutive calls often share a context. Only the holder of the read token may use it.
 type interrupter struct {
 	done   <-chan struct{}
 	cancel func() bool
-	// acted gets a token when the context has ended, and the deadline is set.
+	// acted is signaled after the context is done and the read deadline has been set.
 	acted chan struct{}
 }
 
-// watch goes by ctx from now on.
+// watch ties reads on nc to ctx, replacing any previous context.
 func (i *interrupter) watch(ctx context.Context, nc net.Conn) error {
 	done := ctx.Done()
 	if done == i.done {
@@ -25,13 +25,13 @@ func (i *interrupter) watch(ctx context.Context, nc net.Conn) error {
 		return err
 	}
 	i.done, i.cancel = done, context.AfterFunc(ctx, func() {
-		_ = nc.SetReadDeadline(time.Unix(1, 0)) // a connection that is gone needs none
+		_ = nc.SetReadDeadline(time.Unix(1, 0)) // fails only if the connection is already closed
 		i.acted <- struct{}{}
 	})
 	return nil
 }
 
-// stop lets reads wait again for as long as it takes.
+// stop detaches from the context and clears the read deadline if it was set.
 func (i *interrupter) stop(nc net.Conn) error {
 	cancel := i.cancel
 	if i.done, i.cancel = nil, nil; cancel == nil || cancel() {

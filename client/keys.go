@@ -9,78 +9,80 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// Cache reads and writes a topic of type "cache": each key has the value that was put
-// last, until it is deleted or expires. A Get sees every Put that was acknowledged before
-// it began. It is safe for concurrent use.
+// Cache is a handle to a topic of type "cache", a key-value store. Each key holds its latest value until it is
+// deleted or expires. A Get observes every Put that was acknowledged before the Get started. A Cache is safe
+// for concurrent use.
 type Cache struct {
 	c     *Client
 	topic string
 }
 
-// Cache gives the topic as a cache. Nothing is sent before its first use.
+// Cache returns a handle to a cache topic. It does not contact the broker.
 func (c *Client) Cache(topic string) *Cache { return &Cache{c, topic} }
 
-// Item is a key with its value.
+// Item is a cache entry.
 type Item struct {
 	Key   []byte
 	Value []byte
-	// Version names this value of the key: an opaque token, see [IfVersion].
+	// Version is an opaque token that identifies this value of the key. See [IfVersion].
 	Version string
-	// Expires is zero for a value that stays.
+	// Expires is the expiry time, or zero if the value does not expire.
 	Expires time.Time
-	// Written is when the broker took the value.
+	// Written is the time at which the broker stored the value.
 	Written time.Time
 }
 
-// Put gives a key a value, of at most the topic's max-value-bytes, and says its version. A value
-// stays for ever unless [TTL] says otherwise, also if the one before it was to expire: [KeepTTL]
-// keeps that. After [github.com/quirelog/quire/status.Unknown] the value may be there.
+// Put sets the value of key and returns its new version. The value must not exceed the topic's max-value-bytes
+// setting.
+//
+// The value does not expire unless [TTL] is given. Put clears any previous expiry; use [KeepTTL] to preserve
+// it. If the error is [github.com/quirelog/quire/status.Unknown], the value may have been stored.
 func (k *Cache) Put(ctx context.Context, key, value []byte, opts ...PutOption) (version string, err error) {
 	version, _, err = k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_PUT, value: value}, opts)
 	return version, err
 }
 
-// Touch has the value of a key expire after ttl from now, or stay for 0. It is a put of the value
-// that is there, whoever changes that meanwhile: the value has a new version. Without one it is
-// [github.com/quirelog/quire/status.KeyNotFound]. The only option is [IfVersion].
+// Touch sets the value of key to expire after ttl, or removes its expiry if ttl is 0. It atomically rewrites
+// the current value and returns the new version. It fails with [github.com/quirelog/quire/status.KeyNotFound]
+// if the key has no value. [IfVersion] makes it conditional.
 func (k *Cache) Touch(ctx context.Context, key []byte, ttl time.Duration, opts ...PutOption) (version string, err error) {
 	touch := keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_TOUCH}
 	version, _, err = k.c.writeKey(ctx, touch, append(opts[:len(opts):len(opts)], TTL(ttl)))
 	return version, err
 }
 
-// Delete takes the value of a key away. A key that has none is no error.
+// Delete removes the value of key. Deleting a missing key is not an error.
 func (k *Cache) Delete(ctx context.Context, key []byte, opts ...PutOption) error {
 	_, _, err := k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_DELETE}, opts)
 	return err
 }
 
-// GetOption says what the answer of a [Cache.Get] or a [Counter.Get] rests on. By default that
-// is a lease of the broker that takes the writes: it sees all that was acknowledged before, as
-// long as the clocks of brokers run about equally fast.
+// GetOption selects the consistency of [Cache.Get] and [Counter.Get]. By default, the leader serves the read
+// under its lease. The read then observes all previously acknowledged writes, provided that the brokers' clocks
+// run at about the same rate.
 type GetOption func(*getConfig)
 
 type getConfig struct{ by quirev1.ReadBy }
 
-// ByQuorum has a majority of the brokers confirm the answer. It takes a round trip more, and
-// needs no clock.
+// ByQuorum confirms the read with a majority of the replicas. It costs an extra round trip but does not depend
+// on clocks.
 func ByQuorum() GetOption {
 	return func(cfg *getConfig) { cfg.by = quirev1.ReadBy_READ_BY_QUORUM }
 }
 
-// StaleOK takes what the broker at the other end of the connection knows, if it has a copy: the
-// newest writes may be missing. It is answered also while no other broker can be reached.
+// StaleOK lets the connected broker serve the read from its own replica, if it has one. The result may miss
+// recent writes, but is available even when no other broker is reachable.
 func StaleOK() GetOption {
 	return func(cfg *getConfig) { cfg.by = quirev1.ReadBy_READ_BY_ANY }
 }
 
-// Get gives the value of a key; found is false if it has none. Of a log with the setting key-index it is the newest
-// record of the key.
+// Get returns the value of key. found is false if the key has no value. On a log with the key-index setting,
+// Get returns the key's newest record.
 func (k *Cache) Get(ctx context.Context, key []byte, opts ...GetOption) (item Item, found bool, err error) {
 	return k.GetVersion(ctx, key, "", opts...)
 }
 
-// GetVersion gives the value that a key had in a version, as long as the broker has it.
+// GetVersion returns the given version of a key's value, if the broker still retains it.
 func (k *Cache) GetVersion(ctx context.Context, key []byte, version string, opts ...GetOption) (item Item, found bool, err error) {
 	res, value, err := k.c.readKey(ctx, &quirev1.ReadKeyRequest{Topic: k.topic, Key: key, Version: version}, opts...)
 	if err != nil || !res.Found {

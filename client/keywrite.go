@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// keyChange is what is done to a key of a cache or a counter, apart from options.
+// keyChange describes a write to a cache or counter key, excluding options.
 type keyChange struct {
 	topic      string
 	key, value []byte
@@ -17,7 +17,7 @@ type keyChange struct {
 	delta      int64
 }
 
-// keyWrite is the memory of a change on its way.
+// keyWrite holds the request and response of a key write. It is pooled to avoid allocations.
 type keyWrite struct {
 	options  put
 	request  quirev1.WriteKeyRequest
@@ -27,7 +27,7 @@ type keyWrite struct {
 
 var spareKeyWrites = sync.Pool{New: func() any { return new(keyWrite) }}
 
-// writeKey gives the new version of the key, and the sum of a counter.
+// writeKey applies change and returns the key's new version and, for a counter, its sum.
 func (c *Client) writeKey(ctx context.Context, change keyChange, opts []PutOption) (version string, sum int64, err error) {
 	w := spareKeyWrites.Get().(*keyWrite)
 	defer func() {

@@ -8,17 +8,22 @@ import (
 	"time"
 )
 
-// On a connection that has one call at a time, the reader lends its job to the callers. Each reads its own answer then, which
-// saves the change of goroutine: a quarter of a small call.
+// Inline reads. When a connection carries one call at a time, the reader goroutine lends a read token to the
+// callers, and each caller reads its own response. This avoids a goroutine switch, which is a quarter of the
+// cost of a small call.
+//
+// Only the holder of the token may read. The reader goroutine takes it back when requests overlap, when a
+// caller cannot finish with one complete frame, or when calls stop.
 
 const (
-	// lendAfter is how many such calls in a row there have been before that.
+	// lendAfter is the number of consecutive non-overlapping calls after which the token is lent.
 	lendAfter = 64
-	// lendFor is how long nobody reads a connection, at most, after the last call.
+	// lendFor is the longest that the connection goes unread after the last call.
 	lendFor = 100 * time.Millisecond
 )
 
-// countLone notes a request that is about to be made. The caller has the lock.
+// countLone updates the count of non-overlapping calls for a new request, and recalls the token if the request
+// ends the streak. The caller must hold cn.mu.
 func (cn *conn) countLone(h handler) {
 	if r, call := h.(*reply); call && len(cn.waiting) == 0 {
 		cn.lone++
@@ -31,7 +36,8 @@ func (cn *conn) countLone(h handler) {
 	cn.lone = 0
 }
 
-// lend has callers read, if it is time for that, and returns when the reader is needed again. The error is one that a caller met.
+// lend hands the read token to callers if the connection qualifies, and blocks until the reader goroutine is
+// needed again. It returns any read error that a caller encountered.
 func (cn *conn) lend() error {
 	if cn.reader.Buffered() > 0 {
 		return nil
@@ -61,11 +67,12 @@ func (cn *conn) lend() error {
 	return cmp.Or(err, cn.interrupter.stop(cn.nc))
 }
 
-// await says whether a call has its answer before ctx ends, and takes its token.
+// await waits for r to complete, reading inline if the token is available. It consumes r.done and returns true,
+// or returns false if ctx is done first.
 func (cn *conn) await(ctx context.Context, r *reply) bool {
 	lent := r.lent
 	select {
-	case err := <-lent: // the usual case costs less by itself
+	case err := <-lent: // fast path: cheaper than the full select below
 		cn.readFor(ctx, r, err)
 		lent = nil
 	default:
@@ -84,7 +91,7 @@ func (cn *conn) await(ctx context.Context, r *reply) bool {
 	return true
 }
 
-// readFor reads the answer of a caller who has the token err, and gives that back.
+// readFor reads the response to r while holding the read token, whose value is err. It then returns the token.
 func (cn *conn) readFor(ctx context.Context, r *reply, err error) {
 	if err == nil && !r.ended() {
 		err = cn.readOne(ctx)
@@ -95,7 +102,7 @@ func (cn *conn) readFor(ctx context.Context, r *reply, err error) {
 	cn.lent <- err
 }
 
-// readOne hands out the next frame, if that comes in one piece and before ctx ends.
+// readOne dispatches the next frame if it arrives in one piece before ctx is done.
 func (cn *conn) readOne(ctx context.Context) error {
 	if err := cn.interrupter.watch(ctx, cn.nc); err != nil {
 		return err

@@ -8,12 +8,14 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// busy has the parts of the keyspace, each 1/1024 of it, in which a program has records in hand.
+// keyspaceBitmap has one bit for each 1/1024 of the keyspace. A bit is set if the application is processing a
+// record in that part.
 type busy [1 << busyBits / 64]uint64
 
 const busyBits = 10
 
-// mark notes a record. One without a key may be anywhere in the key range of its entry.
+// mark sets the bit for key. For a record without a key it marks the whole key range, since the record could be
+// anywhere in it.
 func (b *busy) mark(key []byte, in keyspace.KeyRange) {
 	if key != nil {
 		at := keyspace.PositionOf(key)
@@ -24,7 +26,7 @@ func (b *busy) mark(key []byte, in keyspace.KeyRange) {
 	}
 }
 
-// free gives the parts of a key range in which there is nothing in hand, in order.
+// free returns the unmarked parts of a key range, in order.
 func (b *busy) free(in keyspace.KeyRange) (parts []keyspace.KeyRange) {
 	for part := in.First >> (64 - busyBits); part <= in.Last>>(64-busyBits); part++ {
 		if b[part/64]>>(part%64)&1 == 1 {
@@ -41,8 +43,9 @@ func (b *busy) free(in keyspace.KeyRange) (parts []keyspace.KeyRange) {
 	return parts
 }
 
-// letGo gives others what they are to read from now on, but for the keys of the records that the program
-// has in hand: it may work on those for long. A poll does that by itself.
+// releaseKeys hands back the key ranges that a new assignment takes from this member, without waiting for the
+// next poll. It keeps the parts with records that the application is still processing, which may take a long
+// time. It does nothing during a poll, because the poll applies the assignment itself.
 func (m *Member) letGo(ctx context.Context) {
 	if !m.polls.TryLock() {
 		return
@@ -68,7 +71,7 @@ func (m *Member) letGo(ctx context.Context) {
 	if len(gone) == 0 {
 		return
 	}
-	// What it has let go of it reads no longer, whether the group hears of it now or with the next poll.
+	// Stop reading the released ranges even if the request fails. The group then finds out from the next poll.
 	share := m.at.Share(gone)
 	m.at = m.at.Share(stays)
 	m.done, m.committed = only(m.done, stays), only(m.committed, stays)
@@ -80,7 +83,7 @@ func (m *Member) letGo(ctx context.Context) {
 	}
 }
 
-// only gives a cursor for who reads only some key ranges.
+// restrictCursor returns cursor restricted to the given key ranges.
 func only(cursor string, keyRanges []keyspace.KeyRange) string {
 	if at, err := lineage.Decode(cursor); err == nil {
 		return at.Share(keyRanges).Encode()

@@ -7,8 +7,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// knows says whether the broker knows requests of a level. It would pass over what a later one
-// added, and say that it did what it was asked for.
+// requireLevel returns an error if the broker does not support the given feature level. An older broker would
+// ignore the newer fields and still report success.
 func (cn *conn) knows(level uint32) error {
 	if level <= max(cn.level, 1) {
 		return nil
@@ -16,8 +16,8 @@ func (cn *conn) knows(level uint32) error {
 	return status.New(status.NotSupported, "the broker at %s is of a version that does not know this: upgrade it", cn.addrs[0])
 }
 
-// levelOf is what a broker has to know for a change. One of the first release would put an empty value
-// where it is told to touch one, and let go of an expiry that is to be kept.
+// levelOf returns the feature level that a key write requires. For example, a broker of the first release would
+// treat a touch as a put of an empty value, and would ignore KeepTTL.
 func levelOf(m *quirev1.WriteKeyRequest) uint32 {
 	if m.MessageId != nil {
 		return producers.Level
@@ -28,8 +28,8 @@ func levelOf(m *quirev1.WriteKeyRequest) uint32 {
 	return 1
 }
 
-// levelOfRecords is what a broker has to know to take records: one of the first release does not
-// recognize a message by its identity.
+// levelOfRecords returns the feature level that the records require. A broker of the first release does not
+// deduplicate by message ID.
 func levelOfRecords(recs []record.Record) uint32 {
 	for i := range recs {
 		if _, ok := producers.MessageIn(recs[i].Headers); ok {

@@ -13,16 +13,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Pauses between rounds of the address list while no broker answers. They
-// double from the first to the last, each shortened by a random part, so that
-// many clients of one broker do not come back in step.
+// minPause and maxPause bound the exponential backoff between dial rounds. Jitter keeps the clients of a broker
+// from reconnecting in lockstep.
 const (
 	minPause = 20 * time.Millisecond
 	maxPause = 2 * time.Second
 )
 
-// link holds a connection of a client and makes it again on demand. Nothing
-// is dialed while nobody asks for a connection.
+// link holds one connection and re-establishes it on demand. It dials only when a caller needs a connection.
 type link struct {
 	cfg   *config
 	ctx   context.Context
@@ -30,21 +28,21 @@ type link struct {
 
 	mu      sync.Mutex
 	addrs   addresses
-	conn    *conn  // nil before the first; perhaps broken
-	running *round // the round under way, nil if none
-	// inquiring: another broker is asked about the one of conn.
+	conn    *conn  // nil before the first dial; may be broken
+	running *round // the dial round in progress, or nil
+	// probing is true while a probe is running.
 	inquiring bool
-	// pause is how long the next round waits before it begins, from since on.
+	// The next round starts no earlier than since+pause.
 	pause time.Duration
 	since time.Time
-	// failure is what the last round ended with, nil if it found a broker.
+	// failure is the error of the last round, or nil if it succeeded.
 	failure error
 }
 
-// round is one attempt to connect, over the whole list of addresses.
+// dialRound is one attempt to connect, covering the whole address list.
 type round struct {
 	done chan struct{}
-	// conn or err is set when done is closed.
+	// Either conn or err is set before done is closed.
 	conn *conn
 	err  error
 }
@@ -53,7 +51,7 @@ func newLink(ctx context.Context, cfg *config, tasks *tasks.Group) *link {
 	return &link{cfg: cfg, ctx: ctx, tasks: tasks, addrs: newAddresses(cfg.addrs)}
 }
 
-// another is a link to the same brokers.
+// clone returns a new, unconnected link with the same addresses.
 func (l *link) another() *link {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -62,7 +60,7 @@ func (l *link) another() *link {
 	return other
 }
 
-// once gives the connection, and makes one round if there is none.
+// connectOnce runs a single dial round unless the link is already connected.
 func (l *link) once(ctx context.Context) error {
 	cn, r, err := l.join()
 	if cn != nil || err != nil {
@@ -78,7 +76,7 @@ func (l *link) once(ctx context.Context) error {
 	}
 }
 
-// present gives the connection that there is, or nil.
+// current returns the live connection, or nil. It never dials.
 func (l *link) present() *conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,15 +86,15 @@ func (l *link) present() *conn {
 	return l.conn
 }
 
-// trouble is why there is no connection, as far as that is known; nil if there is one.
+// lastError returns the error of the last dial round, or nil if it succeeded.
 func (l *link) trouble() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.failure
 }
 
-// get gives a connection that works as far as is known. It waits for one until
-// ctx ends or patience is over.
+// get returns a connection, dialing if necessary. It waits until ctx is done, p's timeout expires, or a dial
+// fails permanently.
 func (l *link) get(ctx context.Context, p *patience) (*conn, error) {
 	cn, r, err := l.join()
 	if cn != nil || err != nil {
@@ -118,7 +116,7 @@ func (l *link) get(ctx context.Context, p *patience) (*conn, error) {
 			return nil, failure
 		}
 		if r.err == nil {
-			// It may have broken since; the caller would notice and come again.
+			// The connection may have failed already, in which case the caller retries.
 			return r.conn, nil
 		}
 		if final(r.err) || errors.Is(r.err, ErrClosed) {
@@ -131,7 +129,8 @@ func (l *link) get(ctx context.Context, p *patience) (*conn, error) {
 	}
 }
 
-// join gives the present connection, or else the round that will make one.
+// connOrRound returns the live connection or, if there is none, the dial round to wait for. It starts a round
+// if needed.
 func (l *link) join() (*conn, *round, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -153,8 +152,8 @@ func (l *link) join() (*conn, *round, error) {
 	return nil, r, nil
 }
 
-// leave ends a connection whose broker cannot serve, if another one may, and says
-// whether it did. The caller holds the lock.
+// abandonIfUnavailable closes the connection if its broker keeps rejecting requests and another address is
+// known. It reports whether it did. The caller must hold l.mu.
 func (l *link) leave() bool {
 	if !l.conn.useless() || !l.addrs.beside(l.conn.addrs) {
 		return false
@@ -163,7 +162,7 @@ func (l *link) leave() bool {
 	return true
 }
 
-// run makes the round r and notes for the next one what came of it.
+// run executes the round r after the given delay and updates the backoff.
 func (l *link) run(r *round, wait time.Duration) {
 	tasks.Pause(l.ctx, wait)
 	cn, err := l.connect()
@@ -172,8 +171,7 @@ func (l *link) run(r *round, wait time.Duration) {
 	defer l.mu.Unlock()
 	l.running, l.since = nil, time.Now()
 	if err == nil {
-		// A broker that answers and then hangs up at once is asked again no
-		// faster than this.
+		// Keep a minimum delay, in case the broker accepts connections and then drops them.
 		l.pause = minPause
 		l.conn = cn
 	} else {
@@ -184,7 +182,7 @@ func (l *link) run(r *round, wait time.Duration) {
 	close(r.done)
 }
 
-// final says whether connecting again would fail in the same way.
+// isPermanent reports whether reconnecting would fail with the same error.
 func final(err error) bool {
 	switch status.CodeOf(err) {
 	case status.ProtocolViolation, status.VersionMismatch, status.InvalidArgument, status.LoginNeeded, status.Untrusted:

@@ -15,19 +15,25 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A producer numbers its records in the order of Send, and says in each batch
-// where it is in that order, by the rules P of the protocol. So the broker
-// recognizes what it has, and takes nothing before what comes first.
+// Idempotent production. A producer assigns sequence numbers to records in Send order. Each batch carries the
+// producer ID, a session, its sequence numbers, and two values that refer to its key range:
+//
+//   - floor: every record up to this sequence has a final outcome, so the broker
+//     can drop its deduplication state for them.
+//   - prev: the last earlier record that may still arrive. The broker rejects the
+//     batch until it has that record.
+//
+// The broker can therefore deduplicate retries and preserve order with several batches in flight. See
+// "Producers (P)" in docs/rules.md.
 
-// drawID is the identity of a producer that nobody has named.
+// randomProducerID returns an ID for an unnamed producer.
 func drawID() batch.ProducerID {
 	var random [16]byte
-	_, _ = rand.Read(random[:]) // it never fails
+	_, _ = rand.Read(random[:]) // never fails
 	return producers.DrawnID(random)
 }
 
-// begin makes the identity of the producer. It asks the broker for that of one
-// that has a name.
+// ensureSession sets the producer's ID and session on first use. A named producer gets them from the broker.
 func (p *Producer) begin() error {
 	if p.session > 0 {
 		return nil
@@ -45,7 +51,7 @@ func (p *Producer) begin() error {
 	return nil
 }
 
-// open begins a session of a producer that has a name.
+// open starts a new session for a named producer.
 func (p *Producer) open() (id batch.ProducerID, session uint64, err error) {
 	var resp quirev1.OpenProducerResponse
 	_, err = p.c.do(lasting(p.ctx, 0), call{
@@ -53,7 +59,7 @@ func (p *Producer) open() (id batch.ProducerID, session uint64, err error) {
 		req:   &quirev1.OpenProducerRequest{Topic: p.topic.Topic, Name: p.cfg.name},
 		want:  wire.TypeOpenProducerResponse,
 		resp:  &resp,
-		again: always, // a session more does no harm
+		again: always, // an extra session is harmless
 		doing: "opening a producer",
 	})
 	if err != nil {
@@ -65,7 +71,7 @@ func (p *Producer) open() (id batch.ProducerID, session uint64, err error) {
 	return batch.ProducerID(resp.Producer), resp.Session, nil
 }
 
-// positionOf is where a record is in the keyspace, see producers.RecordOf.
+// positionOf returns a record's position in the keyspace. It must agree with producers.RecordOf.
 func (p *Producer) positionOf(rec *record.Record, sequence uint64) ident.Position {
 	if rec.Key != nil {
 		return keyspace.PositionOf(rec.Key)
@@ -76,7 +82,7 @@ func (p *Producer) positionOf(rec *record.Record, sequence uint64) ident.Positio
 	return producers.KeylessPosition(p.id, p.session, sequence)
 }
 
-// keyRangeOf is what a lane takes.
+// keyRangeOf returns the key range of a lane.
 func (p *Producer) keyRangeOf(lane int) keyspace.KeyRange {
 	keyRange := keyspace.Full()
 	if lane > 0 {
@@ -88,15 +94,14 @@ func (p *Producer) keyRangeOf(lane int) keyspace.KeyRange {
 	return keyRange
 }
 
-// number sets the fields of a batch that is sent now.
+// setProducerFields fills in the producer fields of a batch that is about to be sent.
 func (p *Producer) number(k *pack) {
 	k.fields = batch.Producer{ID: p.id, Session: p.session, First: k.first, KeyRange: k.keyRange}
 	k.fields.Floor, k.fields.Prev = p.before(k)
 }
 
-// before says what comes before the batch k in its key range: up to the floor all is
-// settled, and prev is the last that is not. What was given up counts as not
-// settled until the floor has passed it, since it may still arrive.
+// floorAndPrev computes floor and prev for k from the earlier batches that overlap its key range. A failed
+// batch counts towards prev until the floor passes it, because it may still reach the broker.
 func (p *Producer) before(k *pack) (floor, prev uint64) {
 	floor = k.first - 1
 	for _, o := range p.pending {
@@ -110,13 +115,12 @@ func (p *Producer) before(k *pack) (floor, prev uint64) {
 			prev = max(prev, o.last)
 		}
 	}
-	// Of key ranges that were cut, the last of what is before may come after the first.
+	// After a batch has been split, an earlier batch may end after k starts, so clamp prev.
 	return floor, max(floor, min(prev, k.first-1))
 }
 
-// follows says whether a batch may be sent now: what was gathered by other cuts
-// is settled before. So all that is not settled in a key range was cut by the same
-// ones.
+// routingAllows reports whether k has the same routing epoch as the unfinished batches. Batches built for old
+// boundaries must finish first, so that all unfinished batches in a key range use the same boundaries.
 func (p *Producer) follows(k *pack) bool {
 	for _, o := range p.pending {
 		if o.state != settled {
@@ -126,17 +130,17 @@ func (p *Producer) follows(k *pack) bool {
 	return true
 }
 
-// farewellTime is how long a broker may take over a farewell.
+// farewellTimeout limits the best-effort requests that are sent during shutdown.
 const farewellTime = time.Second
 
-// farewell lets the broker forget a producer that sends nothing more. Without it
-// the broker does so later by itself.
+// releaseSession tells the broker to drop the deduplication state of a finished producer. Otherwise the state
+// expires later.
 //
-// Batches that went over another connection may still arrive, from a broker that was
-// paused: a producer that was forgotten would be new then, and they would be there twice.
+// It is skipped if the producer has used more than one connection. A paused broker could still forward an old
+// batch, and without the state that batch would be stored twice.
 func (p *Producer) farewell(ctx context.Context) {
 	if p.accepted == 0 || p.cfg.name != "" {
-		return // there is nothing to forget, or it is remembered for the next one
+		return // there is no state, or it is needed to fence the next session
 	}
 	cn := p.c.link.present()
 	if cn == nil || cn != p.conn || p.strayed {

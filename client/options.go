@@ -17,30 +17,31 @@ type Option func(*config)
 // Dialer opens a connection to a broker.
 type Dialer func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// Defaults and bounds of a client.
+// Defaults and limits of a [Client].
 const (
-	// DefaultAddr is the address that an empty one stands for.
+	// DefaultAddr is the address used when [Dial] is given an empty one.
 	DefaultAddr = "127.0.0.1:4600"
-	// DefaultDialTimeout bounds one attempt to connect, handshake included.
+	// DefaultDialTimeout is the default timeout for one connection attempt, including the handshake.
 	DefaultDialTimeout = 5 * time.Second
-	// DefaultReconnectTimeout is how long a single call waits for a broker that serves it.
+	// DefaultReconnectTimeout is how long a single call waits for an available broker by default.
 	DefaultReconnectTimeout = 15 * time.Second
-	// MaxAddrs is the most addresses a client is given. Brokers tell it as many
-	// more.
+	// MaxAddrs is the maximum number of addresses passed to [Dial]. The client can discover as many again from
+	// brokers.
 	MaxAddrs = 64
 )
 
-// config is what the options set.
+// config holds the settings of a Client.
 type config struct {
 	addrs []string
 	dial  Dialer
 	name  string
-	// login is who the client is, and tls how it knows its brokers; none without a URL.
+	// login holds the credentials and tls the configuration for verifying brokers. Both come from the URL, and
+	// are unset for a plain address.
 	login string
 	tls   *tls.Config
-	// certificate is one by which the client logs in, nil for none.
+	// certificate, if non-nil, returns the client certificate.
 	certificate func() (*tls.Certificate, error)
-	// token gives one in the place of login, nil for none.
+	// token, if non-nil, returns a token that replaces login.
 	token            func(context.Context) (string, error)
 	lazy             bool
 	dialTimeout      time.Duration
@@ -50,11 +51,11 @@ type config struct {
 	onShortWindow func(topic string, covered time.Duration)
 }
 
-// reconnectTimeout is how long a broker that serves is waited for; 0 is as long as the caller's
-// context lets it.
+// reconnectTimeout holds the limits on waiting for an available broker. Zero means that only the caller's
+// context limits the wait.
 type reconnectTimeout struct {
-	call time.Duration // by a single call
-	// lasting is for what goes on until its caller ends it, see [lasting].
+	call time.Duration // for single calls
+	// longRunning applies to long-running operations. See [withLongRunning].
 	lasting time.Duration
 }
 
@@ -108,74 +109,73 @@ func (cfg *config) check(addr string) error {
 	return nil
 }
 
-// redacted is an address for an error, without what somebody may have put before an @.
+// redacted strips any credentials before an @, so that addr can appear in an error.
 func redacted(addr string) string { return addr[strings.LastIndexByte(addr, '@')+1:] }
 
-// isNoAddress says that addr is not of the form HOST:PORT.
+// isInvalidAddress reports whether addr is not of the form HOST:PORT.
 func isNoAddress(addr string) bool {
 	_, port, err := net.SplitHostPort(addr)
 	return err != nil || port == ""
 }
 
-// defaultDialer notices a peer that has vanished within half a minute.
+// defaultDialer returns a dialer whose TCP keep-alives detect a dead peer within 30 seconds.
 func defaultDialer() *net.Dialer {
 	return &net.Dialer{KeepAliveConfig: net.KeepAliveConfig{
 		Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 4,
 	}}
 }
 
-// WithDialer opens connections by dial, which is given "tcp" and an address of
-// the list, or one that a broker of the cluster has told. The default is a net.Dialer with keep-alives.
-// An error that wraps [ErrClosed] says that there will never be a connection again: requests end
-// with it at once.
+// WithDialer sets the function that opens connections. It is called with the network "tcp" and an address that
+// was passed to [Dial] or advertised by a broker. The default is a [net.Dialer] with keep-alives.
+//
+// If dial returns an error that wraps [ErrClosed], requests fail with it immediately instead of waiting for a
+// connection.
 func WithDialer(dial func(ctx context.Context, network, addr string) (net.Conn, error)) Option {
 	return func(cfg *config) { cfg.dial = dial }
 }
 
-// WithCertificate has the client log in by a certificate, for which a URL has no token: the broker knows its authority.
-// It is asked for each connection, so that it may change.
+// WithCertificate authenticates the client with a TLS certificate issued by a CA that the broker trusts. Use it
+// with a URL that has no token. get is called for each new connection, so the certificate can be rotated.
 func WithCertificate(get func() (*tls.Certificate, error)) Option {
 	return func(cfg *config) { cfg.certificate = get }
 }
 
-// WithToken has the client log in by a token of an identity provider that the broker knows. It is asked for each
-// connection, so that it may change before it ends.
+// WithToken authenticates the client with a token from an identity provider that the broker trusts. get is
+// called for each new connection, so the token can be refreshed before it expires.
 func WithToken(get func(context.Context) (string, error)) Option {
 	return func(cfg *config) { cfg.token = get }
 }
 
-// WithName sets the name under which the broker's log knows this client; at
-// most 256 bytes, default "quire-go".
+// WithName sets the client name that appears in the broker's log. It must be at most 256 bytes. The default is
+// "quire-go".
 func WithName(name string) Option {
 	return func(cfg *config) { cfg.name = name }
 }
 
-// WithLazyDial makes [Dial] return at once; the first request connects.
+// WithLazyDial makes [Dial] return without connecting. The first request opens the connection.
 func WithLazyDial() Option {
 	return func(cfg *config) { cfg.lazy = true }
 }
 
-// WithDialTimeout bounds one attempt to connect to one address, handshake
-// included; default 5 s.
+// WithDialTimeout sets the timeout for connecting to one address, including the handshake. The default is
+// [DefaultDialTimeout].
 func WithDialTimeout(d time.Duration) Option {
 	return func(cfg *config) { cfg.dialTimeout = d }
 }
 
-// WithReconnectTimeout is how long a broker that serves is waited for before
-// [status.Unavailable] or [status.NoQuorum] is told; 0 is as long as the context lets it.
+// WithReconnectTimeout sets how long operations wait for an available broker before they fail with
+// [status.Unavailable] or [status.NoQuorum]. If d is 0, they wait for as long as their contexts allow.
 //
-// By default a single call waits for 15 s. What goes on until the program ends it waits for as long
-// as it takes: a [Producer], a [Subscription], [Member.Poll], the watches of a [Cache] and a
-// [Counter]; only [Producer.Close] gives up after 15 s if its context has no deadline. With this option the
-// time holds for all of them, so that an outage that is longer ends a subscription, and fails what a producer
-// holds.
+// By default, single calls wait 15 seconds, as does [Producer.Close] if its context has no deadline.
+// Long-running operations (a [Producer], a [Subscription], [Member.Poll], [Cache.Watch] and [Counter.Watch])
+// wait indefinitely. This option applies d to all of them, so a longer outage ends subscriptions and fails a
+// producer's buffered records.
 func WithReconnectTimeout(d time.Duration) Option {
 	return func(cfg *config) { cfg.reconnectTimeout = reconnectTimeout{call: d, lasting: d} }
 }
 
-// WithProduceRetries is how often [Client.Produce] sends a batch again whose
-// outcome is unknown; default 0. With retries the batch may be there more than
-// once, each time whole.
+// WithProduceRetries sets how many times [Client.Produce] retries a batch whose outcome is unknown. The default
+// is 0. With retries, the whole batch may be stored more than once.
 func WithProduceRetries(n int) Option {
 	return func(cfg *config) { cfg.produceRetries = n }
 }

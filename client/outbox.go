@@ -15,51 +15,51 @@ import (
 )
 
 const (
-	// maxWaiting bounds the bytes of requests that wait to be sent; a request
-	// that finds less may go over it.
+	// maxQueuedBytes limits the payload bytes queued for sending. It is a soft limit: a request is admitted
+	// whenever the queue is below it.
 	maxWaiting = 16 << 20
-	// copyBelow: a smaller payload is copied behind its message, because that
-	// costs less than one more buffer in the write.
+	// Payloads smaller than copyBelow are copied into the frame buffer, which is cheaper than an extra buffer
+	// in a vectored write.
 	copyBelow = 4 << 10
-	// maxWrite is how much is given to one write. A broker that takes nothing of
-	// it for writeStall is gone. It is looked at each writeTick.
+	// maxWrite is the maximum size of one write. The connection fails if a write makes no progress for
+	// writeStall. Progress is checked every writeTick.
 	maxWrite   = 1 << 20
 	writeStall = 30 * time.Second
 	writeTick  = 2 * time.Second
-	// keepBelow is the largest buffer that is kept for the next write.
+	// keepBelow is the size of the largest buffer kept for reuse.
 	keepBelow = 256 << 10
 )
 
-// outbox gathers frames for a connection's writer.
+// outbox queues frames for a connection's writer goroutine.
 type outbox struct {
-	wake   chan struct{} // has a token when there is something to send
+	wake   chan struct{} // signaled when frames are queued
 	socket transport.TryWriter
-	// moved says that the broker took a part of what it does not take at once. A
-	// write that is through at once says nothing: the system took it.
+	// progressed is set when a blocked write makes progress, which shows that the broker is reading. A write
+	// that completes immediately shows nothing, because the kernel buffered it.
 	moved atomic.Bool
-	// patient lies below a connection with TLS, nil without.
+	// stallConn is the stall-detecting connection underneath TLS, or nil without TLS.
 	patient *transport.Patient
 
 	mu      sync.Mutex
 	waiting parcel
-	writing bool          // the writer has a parcel
-	spare   parcel        // memory for the next parcel
-	list    net.Buffers   // memory for the writer
-	held    int           // bytes that have room here
-	freed   chan struct{} // closed when there is room again; nil if nobody waits
+	writing bool          // the writer is sending a buffer
+	spare   parcel        // recycled for the next write
+	list    net.Buffers   // scratch space for the writer
+	held    int           // bytes reserved against maxQueuedBytes
+	freed   chan struct{} // closed when space is released; nil without waiters
 }
 
-// parcel is a run of frames.
+// writeBuffer is a sequence of frames that are written together.
 type parcel struct {
 	wire.Parcel
 	frames []frame
-	held   int // what was held for it
+	held   int // bytes reserved for these frames
 }
 
-// frame is one frame of a parcel, which ends behind so many bytes of it.
+// frame records the byte offset at which a frame ends in a writeBuffer.
 type frame struct {
 	end     int
-	request *request // nil for a frame without an answer
+	request *request // nil for control frames
 }
 
 func (o *outbox) init(nc net.Conn) {
@@ -78,8 +78,7 @@ func (o *outbox) init(nc net.Conn) {
 	}
 }
 
-// hold waits until less than maxWaiting is to be sent, and then makes room for
-// n bytes.
+// reserve waits until fewer than maxQueuedBytes are queued, then reserves n bytes.
 func (o *outbox) hold(ctx context.Context, ended <-chan struct{}, n int) error {
 	for {
 		o.mu.Lock()
@@ -103,9 +102,8 @@ func (o *outbox) hold(ctx context.Context, ended <-chan struct{}, n int) error {
 	}
 }
 
-// put adds a frame for which held bytes have room. One that no other will
-// follow soon is written by the caller if nothing else waits and it need not
-// wait itself. It fails only if the frame is over the limit of one.
+// put queues a frame for which held bytes were reserved. If alone is set, no other frame is expected soon, so
+// put tries a non-blocking write itself when the outbox is idle. It fails only if the frame is too large.
 func (o *outbox) put(
 	typ wire.Type, id uint64, msg wire.Message, payload []byte, r *request, held int, alone bool,
 ) error {
@@ -130,8 +128,8 @@ func (o *outbox) put(
 	return nil
 }
 
-// writeAtOnce writes what it can of the one frame that waits, and says whether
-// that was all. The rest is left for the writer.
+// writeInline tries a non-blocking write of the only queued frame and reports whether all of it was written.
+// Any remainder is left for the writer.
 func (o *outbox) writeAtOnce() bool {
 	p := &o.waiting
 	n := o.socket.TryWrite(p.Buf)
@@ -146,7 +144,7 @@ func (o *outbox) writeAtOnce() bool {
 	return true
 }
 
-// take gives all that waits.
+// dequeue removes and returns all queued frames.
 func (o *outbox) take() parcel {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -157,7 +155,7 @@ func (o *outbox) take() parcel {
 	return p
 }
 
-// free gives back room. The caller has the lock.
+// release returns reserved bytes and wakes waiters. The caller must hold o.mu.
 func (o *outbox) free(held int) {
 	o.held -= held
 	if o.freed != nil {
@@ -166,8 +164,8 @@ func (o *outbox) free(held int) {
 	}
 }
 
-// flush writes all that waits to w. If it fails, the requests whose frame is
-// not on its way whole are left marked as not sent.
+// flush writes all queued frames to w. On failure, requests whose frames were not completely written remain
+// marked as unsent.
 func (o *outbox) flush(w net.Conn) error {
 	p := o.take()
 	var sent int
@@ -190,10 +188,11 @@ func (o *outbox) flush(w net.Conn) error {
 	return err
 }
 
-// writePiece writes as slowly as the broker takes it, and says how much that was.
+// writePiece writes piece and returns the number of bytes written. It tolerates a slow broker, but fails after
+// writeStall without progress.
 func (o *outbox) writePiece(w net.Conn, piece net.Buffers) (sent int, err error) {
 	if o.patient != nil {
-		// What a broken connection still had of it, nobody knows: the outcome is unknown then.
+		// After a failure it is unknown how much reached the broker, so the outcome is ambiguous.
 		n, err := o.patient.WriteBuffers(w, &piece)
 		return int(n), err
 	}
@@ -203,7 +202,7 @@ func (o *outbox) writePiece(w net.Conn, piece net.Buffers) (sent int, err error)
 		}
 		piece[0] = piece[0][sent:]
 	}
-	defer func() { _ = w.SetWriteDeadline(time.Time{}) }() // TryWrite takes nothing after one has passed
+	defer func() { _ = w.SetWriteDeadline(time.Time{}) }() // an expired deadline would make TryWrite fail
 	for stalled := time.Duration(0); stalled < writeStall; stalled += writeTick {
 		if err = w.SetWriteDeadline(time.Now().Add(writeTick)); err != nil {
 			return sent, err
@@ -222,14 +221,14 @@ func (o *outbox) writePiece(w net.Conn, piece net.Buffers) (sent int, err error)
 	return sent, err
 }
 
-// sending says whether the broker has yet to take what waits. That is so for long on a slow line.
+// sending reports whether data is queued or being written, which can last a long time on a slow network.
 func (o *outbox) sending() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.writing || o.held > 0
 }
 
-// recycle keeps the memory of a parcel that is written.
+// recycle keeps a written buffer for reuse.
 func (o *outbox) recycle(p parcel) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -238,14 +237,14 @@ func (o *outbox) recycle(p parcel) {
 	o.spare = p
 }
 
-// reset empties the parcel and keeps its memory, unless that is large.
+// reset empties the buffer, keeping its memory unless it is large.
 func (p *parcel) reset() {
 	p.Reset(keepBelow)
 	clear(p.frames)
 	p.frames, p.held = p.frames[:0], 0
 }
 
-// mark notes which requests are on their way whole in the first sent bytes.
+// markSent marks the requests whose frames lie entirely within the first sent bytes.
 func (p *parcel) mark(sent int) {
 	for _, f := range p.frames {
 		if f.end > sent {

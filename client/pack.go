@@ -10,68 +10,64 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// pack is one batch of a producer, from its first record until its callbacks
-// have run. The producer's lock guards it, except where said.
+// producerBatch tracks one batch from its first record until its callbacks have run. Its fields are guarded by
+// the producer's mutex unless noted otherwise.
 type pack struct {
 	p *Producer
 
-	// builder has the records while they gather, payload is the batch that was
-	// made of them. Sealing is the sender's and needs no lock.
+	// builder accumulates the records, and payload is the encoded batch once it is sealed. The sender goroutine
+	// seals batches without holding the mutex.
 	builder *batch.Builder
 	payload []byte
 
 	records int
-	// level is what a broker has to know to take them.
+	// level is the feature level that the records require.
 	level uint32
-	// bytes is what the pack takes of the producer's buffer.
+	// bytes is the amount charged against the producer's buffer limit.
 	bytes int
-	// first and last are the sequences of its first and its last record.
+	// first and last are the sequence numbers of the first and last record.
 	first, last uint64
-	// fields are the producer fields of the batch, as they are when it is made.
+	// fields holds the producer fields to encode in the batch.
 	fields batch.Producer
-	// sent says that the payload has been on its way, so that it may not be
-	// written to any more.
+	// sent indicates that payload was passed to a connection and must no longer be modified.
 	sent bool
-	// since is when its first record came; kept only for a linger.
+	// since is when the first record was added. It is set only with a linger.
 	since time.Time
-	// dones are the callbacks of its records, in their order; those behind the
-	// last one that is not nil are left out. completed counts the records whose
-	// callbacks have run.
+	// dones holds the callbacks in record order, omitting trailing nils. completed is the number of records
+	// dequeued for completion.
 	dones     []func(error)
 	completed int
 
-	// key range is where its records are; era counts the cuts that the producer has
-	// heard of, up to those that the key range is from.
+	// keyRange covers the batch's records. routingEpoch identifies the set of boundaries that keyRange was
+	// derived from.
 	keyRange     keyspace.KeyRange
 	routingEpoch int
-	// key ranges is how many lanes there were when it was sent last.
+	// keyRanges is the number of lanes at the time of the last send.
 	keyRanges int
 
 	state packState
-	// unknown is when the first try was sent whose outcome is not known; zero if
-	// there is none.
+	// ambiguousSince is the send time of the first attempt with an unknown outcome, or zero.
 	unknown time.Time
-	// tried is when it was sent last.
+	// tried is the time of the last send.
 	tried time.Time
-	// refusal is why the broker refused it for now, if it did.
+	// rejection is the broker's transient error for the last attempt, if any.
 	refusal error
-	err     error // why it failed, once settled
+	err     error // the final error, once the state is batchDone
 }
 
-// packState is zero while records are added, and until the first try.
+// batchState is the delivery state of a batch. It is zero until the first send.
 type packState uint8
 
 const (
-	// flying: the connection has it.
+	// batchInFlight means that the batch was passed to the connection.
 	flying packState = iota + 1
-	// grounded: it was refused for now, or comes from a broken connection, and
-	// is to be sent again.
+	// batchRetrying means that the batch must be resent after a transient rejection or a connection failure.
 	grounded
-	// settled: its outcome is known, as far as it will be.
+	// batchDone means that the batch has its final result, which may be an unknown outcome.
 	settled
 )
 
-// answer is the handler's.
+// handleFrame implements handler. It completes the batch and applies the broker's routing and size hints.
 func (k *pack) answer(f wire.Frame) (bool, error) {
 	var resp quirev1.ProduceResponse
 	if err := expect(f, wire.TypeProduceResponse, &resp); err != nil {
@@ -88,14 +84,14 @@ func (k *pack) answer(f wire.Frame) (bool, error) {
 	return true, nil
 }
 
-// fail is the handler's.
+// fail implements handler. It schedules a retry if possible, and otherwise fails the batch.
 func (k *pack) fail(err error) {
 	if !k.p.ground(k, err) {
 		k.p.settle(k, asStatus(status.Internal, outcome(err, true)))
 	}
 }
 
-// settle notes the outcome. The caller holds the producer's lock.
+// setResult records the final result. The caller must hold the producer's mutex.
 func (k *pack) settle(err error) {
 	if !k.unknown.IsZero() {
 		err = afterUnknown(err)
@@ -103,7 +99,7 @@ func (k *pack) settle(err error) {
 	k.state, k.err = settled, err
 }
 
-// fits says whether a record of about size more bytes goes into the pack.
+// fits reports whether a record of roughly size bytes fits in the batch.
 func (k *pack) fits(size int) bool {
 	return k.records == 0 || k.records < k.p.cfg.batchRecords && k.builder.Size()+size <= k.p.batchBytes
 }

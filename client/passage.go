@@ -7,18 +7,18 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// passage goes through deliveries one after another. It yields what each has, first the gap and
-// then the records, and its position is always behind what it yielded last.
+// recordIterator iterates over successive deliveries, yielding each one's gap and then its records. Its
+// position is always just after the last item yielded.
 type passage struct {
 	pos    position
 	walker walker
-	d      *delivery      // in hand; nil before the first
-	gap    *Gap           // of the delivery in hand, not yielded yet
-	end    lineage.Cursor // of a reading that has one
+	d      *delivery      // the current delivery; nil before the first
+	gap    *Gap           // the current delivery's gap, until it is yielded
+	end    lineage.Cursor // where a bounded read stops
 }
 
-// endAt has the passage leave out what was written after a cursor. It never ends before it begins: the
-// broker that says where the end is may know less than the one that gave the cursor of the beginning.
+// endAt makes the iterator skip records written after cursor. The end is never placed before from, since the
+// broker that reported the end may lag behind the one that issued from.
 func (p *passage) endAt(cursor, from string) (err error) {
 	if p.end, err = lineage.Decode(cursor); err != nil {
 		return unreadable(err)
@@ -30,8 +30,8 @@ func (p *passage) endAt(cursor, from string) (err error) {
 	return nil
 }
 
-// enter puts a delivery in hand. Whoever stops before its gap is yielded goes on from the cursor
-// before it, and is told again.
+// setDelivery makes d the current delivery. The position stays before d's gap until the gap is yielded, so a
+// reader that resumes from it sees the gap again.
 func (p *passage) enter(d *delivery) {
 	p.d, p.gap = d, d.gap
 	p.walker.reset(d)
@@ -40,8 +40,8 @@ func (p *passage) enter(d *delivery) {
 	}
 }
 
-// next gives the next record, or a [*GapError] in the place of some. It is false at the end of the
-// delivery in hand, and with any other error.
+// next returns the next record, or a [*GapError] for missing records. It returns false at the end of the
+// current delivery and on any other error.
 func (p *passage) next() (record.Record, bool, error) {
 	if g := p.gap; g != nil {
 		p.gap = nil
@@ -64,8 +64,9 @@ func (p *passage) next() (record.Record, bool, error) {
 	}
 }
 
-// wasThere says of a copy behind the end of the reading whether its original stood before it. A
-// checkpoint of a counter may have changes from there in its sum.
+// originalInBounds reports whether the current record, a compaction copy past the end of the read, replaces a
+// record from before the end. A counter checkpoint always qualifies, because its sum may include earlier
+// changes.
 func (p *passage) wasThere() bool {
 	version, kind := p.walker.present()
 	key := p.walker.reader.Record().Key

@@ -9,35 +9,34 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// patience is how long something has waited for a broker that serves it, and how often it was
-// refused. The zero value is that of what lasts, see [lasting].
+// retryState tracks how long an operation has waited for an available broker and how often it was rejected. The
+// zero value is for long-running operations; see [withLongRunning].
 type patience struct {
-	// tries is how often a single call is made in all while the broker has too
-	// much to do; 0 is as often as there is time for.
+	// tries is the maximum number of attempts of a single call while the broker is overloaded. It is 0 for
+	// long-running operations, which are limited only by time.
 	tries int
-	// limit is how long it waits at most, if that is less than the client's options say; 0 is
-	// without one of its own.
+	// limit, if non-zero, further restricts the client's reconnect timeout.
 	limit time.Duration
 
 	waited  time.Duration
 	refused int
-	// throttled is how long it has waited for quotas, which is no outage.
+	// throttled is the time spent waiting for quotas, which does not count as an outage.
 	throttled time.Duration
 }
 
-// calm forgets the trouble: there was an answer.
+// reset clears the accumulated failures after a successful response.
 func (p *patience) calm() { *p = patience{tries: p.tries, limit: p.limit} }
 
-// lastingKey finds what lasting has put into a context.
+// longRunningKey is the context key for withLongRunning.
 type lastingKey struct{}
 
-// lasting marks the requests that are made with a context as parts of something that goes on until
-// its caller ends it. They wait for a broker as long as that takes, or for limit if that is not 0.
+// withLongRunning marks requests made with the returned context as part of a long-running operation. They wait
+// for a broker indefinitely, or for limit if it is non-zero.
 func lasting(ctx context.Context, limit time.Duration) context.Context {
 	return context.WithValue(ctx, lastingKey{}, limit)
 }
 
-// patienceOf is that of a request.
+// newRetryState returns the initial retry state for a request made with ctx.
 func patienceOf(ctx context.Context) patience {
 	if limit, is := ctx.Value(lastingKey{}).(time.Duration); is {
 		return patience{limit: limit}
@@ -45,7 +44,7 @@ func patienceOf(ctx context.Context) patience {
 	return patience{tries: refusedTries}
 }
 
-// of is how long a broker is waited for in all; 0 is without end.
+// limitFor returns the total time that p may wait for a broker, or 0 for no limit.
 func (t reconnectTimeout) of(p *patience) time.Duration {
 	d := t.call
 	if p.tries == 0 {
@@ -57,26 +56,24 @@ func (t reconnectTimeout) of(p *patience) time.Duration {
 	return d
 }
 
-// refusedTries are the tries of a single request, whose caller should know
-// soon that the broker has too much to do. A broker that cannot serve at all
-// is given as long as one that cannot be reached.
+// maxRejectedTries limits the attempts of a single call, so that its caller learns quickly that the broker is
+// overloaded. An unavailable broker gets the full reconnect timeout instead.
 const refusedTries = 5
 
-// passing says whether a refusal may be gone in a moment.
+// isTransient reports whether a rejection is likely to clear shortly.
 func passing(err error) bool {
 	return status.CodeOf(err) == status.Overloaded || away(err) || soon(err) || status.RetryAfterOf(err) > 0
 }
 
-// away says whether a broker could not serve at all. In a cluster another one may
-// be about to take over what it waits for, and then it does not always know what
-// became of a request.
+// isUnavailable reports whether err means that the broker could not serve the request at all. This is typical
+// during a failover, when the broker may not know the request's outcome either.
 func away(err error) bool {
 	code := status.CodeOf(err)
 	return code == status.Unavailable || code == status.Unknown || code == status.NoQuorum
 }
 
-// soon says whether a refused batch may well be taken as it is sent next: cut
-// otherwise, or when those before it have arrived.
+// canRetryNow reports whether a rejected batch is likely to succeed on the next attempt, after it is split
+// again or the earlier batches have arrived.
 func soon(err error) bool {
 	switch status.CodeOf(err) {
 	case status.RangeMoved, status.OutOfOrder, status.WindowFull:
@@ -85,8 +82,8 @@ func soon(err error) bool {
 	return false
 }
 
-// outlives says whether what lasts goes on after a refusal that ends a single call: it may be
-// gone later, and nobody would begin again.
+// keepsRetrying reports whether a long-running operation should retry after an error that would fail a single
+// call. The error may clear eventually, and nothing would restart the operation.
 func (p *patience) outlives(ctx context.Context, err error) bool {
 	switch code := status.CodeOf(err); {
 	case p.tries > 0, ctx.Err() != nil, code == status.SlowConsumer, code == status.MemberFenced, code == status.Quota:
@@ -96,9 +93,9 @@ func (p *patience) outlives(ctx context.Context, err error) bool {
 	}
 }
 
-// bear says whether a request that was refused with err shall be made again,
-// after a pause that grows from firstRefused to lastRefused; the first soonTries
-// need none if they may help. While a failover is likely they stay short.
+// wait backs off after a rejection and reports whether to retry. The delay doubles from minRetryDelay to
+// maxRetryDelay, but stays short while a failover is likely. The first immediateRetries retries skip the delay
+// if canRetryNow allows it.
 func (p *patience) bear(ctx context.Context, err error, timeout reconnectTimeout) bool {
 	limit := timeout.of(p)
 	if wait := status.RetryAfterOf(err); wait > 0 {
@@ -106,7 +103,7 @@ func (p *patience) bear(ctx context.Context, err error, timeout reconnectTimeout
 	}
 	p.refused++
 	if status.CodeOf(err) == status.StoreFailed {
-		limit = timeout.call // the broker ends soon, unless it is embedded and nobody looks after it
+		limit = timeout.call // the broker normally exits soon, but an embedded one may never be restarted
 	}
 	switch {
 	case !passing(err) && !p.outlives(ctx, err):
@@ -133,15 +130,14 @@ const (
 	soonTries    = 3
 	firstRefused = 10 * time.Millisecond
 	lastRefused  = time.Second
-	// lastAway is the longest pause of the first 3 s, in which most failovers are
-	// over.
+	// maxFailoverDelay caps the delay for the first 3 seconds, within which most failovers complete.
 	lastAway = 100 * time.Millisecond
 )
 
-// spend counts the time since begin.
+// spend adds the time since begin to the time waited.
 func (p *patience) spend(begin time.Time) { p.waited += time.Since(begin) }
 
-// timer fires when patience is over, if it ever is.
+// timer returns a deadline that fires when the timeout is used up, or never if there is no timeout.
 func (p *patience) timer(timeout reconnectTimeout) deadline {
 	limit := timeout.of(p)
 	if limit == 0 {
@@ -150,13 +146,13 @@ func (p *patience) timer(timeout reconnectTimeout) deadline {
 	return deadlineIn(max(limit-p.waited, 1))
 }
 
-// deadline is a timer that may be none.
+// deadline is an optional timer. The zero value never fires.
 type deadline struct {
 	c <-chan time.Time
 	t *time.Timer
 }
 
-// deadlineIn is in so long, or never for 0.
+// deadlineIn returns a deadline that fires after d, or never if d is 0.
 func deadlineIn(d time.Duration) deadline {
 	if d == 0 {
 		return deadline{}

@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// begin has a poll or a commit begin, whose context ends when ctx does or the member is closed. End is
-// to be called afterwards.
+// begin starts a poll or commit. The returned context is canceled when ctx is done or the member is closed. The
+// caller must call end when finished.
 func (m *Member) begin(ctx context.Context) (during context.Context, end func(), err error) {
 	m.mu.Lock()
 	over := m.closed || m.alive.Err() != nil
@@ -33,7 +33,7 @@ func (m *Member) begin(ctx context.Context) (during context.Context, end func(),
 	}, nil
 }
 
-// ended is the error of what a member cannot do any more.
+// closedErr returns the error for an operation on a closed member or client.
 func (m *Member) ended() error {
 	if m.c.ctx.Err() != nil {
 		return closedError("client")
@@ -41,18 +41,20 @@ func (m *Member) ended() error {
 	return closedError("member")
 }
 
-// Poll waits for records that are this member's to read, and gives some of them: as many as the program
-// is done with in about a second, since no other member can work on them meanwhile. To call it again
-// says that the program is done with those of the call before: they are committed first, as
-// [Member.Commit] does, also if ctx has ended. If the member was fenced, they come again, and it joins anew
-// without an error; [OnFenced] reports that.
+// Poll waits for records assigned to this member and returns them. It adapts their number to what the
+// application processes in about a second, because they cannot be reassigned in the meantime.
 //
-// It goes on through outages for as long as ctx allows. Where records are missing it gives a
-// [*GapError], and the next call goes on behind them. Any other error ends the work: the context, a
-// member that is closed, or a group or a topic that was deleted.
+// Calling Poll marks the records of the previous call as processed. It first commits them like [Member.Commit],
+// even if ctx is done. If the member was fenced, those records are redelivered and Poll rejoins the group
+// without an error; use [OnFenced] to observe this.
+//
+// Poll waits through outages for as long as ctx allows. If records are missing, it returns a [*GapError] and
+// the next call continues after the gap. Other errors are final: ctx is done, the member is closed, or the
+// group or topic was deleted.
 func (m *Member) Poll(ctx context.Context) ([]record.Record, error) { return m.PollMax(ctx, 0) }
 
-// PollMax is Poll for n records at most, however long the program works on them; 0 is Poll.
+// PollMax is like [Member.Poll] but returns up to n records regardless of processing time. If n is 0, it is
+// equivalent to Poll.
 func (m *Member) PollMax(ctx context.Context, n int) ([]record.Record, error) {
 	during, end, err := m.begin(ctx)
 	if err != nil {
@@ -69,7 +71,7 @@ func (m *Member) PollMax(ctx context.Context, n int) ([]record.Record, error) {
 		case m.alive.Err() != nil:
 			return nil, m.ended()
 		case status.CodeOf(err) == status.MemberFenced:
-			// It joins again.
+			// The next iteration rejoins the group.
 		case status.CodeOf(err) == status.ReaderNotFound:
 			return nil, status.New(status.ReaderNotFound,
 				"group %q of topic %q was deleted: Join makes a new one, which begins where that says", m.group, m.topic)
@@ -82,7 +84,7 @@ func (m *Member) PollMax(ctx context.Context, n int) ([]record.Record, error) {
 	}
 }
 
-// poll commits what the program is done with, does what the last turn wants, and reads.
+// poll commits the processed records, applies any new assignment, and fetches.
 func (m *Member) poll(ctx context.Context, n int, until time.Time) ([]record.Record, error) {
 	if err := m.commit(lasting(ctx, 0)); err != nil && status.CodeOf(err) != status.MemberFenced {
 		return nil, err
@@ -98,7 +100,7 @@ func (m *Member) poll(ctx context.Context, n int, until time.Time) ([]record.Rec
 	return m.fetch(m.within(ctx, until), changed, fetchConfig{wait: wait, maxRecords: n, maxBytes: readStep})
 }
 
-// within is a context for requests of a poll, which wait for a broker until the poll is to end.
+// pollContext returns a context whose requests wait for a broker until the poll's deadline, if it has one.
 func (m *Member) within(ctx context.Context, until time.Time) context.Context {
 	if m.cfg.patient {
 		return lasting(ctx, 0)
@@ -106,7 +108,8 @@ func (m *Member) within(ctx context.Context, until time.Time) context.Context {
 	return lasting(ctx, max(time.Until(until), time.Millisecond))
 }
 
-// follow does what the last turn wants, and gives a channel that is closed at the next one.
+// applyAssignment rejoins if the member was fenced, and applies any pending assignment. It returns a channel
+// that is closed on the next change.
 func (m *Member) follow(ctx context.Context) (<-chan struct{}, error) {
 	m.mu.Lock()
 	gone := m.gone
@@ -124,8 +127,8 @@ func (m *Member) follow(ctx context.Context) (<-chan struct{}, error) {
 	if next == nil {
 		return changed, nil
 	}
-	// What it was told may be from before its last commit: it asks for what is true now, and says
-	// when it has followed, so that others get at once what it gives up.
+	// The pending assignment may predate the last commit, so fetch the current one. Then acknowledge it, so
+	// that the released keys are reassigned immediately.
 	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.turn})
 	if err == nil {
 		m.at, err = decodeCursor(res.Cursor)
@@ -158,10 +161,10 @@ func decodeCursor(token string) (lineage.Cursor, error) {
 	return c, err
 }
 
-// pollWait is how long one fetch waits for a record.
+// pollWait is the longest that one fetch waits for a record.
 const pollWait = 20 * time.Second
 
-// fetch waits for records until there is another turn.
+// fetch waits for records. It returns none if the assignment changes first.
 func (m *Member) fetch(ctx context.Context, changed <-chan struct{}, cfg fetchConfig) ([]record.Record, error) {
 	if len(m.at.KeyRanges()) == 0 {
 		timer := time.NewTimer(cfg.wait)
@@ -219,12 +222,11 @@ func (m *Member) fetch(ctx context.Context, changed <-chan struct{}, cfg fetchCo
 	return recs, nil
 }
 
-// Commit says that the program is done with all that was polled, and returns when the group
-// remembers it. If ctx has ended already, as it does at Ctrl-C, the broker has a second more.
+// Commit marks all polled records as processed and returns once the group has stored the position. If ctx is
+// already done, for example after Ctrl-C, Commit still tries for one second.
 //
-// It is [status.MemberFenced] if others read it by now, since nothing was heard of
-// this member for too long: what was not committed comes again. The next poll makes this a member
-// once more.
+// It fails with [status.MemberFenced] if the member's session expired and its keys were reassigned. The
+// uncommitted records are then redelivered, and the next poll rejoins the group.
 func (m *Member) Commit(ctx context.Context) error {
 	during, end, err := m.begin(ctx)
 	if err != nil {
@@ -232,12 +234,12 @@ func (m *Member) Commit(ctx context.Context) error {
 	}
 	defer end()
 	if err = m.commit(during); err != nil && m.alive.Err() != nil {
-		return m.ended() // Close commits it
+		return m.ended() // Close sends the commit
 	}
 	return err
 }
 
-// commit notes that the program is done with what was polled, and tells the group.
+// commit marks the polled records as processed and sends the position to the group.
 func (m *Member) commit(ctx context.Context) error {
 	if len(m.at.KeyRanges()) == 0 {
 		return m.refused
@@ -257,7 +259,7 @@ func (m *Member) commit(ctx context.Context) error {
 	return err
 }
 
-// tell tells the group up to where the program is done.
+// sendCommit sends m.done to the group.
 func (m *Member) tell(ctx context.Context) error {
 	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.turn, HeardTurn: m.turn, Cursor: m.done})
 	if status.CodeOf(err) == status.MemberFenced {
@@ -273,7 +275,7 @@ func (m *Member) tell(ctx context.Context) error {
 	return nil
 }
 
-// fence notes that others have been given what this member has read, and calls the OnFenced callback once for
+// fence discards the member's position after its keys were reassigned. It calls the OnFenced callback once for
 // each lost membership.
 func (m *Member) fence(err error) {
 	reported, event := m.refused != nil, Fenced{Uncommitted: m.uncommitted, Err: err}

@@ -8,21 +8,21 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// position is where an iteration is, exact to the record. Any goroutine may ask for it.
+// position is the record-level position of an iterator. It is safe for concurrent use.
 type position struct {
 	mu      sync.Mutex
 	tracker lineage.Tracker
-	last    lineage.Step // of the record before it
+	last    lineage.Step // the step over the previous record
 }
 
-// jump moves to a cursor of the broker's.
+// jump moves to a cursor received from the broker.
 func (p *position) jump(cursor string) {
 	p.mu.Lock()
 	p.tracker.Jump(cursor)
 	p.mu.Unlock()
 }
 
-// move moves behind a record. It is false if the record was written after the end of the reading.
+// move advances past a record. It returns false if the record lies beyond the end of a bounded read.
 func (p *position) move(to place) bool {
 	p.mu.Lock()
 	moved := p.tracker.Move(to.entry, to.step)
@@ -33,7 +33,7 @@ func (p *position) move(to place) bool {
 	return moved
 }
 
-// ends says whether nothing that belongs to the reading follows behind a cursor of the broker's.
+// reachesEnd reports whether cursor is at or past the end of a bounded read.
 func (p *position) ends(cursor string) (bool, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -48,21 +48,21 @@ func unreadable(err error) error {
 	return status.New(status.ProtocolViolation, "the broker's cursor cannot be read: %w", err)
 }
 
-// cursor is the text of where the position is.
+// cursor returns the position as a cursor string.
 func (p *position) cursor() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.tracker.Token()
 }
 
-// version is that of the record before the position, empty without one.
+// version returns the version of the previous record, or "" if there is none.
 func (p *position) version() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return versionAt(p.last)
 }
 
-// versionAt is that of the record which a step goes over.
+// versionAt returns the version of the record that s steps over.
 func versionAt(s lineage.Step) string {
 	if s.Epoch == 0 {
 		return ""

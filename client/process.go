@@ -10,37 +10,39 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// ErrReject, returned or wrapped by the handler of [Queue.Process], makes a dead letter of its
-// record at once: to try again would be of no use.
+// ErrReject can be returned or wrapped by a [Queue.Process] handler to dead-letter the record immediately,
+// without further attempts.
 var ErrReject = errors.New("the record is rejected")
 
-// Workers is how many records [Queue.Process] works on at a time; 1 by default, [MaxClaim] at
-// most.
+// Workers sets the number of records that [Queue.Process] handles concurrently. The default is 1 and the
+// maximum is [MaxClaim].
 func Workers(n int) ClaimOption { return func(c *claim) { c.workers = n } }
 
 const (
 	defaultLease = 30 * time.Second
-	// firstBackoff is after how long a record comes back that a handler has failed on; it doubles
-	// with each attempt up to lastBackoff.
+	// firstBackoff is the redelivery delay after a handler's first failure. It doubles with each attempt, up to
+	// lastBackoff.
 	firstBackoff = time.Second
 	lastBackoff  = time.Minute
-	// processWait is how long a claim of Process waits.
+	// processWait is the long-poll duration of the claims that Process makes.
 	processWait = 20 * time.Second
 )
 
-// Process has handle work on the records of the queue until ctx ends. What it returns nil for is
-// settled for good; after an error the record comes back in a while, or becomes a dead letter
-// when it has had its attempts, or at once after [ErrReject]. The dead letter has the text of the error.
+// Process claims records from the queue and calls handle for each, until ctx is done.
 //
-// A record may be handed out again although handle has worked on it: when the program ends before it is
-// settled, or the broker that coordinates the queue does. [Job.ID] tells it apart from others then.
+// If handle returns nil, the record is acknowledged. If it returns an error, the record is redelivered after a
+// backoff. The record becomes a dead letter, with the error text as its reason, when it runs out of attempts or
+// the error is [ErrReject].
 //
-// The leases are extended for as long as handlers run, and a handler's context ends early only
-// if its lease was lost, when somebody else may have the record. When ctx ends no more records
-// are claimed, and Process returns after the handlers that run.
+// Delivery is at least once. A handled record is redelivered if the program or the queue's coordinator fails
+// before the acknowledgement. Use [Job.ID] to detect redeliveries.
 //
-// It returns nil then, and otherwise the error for which no records can be claimed, such as that the topic
-// was deleted. It goes on through outages for as long as ctx allows.
+// Process extends the leases while handlers run. A handler's context is canceled only if its lease is lost, in
+// which case another consumer may have the record.
+//
+// Process waits through outages. When ctx is done, it stops claiming records, waits for the running handlers
+// and returns nil. It returns an error if claiming fails permanently, for example because the topic was
+// deleted.
 func (q *Queue) Process(ctx context.Context, handle func(context.Context, Job) error, opts ...ClaimOption) error {
 	cfg := claim{lease: defaultLease, wait: processWait, workers: 1}
 	for _, o := range opts {
@@ -60,18 +62,18 @@ func (q *Queue) Process(ctx context.Context, handle func(context.Context, Job) e
 	return err
 }
 
-// processing is one call of Process.
+// processor holds the state of one Process call.
 type processing struct {
 	q     *Queue
 	lease time.Duration
-	free  chan struct{} // has a token for each worker that is busy
+	free  chan struct{} // semaphore with one token per busy worker
 
 	handlers sync.WaitGroup
 	mu       sync.Mutex
-	running  map[string]context.CancelFunc // by receipt
+	running  map[string]context.CancelFunc // keyed by receipt
 }
 
-// claim gives records to free workers until ctx ends.
+// claim claims records for idle workers until ctx is done.
 func (p *processing) claim(ctx context.Context, handle func(context.Context, Job) error, cfg *claim) error {
 	for {
 		select {
@@ -98,14 +100,14 @@ func (p *processing) claim(ctx context.Context, handle func(context.Context, Job
 		case ctx.Err() != nil:
 			return nil
 		case err != nil && !status.Lookup(status.CodeOf(err)).Retryable && status.CodeOf(err) != status.StoreFailed:
-			return err // a broker whose disk failed is started again
+			return err // StoreFailed is retried, because that broker will be restarted
 		case err != nil:
 			tasks.Pause(ctx, firstBackoff)
 		}
 	}
 }
 
-// handle works on one record, and settles it.
+// handle runs the handler for one record and reports the result to the queue.
 func (p *processing) handle(ctx context.Context, handle func(context.Context, Job) error, job Job) {
 	held, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -118,14 +120,14 @@ func (p *processing) handle(ctx context.Context, handle func(context.Context, Jo
 		p.mu.Unlock()
 	}()
 	err := handle(held, job)
-	// Its lease goes on until it is settled. That lasts as an outage does; once ctx has ended it is tried
-	// like a single call, and what cannot be said then comes back when the lease is over.
+	// The lease is extended until the result is reported, even through an outage. Once ctx is done, try again
+	// as a single call. If that fails too, the record is redelivered when its lease expires.
 	if p.settle(lasting(ctx, 0), job, err) != nil && ctx.Err() != nil {
 		_ = p.settle(context.WithoutCancel(ctx), job, err)
 	}
 }
 
-// settle says what has become of a record.
+// settle acks, rejects or nacks the job according to the handler's error.
 func (p *processing) settle(ctx context.Context, job Job, err error) error {
 	switch {
 	case err == nil:
@@ -136,7 +138,7 @@ func (p *processing) settle(ctx context.Context, job Job, err error) error {
 	return p.q.NackWithReason(ctx, err.Error(), min(firstBackoff<<min(job.Attempt-1, 10), lastBackoff), job.Receipt)
 }
 
-// extend keeps the leases of running handlers.
+// extend periodically extends the leases of running handlers.
 func (p *processing) extend(stop <-chan struct{}) {
 	tick := time.NewTicker(max(p.lease/3, time.Millisecond))
 	defer tick.Stop()
@@ -165,7 +167,7 @@ func (p *processing) extend(stop <-chan struct{}) {
 	}
 }
 
-// lost ends the handlers whose leases have ended.
+// cancelHandlers cancels the handlers whose leases were lost.
 func (p *processing) lost(receipts []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -14,27 +14,26 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The most that one request writes.
+// Limits of a single write request.
 const (
-	// MaxBatchBytes is the most bytes one batch may have, encoded.
+	// MaxBatchBytes is the maximum size of an encoded batch.
 	MaxBatchBytes = batch.MaxSize
-	// MaxBatchRecords is the most records one batch may have.
+	// MaxBatchRecords is the maximum number of records in a batch.
 	MaxBatchRecords = batch.MaxRecords
 )
 
-// builders keeps the working memory of Produce.
+// builders pools the batch builders used by encode.
 var builders = sync.Pool{New: func() any { return batch.NewBuilder(batch.Options{}) }}
 
-// Produce writes records as one batch, all or none, in their order, and gives
-// the time under which the broker appended them. When it returns without an
-// error they are stored as durably as the topic promises. Each call is one
-// request; a [Producer] writes many records faster.
+// Produce atomically writes records as one batch, in order, and returns the broker's append time. A nil error
+// means that the records are stored with the topic's configured durability. Each call is one request; use a
+// [Producer] for higher throughput.
 //
-// The limits of a record are in package record; a batch has at most
-// [MaxBatchRecords] records and [MaxBatchBytes] bytes. What is over them is
-// refused before anything is sent. After [status.Unknown], [status.Timeout] or
-// [status.Canceled] the batch may have been written; it is not sent again
-// unless [WithProduceRetries] allows it.
+// A batch is limited to [MaxBatchRecords] records and [MaxBatchBytes] bytes, and package record defines the
+// limits of a record. An oversized batch is rejected before it is sent.
+//
+// If the error is [status.Unknown], [status.Timeout], [status.NoQuorum] or [status.Canceled], the batch may
+// have been written. Produce does not resend such a batch unless [WithProduceRetries] is set.
 func (c *Client) Produce(ctx context.Context, topic string, recs ...record.Record) (time.Time, error) {
 	payload, err := encode(recs, nil)
 	if err != nil {
@@ -54,7 +53,7 @@ func (c *Client) Produce(ctx context.Context, topic string, recs ...record.Recor
 	return ident.Timestamp(resp.AppendTimeUs).Time(), err
 }
 
-// encode makes one batch of recs, with a producer's number if as is not nil.
+// encode encodes recs as one batch. If as is non-nil, the batch carries producer sequence numbers.
 func encode(recs []record.Record, as *batch.Producer) ([]byte, error) {
 	if len(recs) == 0 {
 		return nil, invalid("no records to write")
@@ -85,7 +84,7 @@ func encode(recs []record.Record, as *batch.Producer) ([]byte, error) {
 	return b.Finish(), nil
 }
 
-// refusedRecord explains why the record at index i of n does not fit.
+// recordError converts the builder's error for record i of n to a status error.
 func refusedRecord(i, n int, err error) error {
 	switch {
 	case errors.Is(err, batch.ErrRecordTooLarge) && n > 1:

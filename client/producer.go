@@ -14,91 +14,84 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Producer writes many records to one topic, gathered into batches. It keeps
-// the order of Send: records of one batch are written together, and batches
-// one after the other. Make one with [Client.NewProducer]; it may be used by
-// many goroutines.
+// Producer writes records to one topic asynchronously, in batches. Records with the same key are stored in Send
+// order. Create one with [Client.NewProducer]. It is safe for concurrent use.
 //
-// Without a [Linger] it waits for nothing but the requests that are under way:
-// what is sent meanwhile gathers and goes with the next, so that a lone record
-// is fast and many fill large batches.
+// Without [Linger], records wait only for the requests already in flight and go out together in the next batch.
+// A single record therefore has low latency, while heavy traffic produces large batches.
 //
-// Records are numbered, so that the broker recognizes what it has: a batch without an answer is sent
-// again, and is there once, through restarts of the broker, splits and merges. The numbers are those of
-// this Producer: what another one sends, also of the same program started again, is new to the broker.
+// A Producer is idempotent. It retries unacknowledged batches and the broker deduplicates them by sequence
+// number, across broker restarts, splits and merges. This covers only the retries of one Producer. Records sent
+// again by another Producer, or after the program restarts, count as new.
 //
-// An outage costs nothing but time: what is sent meanwhile waits, up to [MaxBuffered], and then Send
-// does. What was sent and has had no answer for an hour may have been written, and its callback is told
-// [status.Unknown].
+// During an outage, records are buffered up to [MaxBuffered], and then Send blocks. A batch that was sent and
+// remains unacknowledged for an hour fails with [status.Unknown], and may have been written.
 //
-// When a batch fails, its records are not written, their callbacks are told, and later batches go on. A
-// program without callbacks is told by [Producer.Flush] and [Producer.Close] how many there were.
+// When a batch fails, its callbacks receive the error and the producer continues with later batches.
+// [Producer.Flush] and [Producer.Close] also report the number of failed records.
 type Producer struct {
 	c     *Client
 	topic *quirev1.ProduceRequest
 	cfg   producerConfig
-	err   error // an option that is out of bounds
+	err   error // set if an option is invalid
 
-	// id and session are in every batch, so that the broker recognizes one that
-	// it has. They are the sender's, and there from the first batch on.
+	// id and session identify the producer in every batch, for deduplication. The sender goroutine sets them
+	// before the first batch.
 	id      batch.ProducerID
 	session uint64
-	// conn has had all batches so far; strayed says that another one had some.
+	// conn is the connection used most recently. reconnected is set once batches have been sent on more than
+	// one.
 	conn    *conn
 	strayed bool
 
-	// ctx ends when the client is closed or Close gives up.
+	// ctx is canceled when the client or the producer is closed.
 	ctx    context.Context
-	cancel context.CancelCauseFunc // with why, if it is not that the producer was closed
-	done   chan struct{}           // closed when the producer's tasks have ended
+	cancel context.CancelCauseFunc // the cause is nil for a normal close
+	done   chan struct{}           // closed when the producer's goroutines have exited
 
-	// wake tells the sender, settledAny the completer, that there may be
-	// something to do.
+	// wake wakes the sender goroutine, and wakeCompleter the callback goroutine.
 	wake       chan struct{}
 	settledAny chan struct{}
 
 	mu sync.Mutex
-	// lanes gather, one for each key range of keys that the broker keeps together; a
-	// lane without records is nil. cuts are where they begin, but for the first.
-	// ready is full and waits to be sent; pending was sent at least once and is
-	// not completed. Within a lane all are in the order of Send. flying counts
-	// those of pending that the connection has.
+	// A batch moves from lanes to ready to pending. Batches of the same lane stay in Send order throughout.
+	//
+	// lanes holds the open batch for each key range of the topic, or nil. boundaries holds the first position
+	// of every lane except lane 0. ready holds closed batches that have not been sent. pending holds batches
+	// that were sent at least once and whose callbacks have not finished. inFlight counts the pending batches
+	// that await a response.
 	lanes        []*pack
 	cuts         []ident.Position
-	routingEpoch int // of these cuts, counted
-	// batchBytes is the size at which a batch is full: at most half of the buffer
-	// gathers, so that full batches are there while others are under way.
+	routingEpoch int // incremented when the boundaries change
+	// batchBytes is the size at which a batch is full. It keeps the open batches within half of the buffer, so
+	// that full batches can queue while others are in flight.
 	batchBytes int
 	ready      []*pack
 	pending    []*pack
 	flying     int
-	// order says, in the order of Send, in which packs the records are that are
-	// not completed.
+	// order maps the uncompleted records to their batches, in Send order.
 	order []span
-	// returned says that batches of pending came back and are to be sent again.
+	// needsRetry is set when a pending batch must be resent.
 	returned bool
-	// builders is how many there are, spares are those that no pack has.
+	// builders is the number of builders allocated, and spares holds the unused ones.
 	builders int
 	spares   []*batch.Builder
 
-	// accepted and completed count records; flushTo is up to which one nobody
-	// wants to wait for more.
+	// accepted and completed count records. Records up to flushTo are sent without lingering.
 	accepted, completed, flushTo uint64
 	buffered                     int
 	patience                     patience
 	closing                      bool
-	ended                        bool // the sender has given up everything
-	// moved is closed when completed grows or the producer closes; nil if
-	// nobody waits.
+	ended                        bool // the sender has exited and failed all remaining records
+	// progress is closed when records complete or the producer closes. It is nil if no goroutine is waiting.
 	moved chan struct{}
-	// failed and first are what went wrong since the last Flush.
+	// failed is the number of records that failed since the last Flush, and first is the first error.
 	failed uint64
 	first  error
 }
 
-// NewProducer makes a producer for topic. Close it to write what it holds and
-// to free it; closing the client gives it up. An option that is out of bounds
-// is reported by Send.
+// NewProducer returns a producer for topic. Call [Producer.Close] to flush it and release its resources;
+// closing the client aborts it instead. An invalid option is reported by Send.
 func (c *Client) NewProducer(topic string, opts ...ProducerOption) *Producer {
 	p := &Producer{
 		c:          c,
@@ -118,19 +111,16 @@ func (c *Client) NewProducer(topic string, opts ...ProducerOption) *Producer {
 	return p
 }
 
-// Send takes a record to be written. It returns as soon as the producer has
-// it, and has then copied its bytes; it waits, as long as ctx lets it, only
-// while [MaxBuffered] is reached. An error means that the record was not taken
-// and done is not called: the record is over its limits, or there was no room
-// in time, or the producer is closed.
+// Send copies rec into the producer's buffer and returns without waiting for the write. If the buffer has
+// reached [MaxBuffered], Send blocks until there is space or ctx is done. If rec.Time is zero, the current time
+// is used.
 //
-// done, which may be nil, is called once when it is known what became of the
-// record; with nil when it is stored. The calls are made one after the other
-// in the order of Send, by a goroutine of the producer, which they must not
-// hold up: done must not call Send, Flush or Close of the same producer, and
-// not Close of its client.
+// An error means that the record was not accepted and done will not be called. This happens if the record
+// exceeds a limit, ctx is done while the buffer is full, or the producer is closed.
 //
-// A record without a Time gets the time of the call.
+// If done is non-nil, it is called exactly once with the result, which is nil if the record was stored.
+// Callbacks run sequentially, in Send order, on one of the producer's goroutines. They should return quickly,
+// and must not call Send, Flush or Close on the same producer, or Close on its client.
 func (p *Producer) Send(ctx context.Context, rec record.Record, done func(error)) error {
 	if rec.Time.IsZero() {
 		rec.Time = time.Now()
@@ -146,13 +136,13 @@ func (p *Producer) Send(ctx context.Context, rec record.Record, done func(error)
 	return p.add(&rec, size, done)
 }
 
-// span is so many records in a row, in one pack.
+// span is a run of n consecutive records in the same batch.
 type span struct {
 	k *pack
 	n int
 }
 
-// laneOf is where a record with this sequence gathers.
+// laneOf returns the lane for a record with the given sequence number.
 func (p *Producer) laneOf(rec *record.Record, sequence uint64) int {
 	if len(p.cuts) == 0 {
 		return 0
@@ -168,8 +158,8 @@ func (p *Producer) laneAt(at ident.Position) int {
 	return lane
 }
 
-// learn takes over where the broker keeps keys apart. What has gathered is sent
-// before anything that comes now. The caller holds the lock.
+// setBoundaries adopts the key range boundaries reported by the broker. It closes the open batches, so that
+// they are sent before any later record. The caller must hold p.mu.
 func (p *Producer) learn(cuts []uint64) {
 	if len(cuts) == 0 {
 		return
@@ -180,7 +170,7 @@ func (p *Producer) learn(cuts []uint64) {
 	p.turnAll()
 	p.cuts = p.cuts[:0]
 	for _, c := range cuts {
-		if c > 0 { // it says that there is one lane only
+		if c > 0 { // a lone 0 means that there is a single lane
 			p.cuts = append(p.cuts, ident.Position(c))
 		}
 	}
@@ -188,21 +178,20 @@ func (p *Producer) learn(cuts []uint64) {
 	p.routingEpoch++
 }
 
-// shrink makes later batches no larger than the broker wants them; 0 says nothing. The
-// caller holds the lock.
+// shrink lowers the batch size to the broker's hint. Zero means no hint. The caller must hold p.mu.
 func (p *Producer) shrink(bytes int) {
 	if bytes > 0 {
 		p.cfg.batchBytes, p.batchBytes = min(p.cfg.batchBytes, bytes), min(p.batchBytes, bytes)
 	}
 }
 
-// setLanes begins with so many empty lanes.
+// setLanes resets the producer to n empty lanes.
 func (p *Producer) setLanes(n int) {
 	p.lanes = make([]*pack, n)
 	p.batchBytes = min(p.cfg.batchBytes, max(p.cfg.maxBuffered/(2*n), 1))
 }
 
-// oldest is the pack that has gathered for longest, or nil.
+// oldest returns the open batch with the oldest record, or nil.
 func (p *Producer) oldest() (lane int, k *pack) {
 	for i, other := range p.lanes {
 		if other != nil && (k == nil || other.first < k.first) {
@@ -212,8 +201,7 @@ func (p *Producer) oldest() (lane int, k *pack) {
 	return lane, k
 }
 
-// add adds a record of about size bytes to the pack that gathers in its lane, or
-// to the next one.
+// add appends a record of roughly size bytes to the open batch of its lane, starting a new batch if necessary.
 func (p *Producer) add(rec *record.Record, size int, done func(error)) error {
 	sequence := p.accepted + 1
 	lane := p.laneOf(rec, sequence)
@@ -251,7 +239,7 @@ func (p *Producer) add(rec *record.Record, size int, done func(error)) error {
 	return nil
 }
 
-// took notes a record that a pack has taken.
+// trackRecord does the bookkeeping for a record that was added to k.
 func (p *Producer) took(k *pack, bytes int, done func(error)) {
 	k.records++
 	p.accepted++
@@ -280,13 +268,13 @@ func (p *Producer) took(k *pack, bytes int, done func(error)) {
 	}
 }
 
-// spanSize is what an entry of the order takes of the buffer.
+// spanSize is the buffer space charged for an entry of Producer.order.
 const spanSize = 16
 
-// doneSize is what a callback takes of the buffer.
+// doneSize is the buffer space charged for a callback.
 const doneSize = 16
 
-// sizeOf is about what rec takes in a batch.
+// sizeOf estimates the buffer space that rec needs.
 func sizeOf(rec *record.Record) int {
 	n := 16 + len(rec.Key) + len(rec.Value) + doneSize
 	for i := range rec.Headers {
@@ -295,10 +283,9 @@ func sizeOf(rec *record.Record) int {
 	return n
 }
 
-// turn puts the pack that gathers in a lane behind those that are ready. If the
-// sender is behind with sealing, the pack is sealed here, so that there are
-// never more than maxBuilders beside those that gather: their memory stays warm,
-// and what is buffered has its exact size. The caller holds the lock.
+// closeLane moves the lane's open batch to the ready queue. If the sender has fallen behind on sealing, the
+// batch is sealed here. That limits the number of builders (see maxBuilders), which keeps them in the CPU cache
+// and stores queued batches at their exact size. The caller must hold p.mu.
 func (p *Producer) turn(lane int) {
 	k := p.lanes[lane]
 	p.lanes[lane] = nil
@@ -310,8 +297,7 @@ func (p *Producer) turn(lane int) {
 	signal(p.wake)
 }
 
-// turnAll makes all that has gathered ready, the oldest first. The caller holds
-// the lock.
+// closeAllLanes moves all open batches to the ready queue, oldest first. The caller must hold p.mu.
 func (p *Producer) turnAll() {
 	for {
 		lane, k := p.oldest()
@@ -322,8 +308,8 @@ func (p *Producer) turnAll() {
 	}
 }
 
-// maxBuilders is how many builders a producer with one lane has at most: one that
-// is filled, one that is sealed, and two so that neither waits for the other.
+// maxBuilders is the maximum number of builders for a producer with one lane: one being filled, one being
+// sealed, and two so that neither side waits for the other. Each further lane adds one.
 const maxBuilders = 4
 
 func (p *Producer) newPack(lane int) *pack {
@@ -338,16 +324,15 @@ func (p *Producer) newPack(lane int) *pack {
 	return k
 }
 
-// spare takes the builder of a pack that needs it no more. The caller holds
-// the lock.
+// releaseBuilder returns k's builder to the free list. The caller must hold p.mu.
 func (p *Producer) spare(k *pack) {
-	k.builder.Reset(batch.Options{}) // it shall not keep the pack
+	k.builder.Reset(batch.Options{}) // drop the builder's reference to k
 	p.spares = append(p.spares, k.builder)
 	k.builder = nil
 }
 
-// waitForRoom returns when there is room for size more bytes. It is called
-// with the lock, gives it up while it waits, and returns with it.
+// waitForSpace blocks until the buffer has space for size more bytes. The caller must hold p.mu, which is
+// released while waiting.
 func (p *Producer) waitForRoom(ctx context.Context, size int) error {
 	for {
 		switch {
@@ -372,8 +357,8 @@ func (p *Producer) waitForRoom(ctx context.Context, size int) error {
 	}
 }
 
-// whenMoved gives a channel that is closed when something completes. The
-// caller holds the lock.
+// progressChan returns a channel that is closed when records complete or the producer closes. The caller must
+// hold p.mu.
 func (p *Producer) whenMoved() <-chan struct{} {
 	if p.moved == nil {
 		p.moved = make(chan struct{})
@@ -381,8 +366,7 @@ func (p *Producer) whenMoved() <-chan struct{} {
 	return p.moved
 }
 
-// wakeWaiters wakes everyone that waits for whenMoved. The caller holds the
-// lock.
+// wakeWaiters closes the channel returned by progressChan. The caller must hold p.mu.
 func (p *Producer) wakeWaiters() {
 	if p.moved != nil {
 		close(p.moved)
@@ -390,7 +374,7 @@ func (p *Producer) wakeWaiters() {
 	}
 }
 
-// signal leaves a token in a channel of capacity one.
+// signal does a non-blocking send on a channel of capacity one.
 func signal(ch chan<- struct{}) {
 	select {
 	case ch <- struct{}{}:

@@ -9,16 +9,16 @@ import (
 // ProducerOption configures a [Producer].
 type ProducerOption func(*producerConfig)
 
-// Compression says how a producer compresses its batches.
+// Compression is a compression algorithm for batches.
 type Compression uint8
 
-// The compressions.
+// The supported compression algorithms.
 const (
-	// CompressionNone leaves batches as they are.
+	// CompressionNone disables compression.
 	CompressionNone Compression = iota
-	// CompressionS2 is fast and finds repetition.
+	// CompressionS2 is fast, with a moderate compression ratio.
 	CompressionS2
-	// CompressionZstd is slower and smaller.
+	// CompressionZstd is slower than S2 but compresses better.
 	CompressionZstd
 )
 
@@ -35,7 +35,7 @@ func (c Compression) String() string {
 	}
 }
 
-// Defaults and bounds of a producer.
+// Defaults and limits for the options [BatchBytes], [MaxInFlight], [MaxBuffered] and [Linger].
 const (
 	DefaultBatchBytes  = 1 << 20
 	DefaultMaxInFlight = 5
@@ -88,7 +88,7 @@ func (cfg *producerConfig) check() error {
 	return nil
 }
 
-// batchOptions are those of a batch whose producer fields will be in fields.
+// batchOptions returns the builder options for a batch whose producer fields are read from fields.
 func (cfg *producerConfig) batchOptions(fields *batch.Producer) batch.Options {
 	o := batch.Options{Producer: fields}
 	switch cfg.compression {
@@ -100,51 +100,51 @@ func (cfg *producerConfig) batchOptions(fields *batch.Producer) batch.Options {
 	return o
 }
 
-// Linger lets a batch that is not full wait so long for more records before it
-// is sent; default 0, at most [MaxLinger]. Without it records wait only while
-// two requests are under way already: one that the broker makes durable, and
-// one that it does next.
+// Linger sets how long a partial batch waits for more records before it is sent. The default is 0 and the
+// maximum is [MaxLinger]. Even without a linger, a partial batch waits while two requests are in flight: one
+// that the broker is syncing, and one queued after it.
 func Linger(d time.Duration) ProducerOption {
 	return func(cfg *producerConfig) { cfg.linger = d }
 }
 
-// BatchBytes is the size at which a batch is full; default
-// [DefaultBatchBytes], at most [MaxBatchBytes], and smaller where the batches
-// that gather would take more than half of [MaxBuffered], or where the topic is read by key:
-// there a batch is read whole for one value. A record that is larger goes alone.
+// BatchBytes sets the size at which a batch is full. The default is [DefaultBatchBytes] and the maximum is
+// [MaxBatchBytes]. A larger record is sent in a batch of its own.
+//
+// The producer uses a smaller size if the open batches would take more than half of [MaxBuffered]. It also does
+// so for topics that are read by key, where looking up one value reads a whole batch.
 func BatchBytes(n int) ProducerOption {
 	return func(cfg *producerConfig) { cfg.batchBytes = n }
 }
 
-// BatchRecords is the number of records at which a batch is full; default and
-// most is [MaxBatchRecords].
+// BatchRecords sets the number of records at which a batch is full. The default and maximum is
+// [MaxBatchRecords].
 func BatchRecords(n int) ProducerOption {
 	return func(cfg *producerConfig) { cfg.batchRecords = n }
 }
 
-// MaxInFlight is how many batches may be under way at the same time; default
-// [DefaultMaxInFlight], at most [MaxMaxInFlight].
+// MaxInFlight sets the maximum number of batches in flight. The default is [DefaultMaxInFlight] and the maximum
+// is [MaxMaxInFlight].
 func MaxInFlight(n int) ProducerOption {
 	return func(cfg *producerConfig) { cfg.maxInFlight = n }
 }
 
-// MaxBuffered bounds the bytes of records that are not answered yet; default
-// [DefaultMaxBuffered]. Send waits while there are more. One record is always
-// taken.
+// MaxBuffered limits the total size of unacknowledged records. Send blocks when the limit is reached, but an
+// empty buffer always accepts one record. The default is [DefaultMaxBuffered].
 func MaxBuffered(bytes int) ProducerOption {
 	return func(cfg *producerConfig) { cfg.maxBuffered = bytes }
 }
 
-// WithCompression compresses batches; default [CompressionNone].
+// WithCompression sets the compression algorithm for batches. The default is [CompressionNone].
 func WithCompression(c Compression) ProducerOption {
 	return func(cfg *producerConfig) { cfg.compression = c }
 }
 
-// ProducerName gives the producer a name of at most 255 bytes, of which only one
-// writes: of the producers with this name the one that was begun last. What the
-// others send then fails with [status.ProducerFenced], so that a program that
-// was paused and replaced does no harm when it wakes up. Each begins with
-// numbers of its own: what another one of this name sent is not recognized.
+// ProducerName gives the producer a name of at most 255 bytes, which enables fencing. Only the most recently
+// started producer with a given name can write. Older ones fail with [status.ProducerFenced], so a program that
+// was paused and replaced cannot write when it resumes.
+//
+// Each producer has its own sequence numbers, so records are not deduplicated across producers of the same
+// name.
 func ProducerName(name string) ProducerOption {
 	return func(cfg *producerConfig) { cfg.name = name }
 }

@@ -10,19 +10,19 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// PutOption says more about a change of a [Cache] or a [Counter], or about a
-// [Client.Append]. Each takes those that make sense for it and refuses the others.
+// PutOption configures a write to a [Cache] or [Counter], or a [Client.Append]. A method returns an error for
+// options that do not apply to it.
 type PutOption func(*put)
 
-// put is a request whose options are being set. One that cannot be meant is refused with
-// err: sent without it, the request would do more than was asked for.
+// put is the request that PutOptions modify. An invalid option sets err and fails the call, because ignoring it
+// would make the write do more than the caller intended.
 type put struct {
 	m   *quirev1.WriteKeyRequest
 	err error
 }
 
-// TTL has the value expire after d, rounded up to a tenth of a second; after 0 it stays. A
-// time that is over already is refused.
+// TTL makes the value expire after d, rounded up to 100 milliseconds. Zero means no expiry, and a negative d is
+// an error.
 func TTL(d time.Duration) PutOption {
 	return func(p *put) {
 		if d < 0 {
@@ -37,16 +37,16 @@ func TTL(d time.Duration) PutOption {
 	}
 }
 
-// KeepTTL has the key keep the expiry that it has, or none. With [TTL] as well, that is the expiry of
-// a key which is new: so a counter that is added to ends with its window.
+// KeepTTL preserves the key's current expiry, or lack of one. If [TTL] is also given, it applies only when the
+// key is new. Use both for a counter that expires at the end of a fixed window.
 func KeepTTL() PutOption { return func(p *put) { p.m.KeepTtl = true } }
 
-// IfAbsent makes the change only if the key has no value, and is
-// [github.com/quirelog/quire/status.ConditionFailed] otherwise.
+// IfAbsent applies the write only if the key has no value. Otherwise the write fails with
+// [github.com/quirelog/quire/status.ConditionFailed].
 func IfAbsent() PutOption { return func(p *put) { p.m.IfAbsent = true } }
 
-// IfVersion makes the change only if the key still has the value of this version. No value
-// has the empty version, which is refused: for a key without a value there is [IfAbsent].
+// IfVersion applies the write only if the key's current version is the given one. Otherwise the write fails
+// with [status.ConditionFailed]. An empty version is an error; use [IfAbsent] for a key without a value.
 func IfVersion(version string) PutOption {
 	return func(p *put) {
 		if version == "" {

@@ -14,36 +14,38 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Queue reads a topic as a work queue: each record is handed to one consumer at a time, under a
-// lease, until one has settled it. Queues of different names are independent, and each begins
-// with the oldest record that the topic has when it is used first. It is safe for concurrent use.
+// Queue is a handle to a work queue on a topic. Each record is leased to one consumer at a time, until it is
+// acknowledged or becomes a dead letter. Queues with different names are independent, and each starts at the
+// oldest record that the topic has when the queue is first used. A Queue is safe for concurrent use.
 type Queue struct {
 	c           *Client
 	topic, name string
 }
 
-// Queue gives a queue of a topic. Nothing is sent before its first use, which makes it.
+// Queue returns a handle to the named queue of a topic. It does not contact the broker; the queue is created on
+// first use.
 func (c *Client) Queue(topic, name string) *Queue { return &Queue{c, topic, name} }
 
-// Job is a record that a queue has handed out.
+// Job is a record delivered by a queue.
 type Job struct {
 	record.Record
-	// Receipt names the lease, for Ack, Nack, Reject and Extend.
+	// Receipt identifies the lease. Pass it to Ack, Nack, Reject or Extend.
 	Receipt string
-	// Attempt counts from 1.
+	// Attempt is the delivery count, starting at 1.
 	Attempt int
-	// ID names the record, the same each time that it is handed out, and in every queue. A record may
-	// be handed out again although it was worked on, because the program or a broker ended before it was
-	// settled: a program that keeps the ids of what it has done in its own database, with the same
-	// transaction, does nothing twice. It is empty from brokers that do not know it yet.
+	// ID identifies the record. It is the same for every delivery and in every queue, and is empty if the
+	// broker is too old to provide it.
+	//
+	// A processed record is redelivered if the program or a broker fails before the acknowledgement. To process
+	// it only once, store the ID in your database in the same transaction as the results.
 	ID string
 }
 
-// MaxClaim is the most records that one [Queue.Claim] hands out, and the most receipts that one
-// verdict is about.
+// MaxClaim is the maximum number of records in one [Queue.Claim], and of receipts in one Ack, Nack, Reject or
+// Extend.
 const MaxClaim = 1000
 
-// ClaimOption says more about a [Queue.Claim] or a [Queue.Process].
+// ClaimOption configures [Queue.Claim] and [Queue.Process].
 type ClaimOption func(*claim)
 
 type claim struct {
@@ -51,13 +53,13 @@ type claim struct {
 	workers     int
 }
 
-// Lease is how long the records are the consumer's: from a second to 12 hours, 30 seconds by
-// default. What is not settled by then is handed out again.
+// Lease sets how long claimed records are reserved for the consumer. Records that are not acknowledged by then
+// are redelivered. It must be between one second and 12 hours, and defaults to 30 seconds.
 func Lease(d time.Duration) ClaimOption {
 	return func(c *claim) { c.lease = d }
 }
 
-// WaitFor is how long a claim waits for a first record; by default it does not.
+// WaitFor sets how long a claim waits for the first record. By default, Claim does not wait.
 func WaitFor(d time.Duration) ClaimOption {
 	return func(c *claim) { c.wait = d }
 }
@@ -69,7 +71,8 @@ func (c *claim) check() error {
 	return checkLease(c.lease)
 }
 
-// checkLease refuses what would be taken for no lease at all; the broker knows the bounds.
+// checkLease rejects a non-positive lease, which the broker would treat as unset. The broker checks the other
+// limits.
 func checkLease(d time.Duration) error {
 	if d <= 0 {
 		return invalid("a lease of %v, at least 1s and at most 12h", d)
@@ -77,14 +80,16 @@ func checkLease(d time.Duration) error {
 	return nil
 }
 
-// millis rounds up.
+// millis converts d to milliseconds, rounding up.
 func millis(d time.Duration) uint64 {
 	return uint64((max(d, 0) + time.Millisecond - 1) / time.Millisecond)
 }
 
-// Claim hands out up to n records, and none when there is none. Large ones are fewer: an answer has
-// about 8 MB, and at least one record. A claim whose answer is lost is made again: its records come back
-// when their leases are over.
+// Claim leases up to n records and returns them. It returns no jobs if none are available. A response is
+// limited to about 8 MB, or one record if that is larger.
+//
+// If a response is lost, Claim retries. The records of the lost response are redelivered when their leases
+// expire.
 func (q *Queue) Claim(ctx context.Context, n int, opts ...ClaimOption) ([]Job, error) {
 	if n < 1 || n > MaxClaim {
 		return nil, invalid("a claim of %d records, allowed are 1 to %d", n, MaxClaim)
@@ -121,13 +126,13 @@ func recordOf(r *quirev1.QueueRecord) record.Record {
 	return out
 }
 
-// RefusedError says which receipts were refused: they name no lease of the queue that has not
-// ended. The others of the same call are settled. Its code is [status.StaleReceipt].
+// RefusedError lists the receipts that the queue rejected because they do not match an active lease. The call
+// succeeded for all other receipts. Its code is [status.StaleReceipt].
 type RefusedError struct{ Receipts []string }
 
 func (e *RefusedError) Error() string { return e.Unwrap().Error() }
 
-// Unwrap gives the error with its code.
+// Unwrap returns a [*status.Error] with the code [status.StaleReceipt].
 func (e *RefusedError) Unwrap() error {
 	return status.New(status.StaleReceipt, "%s refused: %s",
 		counted(len(e.Receipts), "receipt was", "receipts were"), strings.Join(e.Receipts, " "))
@@ -140,21 +145,21 @@ func counted(n int, one, many string) string {
 	return fmt.Sprint(n, " ", many)
 }
 
-// Ack settles records for good: once it has returned nil they are never handed out again. If
-// some leases had ended it is a [*RefusedError]. After [status.Unknown] nobody knows whether they are
-// settled: if not, they are handed out again when their leases are over.
+// Ack acknowledges records. Once it returns nil, they are never delivered again. It returns a [*RefusedError]
+// if some leases had already ended. If the error is [status.Unknown], the records may not have been
+// acknowledged, in which case they are redelivered when their leases expire.
 func (q *Queue) Ack(ctx context.Context, receipts ...string) error {
 	return q.settle(ctx, &quirev1.SettleRequest{Verdict: quirev1.SettleRequest_VERDICT_ACK, Receipts: receipts})
 }
 
-// Nack gives records back, to be handed out again after a delay, or after the "backoff" of the queue if
-// that is longer. A record that has had all its attempts becomes a dead letter. Errors are those of Ack.
+// Nack returns records to the queue for redelivery after delay, or after the queue's "backoff" setting if that
+// is longer. A record with no attempts left becomes a dead letter. Nack returns the same errors as [Queue.Ack].
 func (q *Queue) Nack(ctx context.Context, delay time.Duration, receipts ...string) error {
 	return q.NackWithReason(ctx, "", delay, receipts...)
 }
 
-// NackWithReason is Nack that says why. The dead letter of a record has what was said after its last
-// attempt, of which the first 1,024 bytes count.
+// NackWithReason is like [Queue.Nack] but also gives a reason. The reason for the last attempt, truncated to
+// 1,024 bytes, is stored with the dead letter.
 func (q *Queue) NackWithReason(ctx context.Context, reason string, delay time.Duration, receipts ...string) error {
 	if delay < 0 {
 		return invalid("a delay of %v", delay)
@@ -164,19 +169,21 @@ func (q *Queue) NackWithReason(ctx context.Context, reason string, delay time.Du
 	})
 }
 
-// Reject makes dead letters of records at once. Errors are those of Ack.
+// Reject turns records into dead letters immediately. It returns the same errors as [Queue.Ack].
 func (q *Queue) Reject(ctx context.Context, receipts ...string) error {
 	return q.RejectWithReason(ctx, "", receipts...)
 }
 
-// RejectWithReason is Reject that says why, as NackWithReason does.
+// RejectWithReason is like [Queue.Reject] but stores a reason with the dead letters. See
+// [Queue.NackWithReason].
 func (q *Queue) RejectWithReason(ctx context.Context, reason string, receipts ...string) error {
 	return q.settle(ctx, &quirev1.SettleRequest{
 		Verdict: quirev1.SettleRequest_VERDICT_REJECT, Reason: queue.ReasonOf(reason), Receipts: receipts,
 	})
 }
 
-// Extend has leases end a time from now, as [Lease] says. Errors are those of Ack.
+// Extend resets the leases to expire after the given duration, which has the same limits as [Lease]. It returns
+// the same errors as [Queue.Ack].
 func (q *Queue) Extend(ctx context.Context, lease time.Duration, receipts ...string) error {
 	if err := checkLease(lease); err != nil {
 		return err
@@ -184,8 +191,7 @@ func (q *Queue) Extend(ctx context.Context, lease time.Duration, receipts ...str
 	return q.settle(ctx, &quirev1.SettleRequest{Verdict: quirev1.SettleRequest_VERDICT_EXTEND, LeaseMs: millis(lease), Receipts: receipts})
 }
 
-// settleTries is how often a verdict is said again that had no answer, or of which the broker does not
-// know what became of it.
+// settleTries is the number of retries for an ack, nack or similar request whose outcome is unknown.
 const settleTries = 10
 
 func (q *Queue) settle(ctx context.Context, m *quirev1.SettleRequest) error {
@@ -193,7 +199,7 @@ func (q *Queue) settle(ctx context.Context, m *quirev1.SettleRequest) error {
 	var res quirev1.SettleResponse
 	_, err := q.c.do(ctx, call{
 		typ: wire.TypeSettleRequest, req: m, want: wire.TypeSettleResponse, resp: &res,
-		again: settleTries, // the broker recognizes what it has settled a moment ago
+		again: settleTries, // the broker deduplicates recently acknowledged receipts
 		doing: "settling records of queue " + q.name + " of " + q.topic,
 	})
 	if err != nil || len(res.Refused) == 0 {
@@ -208,26 +214,27 @@ func (q *Queue) settle(ctx context.Context, m *quirev1.SettleRequest) error {
 	return refused
 }
 
-// QueueInfo says how a queue is doing.
+// QueueInfo describes the state of a queue.
 type QueueInfo struct {
-	// Settings are "max-attempts", "order" and "backoff", as text; the last one is there if it is set.
+	// Settings holds "max-attempts", "order" and, if set, "backoff". See [Queue.Set].
 	Settings map[string]string
-	// Depth counts the records that are not settled. Of those, consumers have InFlight, and
-	// Delayed wait for their time.
+	// Depth is the number of outstanding records. Of these, InFlight are leased to consumers and Delayed are
+	// waiting for their delivery time.
 	Depth, InFlight, Delayed uint64
-	// Dead counts the dead letters, Missed the records that retention took before they were
-	// settled.
+	// Dead is the number of dead letters. Missed is the number of records that retention removed before they
+	// were acknowledged.
 	Dead, Missed uint64
-	// Full says that so many records are open, 10,000, that only those are handed out again.
+	// Full indicates that the queue has reached its limit of 10,000 open records. It redelivers those but
+	// delivers no new ones.
 	Full bool
-	// Oldest is when the first record was written that is not settled; zero if there is none.
+	// Oldest is the write time of the oldest outstanding record, or zero if there is none.
 	Oldest time.Time
-	// Brokers names the node that serves the queue, or the node of each part if a busy queue was cut. It is
-	// for operators, and empty without a cluster.
+	// Brokers names the node that serves the queue, or the node of each shard if the queue is sharded. It is
+	// intended for operators, and is empty for a standalone broker.
 	Brokers []string
 }
 
-// Describe says how the queue is doing.
+// Describe returns the state of the queue.
 func (q *Queue) Describe(ctx context.Context) (QueueInfo, error) {
 	var res quirev1.DescribeQueueResponse
 	_, err := q.c.do(ctx, call{
@@ -244,11 +251,14 @@ func (q *Queue) Describe(ctx context.Context) (QueueInfo, error) {
 	return info, err
 }
 
-// Set changes settings: "max-attempts" is how often a record is handed out before it becomes a
-// dead letter, 5 by default and 0 for no limit; "order" is "key" for at most one record of a key
-// at a time, in their order, or "none"; "backoff" is how long a record that was not settled waits after
-// its first attempt, as "10s", twice as long after each other one and an hour at most, or "0". It gives
-// all settings.
+// Set changes the given settings of the queue and returns all its settings:
+//
+//   - "max-attempts" is the number of deliveries before a record becomes a dead
+//     letter. The default is 5, and 0 means no limit.
+//   - "order" is "none", or "key" to deliver the records of each key one at a
+//     time and in order.
+//   - "backoff" is the redelivery delay after the first failed attempt, such as
+//     "10s", or "0" for none. It doubles with each attempt, up to one hour.
 func (q *Queue) Set(ctx context.Context, values map[string]string) (map[string]string, error) {
 	var res quirev1.AlterQueueResponse
 	_, err := q.c.do(ctx, call{

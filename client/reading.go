@@ -10,13 +10,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// readStep is how much a [Reading] fetches at once. Two such deliveries, the one
-// in hand and the next, stay in a processor's cache; larger ones do not, and
-// are slower by a third.
+// readStep is the number of bytes that a [Reading] fetches at a time. At this size the current and the
+// prefetched delivery fit in the CPU cache. Larger deliveries are a third slower.
 const readStep = 1 << 20
 
-// Reading reads a topic up to where its end was when the reading was made.
-// Make one with [Client.Read] and iterate over [Reading.All].
+// Reading reads a topic up to the end that it had when the Reading was created. Create one with [Client.Read]
+// and iterate over [Reading.All].
 type Reading struct {
 	c     *Client
 	ctx   context.Context
@@ -24,30 +23,29 @@ type Reading struct {
 	cfg   readConfig
 
 	busy atomic.Bool
-	// What follows is the iterator's, but for the position in the passage.
+	// The fields below belong to the iterating goroutine, except for the position, which has its own lock.
 	passage
-	last   bool         // the delivery in hand goes up to the end or over it
-	ahead  chan fetched // the fetch that is under way; nil if none
+	last   bool         // the current delivery reaches the end of the read
+	ahead  chan fetched // the prefetch in flight, or nil
 	failed error
 	over   bool
 }
 
-// fetched is the outcome of a fetch.
+// fetched is the result of a prefetch.
 type fetched struct {
 	d   delivery
 	err error
 }
 
-// Read reads the records of topic from the given place up to what is its end
-// now; what is written later is not read. The next records are fetched while
-// the program consumes. ctx is for the whole reading.
+// Read returns a [Reading] of the topic's records from the given position to the current end. Records written
+// later are not included. The Reading prefetches records while the caller consumes them, and ctx applies to its
+// whole lifetime.
 //
-// The error says at once if there is no such topic or the cursor is not one of
-// its own.
+// Read fails immediately if the topic does not exist or the cursor belongs to another topic.
 //
-// While a range has no leader, the end of the topic is unknown. Read then yields
-// the records that the broker knows to be committed and waits for a leader. It
-// ends at the first end that a leader confirms, or fails with unavailable.
+// While a range has no leader, the end of the topic is unknown. The Reading then yields the records that the
+// broker knows to be committed and waits for a leader. It stops at the first end that a leader confirms, or
+// fails with [status.Unavailable].
 func (c *Client) Read(ctx context.Context, topic string, from From, opts ...ReadOption) (*Reading, error) {
 	r := &Reading{c: c, ctx: ctx, topic: topic, passage: passage{walker: walker{topic: topic}}}
 	for _, opt := range opts {
@@ -59,7 +57,7 @@ func (c *Client) Read(ctx context.Context, topic string, from From, opts ...Read
 	end, err := c.fetchEnd(ctx, topic, from.kind != fromEnd)
 	switch {
 	case errors.Is(err, errEndUnknown):
-		// No leader can name the end. Read without one, until a delivery reports the end.
+		// No leader can report the end. Read without a bound until a delivery reports it.
 	case err != nil:
 		return nil, err
 	case from.kind == fromEnd:
@@ -79,10 +77,9 @@ func (c *Client) Read(ctx context.Context, topic string, from From, opts ...Read
 	return r, r.open(&d)
 }
 
-// All iterates over the records. Where records are missing it yields a
-// [*GapError] and goes on; after any other error it ends. An iteration that
-// was left continues with the next one where it was. There may be one at a
-// time.
+// All returns an iterator over the records. If records are missing, it yields a [*GapError] and continues. Any
+// other error ends the iteration. If the caller breaks out of the loop, the next iteration resumes at the same
+// position. Only one iteration may run at a time.
 func (r *Reading) All() iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
 		if !r.busy.CompareAndSwap(false, true) {
@@ -103,16 +100,15 @@ func (r *Reading) All() iter.Seq2[record.Record, error] {
 	}
 }
 
-// Cursor is where the reading is: after the last record that the iteration
-// yielded, and at the end when it is over. It may be called while the
-// iteration runs.
+// Cursor returns the position after the last record yielded, or the end once the iteration has finished. It may
+// be called concurrently with the iteration.
 func (r *Reading) Cursor() string { return r.pos.cursor() }
 
-// Version is that of the last record which the iteration yielded, empty before the first:
-// what [IfVersion] wants of a log, if the reading is of one [Key].
+// Version returns the version of the last record yielded, or "" before the first. When reading a single [Key],
+// it can be passed to [IfVersion].
 func (r *Reading) Version() string { return r.pos.version() }
 
-// open puts a delivery in hand.
+// open makes d the current delivery and determines whether it is the last.
 func (r *Reading) open(d *delivery) (err error) {
 	r.enter(d)
 	if r.last = d.atEnd; !r.last {
@@ -121,8 +117,8 @@ func (r *Reading) open(d *delivery) (err error) {
 	return err
 }
 
-// next gives the next record or gap, errEnd at the end, or the reason why
-// there are no more and sets failed.
+// next returns the next record or gap, or errEnd at the end. Any other error is final and is stored in
+// r.failed.
 func (r *Reading) next() (record.Record, error) {
 	for r.failed == nil {
 		if r.over {
@@ -145,7 +141,7 @@ func (r *Reading) next() (record.Record, error) {
 	return record.Record{}, r.failed
 }
 
-// advance puts the next delivery in hand, or ends the reading.
+// advance moves to the next delivery, or marks the read as finished.
 func (r *Reading) advance() error {
 	if r.last {
 		r.over = true
@@ -158,7 +154,7 @@ func (r *Reading) advance() error {
 		return f.err
 	}
 	if f.d.cursor == r.d.cursor && !f.d.atEnd && f.d.gap == nil {
-		// Asking again would get the same answer, for ever.
+		// The fetch made no progress, so retrying would loop forever.
 		return status.New(status.ProtocolViolation, "the broker gives no more of topic %s and does not say why", r.topic)
 	}
 	if err := r.open(&f.d); err != nil {
@@ -168,9 +164,8 @@ func (r *Reading) advance() error {
 	return nil
 }
 
-// fetchAhead begins to fetch the delivery after the one in hand, if there is
-// one and nobody does. It needs nobody to wait for it: it ends with the
-// reading's context or the client.
+// fetchAhead starts prefetching the next delivery, unless there is none or a prefetch is running. The goroutine
+// does not leak if the result is never received: it exits when the context is done or the client is closed.
 func (r *Reading) fetchAhead() {
 	if r.over || r.last || r.ahead != nil {
 		return

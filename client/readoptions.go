@@ -7,22 +7,20 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Defaults and bounds of reading.
+// Defaults and limits for reads.
 const (
-	// MaxFetchRecords and MaxFetchBytes are the defaults of a fetch and the
-	// most it may ask for.
+	// MaxFetchRecords and MaxFetchBytes are the default and maximum size of a fetch.
 	MaxFetchRecords = 10_000
 	MaxFetchBytes   = 8 << 20
-	// MaxWait is the longest a fetch may wait.
+	// MaxWait is the maximum value of [Wait].
 	MaxWait = 5 * time.Minute
-	// DefaultWindowRecords and DefaultWindowBytes are how much a subscription
-	// lets the broker send ahead; MaxWindowRecords and MaxWindowBytes is the
-	// most.
+	// DefaultWindowRecords and DefaultWindowBytes are the default [Window] of a subscription. MaxWindowRecords
+	// and MaxWindowBytes are the maximum.
 	DefaultWindowRecords = 10_000
 	DefaultWindowBytes   = 4 << 20
 	MaxWindowRecords     = 1 << 20
 	MaxWindowBytes       = 16 << 20
-	// MaxWaiting is the default and the most of [Waiting].
+	// MaxWaiting is the default and maximum value of [Waiting].
 	MaxWaiting = 10_000
 )
 
@@ -85,12 +83,11 @@ func checkFilter(f *quirev1.Filter) error {
 	return nil
 }
 
-// FilterOption picks records by their key, at the broker. It is for fetches,
-// reads and subscriptions.
+// FilterOption filters records by key on the broker. It can be passed to [Client.Fetch], [Client.Read] and
+// [Client.Subscribe].
 type FilterOption struct{ filter *quirev1.Filter }
 
-// Key picks the records that have exactly this key. Of several filters the
-// last one holds.
+// Key selects the records with exactly this key. If several filters are given, the last one applies.
 func Key(key []byte) FilterOption {
 	if key == nil {
 		key = []byte{}
@@ -98,7 +95,7 @@ func Key(key []byte) FilterOption {
 	return FilterOption{&quirev1.Filter{By: &quirev1.Filter_Key{Key: key}}}
 }
 
-// KeyPrefix picks the records whose key begins with prefix.
+// KeyPrefix selects the records whose keys start with prefix.
 func KeyPrefix(prefix []byte) FilterOption {
 	if prefix == nil {
 		prefix = []byte{}
@@ -114,22 +111,19 @@ type fetchOption func(*fetchConfig)
 
 func (o fetchOption) setFetch(cfg *fetchConfig) { o(cfg) }
 
-// MaxRecords bounds the records of a fetch; default and most is
-// [MaxFetchRecords].
+// MaxRecords limits the number of records in a fetch. The default and maximum is [MaxFetchRecords].
 func MaxRecords(n int) FetchOption {
 	return fetchOption(func(cfg *fetchConfig) { cfg.maxRecords = n })
 }
 
-// MaxBytes bounds the bytes of a fetch as they are sent; default and most is
-// [MaxFetchBytes]. The first record comes whatever its size. What was compressed
-// unpacks to 16 MiB at most.
+// MaxBytes limits the size of a fetch on the wire. The default and maximum is [MaxFetchBytes]. The first record
+// is returned regardless of its size. Compressed batches expand to at most 16 MiB.
 func MaxBytes(n int) FetchOption {
 	return fetchOption(func(cfg *fetchConfig) { cfg.maxBytes = n })
 }
 
-// Wait is how long a fetch that finds nothing waits for a first record;
-// default 0, at most [MaxWait]. Other requests of the client do not wait for
-// it.
+// Wait sets how long a fetch waits for a record if none is available. The default is 0 and the maximum is
+// [MaxWait]. A waiting fetch does not block the client's other requests.
 func Wait(d time.Duration) FetchOption {
 	return fetchOption(func(cfg *fetchConfig) { cfg.wait = d })
 }
@@ -138,37 +132,36 @@ type subscribeOption func(*subscribeConfig)
 
 func (o subscribeOption) setSubscribe(cfg *subscribeConfig) { o(cfg) }
 
-// Window is how much a subscription lets the broker send ahead of what the
-// program has consumed: the default is [DefaultWindowRecords] and
-// [DefaultWindowBytes], the most [MaxWindowRecords] and [MaxWindowBytes].
+// Window sets a subscription's flow-control window: how much the broker may send ahead of what the application
+// has consumed. The defaults are [DefaultWindowRecords] and [DefaultWindowBytes], and the limits are
+// [MaxWindowRecords] and [MaxWindowBytes].
 func Window(records, bytes int) SubscribeOption {
 	return subscribeOption(func(cfg *subscribeConfig) { cfg.records, cfg.bytes = records, bytes })
 }
 
-// Overflow says what becomes of a subscription whose window is shut while more
-// records than its queue holds are waiting at the broker.
+// Overflow is the policy for a slow subscriber. It applies when the subscription's window is full and its
+// backlog on the broker exceeds the [Waiting] limit.
 type Overflow uint8
 
-// The overflow policies. Every record that is dropped is reported by a
-// [*GapError].
+// The overflow policies. Dropped records are always reported by a [*GapError].
 const (
-	// Block leaves the records in the topic: the subscription falls behind.
+	// Block drops nothing and lets the subscription fall behind.
 	Block Overflow = iota
-	// DropOldest skips to the newest records that the queue holds.
+	// DropOldest drops the oldest records of the backlog.
 	DropOldest
-	// DropNewest keeps the queue and skips what comes while it is full.
+	// DropNewest keeps the backlog and drops the records that arrive while it is full.
 	DropNewest
 	// Disconnect ends the subscription with [status.SlowConsumer].
 	Disconnect
 )
 
-// WithOverflow sets the overflow policy; default [Block].
+// WithOverflow sets the overflow policy. The default is [Block].
 func WithOverflow(o Overflow) SubscribeOption {
 	return subscribeOption(func(cfg *subscribeConfig) { cfg.overflow = o })
 }
 
-// Waiting is how many records may wait at the broker before the overflow policy
-// acts; default and most is [MaxWaiting].
+// Waiting sets the backlog, in records, above which the overflow policy applies. The default and maximum is
+// [MaxWaiting].
 func Waiting(records int) SubscribeOption {
 	return subscribeOption(func(cfg *subscribeConfig) { cfg.queueRecords = records })
 }

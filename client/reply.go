@@ -6,23 +6,23 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// reply is the handler of a call.
+// reply is the handler for a request with a single response.
 type reply struct {
-	// done gets a token when payload and err are there.
+	// done is signaled once payload and err are set.
 	done    chan struct{}
 	payload []byte
 	err     error
-	// lent is that of the connection, for a call that has found no other.
+	// lent is the connection's read token channel. It is set only if the call overlaps with no other request.
 	lent <-chan error
 
 	mu   sync.Mutex
 	want wire.Type
-	// resp is the caller's memory, nil once that has given up.
+	// resp is the caller's response message, or nil once the caller has abandoned the call.
 	resp wire.Message
 }
 
-// newReply has the memory of the last call, if that is free. No pool of the process will do: under testing/synctest a channel
-// belongs to one test.
+// newReply returns a reply, reusing the previous one if it is free. A global pool would not work, because
+// testing/synctest ties each channel to one test.
 func (cn *conn) newReply(want wire.Type, resp wire.Message) *reply {
 	r := cn.spare.Swap(nil)
 	if r == nil {
@@ -53,7 +53,8 @@ func (r *reply) fail(err error) {
 
 func (r *reply) ended() bool { return len(r.done) > 0 }
 
-// take gives the outcome of r to the caller, who has had its token. r is somebody else's then.
+// takeResult returns the result of r and recycles it. The caller must have received from r.done, and must not
+// use r afterwards.
 func (cn *conn) take(r *reply) ([]byte, error) {
 	payload, err := r.payload, r.err
 	r.payload, r.err, r.lent, r.resp = nil, nil, nil, nil
@@ -61,7 +62,7 @@ func (cn *conn) take(r *reply) ([]byte, error) {
 	return payload, err
 }
 
-// giveUp keeps a late answer from what the caller goes on to read.
+// abandon prevents a late response from being decoded into the caller's message.
 func (r *reply) giveUp() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

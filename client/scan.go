@@ -15,16 +15,17 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// MaxScanPage is the most keys that a page of a scan has, and the default.
+// MaxScanPage is the default and maximum number of keys in a page of a scan.
 const MaxScanPage = 10_000
 
-// Scan goes over the keys with a prefix, in their order; an empty prefix is all. Each
-// stretch of some thousand keys is of one moment, the next one of a later one.
+// Scan returns an iterator over the items whose keys start with prefix, in key order. An empty prefix matches
+// all keys. The scan is not a snapshot: it reads several thousand keys at a time, and later pages reflect later
+// writes.
 func (k *Cache) Scan(ctx context.Context, prefix []byte) iter.Seq2[Item, error] {
 	return scanAll(func(cursor string) ([]Item, string, error) { return k.ScanPage(ctx, prefix, cursor, 0) })
 }
 
-// scanAll goes over the items of all pages.
+// scanAll returns an iterator over the items of all pages.
 func scanAll[T any](page func(cursor string) (items []T, next string, err error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for cursor := ""; ; {
@@ -45,10 +46,11 @@ func scanAll[T any](page func(cursor string) (items []T, next string, err error)
 	}
 }
 
-// ScanPage gives at most so many keys of a scan, or [MaxScanPage] for 0: the first ones, or
-// those from the cursor on that the page before gave as next. Next is empty at the end. A page
-// may be short, or empty, also if there are more. A cursor does not expire, and continues the
-// scan of the same topic and prefix only.
+// ScanPage returns up to limit items of a scan, or up to [MaxScanPage] if limit is 0. Pass an empty cursor for
+// the first page and the returned next for each further page. next is empty after the last page. A page may be
+// short or empty even if more items follow.
+//
+// A cursor does not expire, but is valid only for the same topic and prefix.
 func (k *Cache) ScanPage(ctx context.Context, prefix []byte, cursor string, limit int) (items []Item, next string, err error) {
 	page, next, err := k.c.scanPage(ctx, &quirev1.ScanKeysRequest{Topic: k.topic, Prefix: prefix}, cursor, limit)
 	for _, m := range page.GetItems() {
@@ -57,7 +59,7 @@ func (k *Cache) ScanPage(ctx context.Context, prefix []byte, cursor string, limi
 	return items, next, err
 }
 
-// scanPage reads the page at a cursor.
+// scanPage reads the page that starts at cursor.
 func (c *Client) scanPage(
 	ctx context.Context, req *quirev1.ScanKeysRequest, cursor string, limit int,
 ) (page *quirev1.ScanKeysResponse, next string, err error) {
@@ -79,7 +81,7 @@ func (c *Client) scanPage(
 	}
 	for _, m := range page.Items {
 		if m.Key == nil {
-			m.Key = []byte{} // the empty key, which no message can tell from none
+			m.Key = []byte{} // the encoding does not distinguish an empty key from nil
 		}
 	}
 	if page.Next != nil {
@@ -88,14 +90,14 @@ func (c *Client) scanPage(
 	return page, next, nil
 }
 
-// scanCursor is the text of where a page begins, with a check of what it belongs to.
+// scanCursor encodes a scan position, with a checksum that ties it to the topic and prefix.
 func scanCursor(topic string, prefix, after []byte) string {
 	scan := slices.Concat([]byte(topic), []byte{0}, prefix, []byte{0}, after)
 	check := uint32(xxh3.Hash(scan))
 	return "s" + base64.RawURLEncoding.EncodeToString(binary.LittleEndian.AppendUint32(slices.Clone(after), check))
 }
 
-// afterOf reads what scanCursor wrote.
+// parseScanCursor validates and decodes a cursor made by scanCursor.
 func afterOf(topic string, prefix []byte, cursor string) ([]byte, error) {
 	b, err := base64.RawURLEncoding.DecodeString(cursor[1:])
 	if err == nil && len(b) >= 4 && scanCursor(topic, prefix, b[:len(b)-4]) == cursor {

@@ -9,14 +9,22 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// smallFlight is how many batches may be under way when one more is sent that
-// is not full. With one at the broker's disk and one waiting for it, the disk
-// never waits for the client, and nothing is gained by more: they would wait
-// there rather than grow here.
+// partialBatchWindow is the number of batches in flight at which a partial batch is held back. With one batch
+// being synced and one queued, the broker's disk never idles. Further batches would only queue at the broker,
+// when they could be growing here.
 const smallFlight = 2
 
-// run is the producer's task: it sends until the producer ends, then gives up
-// what is left. Callbacks run beside it.
+// run is the producer's sender goroutine. It sends batches until the producer is closed, and then fails the
+// remaining ones. A second goroutine runs the callbacks.
+//
+// Send appends each record to the open batch of its lane, with one lane per key range. The sender picks the
+// next batch (see due), seals it, fills in its sequence fields and passes it to the connection, with up to
+// maxInFlight batches pipelined. The connection's reader then marks each batch as done or as needing a retry.
+//
+// After a transient rejection or a connection failure, the sender stops sending until no batch is in flight. It
+// then backs off, reconnects if necessary, and resends the failed batches in their original order before any
+// new one. Draining the pipeline costs throughput during failures, but keeps retries ordered. A batch whose key
+// range has been split in the meantime is divided first.
 func (p *Producer) run() {
 	completed := make(chan struct{})
 	stopped := make(chan struct{})
@@ -27,8 +35,8 @@ func (p *Producer) run() {
 	var cn *conn
 	for p.ctx.Err() == nil && p.wait(p.due) {
 		if cn == nil || cn.broken() || p.regrouping() {
-			// What comes back is sent again before anything else, and a new
-			// connection is used when the old one has nothing left.
+			// Drain the pipeline first, so that retries go out before new batches and only one connection is in
+			// use at a time.
 			if !p.wait(p.landed) {
 				break
 			}
@@ -52,11 +60,11 @@ func (p *Producer) run() {
 	close(p.done)
 }
 
-// resume gives a connection on which to go on, after a pause if the broker
-// refused what came back. What has had no answer for too long is told so meanwhile.
+// resume returns a connection to continue on, after a backoff if the broker rejected a batch. While it waits,
+// it fails batches whose outcome has been unknown for retryTime.
 //
-// How long there is trouble counts from the last answer on, so that where the client's options bound
-// it, connections that break at once do not keep records for ever.
+// The outage is measured from the last response rather than the last connection. Otherwise, connections that
+// fail immediately would defeat the reconnect timeout.
 func (p *Producer) resume() (cn *conn, err error) {
 	for {
 		p.mu.Lock()
@@ -76,7 +84,7 @@ func (p *Producer) resume() (cn *conn, err error) {
 			err = p.begin()
 		}
 		if err != nil && !late {
-			patience.calm() // what comes next has waited for nothing yet
+			patience.calm() // later records start with a fresh timeout
 		}
 		p.mu.Lock()
 		p.patience = patience
@@ -87,9 +95,8 @@ func (p *Producer) resume() (cn *conn, err error) {
 	}
 }
 
-// wait waits until ready says so. It is false when the producer ends. ready is
-// called with the lock, and says how long to wait at most if it is a matter of
-// time.
+// wait blocks until ready returns true, sealing queued batches in the meantime. It returns false if the
+// producer is closed. ready is called with p.mu held, and may return a delay after which to call it again.
 func (p *Producer) wait(ready func() (bool, time.Duration)) bool {
 	for {
 		p.mu.Lock()
@@ -114,7 +121,7 @@ func (p *Producer) wait(ready func() (bool, time.Duration)) bool {
 	}
 }
 
-// due says whether there is something to send now.
+// due reports whether a batch can be sent now. If a batch is lingering, it also returns the time left.
 func (p *Producer) due() (bool, time.Duration) {
 	switch {
 	case p.returned:
@@ -141,10 +148,10 @@ func (p *Producer) due() (bool, time.Duration) {
 	return left <= 0, left
 }
 
-// landed says whether the connection has no batch any more.
+// drained reports whether no batch is in flight.
 func (p *Producer) landed() (bool, time.Duration) { return p.flying == 0, 0 }
 
-// grounded is the first batch that is to be sent again.
+// nextRetry returns the first batch that must be resent, or nil.
 func (p *Producer) grounded() *pack {
 	for _, k := range p.pending {
 		if k.state == grounded {
@@ -154,7 +161,7 @@ func (p *Producer) grounded() *pack {
 	return nil
 }
 
-// send sends the next batch, if one is still due.
+// send sends the next batch, if there still is one.
 func (p *Producer) send(cn *conn) {
 	k := p.launch()
 	if k == nil {
@@ -179,7 +186,7 @@ func (p *Producer) send(cn *conn) {
 	k.fail(err)
 }
 
-// seal makes the batch of a pack that gathers no more, and says whether it did.
+// seal encodes a closed batch and releases its builder. It returns false if the batch was already sealed.
 func (p *Producer) seal(k *pack) bool {
 	if k.builder == nil {
 		return false
@@ -191,10 +198,10 @@ func (p *Producer) seal(k *pack) bool {
 	return true
 }
 
-// finish makes the payload of a pack that is launched what its fields say.
+// finish seals k, or rewrites the producer fields in its payload if it is already sealed.
 func (p *Producer) finish(k *pack) (err error) {
 	if k.sent {
-		k.payload = bytes.Clone(k.payload) // a broken connection may still read it
+		k.payload = bytes.Clone(k.payload) // a failed connection may still be reading the old payload
 	}
 	if !p.seal(k) {
 		err = k.fields.Renew(k.payload)
@@ -203,9 +210,8 @@ func (p *Producer) finish(k *pack) (err error) {
 	return asStatus(status.Internal, err)
 }
 
-// sealAhead seals a pack that must wait. So there are few builders, which stay
-// in the processor's cache, however much is buffered. It says whether there
-// was one.
+// sealAhead seals one batch in the ready queue and reports whether there was one. Sealing early frees builders
+// for reuse, so they stay in the CPU cache however much is buffered.
 func (p *Producer) sealAhead() bool {
 	p.mu.Lock()
 	i := slices.IndexFunc(p.ready, func(k *pack) bool { return k.builder != nil })
@@ -221,12 +227,12 @@ func (p *Producer) sealAhead() bool {
 	return true
 }
 
-// launch takes the next batch into flight.
+// launch selects the next batch to send and marks it as in flight. It returns nil if there is none.
 func (p *Producer) launch() *pack {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.returned {
-		return nil // something came back meanwhile, and goes first
+		return nil // a batch failed in the meantime and must be resent first
 	}
 	k := p.grounded()
 	if k == nil {

@@ -8,9 +8,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// ground takes a batch back that was refused for now, or whose connection
-// broke, to send it again: the broker recognizes what it has. It is false if
-// another try would end in the same way. The batch keeps its place in flight.
+// scheduleRetry marks k for resending after a transient rejection or a connection failure. This is safe because
+// the broker deduplicates. The batch keeps its position in p.pending. scheduleRetry returns false if a retry
+// cannot help.
 func (p *Producer) ground(k *pack, err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -36,20 +36,19 @@ func (p *Producer) ground(k *pack, err error) bool {
 	return true
 }
 
-// retryTime is how long a batch is sent again whose outcome is not known. A
-// broker remembers what it has had from a producer for longer.
+// retryTime is how long a write with an unknown outcome is retried. It is shorter than the time for which
+// brokers keep deduplication state.
 const retryTime = time.Hour
 
-// regrouping says whether batches came back since the last regroup.
+// hasRetries reports whether a batch has failed since the last prepareRetries.
 func (p *Producer) regrouping() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.returned
 }
 
-// regroup is called when all batches have landed, and gives the first refusal of
-// those that came back, if there is one. What came back too often stays unknown.
-// The caller holds the lock.
+// prepareRetries is called when no batch is in flight. It fails batches whose outcome has been unknown for
+// retryTime, and returns the first rejection among the rest, if any. The caller must hold p.mu.
 func (p *Producer) regroup() (refusal error) {
 	p.returned = false
 	for _, k := range p.pending {
@@ -61,15 +60,15 @@ func (p *Producer) regroup() (refusal error) {
 		case refusal == nil && k.refusal != nil:
 			refusal = k.refusal
 			if away(refusal) {
-				p.patience.waited += min(time.Since(k.tried), longestRefusal) // the broker has waited as well
+				p.patience.waited += min(time.Since(k.tried), longestRefusal) // time spent at the broker counts against the timeout
 			}
 		}
 	}
 	return refusal
 }
 
-// untilUnknown gives a context that ends when the next batch that came back has had no answer for too
-// long. The caller holds the lock.
+// retryContext returns a context that expires when the oldest ambiguous batch reaches retryTime. The caller
+// must hold p.mu.
 func (p *Producer) untilUnknown() (context.Context, context.CancelFunc) {
 	var first time.Time
 	for _, k := range p.pending {
@@ -83,7 +82,8 @@ func (p *Producer) untilUnknown() (context.Context, context.CancelFunc) {
 	return context.WithDeadline(p.ctx, first.Add(retryTime))
 }
 
-// settle notes the outcome of a batch in flight; the first one stays.
+// completeBatch records the result of a batch and wakes the producer's goroutines. Only the first result
+// counts.
 func (p *Producer) settle(k *pack, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -101,7 +101,7 @@ func (p *Producer) settle(k *pack, err error) {
 	signal(p.settledAny)
 }
 
-// giveUp fails everything that the connection does not have.
+// failQueued fails all batches that are not in flight.
 func (p *Producer) giveUp(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -122,7 +122,7 @@ func (p *Producer) giveUp(err error) {
 	signal(p.settledAny)
 }
 
-// end lets nothing more come in and settles all that is left.
+// end stops accepting records and fails all remaining batches.
 func (p *Producer) end() {
 	p.mu.Lock()
 	p.ended = true

@@ -12,33 +12,33 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// signer numbers the writes of a client that are requests of their own, so that the broker
-// recognizes one that is sent again. Unlike those of a [Producer] they have no order.
+// sequencer assigns sequence numbers to a client's single-request writes, so that the broker can deduplicate
+// retries. Unlike the batches of a [Producer], these writes are not ordered.
 type signer struct {
 	mu  sync.Mutex
 	now *identity
-	// topics have had writes of now; maxFarewells of them are remembered.
+	// topics lists up to maxReleasedTopics topics written under the current identity.
 	topics []string
-	// doubted: a write was sent more than once, and one of them may still arrive.
+	// ambiguous is set once any write has had an ambiguous attempt, which may still reach a broker.
 	doubted bool
 }
 
-// identity is a producer. Open are the first sequences of the writes that have no outcome
-// yet; they rise.
+// identity is a producer ID and its sequence state. open holds the first sequence number of each unfinished
+// write, in ascending order.
 type identity struct {
 	id   batch.ProducerID
 	last uint64
 	open []uint64
 }
 
-// maxAhead is how many writes may follow one that has no outcome, before those that come
-// next have another identity: a broker remembers all that come after an open one.
+// maxAhead is how far the sequence may run ahead of the oldest unfinished write before a new identity is used.
+// The broker has to remember every write after an unfinished one.
 const maxAhead = 4096
 
-// maxFarewells bounds the topics whose brokers are told that the client ends.
+// maxReleasedTopics limits the number of topics on which Close releases deduplication state.
 const maxFarewells = 16
 
-// sign gives a write of n records its numbers.
+// assign allocates sequence numbers for a write of n records.
 func (s *signer) sign(topic string, n int) (by *identity, as batch.Producer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,7 +56,7 @@ func (s *signer) sign(topic string, n int) (by *identity, as batch.Producer) {
 	return by, batch.Producer{ID: by.id, Session: 1, First: first, Floor: floor, Prev: floor, KeyRange: keyspace.Full()}
 }
 
-// settle says that a write has its outcome, or is given up.
+// finish records that a write has completed or was abandoned.
 func (s *signer) settle(by *identity, as *batch.Producer, doubted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -65,9 +65,11 @@ func (s *signer) settle(by *identity, as *batch.Producer, doubted bool) {
 	s.doubted = s.doubted || doubted
 }
 
-// write makes a write once: the broker recognizes it, so that it is sent again while its
-// outcome is unknown. Request gives it with a number, and without for nil: a range
-// that knows too many producers takes only such, which is not sent again.
+// write performs an idempotent write, retrying while its outcome is unknown. request builds the call for the
+// given sequence numbers.
+//
+// A range that tracks too many producers rejects sequenced writes. In that case write calls request(nil) for an
+// unsequenced call, which is not retried after an ambiguous failure.
 func (c *Client) write(ctx context.Context, topic string, records int, request func(*batch.Producer) (call, error)) error {
 	by, as := c.signer.sign(topic, records)
 	call, err := request(&as)
@@ -87,8 +89,8 @@ func (c *Client) write(ctx context.Context, topic string, records int, request f
 	return err
 }
 
-// farewell lets brokers forget the writes of a client that ends. Otherwise they do so later
-// by themselves. See [Producer.farewell] for why not always.
+// releaseSession tells brokers to drop the client's deduplication state, which otherwise expires later. It does
+// nothing if a write may still arrive; see [Producer.releaseSession].
 func (s *signer) farewell(ctx context.Context, l *link) {
 	s.mu.Lock()
 	by, topics, cn := s.now, s.topics, l.present()

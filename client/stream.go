@@ -10,29 +10,29 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// errEnd says that an iteration is over.
+// errEnd marks the normal end of an iteration.
 var errEnd = errors.New("end")
 
-// credit is what a subscription lets its broker send.
+// credit is an amount of flow-control credit, which allows the broker to send more.
 type credit struct{ records, bytes int }
 
-// stream is a subscription on one connection. Its deliveries wait here until
-// the iterator takes them; how many can wait is bounded by the credit.
+// stream is the state of a subscription on one connection. It queues deliveries for the iterator. Flow control
+// bounds the queue.
 type stream struct {
 	cn    *conn
 	id    uint64
 	since time.Time
 
 	mu sync.Mutex
-	// queue has deliveries, bytes is their weight.
+	// queue holds the unconsumed deliveries, and bytes is their total size.
 	queue []delivery
 	bytes int
 	limit int
-	err   error         // why no more come
-	more  chan struct{} // has a token when the queue or err changed
+	err   error         // why the stream ended
+	more  chan struct{} // signaled when queue or err changes
 }
 
-// answer is the handler's.
+// handleFrame implements handler. It queues a delivery.
 func (st *stream) answer(f wire.Frame) (bool, error) {
 	var m quirev1.Delivery
 	if err := expect(f, wire.TypeDelivery, &m); err != nil {
@@ -45,7 +45,7 @@ func (st *stream) answer(f wire.Frame) (bool, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.err != nil {
-		return false, nil // it was canceled, and this crossed the cancel
+		return false, nil // sent before the broker saw the cancellation
 	}
 	if st.bytes > st.limit {
 		return false, status.New(status.ProtocolViolation, "the broker sent more than the subscription's window")
@@ -56,7 +56,7 @@ func (st *stream) answer(f wire.Frame) (bool, error) {
 	return false, nil
 }
 
-// fail is the handler's.
+// fail implements handler.
 func (st *stream) fail(err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -66,7 +66,7 @@ func (st *stream) fail(err error) {
 	}
 }
 
-// cancel asks the broker to stop and drops what waits.
+// cancel asks the broker to stop the stream and drops the queued deliveries.
 func (st *stream) cancel() {
 	st.mu.Lock()
 	running := st.err == nil
@@ -80,8 +80,8 @@ func (st *stream) cancel() {
 	}
 }
 
-// take gives the next delivery, or why there are no more, or neither if there
-// is nothing yet.
+// dequeue returns the next delivery, or the stream's error once the queue is empty. It returns nil, nil if
+// nothing has arrived yet.
 func (st *stream) take() (*delivery, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -95,11 +95,10 @@ func (st *stream) take() (*delivery, error) {
 	return &d, nil
 }
 
-// longStream is how long a stream must have lived to show that the broker
-// served it, although no record may have come.
+// healthyStreamAge is the age at which a stream counts as having been served, even if no record arrived.
 const longStream = time.Second
 
-// subscribe does so on the present connection, at resume.
+// subscribe opens a stream at s.resume, reconnecting if necessary.
 func (s *Subscription) subscribe() (*stream, error) {
 	for {
 		cn, err := s.link.get(s.open, &s.patience)
@@ -127,8 +126,8 @@ func (s *Subscription) request() *quirev1.SubscribeRequest {
 	}
 }
 
-// take waits for the next delivery, on another connection if need be. It gives
-// nothing when the subscription is closed.
+// nextDelivery waits for the next delivery, resubscribing if the stream fails. It returns nil, nil if the
+// subscription is closed.
 func (s *Subscription) take() (*delivery, error) {
 	for {
 		st := s.stream
@@ -155,7 +154,7 @@ func (s *Subscription) take() (*delivery, error) {
 	}
 }
 
-// reopen subscribes again after a stream has failed, if that makes sense.
+// reopen resubscribes after a stream failure, or returns an error if the failure cannot be retried.
 func (s *Subscription) reopen(why error) error {
 	if time.Since(s.stream.since) >= longStream {
 		s.patience.calm()
@@ -175,13 +174,12 @@ func (s *Subscription) reopen(why error) error {
 	s.stream = st
 	s.mu.Unlock()
 	if s.ended() {
-		st.cancel() // shut may have seen the stream before
+		st.cancel() // a concurrent shutdown may have canceled only the old stream
 	}
 	return nil
 }
 
-// consumed notes credit to give back, and gives it back when it is worth a
-// frame.
+// consumed accumulates credit, and returns it to the broker once it reaches a quarter of the window.
 func (s *Subscription) consumed(c credit) {
 	s.owed.records += c.records
 	s.owed.bytes += c.bytes
@@ -190,7 +188,7 @@ func (s *Subscription) consumed(c credit) {
 	}
 }
 
-// grant gives back the credit that is owed.
+// grant sends the accumulated credit to the broker.
 func (s *Subscription) grant() {
 	if s.owed == (credit{}) {
 		return

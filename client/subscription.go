@@ -9,49 +9,45 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// GapError is yielded by an iteration in the place of records that the reader
-// does not get. The iteration goes on after it.
+// GapError reports that a reader missed records. It is not fatal: reading continues after the gap.
 type GapError struct{ Gap }
 
 func (e *GapError) Error() string { return e.String() }
 
-// Subscription has records pushed to it as they are written. Make one with
-// [Client.Subscribe], iterate over [Subscription.All] and close it.
+// Subscription receives the records of a topic as they are written. Create one with [Client.Subscribe], iterate
+// over [Subscription.All], and close it when done.
 type Subscription struct {
 	c     *Client
 	topic string
 	cfg   subscribeConfig
-	// ctx is the caller's, and says why the subscription ended. Everything that waits does so with open,
-	// which ends with ctx or by Close.
+	// ctx is the caller's context, kept to tell cancellation from Close. Blocking operations use open, which is
+	// canceled in both cases.
 	ctx     context.Context
 	open    context.Context
 	end     context.CancelFunc
 	close   sync.Once
-	unwatch func() bool // ends the watch on ctx
+	unwatch func() bool // unregisters the AfterFunc on ctx
 	link    *link
-	leave   func() // frees its place on the link
+	leave   func() // releases the subscription's slot on link
 
-	// What follows is the iterator's, but for the position in the passage. busy says that there
-	// is one.
+	// busy is set while an iteration runs. The fields after it belong to the iterating goroutine, except for
+	// the position, which has its own lock.
 	busy atomic.Bool
 	passage
-	resume   string // the cursor after everything that was taken from a stream
+	resume   string // the cursor after the last delivery dequeued
 	owed     credit
 	patience patience
-	failed   error // why the subscription has ended
+	failed   error // the error that ended the subscription
 
 	mu     sync.Mutex
-	stream *stream // the subscription on the present connection; nil if none
+	stream *stream // the stream on the current connection, or nil
 }
 
-// Subscribe begins to push the records of topic to the program, from the given
-// place on. ctx is for the whole life of the subscription. The broker sends
-// ahead as much as the [Window] allows and more as the program consumes. When
-// the connection breaks, the subscription continues on another without loss
-// or repetition.
+// Subscribe starts streaming the topic's records from the given position. ctx applies to the whole lifetime of
+// the subscription. The broker sends ahead as far as the [Window] allows. If the connection fails, the
+// subscription resumes on a new one without losing or duplicating records.
 //
-// The error says at once if there is no such topic or the cursor is not one of
-// its own.
+// Subscribe fails immediately if the topic does not exist or the cursor belongs to another topic.
 func (c *Client) Subscribe(
 	ctx context.Context, topic string, from From, opts ...SubscribeOption,
 ) (*Subscription, error) {
@@ -62,9 +58,8 @@ func (c *Client) Subscribe(
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
-	// Where it begins becomes a cursor before anything else, so that "end" is
-	// the end at this moment even if the connection breaks before a record
-	// came.
+	// Resolve the start position to a cursor first, so that End means the end as of this call even if the
+	// connection fails before the first record.
 	d, err := c.fetch(ctx, topic, from, fetchConfig{maxRecords: 1, maxBytes: 1})
 	if err != nil {
 		return nil, err
@@ -75,7 +70,7 @@ func (c *Client) Subscribe(
 		passage: passage{walker: walker{topic: topic}},
 	}
 	s.open, s.end = context.WithCancel(ctx)
-	// Its records are pushed as well, and the gap before them is not.
+	// Keep only the gap. The stream delivers the fetched records again, but starts after the gap.
 	s.pos.jump(from.cursor)
 	s.enter(&delivery{cursor: s.resume, gap: d.gap})
 	s.link, s.leave = c.waits.enter()
@@ -88,7 +83,7 @@ func (c *Client) Subscribe(
 	return s, nil
 }
 
-// begin is the cursor before everything that the delivery has.
+// begin returns the cursor before the delivery's first record.
 func (d *delivery) begin() string {
 	if d.start != "" {
 		return d.start
@@ -96,10 +91,9 @@ func (d *delivery) begin() string {
 	return d.cursor
 }
 
-// All iterates over the records as they come, until the subscription is
-// closed. Where records are missing it yields a [*GapError] and goes on; after
-// any other error it ends. An iteration that was left continues with the next
-// one where it was. There may be one at a time.
+// All returns an iterator that yields records as they arrive, until the subscription is closed. If records are
+// missing, it yields a [*GapError] and continues. Any other error ends the iteration. If the caller breaks out
+// of the loop, the next iteration resumes at the same position. Only one iteration may run at a time.
 func (s *Subscription) All() iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
 		if !s.busy.CompareAndSwap(false, true) {
@@ -119,15 +113,14 @@ func (s *Subscription) All() iter.Seq2[record.Record, error] {
 	}
 }
 
-// Cursor is where the subscription is: after the last record that the
-// iteration yielded. It may be called while the iteration runs.
+// Cursor returns the position after the last record yielded. It may be called concurrently with the iteration.
 func (s *Subscription) Cursor() string { return s.pos.cursor() }
 
-// Version is that of the last record which the iteration yielded, empty before the first:
-// what [IfVersion] wants of a log, if the subscription is of one [Key].
+// Version returns the version of the last record yielded, or "" before the first. For a subscription to a
+// single [Key], it can be passed to [IfVersion].
 func (s *Subscription) Version() string { return s.pos.version() }
 
-// Close ends the subscription and its iteration. Closing again does nothing.
+// Close stops the subscription and ends any running iteration. Further calls do nothing.
 func (s *Subscription) Close() error {
 	s.shut()
 	s.unwatch()
@@ -146,8 +139,8 @@ func (s *Subscription) shut() {
 	})
 }
 
-// next gives the next record or gap. When the subscription has ended it gives
-// errEnd, or the reason and sets failed.
+// next returns the next record or gap, or errEnd after Close. Any other error is final and is stored in
+// s.failed.
 func (s *Subscription) next() (record.Record, error) {
 	for s.failed == nil {
 		if s.ended() {
@@ -159,7 +152,7 @@ func (s *Subscription) next() (record.Record, error) {
 		rec, ok, err := s.passage.next()
 		switch {
 		case ok && err != nil:
-			return rec, err // a gap, which takes no credit
+			return rec, err // a gap consumes no credit
 		case ok:
 			s.consumed(credit{records: 1})
 			return rec, nil
@@ -175,15 +168,14 @@ func (s *Subscription) next() (record.Record, error) {
 
 func (s *Subscription) ended() bool { return s.open.Err() != nil }
 
-// fail ends the subscription for a reason.
+// fail records err and closes the subscription.
 func (s *Subscription) fail(err error) error {
 	s.failed = err
 	_ = s.Close()
 	return err
 }
 
-// advance puts the next delivery in hand, and gives back the credit of the one
-// that was.
+// advance waits for the next delivery and makes it the current one.
 func (s *Subscription) advance() error {
 	d, err := s.take()
 	if err != nil || d == nil {

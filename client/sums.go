@@ -9,25 +9,25 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// maxTold bounds the counters whose last sum a watch remembers. Of more, some may be told twice.
+// maxSeenVersions limits the number of counters whose version a watch remembers. Beyond that, a sum may be
+// yielded twice.
 const maxTold = 10_000
 
-// Watch tells the sum of a counter each time that it has changed, until ctx ends or the
-// iteration is left. Changes that come close after each other may be told as one. With Retained it
-// begins with the sums that are there. That a counter expires is no change, and not told: its sum
-// says when it does.
+// Watch returns an iterator that yields a counter's sum whenever it changes. Changes in quick succession may be
+// coalesced. With [WatchConfig.Retained], it starts with the current sums. Expiry produces no event: use
+// [Sum.Expires]. The watch runs until ctx is done or the caller breaks out of the loop.
 func (k *Counter) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Sum, error] {
 	return func(yield func(Sum, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		// From before the sums are listed, so that nothing is missed between.
+		// Subscribe before listing the sums, so that no change in between is missed.
 		sub, err := k.c.Subscribe(ctx, k.topic, End(), w.options()...)
 		if err != nil {
 			yield(Sum{}, err)
 			return
 		}
 		defer sub.Close()
-		ctx = lasting(ctx, 0) // the sums are read for as long as the watch goes on
+		ctx = lasting(ctx, 0) // reads wait through outages, like the watch
 		told := told{}
 		if w.Retained && !k.retained(ctx, &w, told, yield) {
 			return
@@ -50,10 +50,10 @@ func (k *Counter) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Sum, error
 	}
 }
 
-// told are the versions of the sums that a watch has told.
+// seenVersions maps each key to the version of the sum that a watch last yielded.
 type told map[string]keytable.Version
 
-// has says whether a sum that was told has a change in it.
+// has reports whether the given change is included in a sum that was already yielded.
 func (t told) has(key []byte, version keytable.Version) bool {
 	old, ok := t[string(key)]
 	return ok && version.Compare(old) <= 0
@@ -71,7 +71,7 @@ func (t told) note(key []byte, version string) error {
 	return nil
 }
 
-// present gives the sum that a key has now.
+// current reads the current sum of key and records its version.
 func (k *Counter) present(ctx context.Context, key []byte, told told) (Sum, error) {
 	res, err := k.read(ctx, key)
 	if err == nil {
@@ -80,7 +80,7 @@ func (k *Counter) present(ctx context.Context, key []byte, told told) (Sum, erro
 	return Sum{Key: key, Sum: res.GetSum(), Deleted: err == nil && !res.Found, Expires: ident.Timestamp(res.GetExpiryUs()).Time()}, err
 }
 
-// retained tells the sums that are there.
+// retained yields the current sums. It reports whether the watch should continue.
 func (k *Counter) retained(ctx context.Context, w *WatchConfig, told told, yield func(Sum, error) bool) bool {
 	if w.Key != nil {
 		sum, err := k.present(ctx, w.Key, told)

@@ -6,32 +6,37 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// Quota has limits by their names: storage (bytes) and topics in the whole cluster; connections, and write-records,
-// write-bytes and read-bytes a second, at each broker. In a change, 0 removes a limit and what is not named stays.
+// Quota maps limit names to values. "storage" (in bytes) and "topics" apply to the whole cluster. "connections"
+// and the per-second rates "write-records", "write-bytes" and "read-bytes" apply to each broker. In an update,
+// 0 removes a limit and omitted limits are unchanged.
 //
-// A client that is over a rate waits and goes on. A call that has too little time for that, and a write when the
-// storage is used up, fail with the code quota.
+// A client that exceeds a rate is throttled. A call fails with [github.com/quirelog/quire/status.Quota] if it
+// cannot wait long enough, or if it is a write and the storage quota is exhausted.
 type Quota map[string]uint64
 
-// Tenant has topics, named TENANT/NAMESPACE/TOPIC, and identities that see no others.
+// Tenant is an isolated set of topics and identities. Its topics are named TENANT/NAMESPACE/TOPIC, and its
+// identities cannot see other tenants' topics.
 type Tenant struct {
 	Name  string
 	Quota Quota
-	// Topics counts its topics, and StoredBytes is the size of one copy of them.
+	// Topics is the number of topics. StoredBytes is their total size, not counting replication.
 	Topics, StoredBytes uint64
 }
 
-// CreateTenant creates a tenant. asked is as with [Client.Grant]: without logins no quota applies.
+// CreateTenant creates a tenant. The boolean result reports whether the broker requires authentication, without
+// which quotas are not enforced.
 func (c *Client) CreateTenant(ctx context.Context, name string, q Quota) (asked bool, err error) {
 	return c.putQuota(ctx, quirev1.AccessRequest_ACTION_CREATE_TENANT, name, q)
 }
 
-// SetTenantQuota changes the quota that the identities of a tenant share. Their clients connect again.
+// SetTenantQuota updates the quota shared by a tenant's identities. Their clients reconnect. The boolean result
+// is the same as for [Client.CreateTenant].
 func (c *Client) SetTenantQuota(ctx context.Context, name string, q Quota) (asked bool, err error) {
 	return c.putQuota(ctx, quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA, name, q)
 }
 
-// SetQuota changes the quota of an identity. Its clients connect again.
+// SetQuota updates the quota of an identity. Its clients reconnect. The boolean result is the same as for
+// [Client.CreateTenant].
 func (c *Client) SetQuota(ctx context.Context, name string, q Quota) (asked bool, err error) {
 	return c.putQuota(ctx, quirev1.AccessRequest_ACTION_SET_QUOTA, name, q)
 }
@@ -41,14 +46,15 @@ func (c *Client) putQuota(ctx context.Context, action quirev1.AccessRequest_Acti
 	return m.GetAsked(), err
 }
 
-// DeleteTenant deletes a tenant. It is condition_failed while that has topics or identities.
+// DeleteTenant deletes a tenant. It fails with [github.com/quirelog/quire/status.ConditionFailed] if the tenant
+// still has topics or identities.
 func (c *Client) DeleteTenant(ctx context.Context, name string) error {
 	_, err := c.access(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_DELETE_TENANT, Name: name}, "deleting "+name)
 	return err
 }
 
-// ListTenants lists all tenants for an administrator. Others get their own, with the topics counted that they have a
-// right on.
+// ListTenants returns all tenants if the caller is an administrator. Other callers get only their own tenant,
+// with counts that cover the topics they have a permission on.
 func (c *Client) ListTenants(ctx context.Context) ([]Tenant, error) {
 	m, err := c.access(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_LIST_TENANTS}, "listing tenants")
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// throttle remembers how long quotas make a client wait.
+// throttle tracks the time until which quotas are delaying the client.
 type throttle struct {
 	mu    sync.Mutex
 	until time.Time
@@ -27,22 +27,22 @@ func (t *throttle) note(refusal error) {
 	}
 }
 
-// ThrottledUntil is the latest time that a broker has told the client to wait for because of a [Quota]; zero if none
-// has. A program that watches for stalls counts from there.
+// ThrottledUntil returns the latest time until which a broker has asked the client to wait because of a
+// [Quota], or zero if the client was never throttled. Stall detection should measure from this time.
 func (c *Client) ThrottledUntil() time.Time {
 	c.throttle.mu.Lock()
 	defer c.throttle.mu.Unlock()
 	return c.throttle.until
 }
 
-// steadyKey finds what steady has put into a context.
+// quotaWaitKey is the context key for withQuotaWait.
 type steadyKey struct{}
 
-// steady marks requests that give up in an outage as single calls do, but wait for a quota however long that takes.
+// withQuotaWait marks requests that time out in an outage like single calls, but wait indefinitely for a quota.
 func steady(ctx context.Context) context.Context { return context.WithValue(ctx, steadyKey{}, true) }
 
-// awaitQuota waits as long as the broker has said, and says whether to try again. A single call that has less time
-// than that, by its deadline or else by limit, is told of the quota at once.
+// awaitQuota sleeps for the delay requested by the broker and reports whether to retry. A single call fails
+// immediately if the delay exceeds its context's deadline or, without a deadline, limit.
 func (p *patience) awaitQuota(ctx context.Context, wait, limit time.Duration) bool {
 	end, bounded := ctx.Deadline()
 	switch single := p.tries > 0 && ctx.Value(steadyKey{}) == nil; {
@@ -52,7 +52,7 @@ func (p *patience) awaitQuota(ctx context.Context, wait, limit time.Duration) bo
 		}
 	case single && limit > 0 && p.throttled+wait > limit:
 		return false
-	case p.limit > 0 && p.throttled+wait > p.limit: // a poll, which ends empty when its time is over
+	case p.limit > 0 && p.throttled+wait > p.limit: // a poll, which returns no records when its time is up
 		tasks.Pause(ctx, p.limit-p.throttled)
 		return false
 	}

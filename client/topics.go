@@ -12,81 +12,80 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// TopicConfig says what a new topic is like. The zero value is a durable log
-// with the broker's defaults.
+// TopicConfig configures a new topic. The zero value is a durable log with the broker's default settings.
 type TopicConfig struct {
-	// Type is "log" (also if empty), "cache" or "counter".
+	// Type is "log", "cache" or "counter". Empty means "log".
 	Type string
-	// Settings are named settings as text, such as "retention-age": "168h".
-	// What is not named has its default.
+	// Settings maps setting names to values, for example "retention-age" to "168h". Omitted settings use their
+	// defaults.
 	Settings map[string]string
 }
 
-// Topic is a topic as everyone may see it.
+// Topic holds the metadata of a topic.
 type Topic struct {
 	Name string
 	Type string
-	// Settings has every setting of the topic, as text.
+	// Settings holds all of the topic's settings.
 	Settings map[string]string
 	Created  time.Time
-	// ID tells this topic from others that had its name before.
+	// ID distinguishes this topic from earlier topics with the same name.
 	ID string
 }
 
-// Description is a topic as its operator sees it.
+// Description is a detailed view of a topic, intended for operators.
 type Description struct {
 	Topic
 	Ranges []RangeInfo
-	// Keys is of a cache or a counter whose leaders have answered, else nil.
+	// Keys is the space usage of a cache or counter topic. It is nil for other topics, or if the leaders did
+	// not respond.
 	Keys *KeyUsage
 }
 
-// KeyUsage says about what the bytes of a cache or a counter are worth.
+// KeyUsage estimates the space usage of a cache or counter topic, in bytes.
 type KeyUsage struct {
-	// Live are still needed, Dead are not. Of those, Reclaimable are in sealed segments.
+	// Live bytes are still needed and Dead bytes are obsolete. Reclaimable is the part of Dead that is in
+	// sealed segments.
 	Live, Dead, Reclaimable uint64
 }
 
-// RangeInfo is a range of a topic: a part of its keys with a log of its
-// own. It is for operators; programs that read and write need none of it.
+// RangeInfo describes a range: a part of a topic's keyspace with its own log. It is intended for operators, and
+// is not needed to read or write.
 type RangeInfo struct {
 	ID uint64
-	// First and Last are the positions where its hash range begins and ends, both
-	// within it.
+	// First and Last are the inclusive bounds of the hash range.
 	First, Last uint64
 	Epoch       uint64
-	// Start and End are the offsets that can be read, End not included.
+	// Start and End delimit the readable offsets. End is exclusive.
 	Start, End uint64
-	// Records are those that were written. The copies that a compaction makes of them are not
-	// counted, so that a cache may have values and no records.
+	// Records is the number of records written. It excludes copies made by compaction, so a cache can have
+	// values but no records.
 	Records  uint64
 	Bytes    uint64
 	Segments []SegmentInfo
-	// Parents are the ranges that this one continues: one that was split, or
-	// two that were merged. Children are those that continue it; a range that
-	// has any takes no more records.
+	// Parents lists the range that this one was split from, or the two that it was merged from. Children lists
+	// its successors. A range with children accepts no more writes.
 	Parents, Children []uint64
-	// ByLoad says that the broker has split the topic where the range begins, since much was written there.
+	// ByLoad indicates that the range's lower boundary comes from an automatic split under write load.
 	ByLoad bool
-	// Rate is how many bytes are written to the range each second. If one key has so much of that that a split would not
-	// help, HotKey is that and HotPercent its part; else HotKey is nil.
+	// Rate is the write rate in bytes per second. HotKey is non-nil if one key accounts for so much of it that
+	// a split would not help, and HotPercent is that key's share.
 	Rate       uint64
 	HotKey     []byte
 	HotPercent int
 }
 
-// SegmentInfo is a stretch of a range's log, a file.
+// SegmentInfo describes a segment, one file of a range's log.
 type SegmentInfo struct {
 	ID         uint64
 	Epoch      uint64
 	Start, End uint64
 	Sealed     bool
 	Bytes      uint64
-	// Nodes have all of it, as far as somebody has looked.
+	// Nodes lists the nodes known to hold a complete replica.
 	Nodes []string
 }
 
-// Records is the sum over the ranges.
+// Records returns the total number of records in all ranges.
 func (d *Description) Records() (n uint64) {
 	for i := range d.Ranges {
 		n += d.Ranges[i].Records
@@ -94,7 +93,7 @@ func (d *Description) Records() (n uint64) {
 	return n
 }
 
-// Bytes is the sum over the ranges.
+// Bytes returns the total size of all ranges.
 func (d *Description) Bytes() (n uint64) {
 	for i := range d.Ranges {
 		n += d.Ranges[i].Bytes
@@ -102,8 +101,7 @@ func (d *Description) Bytes() (n uint64) {
 	return n
 }
 
-// CreateTopic makes a topic. If the connection breaks on the way the outcome
-// may be unknown.
+// CreateTopic creates a topic. If the connection fails during the call, the outcome may be unknown.
 func (c *Client) CreateTopic(ctx context.Context, name string, cfg TopicConfig) (Topic, error) {
 	var resp quirev1.CreateTopicResponse
 	_, err := c.do(ctx, call{
@@ -116,23 +114,22 @@ func (c *Client) CreateTopic(ctx context.Context, name string, cfg TopicConfig) 
 	return topicOf(resp.Topic), err
 }
 
-// topicsAtATime is how many a listing asks for.
+// topicPageSize is the number of topics requested per page.
 const topicsAtATime = 200
 
 // ListOption configures [Client.Topics].
 type ListOption func(*listing)
 
-// listing is what a listing asks for.
+// listConfig holds the options of Client.Topics.
 type listing struct{ internal bool }
 
-// Internal lists the broker's own topics too; default is without them.
+// Internal includes the broker's internal topics, which are omitted by default.
 func Internal() ListOption {
 	return func(l *listing) { l.internal = true }
 }
 
-// Topics lists the topics in the order of their names. It asks for some at a
-// time, so a topic that is made or deleted meanwhile may be seen or not. After
-// an error the iteration ends.
+// Topics returns an iterator over the topics, sorted by name. It fetches them in pages, so topics created or
+// deleted concurrently may or may not appear. The iteration stops after an error.
 func (c *Client) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic, error] {
 	var l listing
 	for _, opt := range opts {
@@ -169,7 +166,7 @@ func (c *Client) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic
 	}
 }
 
-// DescribeTopic gives an operator's view of a topic.
+// DescribeTopic returns the details of a topic, including its ranges and segments.
 func (c *Client) DescribeTopic(ctx context.Context, name string) (Description, error) {
 	var resp quirev1.DescribeTopicResponse
 	_, err := c.do(ctx, call{
@@ -193,7 +190,7 @@ func (c *Client) DescribeTopic(ctx context.Context, name string) (Description, e
 	return d, nil
 }
 
-// AlterTopic changes the named settings of a topic and leaves the others.
+// AlterTopic changes the given settings of a topic and leaves the others unchanged.
 func (c *Client) AlterTopic(ctx context.Context, name string, changes map[string]string) (Topic, error) {
 	var resp quirev1.AlterTopicResponse
 	_, err := c.do(ctx, call{
@@ -201,14 +198,14 @@ func (c *Client) AlterTopic(ctx context.Context, name string, changes map[string
 		req:   &quirev1.AlterTopicRequest{Name: name, Settings: settings(changes)},
 		want:  wire.TypeAlterTopicResponse,
 		resp:  &resp,
-		again: always, // it sets values, so twice is once
+		again: always, // setting values is idempotent
 		doing: "altering topic " + name,
 	})
 	return topicOf(resp.Topic), err
 }
 
-// DeleteTopic deletes a topic and its records. If the connection breaks on the
-// way the outcome may be unknown.
+// DeleteTopic deletes a topic and its records. If the connection fails during the call, the outcome may be
+// unknown.
 func (c *Client) DeleteTopic(ctx context.Context, name string) error {
 	var resp quirev1.DeleteTopicResponse
 	_, err := c.do(ctx, call{
@@ -221,11 +218,11 @@ func (c *Client) DeleteTopic(ctx context.Context, name string) error {
 	return err
 }
 
-// SplitTopic splits a range of a topic in two, where key is or, if that is nil,
-// the largest range where that halves what was written to it last. Records,
-// cursors and the order of each key go on as before; more ranges can be written
-// and read beside each other. If the connection breaks on the way the outcome may
-// be unknown.
+// SplitTopic splits a range in two, so that the halves can be written and read in parallel. It splits at the
+// position of key. If key is nil, it splits the largest range at the point that halves its recent writes.
+//
+// Records, cursors and per-key ordering are unaffected. If the connection fails during the call, the outcome
+// may be unknown.
 func (c *Client) SplitTopic(ctx context.Context, name string, key []byte) error {
 	var resp quirev1.SplitTopicResponse
 	_, err := c.do(ctx, call{
@@ -238,8 +235,8 @@ func (c *Client) SplitTopic(ctx context.Context, name string, key []byte) error 
 	return err
 }
 
-// MergeTopic makes one range of the two neighbouring ranges of a topic that
-// have least. If the connection breaks on the way the outcome may be unknown.
+// MergeTopic merges the smallest pair of adjacent ranges of a topic. If the connection fails during the call,
+// the outcome may be unknown.
 func (c *Client) MergeTopic(ctx context.Context, name string) error {
 	var resp quirev1.MergeTopicResponse
 	_, err := c.do(ctx, call{
@@ -252,15 +249,15 @@ func (c *Client) MergeTopic(ctx context.Context, name string) error {
 	return err
 }
 
-// RestripeTopic is ReassignTopic.
+// RestripeTopic is the old name of [Client.ReassignTopic].
 //
 // Deprecated: use ReassignTopic.
 func (c *Client) RestripeTopic(ctx context.Context, name string) error {
 	return c.ReassignTopic(ctx, name)
 }
 
-// ReassignTopic assigns the replicas of a topic anew: it begins a new segment in each active range,
-// on the nodes that are chosen for it now. What is stored stays where it is.
+// ReassignTopic starts a new segment in each active range of a topic, with replicas chosen by the current
+// placement. Existing data is not moved.
 func (c *Client) ReassignTopic(ctx context.Context, name string) error {
 	var resp quirev1.RestripeTopicResponse
 	_, err := c.do(ctx, call{
@@ -268,15 +265,15 @@ func (c *Client) ReassignTopic(ctx context.Context, name string) error {
 		req:   &quirev1.RestripeTopicRequest{Name: name},
 		want:  wire.TypeRestripeTopicResponse,
 		resp:  &resp,
-		again: always, // new segments more do no harm
+		again: always, // extra segments are harmless
 		doing: "reassigning the replicas of topic " + name,
 	})
 	return err
 }
 
-// CompactTopic has a cache or a counter compacted, whatever there is to gain. It returns when
-// that has begun; [Client.DescribeTopic] shows how far it is. Brokers compact by themselves
-// when more of a log is dead than alive.
+// CompactTopic starts compacting a cache or counter topic, however little space that reclaims. It returns once
+// compaction has started; use [Client.DescribeTopic] to follow the progress. Brokers compact automatically when
+// a log holds more dead than live data.
 func (c *Client) CompactTopic(ctx context.Context, name string) error {
 	var resp quirev1.CompactTopicResponse
 	_, err := c.do(ctx, call{

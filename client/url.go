@@ -16,8 +16,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// parseURL reads quire://NAME.TOKEN@HOST:PORT,…?pin=PIN, and gives the addresses. Its errors do not repeat it: it
-// has a secret.
+// parseURL applies the credentials and pin of quire://NAME.TOKEN@HOST:PORT,…?pin=PIN to cfg and returns the
+// addresses. Its errors do not quote the URL, which contains a secret.
 func (cfg *config) parseURL(text string) (addrs string, err error) {
 	text = text[len(transport.Scheme):]
 	text, query, _ := strings.Cut(text, "?")
@@ -48,7 +48,7 @@ func (cfg *config) parseURL(text string) (addrs string, err error) {
 	return strings.TrimSuffix(text, "/"), nil
 }
 
-// secure has a connection speak TLS, if the client was told so.
+// secure performs a TLS handshake on nc if the client is configured for TLS.
 func (cfg *config) secure(ctx context.Context, nc net.Conn, addr string) (net.Conn, error) {
 	if cfg.tls == nil {
 		return nc, nil
@@ -58,7 +58,7 @@ func (cfg *config) secure(ctx context.Context, nc net.Conn, addr string) (net.Co
 		own = own.Clone()
 		own.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cfg.certificate() }
 	}
-	if !own.InsecureSkipVerify { // otherwise it is the pin that counts, and not the name
+	if !own.InsecureSkipVerify { // a pinned connection verifies the pin instead of the host name
 		own = own.Clone()
 		own.ServerName, _, _ = net.SplitHostPort(addr)
 	}

@@ -7,16 +7,16 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// Vnode is one shard of a cluster's catalog, in an operator's view.
+// Vnode describes one shard of a cluster's catalog. It is intended for operators.
 type Vnode struct {
 	Number int
-	// Parts says how much of all names of topics it has: one of so many equal parts.
+	// Parts gives the vnode's size: it owns 1/Parts of the topic name space.
 	Parts          int
 	Topics, Ranges int
-	// Led: a majority of its voters answers, so that its topics can be created and changed.
-	// Splitting: it is to be split, which goes on by itself.
+	// Led indicates that a majority of the voters is reachable, so the vnode's topics can be created and
+	// changed. Splitting indicates that a split is pending and will complete automatically.
 	Led, Splitting bool
-	// Leader and Voters are names of nodes. A broker that is alone has none.
+	// Leader and Voters are node names. They are empty for a standalone broker.
 	Leader string
 	Voters []string
 }
@@ -28,12 +28,13 @@ func vnodeOf(m *quirev1.Vnode) Vnode {
 	}
 }
 
-// GrowVnodes splits the largest vnodes until there are so many. Those with many topics are split without it.
+// GrowVnodes splits the largest vnodes until their number reaches to. Vnodes with many topics are also split
+// automatically.
 func (c *Client) GrowVnodes(ctx context.Context, to int) error {
 	return c.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_GROW_VNODES, Number: int64(to)}, "adding vnodes")
 }
 
-// SplitVnode has a new vnode take half of the topics of one.
+// SplitVnode moves half of a vnode's topics to a new vnode.
 func (c *Client) SplitVnode(ctx context.Context, number int) error {
 	_, err := c.do(ctx, call{
 		typ: wire.TypePlanRequest, req: &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_SPLIT_VNODE, Number: int64(number)},

@@ -7,21 +7,20 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// maxWaits is how many requests of a connection may be long polls and subscriptions, which
-// are in flight for as long as nothing happens. The other half of what a broker takes is left to
-// those that it answers at once.
+// maxLongPolls limits the long polls and subscriptions on one connection, since they can stay in flight
+// indefinitely. The other half of the broker's limit is reserved for short requests.
 const maxWaits = wire.MaxInFlight / 2
 
-// waits spreads requests that wait over connections. The first is the one that everything else
-// uses; more are made when there are more such requests than it takes, and kept.
+// longPollPool spreads long polls and subscriptions over connections. The first link is shared with all other
+// requests. More links are added when the existing ones are full, and are never removed.
 type waits struct {
 	mu    sync.Mutex
 	links []*link
-	// taken counts the requests that wait on each.
+	// taken is the number of long polls on each link.
 	taken []int
 }
 
-// enter gives a link for a request that may wait for long, and leave, to call when it has ended.
+// acquire returns a link for a long poll, and a function to call when the request has ended.
 func (w *waits) enter() (l *link, leave func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -11,19 +11,21 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A broker that owes an answer and says nothing is asked for a sign of life after pingAfter beats, and
-// left after leaveAfter. Beats are counted and not the time, so that a client that was stopped itself does
-// not blame the broker.
+// While requests are outstanding, the watchdog pings a silent broker after pingAfter ticks and closes the
+// connection after disconnectAfter ticks. It counts ticks rather than elapsed time, so that a client that was
+// itself suspended does not blame the broker.
 const (
 	beat       = 500 * time.Millisecond
 	pingAfter  = 4
 	leaveAfter = 12
 )
 
-// A broker that is cut off from the others answers pings. So those are asked about it (see link.inquire)
-// when an answer is lateAfter beats late, or a ping, and again after pauses that double up to lastPause. A
-// broker that only has nothing to tell is asked about after idleAfter beats, and at most once in idlePause:
-// many clients may wait for what seldom comes.
+// A partitioned broker still responds to pings, so the watchdog also asks other brokers about it (see
+// link.probe). All values are in ticks.
+//
+// It probes when a response is lateAfter ticks overdue or a ping is late, and repeats at intervals that double
+// up to maxProbeInterval. It also probes after idleAfter ticks without a response, but at most once per
+// idleProbeInterval, because many clients may be waiting on quiet topics.
 const (
 	lateAfter = 4
 	lastPause = 60
@@ -31,8 +33,7 @@ const (
 	idlePause = 120
 )
 
-// ear notes whether something came from the broker, also if that is only a part
-// of a frame.
+// activityReader records whether any bytes arrived from the broker, even a partial frame.
 type ear struct {
 	io.Reader
 	heard atomic.Bool
@@ -46,8 +47,7 @@ func (e *ear) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// watch listens for the broker whenever it owes something, until the connection
-// ends.
+// watchdog monitors the broker whenever requests are outstanding, until the connection ends.
 func (cn *conn) watch() {
 	d := doubts{idle: idlePause}
 	for {
@@ -60,11 +60,11 @@ func (cn *conn) watch() {
 	}
 }
 
-// listen returns when the broker owes nothing, or the connection has ended.
+// monitor checks the broker on every tick, until no request is outstanding or the connection ends.
 func (cn *conn) listen(d *doubts) {
 	beats := time.NewTicker(beat)
 	defer beats.Stop()
-	cn.ear.heard.Store(false) // what came before the request is no answer to it
+	cn.ear.heard.Store(false) // ignore activity from before the request
 	for quiet := 0; cn.owed(); {
 		select {
 		case <-beats.C:
@@ -92,13 +92,13 @@ func (cn *conn) listen(d *doubts) {
 	}
 }
 
-// doubts say when to ask others about a broker. They count beats.
+// probeSchedule decides when to probe a broker. Its fields count ticks.
 type doubts struct {
-	pause, left int // until the next time, while it is late
-	idle        int // since the last time that it was idle
+	pause, left int // current probe interval while late, and ticks until the next probe
+	idle        int // ticks since the last idle probe
 }
 
-// rise is called at each beat, and says whether to ask now.
+// tick advances the schedule and reports whether to probe now.
 func (d *doubts) rise(late, idle bool) bool {
 	d.left--
 	d.idle++
@@ -117,8 +117,8 @@ func (d *doubts) rise(late, idle bool) bool {
 	return false
 }
 
-// owed says whether requests wait for an answer. If not, the next one wakes the
-// watch.
+// hasOutstanding reports whether any request awaits a response. If none does, the next request wakes the
+// watchdog.
 func (cn *conn) owed() bool {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
@@ -126,8 +126,8 @@ func (cn *conn) owed() bool {
 	return cn.watched
 }
 
-// overdue counts a beat. It says by how many the answer is late that is so most, and, if none is,
-// whether there has been none for long.
+// overdue advances the tick count and returns the lateness of the most overdue request. idle reports that no
+// request is overdue but no response has arrived for idleAfter ticks.
 func (cn *conn) overdue() (late int, idle bool) {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
@@ -138,11 +138,11 @@ func (cn *conn) overdue() (late int, idle bool) {
 	return late, late <= 0 && cn.beats-cn.refused.served >= idleAfter
 }
 
-// patienceWith is for how many beats the broker may wait itself before it answers a request.
+// expectedWaitTicks returns the number of ticks for which the broker may legitimately hold a request.
 func patienceWith(typ wire.Type, msg wire.Message) int {
 	switch typ {
 	case wire.TypeSubscribeRequest:
-		return 1 << 30 // it goes on for as long as the client wants
+		return 1 << 30 // a subscription is never overdue
 	case wire.TypeFetchRequest, wire.TypeClaimRequest, wire.TypeSyncGroupRequest:
 		wait := msg.(interface{ GetWaitMs() uint32 }).GetWaitMs()
 		return int(time.Duration(wait) * time.Millisecond / beat)
@@ -150,13 +150,13 @@ func patienceWith(typ wire.Type, msg wire.Message) int {
 	return 0
 }
 
-// leftError is why the client has left a broker that did not serve it. Others are
-// tried before it.
+// abandonedError indicates that the client closed the connection because the broker was not serving it. Other
+// brokers are dialed first afterwards.
 type leftError struct{ error }
 
 func (e *leftError) Unwrap() error { return e.error }
 
-// left says whether that is why the connection ended.
+// abandoned reports whether the connection ended with an abandonedError.
 func (cn *conn) left() bool {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
@@ -164,19 +164,19 @@ func (cn *conn) left() bool {
 	return errors.As(cn.cause, &left)
 }
 
-// uselessAfter is for how long a broker may answer nothing but that it is
-// unavailable, before another one is tried.
+// failoverAfter is how long a broker may reject every request as unavailable before the client tries another
+// one.
 const uselessAfter = 3 * time.Second
 
-// refusals are those in a row by which a broker says that it is unavailable, or has no
-// quorum, which another one may find.
+// rejectionStreak tracks consecutive Unavailable and NoQuorum errors from a broker. Another broker may be able
+// to serve such requests.
 type refusals struct {
 	first, last time.Time
-	// served is the beat of the last answer that was none.
+	// served is the tick of the last response that ended a streak.
 	served int
 }
 
-// note takes the outcome of a request, which began some beats ago.
+// note updates the streak with the error of a request. began and now are ticks.
 func (r *refusals) note(err error, began, now int) {
 	switch status.CodeOf(err) {
 	case status.Unavailable, status.NoQuorum:
@@ -184,13 +184,13 @@ func (r *refusals) note(err error, began, now int) {
 		if r.first.IsZero() {
 			r.first = r.last.Add(-beat * time.Duration(now-max(began, r.served)))
 		}
-	case status.Canceled, status.Timeout, status.Unknown: // they say little of the broker
+	case status.Canceled, status.Timeout, status.Unknown: // these reveal little about the broker's health
 	default:
 		*r = refusals{served: now}
 	}
 }
 
-// useless says whether the broker refuses everything, and has for long.
+// persistentlyUnavailable reports whether the broker has rejected every request for failoverAfter.
 func (cn *conn) useless() bool {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()

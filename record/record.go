@@ -1,60 +1,54 @@
-// Package record has the unit that Quire stores: a key, a value, headers and
-// times. It is plain data, safe to copy; its byte slices belong to whoever made
-// the record and are never changed by this module.
+// Package record defines [Record], the unit of data that Quire stores: a key, a value, headers and timestamps.
+//
+// A Record is plain data and can be copied. Its byte slices belong to the code that created it, and this module
+// never modifies them.
 package record
 
 import "time"
 
-// Limits of one record. A topic may set a higher limit for its values, up to
-// MaxValueBound.
+// Size limits of a record. A topic can raise its value limit up to MaxValueBound.
 const (
-	// MaxKey is the most bytes a key may have.
+	// MaxKey is the maximum size of a key in bytes.
 	MaxKey = 4 << 10
-	// MaxValue is the most bytes a value may have unless its topic says
-	// otherwise.
+	// MaxValue is the default maximum size of a value in bytes.
 	MaxValue = 1 << 20
-	// MaxValueBound is the highest value limit that a topic may set. It is
-	// what fits into one batch beside its key and headers.
+	// MaxValueBound is the highest value limit that a topic can set. It leaves space in a batch for the key and
+	// headers.
 	MaxValueBound = 8<<20 - 64<<10
-	// MaxHeaders is the most headers a record may have.
+	// MaxHeaders is the maximum number of headers in a record.
 	MaxHeaders = 64
-	// MaxHeaderBytes is the most bytes all header keys and values of a record
-	// may have together.
+	// MaxHeaderBytes is the maximum total size of a record's header keys and values.
 	MaxHeaderBytes = 16 << 10
 )
 
-// Record is one record.
+// Record is a single entry in a topic.
 type Record struct {
-	// Key decides the order: records of one key are read back in the order in
-	// which they were acknowledged. A nil key is no key, and no order is
-	// promised; an empty key that is not nil is a key like any other.
+	// Key determines ordering: records with the same key are read in the order in which they were acknowledged.
+	// A record with a nil Key has no key and no ordering guarantee. An empty, non-nil Key is an ordinary key.
 	Key []byte
-	// Value is the payload; nil and empty are the same.
+	// Value is the payload. Nil and empty values are equivalent.
 	Value []byte
-	// Headers are small named values beside the payload, in the producer's
-	// order; names are UTF-8 and may repeat.
+	// Headers holds metadata, in the order given by the producer. Header keys must be UTF-8 and may repeat.
 	Headers []Header
-	// Time is the producer's timestamp, kept in microseconds, of the years 0 to 9999. When it
-	// is zero the client sets it at the call.
+	// Time is the producer's timestamp. It is stored with microsecond precision and must be in the years 0 to
+	// 9999. If it is zero, the client uses the current time.
 	Time time.Time
-	// NotBefore is before when queues do not hand the record out; zero is at once. Others read
-	// it as any record.
+	// NotBefore is the earliest time at which a queue delivers the record. Zero means immediately. Other
+	// readers ignore it.
 	NotBefore time.Time
-	// AppendTime is when the broker appended the record. It is set on records
-	// that were read and ignored on records that are produced. Within a topic
-	// it never runs backwards for one key.
+	// AppendTime is the time at which the broker appended the record. It is set on reads and ignored on writes.
+	// It never decreases among the records of one key in a topic.
 	AppendTime time.Time
-	// Deleted says that the record deletes its key: a cache has no value of it from
-	// here on, and who keeps a copy takes it out. Such a record has a key and no value. With
-	// a value it deletes nothing: a deletion that was read, and given a value, is written as
-	// that value.
+	// Deleted marks the record as a tombstone, which has a key and no value. A cache removes the key, and so
+	// should any reader that keeps a copy. Deleted is ignored if the record has a value, so a tombstone that is
+	// read and then given a value is written as a normal record.
 	Deleted bool
-	// Expires is when a cache lets go of the value; zero is never. Other topics keep the
-	// record, and tell the time to those who read it.
+	// Expires is the time at which a cache drops the value. Zero means never. Other topic types keep the record
+	// and pass the time on to readers.
 	Expires time.Time
 }
 
-// Header is one named value of a record.
+// Header is a key-value pair attached to a record.
 type Header struct {
 	Key   string
 	Value []byte

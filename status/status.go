@@ -1,7 +1,8 @@
-// Package status is the one table of outcomes: every refusal that a client,
-// a log line or a command prints has a code from here, a sentence that says
-// what happened, and what to do about it. All doors (native, HTTP, RESP,
-// command line) speak it.
+// Package status defines Quire's error codes and its error type.
+//
+// Every error that Quire reports to a user has a [Code]. The native, HTTP and Redis servers and the command
+// line all use the same codes. Use [CodeOf] to get the code of an error, and [Lookup] to find out whether the
+// request can be retried, whether it may have taken effect, and how to fix the problem.
 package status
 
 import (
@@ -11,10 +12,10 @@ import (
 	"time"
 )
 
-// Code names an outcome. Codes are stable: scripts and clients rely on them.
+// Code identifies a kind of error. Codes are stable, so scripts and clients can rely on them.
 type Code string
 
-// The codes. Each has its row in Table.
+// The error codes. [Table] describes each of them.
 const (
 	Internal           Code = "internal"
 	Unavailable        Code = "unavailable"
@@ -74,34 +75,34 @@ const (
 	UsageError         Code = "usage"
 )
 
-// Outcome says what became of a request that ended with an error.
+// Outcome indicates whether a failed request may have taken effect.
 type Outcome uint8
 
-// The outcomes.
+// The possible outcomes of a failed request.
 const (
-	// No: the request had no effect.
+	// No means that the request had no effect.
 	No Outcome = iota
-	// Maybe: the outcome is unknown; the request may have had its effect.
+	// Maybe means that the request may have taken effect.
 	Maybe
 )
 
-// Row is what the table says of a code.
+// Row describes an error code.
 type Row struct {
 	Code Code
-	// Retryable: the same request may succeed later.
+	// Retryable indicates that the same request may succeed later.
 	Retryable bool
-	// Outcome of a request that ends with this code.
+	// Outcome indicates whether a request that failed with this code may have taken effect.
 	Outcome Outcome
-	// Exit is the exit status of the command line: 1 failed, 2 wrong usage,
-	// 3 not found, 4 refused by a condition, 5 unavailable.
+	// Exit is the exit status of the command line: 1 for a general failure, 2 for a usage error, 3 for not
+	// found, 4 for a failed condition, and 5 for unavailable.
 	Exit int
-	// What happened, as a sentence without its full stop.
+	// What describes the error, as a sentence without a final period.
 	What string
-	// Do is what to do about it, as a sentence without its full stop.
+	// Do suggests a remedy, as a sentence without a final period.
 	Do string
 }
 
-// Table has one row a code, in the order in which documents list them.
+// Table returns one row for each code, in documentation order. The caller must not modify the result.
 func Table() []Row { return table }
 
 var table = []Row{
@@ -163,8 +164,7 @@ var table = []Row{
 	{UsageError, false, No, 2, "the command is not well formed", "see --help"},
 }
 
-// Lookup finds the row of a code. An unknown code has the row of Internal
-// under its own name.
+// Lookup returns the row for c. For an unknown code, it returns the row of [Internal] with Code set to c.
 func Lookup(c Code) Row {
 	for _, r := range table {
 		if r.Code == c {
@@ -176,35 +176,35 @@ func Lookup(c Code) Row {
 	return r
 }
 
-// Error is the typed error that every door returns.
+// Error is an error with a [Code]. All of Quire's APIs return it.
 type Error struct {
 	Code Code
-	// Message says what happened in this case, with the names and numbers.
+	// Message describes this occurrence, including the relevant names and values.
 	Message string
-	// Err is the cause, if one is known on this side of the wire.
+	// Err is the underlying cause, if any. It is not sent over the network.
 	Err error
-	// RetryAfter is how long to wait before the next try, with the code quota. It is 0 if waiting does not help.
+	// RetryAfter is how long to wait before retrying a [Quota] error. It is 0 if waiting will not help.
 	RetryAfter time.Duration
 	// Permanent reports that the same request cannot succeed by waiting, although other errors with this code can.
 	Permanent bool
 }
 
-// New makes an error of a code with a formatted message. A %w verb keeps its
-// cause.
+// New returns an Error with the given code and a message formatted as by [fmt.Errorf]. The operand of a %w verb
+// becomes the cause.
 func New(c Code, format string, args ...any) *Error {
 	err := fmt.Errorf(format, args...)
-	message := strings.TrimSuffix(err.Error(), " ("+string(c)+")") // of a cause that has the same code
+	message := strings.TrimSuffix(err.Error(), " ("+string(c)+")") // avoid repeating the code of a wrapped error
 	return &Error{Code: c, Message: message, Err: errors.Unwrap(err)}
 }
 
-// Error gives the message and the code.
+// Error returns the message, followed by the code in parentheses.
 func (e *Error) Error() string { return e.Message + " (" + string(e.Code) + ")" }
 
-// Unwrap gives the cause.
+// Unwrap returns the underlying cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Is matches errors of the same code, so that errors.Is(err,
-// &status.Error{Code: status.TopicNotFound}) works.
+// Is reports whether target is an *Error with the same code. This allows errors.Is(err, &status.Error{Code:
+// status.TopicNotFound}).
 func (e *Error) Is(target error) bool {
 	t, ok := target.(*Error)
 	return ok && t.Code == e.Code
@@ -226,11 +226,11 @@ func IsPermanent(err error) bool {
 	return errors.As(err, &e) && e.Permanent
 }
 
-// Hint says what to do, as a sentence without its full stop.
+// Hint returns the suggested remedy for the error's code, as a sentence without a final period.
 func (e *Error) Hint() string { return Lookup(e.Code).Do }
 
-// CodeOf is the code of the first Error in err's chain, Internal for another
-// error, and empty for nil.
+// CodeOf returns the code of the first [Error] in err's chain. It returns [Internal] if there is none, and ""
+// if err is nil.
 func CodeOf(err error) Code {
 	if err == nil {
 		return ""
@@ -242,7 +242,7 @@ func CodeOf(err error) Code {
 	return Internal
 }
 
-// RetryAfterOf is the RetryAfter of the first Error in err's chain, and 0 if there is none.
+// RetryAfterOf returns the RetryAfter of the first [Error] in err's chain, or 0 if there is none.
 func RetryAfterOf(err error) time.Duration {
 	var e *Error
 	if errors.As(err, &e) {
