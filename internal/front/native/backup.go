@@ -7,15 +7,15 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// Backups is the part of Broker that a backup is made through.
+// Backups is the part of Broker that serves backup requests.
 type Backups interface {
-	// BackupCatalog tells what the catalog has of topics.
+	// BackupCatalog returns a page of topic metadata.
 	BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error)
-	// BackupRecords reads what is stored of a topic.
+	// BackupRecords reads stored batches of a topic.
 	BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequest) (*quirev1.BackupRecordsResponse, error)
 }
 
-// backup puts a request of a backup to the broker.
+// backup dispatches a backup request to the broker.
 func backup(ctx context.Context, b Backups, m wire.Message) (wire.Message, error) {
 	switch m := m.(type) {
 	case *quirev1.BackupCatalogRequest:

@@ -6,7 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// BackupCatalog and BackupRecords are of a broker without topics.
+// BackupCatalog and BackupRecords behave like a broker without topics.
 func (b *fakeBroker) BackupCatalog(context.Context, *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error) {
 	return &quirev1.BackupCatalogResponse{}, nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// benchPeer is a connected client over loopback TCP.
+// benchPeer connects a client over loopback TCP.
 func benchPeer(b *testing.B, addr string) (net.Conn, *wire.Reader) {
 	b.Helper()
 	nc, err := net.Dial("tcp", addr)
@@ -35,8 +35,8 @@ func benchPeer(b *testing.B, addr string) (net.Conn, *wire.Reader) {
 	return nc, r
 }
 
-// BenchmarkProducePipelined is the cost of a produce of 300 bytes with many in
-// flight, client and server together, on a broker that answers at once.
+// BenchmarkProducePipelined measures the combined client and server cost of a 300-byte produce with many in
+// flight, against a broker that responds immediately.
 func BenchmarkProducePipelined(b *testing.B) {
 	_, addr := serveTCP(b, &fakeBroker{}, Config{})
 	nc, r := benchPeer(b, addr)
@@ -65,7 +65,7 @@ func BenchmarkProducePipelined(b *testing.B) {
 	}
 }
 
-// BenchmarkProduceOneInFlight is a round trip.
+// BenchmarkProduceOneInFlight measures one produce round trip.
 func BenchmarkProduceOneInFlight(b *testing.B) {
 	_, addr := serveTCP(b, &fakeBroker{}, Config{})
 	nc, r := benchPeer(b, addr)
@@ -85,7 +85,7 @@ func BenchmarkProduceOneInFlight(b *testing.B) {
 	}
 }
 
-// BenchmarkPush is a subscription with deliveries of 256 KiB.
+// BenchmarkPush measures a subscription with 256 KiB deliveries.
 func BenchmarkPush(b *testing.B) {
 	const size = 256 << 10
 	d := deliveryOf(size, "c")
@@ -119,8 +119,7 @@ func (s repeatingSubscription) Next(ctx context.Context) (stream.Delivery, error
 	return s.d, ctx.Err()
 }
 
-// BenchmarkIdleConnection reports what a connection costs that has shaken
-// hands and asks for nothing: heap and stacks of the server.
+// BenchmarkIdleConnection reports the server's heap and stack memory per idle connection.
 func BenchmarkIdleConnection(b *testing.B) {
 	const conns = 2000
 	_, addr := serveTCP(b, &fakeBroker{}, Config{})
@@ -129,7 +128,7 @@ func BenchmarkIdleConnection(b *testing.B) {
 		for range conns {
 			benchPeer(b, addr)
 		}
-		// The client's reader is garbage; its socket is some hundred bytes.
+		// The client's reader has been collected, and its socket adds only a few hundred bytes.
 		b.ReportMetric(float64(memory()-before)/conns, "bytes/connection")
 	}
 }

@@ -14,43 +14,44 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// Broker is what this front asks of a broker. Errors with a code are
-// *status.Error; others are told as internal.
+// Broker is the interface that the server needs from a broker. An error that is not a *status.Error is reported
+// to the client as an internal error.
 type Broker interface {
 	Topics
 	Coordinator
-	// Produce never blocks. The batch of req belongs to the broker. done is
-	// called exactly once, from any goroutine, and is quick.
+	// Produce submits a batch without blocking, and takes ownership of it. done is called exactly once, from
+	// any goroutine, and must return quickly.
 	Produce(req topics.ProduceRequest, done func(leader.Result, error))
-	// WriteKey never blocks, as Produce does.
+	// WriteKey submits a key write without blocking, like Produce.
 	WriteKey(w leader.KeyWrite, done func(keys.KeyResult, error))
-	// Lead calls f once, which calls Produce or WriteKey, and may hold the caller until the
-	// disk has what that wrote.
+	// Lead calls f once, which must call Produce or WriteKey. It may then run the group commit on the calling
+	// goroutine, and block until the write is on disk.
 	Lead(f func())
-	// LeadAlone is Lead on a single node. In a cluster it only calls f.
+	// BatchWrites is like Lead on a single node. In a cluster it only calls f.
 	LeadAlone(f func())
-	// ReadKeyNow answers what needs no wait, and says false otherwise.
+	// ReadKeyNow serves a read if it can do so without blocking, and otherwise returns false.
 	ReadKeyNow(q keys.KeyRead) (keys.KeyValue, bool)
 	ReadKey(ctx context.Context, q keys.KeyRead) (keys.KeyValue, error)
-	// Fetch waits up to req.Wait for a first record. The bytes of the delivery
-	// are shared and are not changed.
+	// Fetch waits up to req.Wait for the first record. The delivery's bytes are shared and must not be
+	// modified.
 	Fetch(ctx context.Context, req stream.FetchRequest) (stream.Delivery, error)
-	// Subscribe is closed by the front.
+	// Subscribe starts a subscription, which the caller must close.
 	Subscribe(ctx context.Context, req stream.SubscribeRequest) (Subscription, error)
-	// Brokers says where clients reach the brokers of the cluster. The channel is
-	// closed when that has changed; nil is never.
+	// Brokers returns the client addresses of the cluster's brokers, and a channel that is closed when they
+	// change. The channel is nil if they never change.
 	Brokers() (node.Brokers, <-chan struct{})
 }
 
-// Coordinator is the part of Broker that is about groups and queues. A request is answered by the message
-// of the next type.
+// Coordinator is the part of Broker that serves groups and queues. The response to a request of type t has type
+// t+1.
 type Coordinator interface {
 	Ask(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
-	// Begin waits for nothing. Nil says that the request is for Ask.
+	// Begin starts a request without blocking. It returns nil if the request must take the blocking path
+	// instead.
 	Begin(request wire.Message) *wire.Begun
 }
 
-// Topics is the part of Broker that is about topics.
+// Topics is the part of Broker that serves scans, producer sessions, and topic and cluster administration.
 type Topics interface {
 	CreateTopic(
 		ctx context.Context, name string, typ catalog.TopicType, settings map[string]string,
@@ -67,7 +68,7 @@ type Topics interface {
 	CompactTopic(ctx context.Context, name string) error
 	ScanKeys(ctx context.Context, q keys.KeyScan) (keys.KeyPage, error)
 	OpenProducer(topic, name string) (id batch.ProducerID, session uint64, err error)
-	// CloseProducer waits for nothing.
+	// CloseProducer discards a producer's deduplication state. It does not block.
 	CloseProducer(topic string, id batch.ProducerID, session uint64) error
 	ClusterStatus(ctx context.Context) (node.ClusterStatus, error)
 	RemoveNode(ctx context.Context, name string) error
@@ -76,16 +77,16 @@ type Topics interface {
 	Rebalance(ctx context.Context, begin bool) error
 	GrowVnodes(ctx context.Context, to int) error
 	SplitVnode(ctx context.Context, number int) error
-	// Access is about who may do what.
+	// Access manages identities, roles, tenants and quotas.
 	Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error)
 	Backups
 }
 
-// Subscription is a topic that is pushed.
+// Subscription is a stream of deliveries with credit-based flow control.
 type Subscription interface {
 	// Grant adds credit and never blocks.
 	Grant(records, bytes uint64)
-	// Next waits for records and credit. It is called by one goroutine.
+	// Next blocks until there are both records and credit. It must not be called concurrently.
 	Next(ctx context.Context) (stream.Delivery, error)
 	Close()
 }

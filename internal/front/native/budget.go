@@ -6,9 +6,8 @@ import (
 	"sync"
 )
 
-// budget is a number of bytes that are lent out. Who asks for more than is
-// there waits, and is served in the order of asking, so that a large request
-// is not passed by small ones for ever.
+// budget is a weighted semaphore that counts bytes. Waiters are served in FIFO order, so that small requests
+// cannot starve a large one.
 type budget struct {
 	size int64
 
@@ -19,13 +18,13 @@ type budget struct {
 
 type waiter struct {
 	n     int64
-	ready chan struct{} // closed when n was lent
+	ready chan struct{} // closed once the n bytes are granted
 }
 
 func newBudget(size int64) *budget { return &budget{size: size} }
 
-// acquire borrows n bytes, or all there are if n is more than that, and says
-// how many they were. It fails with the cause of ctx.
+// acquire blocks until it has reserved n bytes, capped at the budget's size, and returns the amount reserved.
+// If ctx is done first, it returns ctx's cause.
 func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 	if ctx.Err() != nil {
 		return 0, context.Cause(ctx)
@@ -52,13 +51,13 @@ func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 	if i := slices.Index(b.waiters, w); i >= 0 {
 		b.waiters = slices.Delete(b.waiters, i, i+1)
 	} else {
-		b.lent -= n // it was lent meanwhile
+		b.lent -= n // granted concurrently with the cancellation
 	}
 	b.serve()
 	return 0, context.Cause(ctx)
 }
 
-// try borrows n bytes if they need not be waited for.
+// try reserves n bytes if they are available immediately.
 func (b *budget) try(n int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -69,7 +68,7 @@ func (b *budget) try(n int64) bool {
 	return true
 }
 
-// release gives n borrowed bytes back.
+// release returns n bytes to the budget.
 func (b *budget) release(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -77,14 +76,14 @@ func (b *budget) release(n int64) {
 	b.serve()
 }
 
-// short says whether n bytes would have to wait.
+// wouldBlock reports whether acquiring n bytes would block.
 func (b *budget) short(n int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.waiters) > 0 || b.lent+min(n, b.size) > b.size
 }
 
-// starved says whether somebody waits.
+// hasWaiters reports whether any goroutine is blocked in acquire.
 func (b *budget) starved() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -99,14 +98,14 @@ func (b *budget) serve() {
 	}
 }
 
-// allowance is what a connection may borrow: from its own budget, and with it
-// from the one that all connections share. It asks its own first: a
-// connection that waits for itself keeps nothing from others.
+// allowance pairs a connection's own budget with the budget shared by all connections. It acquires from its own
+// budget first, so that a connection blocked on its own limit does not tie up more of the shared one.
 type allowance struct {
 	own, shared *budget
 }
 
-// acquire borrows about n bytes and says how many.
+// acquire reserves n bytes from both budgets, capped at the connection's limit, and returns the amount
+// reserved.
 func (a allowance) acquire(ctx context.Context, n int64) (int64, error) {
 	n, err := a.own.acquire(ctx, n)
 	if err != nil {
@@ -119,7 +118,7 @@ func (a allowance) acquire(ctx context.Context, n int64) (int64, error) {
 	return n, nil
 }
 
-// try borrows n bytes if they need not be waited for.
+// try reserves n bytes if they are available immediately.
 func (a allowance) try(n int64) bool {
 	switch {
 	case n == 0:
@@ -133,10 +132,10 @@ func (a allowance) try(n int64) bool {
 	return false
 }
 
-// short says whether n bytes would have to wait.
+// wouldBlock reports whether acquiring n bytes would block.
 func (a allowance) short(n int64) bool { return a.own.short(n) || a.shared.short(n) }
 
-// release gives n bytes back.
+// release returns n bytes to both budgets.
 func (a allowance) release(n int64) {
 	if n > 0 {
 		a.own.release(n)

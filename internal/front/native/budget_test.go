@@ -16,7 +16,7 @@ func TestBudgetServesInTheOrderOfAsking(t *testing.T) {
 			go func() { served <- mustAcquire(t, b, n) }()
 			synctest.Wait()
 		}
-		// One would fit, but it came after eight, which does not.
+		// The request for 1 would fit, but it is queued after the request for 8, which does not.
 		if len(served) != 0 {
 			t.Errorf("served %d", <-served)
 		}
@@ -56,7 +56,7 @@ func TestBudgetForgetsWhoGivesUp(t *testing.T) {
 		if err := <-failed; err != cause {
 			t.Errorf("got %v, want the cause", err)
 		}
-		// Who waited behind it is served, and nothing is lost.
+		// The next waiter is served, and no budget is leaked.
 		<-served
 		b.release(6)
 		b.release(1)

@@ -12,52 +12,48 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// Config has the limits of a server. A zero field has its default.
+// Config configures a Server. Zero fields take their default values.
 type Config struct {
-	// Name is what clients are told of the broker: program and version.
-	// Default: quire.
+	// Name is the program name and version reported to clients. The default is "quire".
 	Name string
-	// Log gets what an operator should know. Default: nothing is logged.
+	// Log receives the server's log output. By default it is discarded.
 	Log *slog.Logger
-	// Registerer gets the metrics. Default: they are not registered.
+	// Registerer, if non-nil, is used to register the server's metrics.
 	Registerer prometheus.Registerer
 
-	// Login says what a client may use. Default: everybody may use the whole broker.
+	// Login authenticates a client and returns its view of the broker. If it is nil, every client has full
+	// access.
 	Login func(transport.Claim) (Login, error)
 
-	// MaxConnections bounds the open connections. Default 10,000, at most
-	// 1,000,000.
+	// MaxConnections limits the number of open connections. The default is 10,000 and the maximum is 1,000,000.
 	MaxConnections int
-	// MaxInFlight bounds the requests in flight on a connection. Default and
-	// most: 1,024.
+	// MaxInFlight limits the requests in flight on one connection. The default and maximum is 1,024.
 	MaxInFlight int
 
-	// ProduceBytes bounds the batches of one connection that are being read or
-	// wait for the broker's answer. Default 64 MiB, at least a frame, 16 MiB.
+	// ProduceBytes limits the payload bytes of one connection that are being read or are waiting for the
+	// broker. The default is 64 MiB and the minimum is one frame, 16 MiB.
 	ProduceBytes int64
-	// ProduceBytesInAll bounds the same for all connections together. Default
-	// 1 GiB, at least ProduceBytes.
+	// ProduceBytesInAll is the same limit across all connections. The default is 1 GiB and the minimum is
+	// ProduceBytes.
 	ProduceBytesInAll int64
-	// QueuedBytes bounds the answers of one connection that wait to be
-	// written. Default 64 MiB, at least a frame, 16 MiB.
+	// QueuedBytes limits the response bytes queued for writing on one connection. The default is 64 MiB and the
+	// minimum is one frame, 16 MiB.
 	QueuedBytes int64
-	// QueuedBytesInAll bounds the same for all connections together. Default
-	// 1 GiB, at least QueuedBytes.
+	// QueuedBytesInAll is the same limit across all connections. The default is 1 GiB and the minimum is
+	// QueuedBytes.
 	QueuedBytesInAll int64
 
-	// HandshakeTimeout is how long a new connection has for its handshake.
-	// Default 10 s.
+	// HandshakeTimeout limits the duration of the handshake. The default is 10 seconds.
 	HandshakeTimeout time.Duration
-	// FrameTimeout is how long a frame may take from its first byte to its
-	// last. Between frames a connection may be idle for ever. Default 60 s.
+	// FrameTimeout limits the time to receive a frame once it has started. There is no idle timeout between
+	// frames. The default is 60 seconds.
 	FrameTimeout time.Duration
-	// WriteStall is how long a client may take nothing while answers wait for
-	// it. While QueuedBytesInAll is used up it is only pressedStall. Default
-	// 30 s.
+	// WriteStall is how long a client may leave its responses unread before it is disconnected. The default is
+	// 30 seconds. While QueuedBytesInAll is exhausted, the shorter contendedStall applies.
 	WriteStall time.Duration
 }
 
-// withDefaults fills in the defaults and checks the bounds.
+// withDefaults fills in the defaults and validates the result.
 func (c Config) withDefaults() (Config, error) {
 	if c.Name == "" {
 		c.Name = "quire"
@@ -75,7 +71,7 @@ func (c Config) withDefaults() (Config, error) {
 		bound("FrameTimeout", &c.FrameTimeout, time.Minute, 1, time.Hour),
 		bound("WriteStall", &c.WriteStall, 30*time.Second, 1, time.Hour),
 	)
-	// These have those of one connection as their lower bounds.
+	// The server-wide limits must be at least the per-connection limits.
 	return c, errors.Join(
 		err,
 		bound("ProduceBytesInAll", &c.ProduceBytesInAll, max(1<<30, c.ProduceBytes), c.ProduceBytes, most),
@@ -83,7 +79,7 @@ func (c Config) withDefaults() (Config, error) {
 	)
 }
 
-// bound sets a field that is zero to its default and checks its bounds.
+// bound sets a zero field to its default and checks that the value is between low and high.
 func bound[T ~int | ~int64](name string, field *T, fallback, low, high T) error {
 	if *field == 0 {
 		*field = fallback

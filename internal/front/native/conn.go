@@ -17,46 +17,48 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// conn is one connection. Its run is the reader, until another goroutine relieves it; the
-// writer is another goroutine, and so is each request that may wait.
+// conn is a client connection. It has a reader goroutine, a writer goroutine, and one goroutine for each
+// request that may block. The reader starts in run, but may be replaced while it commits a write inline (see
+// commitInline).
 type conn struct {
 	srv *Server
 	nc  net.Conn
-	// broker is what the client may use of it.
+	// broker is the client's view of the broker, restricted to its permissions.
 	broker Broker
 	meter  quota.Meter
-	// patient lies below a connection with TLS, nil without.
+	// stallConn is the stall-detecting connection underneath TLS, or nil without TLS.
 	patient *transport.Patient
 	reader  *wire.Reader
 	change  changeMemory
 	out     *outbox
-	// produces and answers bound the bytes on their way in and out.
+	// produces limits the bytes of incoming writes, and responses the bytes of queued responses.
 	produces allowance
 	answers  allowance
 	requests requests
-	topics   chan struct{}  // a token for each request about topics that runs
-	tasks    sync.WaitGroup // requests that have a goroutine
-	worker   chan func()    // takes a request while the goroutine that stays is idle, see work
-	notices  bool           // the client takes frames that it has not asked for
-	small    int64          // requests in a row that were small writes, see leads
-	leading  atomic.Int64   // which of them the reader leads with, 0 for none
-	watched  atomic.Bool    // somebody will look after a reader that leads
-	writer   sync.WaitGroup // the goroutine that writes answers
-	unwatch  func() bool    // ends the watch on cut
+	topics   chan struct{}  // semaphore for administrative requests
+	tasks    sync.WaitGroup // request goroutines
+	worker   chan func()    // hands a request to the idle worker; see work
+	notices  bool           // the client accepts unsolicited frames
+	small    int64          // count of consecutive small writes; see shouldCommitInline
+	leading  atomic.Int64   // the value of smallWrites for the inline commit in progress, or 0
+	watched  atomic.Bool    // the takeover timer is armed
+	writer   sync.WaitGroup // the writer goroutine
+	unwatch  func() bool    // unregisters the AfterFunc on aborted
 
-	// streak says when it joins a loop. gathering: that will send the acknowledgements.
+	// streak decides when the connection joins an event loop. coalescing is set while that loop will flush the
+	// acknowledgements.
 	streak    transport.Streak
 	gathering atomic.Bool
 
-	// cut ends when the connection is cut: everything stops. stopping ends
-	// before that, when no more requests are read; what waits for something to
-	// happen stops, and the rest finishes. Its cause says why.
+	// A connection stops in two stages. stopping is canceled first, when no more requests are read: long polls
+	// and subscriptions end, and other requests finish. aborted is canceled when the connection is torn down,
+	// which stops everything. Each context's cause gives the reason.
 	cut      context.Context
 	kill     context.CancelCauseFunc
 	stopping context.Context
 	cancel   context.CancelCauseFunc
 
-	deadline sync.Mutex // held while the read deadline is set
+	deadline sync.Mutex // serializes changes to the read deadline
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
@@ -79,9 +81,9 @@ func newConn(s *Server, nc net.Conn) *conn {
 	return c
 }
 
-// run serves the connection to its end, perhaps beyond its own return. All that it started
-// has ended when the server forgets the connection, except for produces that the broker has
-// not answered on one that was cut.
+// run serves the connection. It may return early if another goroutine takes over reading. All of the
+// connection's goroutines have exited by the time the server unregisters it, but on an aborted connection,
+// write callbacks may still be pending in the broker.
 func (c *conn) run() {
 	c.unwatch = context.AfterFunc(c.cut, c.abandon)
 	c.writer.Go(c.write)
@@ -92,14 +94,15 @@ func (c *conn) run() {
 	c.readOn()
 }
 
-// readOn reads requests, and ends the connection unless another reader goes on with it.
+// readLoop reads requests and then closes the connection, unless another goroutine has taken over reading.
 func (c *conn) readOn() {
 	if err := c.readRequests(); err != errRelieved {
 		c.end(err)
 	}
 }
 
-// end ends the connection, from which nothing more is read because of err.
+// end shuts down the connection after the reader has stopped with err. It waits for the outstanding responses
+// to be written, unless the connection is aborted.
 func (c *conn) end(err error) {
 	polite := c.leave(err)
 	c.stop(reason(err))
@@ -110,7 +113,7 @@ func (c *conn) end(err error) {
 	case <-c.cut.Done():
 	}
 	c.tasks.Wait()
-	// The goodbye says that what has no answer had no effect.
+	// This final frame promises the client that requests without a response had no effect.
 	if cause := context.Cause(c.stopping); polite && answered && (errors.Is(cause, errShutdown) || errors.Is(cause, errRights)) {
 		c.tell(0, cause)
 	}
@@ -125,22 +128,22 @@ func (c *conn) end(err error) {
 	c.srv.forget(c)
 }
 
-// abandon drops what is not written and closes the connection.
+// abandon drops unwritten responses and closes the socket.
 func (c *conn) abandon() {
 	c.out.kill()
 	_ = transport.Cut(c.nc)
 }
 
-// stop makes the reader stop, and all that waits for something to happen.
+// stop interrupts the reader and ends long polls and subscriptions.
 func (c *conn) stop(cause error) {
 	c.cancel(cause)
 	c.deadline.Lock()
 	defer c.deadline.Unlock()
-	_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // a connection that is gone needs none
+	_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // fails only if the connection is already closed
 }
 
-// expect gives the client until d from now for what it has begun; 0 is for
-// ever. A stopped connection stays stopped.
+// setReadTimeout sets the read deadline to d from now, or clears it if d is 0. It does nothing once the
+// connection is stopping, so that it cannot undo stop.
 func (c *conn) expect(d time.Duration) {
 	c.deadline.Lock()
 	defer c.deadline.Unlock()
@@ -151,10 +154,10 @@ func (c *conn) expect(d time.Duration) {
 	if d > 0 {
 		t = time.Now().Add(d)
 	}
-	_ = c.nc.SetReadDeadline(t) // a connection that is gone says so when it is read
+	_ = c.nc.SetReadDeadline(t) // the next read reports a closed connection
 }
 
-// reason is what the requests are told that wait when the reader ends with err.
+// cancelCause returns the error for waiting requests when the reader stops with err.
 func reason(err error) error {
 	if status.CodeOf(err) == status.Internal {
 		return status.New(status.Canceled, "the connection ended: %w", err)
@@ -162,8 +165,7 @@ func reason(err error) error {
 	return err
 }
 
-// violation is an error that ends the connection. id is the request that it
-// speaks of, 0 for none.
+// violation is a client error that closes the connection. id is the offending request, or 0.
 type violation struct {
 	id  uint64
 	err error
@@ -172,8 +174,8 @@ type violation struct {
 func (v *violation) Error() string { return v.err.Error() }
 func (v *violation) Unwrap() error { return v.err }
 
-// leave tells the client why the reader ended with err, if there is something
-// to tell. It says whether the client may still be there to read.
+// reportReadError sends the client the reason why the reader stopped, if there is one to send. It reports
+// whether the client may still be reading.
 func (c *conn) leave(err error) bool {
 	log := c.srv.cfg.Log.With("client", c.nc.RemoteAddr().String())
 	var v *violation
@@ -181,7 +183,7 @@ func (c *conn) leave(err error) bool {
 	case c.stopping.Err() != nil, errors.Is(err, errAnswered):
 		return c.cut.Err() == nil
 	case errors.Is(err, io.EOF):
-		// The client is gone, or has asked all that it wanted to.
+		// The client has disconnected, or has only closed its write side.
 		return true
 	case errors.As(err, &v):
 		log.Debug("connection refused", "error", v.err)
@@ -200,10 +202,9 @@ func (c *conn) leave(err error) bool {
 	return false
 }
 
-// answer ends the request id of type t with message m of type as, and batches
-// behind it for which held bytes were borrowed. done, if not nil, is called
-// when they are written. The last answer that the connection owes is sent by the
-// caller if that needs no waiting: there is nothing to gather it with.
+// respond completes request id of type t with a response of type as. held is the budget reserved for the
+// response, and done, if non-nil, is called once it is written. If no other request is in flight, there is
+// nothing to coalesce with, so respond tries a non-blocking write itself.
 func (c *conn) answer(t wire.Type, id uint64, as wire.Type, m wire.Message, payload [][]byte, held int64, done func()) {
 	if left := c.requests.end(id); left > 0 {
 		c.answered(t, id, c.out.add(as, id, m, payload, held, done))
@@ -213,19 +214,19 @@ func (c *conn) answer(t wire.Type, id uint64, as wire.Type, m wire.Message, payl
 	c.sendGathered()
 }
 
-// answered settles the request id of type t, whose answer is queued unless there
-// is an err.
+// finishRequest completes request id of type t. If err is nil, the response must already be queued. Otherwise
+// finishRequest sends err.
 func (c *conn) answered(t wire.Type, id uint64, err error) {
-	c.srv.metrics.ended(t, err) // before the client can know of it
+	c.srv.metrics.ended(t, err) // count first, so that the metric is not behind an error that the client has seen
 	if err != nil {
 		c.tell(id, err)
 	}
 	c.requests.settle()
 }
 
-// acknowledge ends the write id of type t. When it was the only one under way at the
-// server, its answer is written by the caller: there is nothing to gather it
-// with, and handing it over to the writer would cost more than writing it.
+// acknowledge sends the response to a write. alone means that no other write is in flight on the server. The
+// response is then written inline, because there is nothing to coalesce with and waking the writer would cost
+// more than the write.
 func (c *conn) acknowledge(t wire.Type, id uint64, m wire.Message, alone bool) {
 	if c.gathering.Load() {
 		c.requests.end(id)
@@ -244,13 +245,13 @@ func (c *conn) acknowledge(t wire.Type, id uint64, m wire.Message, alone bool) {
 	c.answered(t, id, err)
 }
 
-// fail ends the request id of type t with err.
+// fail completes request id of type t with err.
 func (c *conn) fail(t wire.Type, id uint64, err error) {
 	c.requests.end(id)
 	c.answered(t, id, err)
 }
 
-// tell sends an Error. That one always fits into a frame.
+// sendError queues an Error frame, which always fits within the frame limit.
 func (c *conn) tell(id uint64, err error) {
 	m := wire.ErrorMessage(err)
 	var refusal *leader.Refusal

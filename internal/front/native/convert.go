@@ -19,7 +19,7 @@ func positions(list []ident.Position) []uint64 {
 }
 
 func filterOf(m *quirev1.Filter) stream.Filter {
-	// An empty key or prefix is one, and not nil.
+	// An empty key or prefix is a valid filter, so it must not become nil.
 	switch by := m.GetBy().(type) {
 	case *quirev1.Filter_Key:
 		return stream.Filter{Key: append([]byte{}, by.Key...)}
@@ -62,11 +62,10 @@ func subscribeRequest(m *quirev1.SubscribeRequest) (stream.SubscribeRequest, err
 	return req, nil
 }
 
-// bounded is n as an int, also where that has 32 bits. The broker has lower
-// limits.
+// bounded converts n to an int without overflowing on 32-bit platforms. The broker applies lower limits.
 func bounded(n uint32) int { return int(min(n, math.MaxInt32)) }
 
-// delivery is d as a message, and the batches that go behind it.
+// delivery converts d to a wire message and its payload batches.
 func delivery(d *stream.Delivery) (*quirev1.Delivery, [][]byte) {
 	m := &quirev1.Delivery{Start: d.Start, Cursor: d.Cursor, AtEnd: d.AtEnd}
 	if d.Gap != nil {
@@ -87,10 +86,10 @@ func delivery(d *stream.Delivery) (*quirev1.Delivery, [][]byte) {
 	return m, batches
 }
 
-// sliceCost is about what a slice costs beside its batch.
+// sliceCost approximates the memory overhead of a slice, excluding its batch.
 const sliceCost = 128
 
-// deliverySize is about how much memory d needs until it is written.
+// deliverySize estimates the memory that d occupies until it is written.
 func deliverySize(d *stream.Delivery) int64 {
 	n := int64(len(d.Start) + len(d.Cursor) + sliceCost)
 	for _, s := range d.Slices {

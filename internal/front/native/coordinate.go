@@ -6,7 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// coordinate has a request about a group or a queue answered, which may wait for records.
+// coordinate starts a group or queue request, which may block waiting for records.
 func (c *conn) coordinate(f wire.Frame) error {
 	a, ok, err := c.enterAsked(f)
 	if ok {
@@ -15,7 +15,7 @@ func (c *conn) coordinate(f wire.Frame) error {
 	return err
 }
 
-// asked is such a request in flight.
+// coordinatorRequest is a group or queue request in flight.
 type asked struct {
 	typ     wire.Type
 	id      uint64
@@ -24,7 +24,7 @@ type asked struct {
 	cancel  context.CancelCauseFunc
 }
 
-// enterAsked is enter for such a request.
+// registerCoordinatorRequest decodes and registers a group or queue request. ok and err are as for register.
 func (c *conn) enterAsked(f wire.Frame) (a asked, ok bool, err error) {
 	a = asked{typ: f.Type, id: f.ID, request: wire.New(f.Type)}
 	if err := f.Unmarshal(a.request); err != nil {
@@ -43,7 +43,7 @@ func (c *conn) ask(a asked) {
 	})
 }
 
-// await has another goroutine wait for an answer and send it.
+// await calls wait on another goroutine and sends its result as the response.
 func (c *conn) await(a asked, wait func(context.Context) (wire.Message, error)) {
 	c.work(func() {
 		defer a.cancel(nil)
@@ -62,8 +62,8 @@ func (c *conn) await(a asked, wait func(context.Context) (wire.Message, error)) 
 	})
 }
 
-// work runs a request in another goroutine. The first one stays for later requests, since a new one spends a tenth of a
-// claim on growing its stack. Only the reader calls it.
+// work runs request on another goroutine. The first such goroutine is kept as a worker, because growing a new
+// stack accounts for a tenth of the cost of a claim. Only the reader may call work.
 func (c *conn) work(request func()) {
 	if c.worker != nil {
 		select {

@@ -17,8 +17,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// fakeBroker is a broker that tests play. What is not set answers at once
-// with nothing in it.
+// fakeBroker is a Broker with hooks for tests. Methods without a hook return an empty result immediately.
 type fakeBroker struct {
 	produce   func(topics.ProduceRequest, func(leader.Result, error))
 	fetch     func(context.Context, stream.FetchRequest) (stream.Delivery, error)
@@ -47,12 +46,12 @@ func (b *fakeBroker) Lead(f func()) {
 	f()
 }
 
-// Access is of a broker that asks nobody who he is.
+// Access behaves like a broker without access control.
 func (b *fakeBroker) Access(context.Context, *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
 	return &quirev1.AccessResponse{}, nil
 }
 
-// WriteKey, ReadKeyNow, ReadKey and ScanKeys are of a broker that has no keys.
+// WriteKey, ReadKeyNow, ReadKey and ScanKeys behave like a broker without keys.
 func (b *fakeBroker) WriteKey(_ leader.KeyWrite, done func(keys.KeyResult, error)) {
 	done(keys.KeyResult{Version: "v"}, nil)
 }
@@ -69,7 +68,6 @@ func (b *fakeBroker) ScanKeys(context.Context, keys.KeyScan) (keys.KeyPage, erro
 	return keys.KeyPage{}, nil
 }
 
-// Ask answers with nothing in it.
 func (b *fakeBroker) LeadAlone(f func()) { b.Lead(f) }
 
 func (b *fakeBroker) Begin(wire.Message) *wire.Begun { return nil }
@@ -78,7 +76,7 @@ func (b *fakeBroker) Ask(_ context.Context, t wire.Type, _ wire.Message) (wire.M
 	return wire.New(t + 1), nil
 }
 
-// Brokers is alone, unless the test has others.
+// Brokers reports a standalone broker unless the test overrides it.
 func (b *fakeBroker) Brokers() (node.Brokers, <-chan struct{}) {
 	if b.brokers != nil {
 		return b.brokers()
@@ -86,7 +84,7 @@ func (b *fakeBroker) Brokers() (node.Brokers, <-chan struct{}) {
 	return node.Brokers{}, nil
 }
 
-// Fetch finds an empty topic, unless the test has one.
+// Fetch reads an empty topic unless the test overrides it.
 func (b *fakeBroker) Fetch(ctx context.Context, req stream.FetchRequest) (stream.Delivery, error) {
 	if b.fetch != nil {
 		return b.fetch(ctx, req)
@@ -94,8 +92,7 @@ func (b *fakeBroker) Fetch(ctx context.Context, req stream.FetchRequest) (stream
 	return emptyTopic(ctx, req)
 }
 
-// emptyTopic is a fetch of a topic that stays empty. A long poll waits until
-// it is canceled.
+// emptyTopic serves a fetch from a topic that stays empty. A long poll blocks until it is canceled.
 func emptyTopic(ctx context.Context, req stream.FetchRequest) (stream.Delivery, error) {
 	if req.Wait > 0 {
 		<-ctx.Done()
@@ -239,7 +236,7 @@ func (b *fakeBroker) find(name string) (int, error) {
 	return 0, status.New(status.TopicNotFound, "there is no topic %s", name)
 }
 
-// fakeSubscription gives what the test sends, if there is credit for a record.
+// fakeSubscription returns the deliveries that the test sends, when it has credit for a record.
 type fakeSubscription struct {
 	deliveries chan stream.Delivery
 	closed     chan struct{}
@@ -305,7 +302,7 @@ func (s *fakeSubscription) Next(ctx context.Context) (stream.Delivery, error) {
 
 func (s *fakeSubscription) Close() { close(s.closed) }
 
-// deliveryOf has one batch of n bytes.
+// deliveryOf returns a delivery with one batch of n bytes.
 func deliveryOf(n int, cursor string) stream.Delivery {
 	return stream.Delivery{
 		Slices: []stream.Slice{{Batch: make([]byte, n), Take: 1}},

@@ -12,15 +12,14 @@ import (
 )
 
 const (
-	// maxFetch is the most that a fetch reads at once, which is also the
-	// default.
+	// maxFetch is the default and maximum size of a fetch, in bytes.
 	maxFetch = 8 << 20
-	// maxPoll is the most that a long poll has read when it gets its first
-	// record, if that is not larger itself.
+	// maxPoll limits the bytes that a long poll reads without a reservation. A single larger record can exceed
+	// it.
 	maxPoll = 64 << 10
 )
 
-// fetch begins a fetch.
+// fetch starts a fetch request on its own goroutine.
 func (c *conn) fetch(f wire.Frame) error {
 	var m quirev1.FetchRequest
 	if err := f.Unmarshal(&m); err != nil {
@@ -46,12 +45,11 @@ func (c *conn) fetch(f wire.Frame) error {
 	return nil
 }
 
-// read reads for a fetch, with held bytes borrowed for its answer.
+// read performs a fetch and returns the delivery and the response budget reserved for it.
 //
-// Room for the answer comes before the answer: a client that asks for a lot
-// and reads nothing makes fetches wait, not memory fill. A long poll cannot
-// hold room while it waits. It waits without, for little; if what comes is
-// more than that, it is thrown away and read again once there is room.
+// The budget is reserved before reading, so a client that requests a lot and reads nothing blocks its own
+// fetches instead of filling memory. A long poll cannot hold a reservation while it waits, so it waits without
+// one and reads at most maxPoll bytes. A larger result is discarded and read again with a reservation.
 func (c *conn) read(
 	ctx context.Context, cancel context.CancelCauseFunc, req stream.FetchRequest,
 ) (stream.Delivery, int64, error) {
@@ -83,7 +81,7 @@ func (c *conn) read(
 	}
 }
 
-// readNow borrows room and reads what is there.
+// readNow reserves response budget and fetches the available records without waiting for new ones.
 func (c *conn) readNow(ctx context.Context, req stream.FetchRequest) (stream.Delivery, int64, error) {
 	room := int64(maxFetch)
 	if req.MaxBytes > 0 {
@@ -108,7 +106,7 @@ func (c *conn) readNow(ctx context.Context, req stream.FetchRequest) (stream.Del
 
 func empty(d *stream.Delivery) bool { return len(d.Slices) == 0 && d.Gap == nil }
 
-// poll waits for a first record, as long as the connection takes requests.
+// poll waits for the first record. It ends early if the connection is stopping.
 func (c *conn) poll(
 	ctx context.Context, cancel context.CancelCauseFunc, req stream.FetchRequest, wait time.Duration,
 ) (stream.Delivery, error) {
@@ -122,22 +120,22 @@ func (c *conn) poll(
 	return d, told(ctx, err)
 }
 
-// room waits until n more bytes of answers may wait to be written.
+// reserveResponse blocks until it has reserved n bytes of response budget, and returns the amount reserved.
 func (c *conn) room(ctx context.Context, n int64) (int64, error) {
 	if c.answers.short(n) {
 		c.srv.metrics.limit(limitQueuedBytes)
 	}
 	n, err := c.answers.acquire(ctx, n)
 	if err == nil && c.cut.Err() != nil {
-		// What became free is what a cut connection gave back. ctx, which
-		// derives from its end, may hear of that a moment later.
+		// The budget was freed because this connection was aborted. ctx derives from c.aborted, but its
+		// cancellation may lag slightly.
 		c.answers.release(n)
 		return 0, context.Cause(c.cut)
 	}
 	return n, err
 }
 
-// told is err, or if ctx has ended the reason for that.
+// errOrCause returns ctx's cause if err is non-nil and ctx is done. Otherwise it returns err.
 func told(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)

@@ -10,9 +10,8 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// FuzzConnection sends arbitrary bytes on a connection that has shaken hands
-// or not. Whatever they are, the connection ends and has given back all that
-// it had borrowed.
+// FuzzConnection sends arbitrary bytes, with or without a preceding handshake. The connection must end and
+// release all of its budget.
 func FuzzConnection(f *testing.F) {
 	frames := func(parts ...[]byte) []byte { return bytes.Join(parts, nil) }
 	frame := func(t wire.Type, id uint64, m wire.Message, payload string) []byte {
@@ -47,7 +46,7 @@ func FuzzConnection(f *testing.F) {
 			defer close(read)
 			_, _ = io.Copy(io.Discard, client)
 		}()
-		_, _ = client.Write(sent) // the server may have heard enough
+		_, _ = client.Write(sent) // the server may close the connection early
 		_ = client.Close()
 		srv.tasks.Wait()
 		<-read

@@ -13,11 +13,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// errAnswered says that nothing more is to be told: the client speaks another
-// protocol and was answered in that, or cannot be.
+// errWrongProtocol indicates that the client speaks another protocol, so no error frame should be sent.
 var errAnswered = errors.New("not Quire's protocol")
 
-// handshake reads the preface and Hello and answers it.
+// handshake reads the preface and the HelloRequest, authenticates the client and responds.
 func (c *conn) handshake() error {
 	c.expect(c.srv.cfg.HandshakeTimeout)
 	if err := c.reader.ReadPreface(); err != nil {
@@ -57,15 +56,15 @@ func (c *conn) handshake() error {
 	}, hello.Notices)
 }
 
-// strange answers a client that did not send the preface.
+// handleBadPreface handles a failure to read the preface. It recognizes HTTP and TLS clients.
 func (c *conn) strange(err error) error {
 	switch {
 	case errors.Is(err, wire.ErrHTTP):
 		_ = c.nc.SetWriteDeadline(time.Now().Add(lingerTime))
-		_, _ = io.WriteString(c.nc, httpAnswer) // whoever is there may be gone
+		_, _ = io.WriteString(c.nc, httpAnswer) // best effort
 		return errAnswered
 	case errors.Is(err, wire.ErrTLS):
-		// Clients that are set up wrongly come again and again.
+		// Log only once, because a misconfigured client keeps reconnecting.
 		c.srv.warnTLS.Do(func() {
 			c.srv.cfg.Log.Warn("a client speaks TLS on the native port, which has none",
 				"client", c.nc.RemoteAddr().String())
@@ -82,8 +81,8 @@ func (c *conn) slowHandshake(err error) error {
 	return err
 }
 
-// readError is what an error of the reader means for the connection: the
-// client's fault, or the connection's.
+// readError classifies a read error. A status error becomes a violation, and an I/O error is returned
+// unchanged.
 func (c *conn) readError(id uint64, err error) error {
 	var e *status.Error
 	if errors.As(err, &e) {

@@ -15,7 +15,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// writeKey hands a change of a key to the broker, as produce does with a batch.
+// writeKey submits a key write to the broker without waiting for the result, like produce.
 func (c *conn) writeKey(f wire.Frame, held int64) error {
 	m, err := c.change.read(f)
 	ok := false
@@ -40,14 +40,14 @@ func (c *conn) writeKey(f wire.Frame, held int64) error {
 	return nil
 }
 
-// keyChange is a change of a key that has no answer yet. Its memory is used again.
+// keyChange is a key write in flight. It is pooled to avoid allocations.
 type keyChange struct {
 	c        *conn
 	id       uint64
 	held     int64
 	number   batch.Producer
 	response quirev1.WriteKeyResponse
-	// done is answer, bound once.
+	// done caches the method value k.complete, to avoid an allocation per write.
 	done func(keys.KeyResult, error)
 }
 
@@ -78,13 +78,13 @@ func (k *keyChange) answer(res keys.KeyResult, err error) {
 	spareKeyChanges.Put(k)
 }
 
-// changeMemory is that of the request which a connection has read last.
+// writeKeyDecoder holds the reusable memory for decoding a connection's WriteKeyRequests.
 type changeMemory struct {
 	request quirev1.WriteKeyRequest
 	number  quirev1.WriteNumber
 }
 
-// read gives a request that is valid until the next one. Its key and its texts stay.
+// read decodes f. The request is valid until the next call, but its key and strings may be retained.
 func (c *changeMemory) read(f wire.Frame) (*quirev1.WriteKeyRequest, error) {
 	c.number = quirev1.WriteNumber{Producer: c.number.Producer[:0]}
 	c.request = quirev1.WriteKeyRequest{Number: &c.number}
@@ -95,7 +95,7 @@ func (c *changeMemory) read(f wire.Frame) (*quirev1.WriteKeyRequest, error) {
 	return &c.request, err
 }
 
-// keyWrite is what a request asks for. number is the memory for its own.
+// keyWrite converts a request to a leader.KeyWrite. number provides the storage for its producer sequence.
 func keyWrite(m *quirev1.WriteKeyRequest, value []byte, number *batch.Producer) (leader.KeyWrite, error) {
 	w := leader.KeyWrite{
 		Topic: m.Topic, Key: keyOf(m.Key), Value: value, TTL: time.Duration(min(m.TtlUs, maxTTL)) * time.Microsecond,
@@ -130,7 +130,7 @@ func keyWrite(m *quirev1.WriteKeyRequest, value []byte, number *batch.Producer) 
 	return w, nil
 }
 
-// producerOf is the identity of a producer.
+// producerOf parses a producer ID.
 func producerOf(b []byte) (id batch.ProducerID, err error) {
 	if len(b) != len(id) {
 		return id, status.New(status.InvalidArgument, "a producer is named by %d bytes, not by %d", len(id), len(b))
@@ -138,10 +138,10 @@ func producerOf(b []byte) (id batch.ProducerID, err error) {
 	return batch.ProducerID(b), nil
 }
 
-// maxTTL is a hundred years, in microseconds.
+// maxTTL is 100 years, in microseconds.
 const maxTTL = 100 * 365 * 24 * 3600 * 1_000_000
 
-// keyOf is a key of a message: an empty one is a key.
+// keyOf converts a nil key to an empty one, because the wire encoding does not distinguish them.
 func keyOf(b []byte) []byte {
 	if b == nil {
 		return []byte{}
@@ -149,8 +149,7 @@ func keyOf(b []byte) []byte {
 	return b
 }
 
-// readKey answers at once what the broker has at hand, and has a goroutine wait for the
-// rest.
+// readKey serves a key read inline if it needs no waiting, and otherwise on a new goroutine.
 func (c *conn) readKey(f wire.Frame) error {
 	var m quirev1.ReadKeyRequest
 	if err := f.Unmarshal(&m); err != nil {
@@ -204,7 +203,7 @@ func freshness(by quirev1.ReadBy) topics.Freshness {
 	return topics.ByLease
 }
 
-// keyAnswer is the message and the payload that answer a read.
+// keyResponse returns the response message and payload for a key read.
 func keyAnswer(v *keys.KeyValue) (*quirev1.ReadKeyResponse, [][]byte) {
 	m := &quirev1.ReadKeyResponse{
 		Found: v.Found, Version: v.Version, Sum: v.Sum, ExpiryUs: int64(v.Expiry), WrittenUs: int64(v.Written),

@@ -8,37 +8,40 @@ import (
 )
 
 const (
-	// patience is how long a disk may hold the reader of a connection, at least; at most it is
-	// twice that.
+	// takeoverInterval limits how long an inline commit can block the reader. Another goroutine takes over
+	// reading after one to two intervals.
 	patience = 20 * time.Millisecond
-	// leadBytes is the largest write with which a reader leads. Behind a large one there will soon be
-	// more to read, and nobody would.
+	// maxInlineBytes is the largest write that is committed inline. A large write is usually followed by more
+	// data, which would go unread during the commit.
 	leadBytes = 16 << 10
-	// leadAfter is how many small writes in a row a connection has had before its reader leads. What
-	// comes while it does has to wait, which a client that asks for other things as well meets at most
-	// once in so many requests.
+	// inlineAfter is the number of consecutive small writes after which a connection commits inline. Other
+	// requests must wait during an inline commit, so a client with a mixed workload is delayed at most once per
+	// inlineAfter requests.
 	leadAfter = 1000
 )
 
-// errRelieved ends a reader in whose place another one reads on.
+// errReaderReplaced stops a reader goroutine after another one has taken over the connection.
 var errRelieved = errors.New("another goroutine reads the connection")
 
-// leads says whether the frame that was read is a write with which the reader is to lead: a client
-// that does nothing but write, and has a single write under way, waits for its answer, and so may the
-// reader of its connection.
+// shouldCommitInline reports whether the reader should commit the write f itself. This applies to a client that
+// sends only small writes, while no other write is in flight on the server. Such a client is waiting for the
+// response anyway, so its reader can afford to block.
 func (c *conn) leads(f *wire.Frame) bool {
 	if f.Type != wire.TypeProduceRequest && f.Type != wire.TypeWriteKeyRequest || len(f.Payload) > leadBytes {
 		c.small = 0
 		return false
 	}
 	c.small++
-	// A client with a quota may have to wait, and would hold up the round of all.
+	// A client with a quota may be throttled, which would stall the group commit for everyone.
 	return c.meter == nil && c.small > leadAfter && c.srv.producing.Load() == 0 && c.reader.Buffered() == 0
 }
 
-// lead begins the write f and runs the store's commit round for it, which saves two changes of
-// goroutine. It fails as begin does, or with errRelieved if the disk has taken so long that the
-// connection got another reader.
+// commitInline submits the write f and runs the store's group commit on the reader goroutine, which saves two
+// goroutine switches. It returns the error of begin, or errReaderReplaced.
+//
+// A slow disk must not keep the connection from responding to pings. So the reader publishes the write's number
+// in c.inlineWrite, and a timer takes over reading if it sees the same number twice. Both sides try to swap the
+// number to 0, and the winner continues as the reader.
 func (c *conn) lead(f wire.Frame, held int64) (err error) {
 	write := c.small
 	c.broker.Lead(func() {
@@ -53,14 +56,15 @@ func (c *conn) lead(f wire.Frame, held int64) (err error) {
 	return err
 }
 
-// watch has somebody look after the reader soon, who relieves it if it still leads with the write
-// that was seen. One timer goes on from write to write: one for each would cost more than leading saves.
+// armTakeover starts the takeover timer unless it is already armed. When it fires, it takes over reading if the
+// write numbered seen is still being committed. One timer spans many writes, because a timer per write would
+// cost more than the inline commit saves.
 func (c *conn) watch(seen int64) {
 	if c.watched.Swap(true) {
 		return
 	}
 	time.AfterFunc(patience, func() {
-		c.watched.Store(false) // first, so that a reader that begins to lead now is watched
+		c.watched.Store(false) // clear first, so that a commit starting now re-arms the timer
 		switch now := c.leading.Load(); {
 		case now == 0:
 		case now == seen && c.leading.CompareAndSwap(now, 0):

@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// writeMuch has a client write so often that its connection's reader will lead.
+// writeMuch sends enough writes that the connection starts committing inline.
 func writeMuch(p *peer, b *fakeBroker) {
 	produce := b.produce
 	b.produce = nil
@@ -22,7 +22,7 @@ func writeMuch(p *peer, b *fakeBroker) {
 	b.produce = produce
 }
 
-// hangingDisk is a broker whose disk holds who leads until it is released.
+// hangingDisk returns a broker whose inline commits block until release is closed.
 func hangingDisk() (b *fakeBroker, release chan struct{}) {
 	release = make(chan struct{})
 	var done func(leader.Result, error)

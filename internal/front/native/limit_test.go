@@ -18,8 +18,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// cutAfter reads to the end of the connection and says when that came. What
-// is read on the way is thrown away.
+// closedAfter discards input until the connection closes, and returns how long that took.
 func (p *peer) cutAfter() time.Duration {
 	began := time.Now()
 	_, _ = io.Copy(io.Discard, p.nc)
@@ -72,7 +71,7 @@ func TestFrameThatIsNotFinishedIsCutAndIdleConnectionIsNot(t *testing.T) {
 		<-time.After(24 * time.Hour)
 		idle.produce(2, "still here")
 		idle.expect(wire.TypeProduceResponse, 2, nil)
-		// The time of a frame that took long does not run on after it.
+		// The deadline of a slow frame is cleared once the frame is complete.
 		go func() {
 			idle.write(append(bufs[0][:8:8], 3, 0, 0, 0, 0, 0, 0, 0))
 			<-time.After(50 * time.Second)
@@ -85,8 +84,8 @@ func TestFrameThatIsNotFinishedIsCutAndIdleConnectionIsNot(t *testing.T) {
 	})
 }
 
-// A client that asks for a lot and reads nothing gets as much memory as its
-// limit, not as much as it asked for, and is cut after a while.
+// A client that requests a lot and reads nothing holds no more memory than its limit, and is eventually
+// disconnected.
 func TestClientThatNeverReadsIsBoundedAndCut(t *testing.T) {
 	const size = 1 << 20
 	for name, ask := range map[string]func(*peer, uint64){
@@ -119,7 +118,7 @@ func TestClientThatNeverReadsIsBoundedAndCut(t *testing.T) {
 					ask(p, id+2)
 				}
 				synctest.Wait()
-				// Beside the queue there is what each subscription holds.
+				// In addition to the queue, each subscription holds one delivery.
 				if n, most := reads.Load(), int64(16+100); n < 10 || n > most {
 					t.Errorf("%d reads of 1 MiB with a queue of 16 MiB", n)
 				}
@@ -156,8 +155,7 @@ func (s *endlessSubscription) Next(ctx context.Context) (stream.Delivery, error)
 	return deliveryOf(s.size, "c"), ctx.Err()
 }
 
-// A client that sends and never reads is not read from either, once enough
-// answers wait for it.
+// The server stops reading from a client that never reads, once enough responses are queued.
 func TestClientThatOnlySendsIsNotReadForever(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var produced atomic.Int64
@@ -186,7 +184,7 @@ func TestClientThatOnlySendsIsNotReadForever(t *testing.T) {
 	})
 }
 
-// A client that reads slowly, but reads, is not cut.
+// A slow client that keeps reading is not disconnected.
 func TestSlowReaderIsServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 100
@@ -205,7 +203,7 @@ func TestSlowReaderIsServed(t *testing.T) {
 	})
 }
 
-// While others wait for what a stalled client holds, it is cut early.
+// A stalled client is disconnected early when other connections need its budget.
 func TestStalledClientIsCutEarlyWhenOthersWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 8 << 20
@@ -227,8 +225,8 @@ func TestStalledClientIsCutEarlyWhenOthersWait(t *testing.T) {
 	})
 }
 
-// At the bound for batches on their way in, the connection is not read until
-// some of them are answered. Other connections are.
+// At the produce byte limit, the server stops reading a connection until some batches complete. Other
+// connections are unaffected.
 func TestProduceBytesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 6 << 20 // two fit into 16 MiB
@@ -249,7 +247,7 @@ func TestProduceBytesAreBounded(t *testing.T) {
 			for id := range uint64(3) {
 				p.send(wire.TypeProduceRequest, id+2, &quirev1.ProduceRequest{}, make([]byte, size))
 			}
-			// Empty frames need no room, but come after the others.
+			// Frames without a payload need no budget, but are stuck behind the others.
 			p.poll(9)
 		}()
 		synctest.Wait()
@@ -292,7 +290,7 @@ func TestOneConnectionTooManyIsToldSo(t *testing.T) {
 	})
 }
 
-// Answers about topics can be large. Only a few exist before there is room.
+// Administrative responses can be large, so only a few are built before budget is reserved.
 func TestTopicRequestsOfAClientThatNeverReadsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int64

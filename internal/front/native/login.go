@@ -10,28 +10,29 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Login is what a client may use.
+// Login is the session of an authenticated client.
 type Login struct {
-	// Broker does for the client what that has a right to.
+	// Broker enforces the client's permissions.
 	Broker Broker
-	// Meter holds it to its quotas.
+	// Meter enforces the client's quotas.
 	Meter quota.Meter
-	// Over ends when the client has other rights than it had, or none any more.
+	// Over is canceled when the client's permissions change or are revoked.
 	Over context.Context
-	// Done is called when the client is gone.
+	// Done is called when the connection ends.
 	Done func()
 }
 
-// rightsTime is how long a client has for what is under way when its rights have changed.
+// permissionGrace is how long requests in flight may continue after the client's permissions change.
 const rightsTime = 500 * time.Millisecond
 
-// errRights has a client connect again, which then has the rights of now, or hears that it has none.
+// errPermissionsChanged makes the client reconnect and authenticate again.
 var errRights = status.New(status.Unavailable, "the client's rights have changed")
 
-// errPlain is told to a client that should speak TLS.
+// errPlain is returned to a plaintext client on a listener that requires TLS.
 var errPlain = status.New(status.LoginNeeded, "this broker speaks TLS, and wants to know who you are")
 
-// login finds out what the client may use.
+// login authenticates the client and installs its view of the broker. It arranges for the connection to close
+// when the client's permissions change.
 func (c *conn) login(login string) error {
 	if _, plain := c.nc.(*transport.Plain); plain {
 		return errPlain

@@ -5,7 +5,7 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// loopsFor are those that may serve a request, nil for none.
+// loopsFor returns the event loops that can serve a request of the given type and payload size, or nil.
 func (s *Server) loopsFor(t wire.Type, payload int) *transport.Loops {
 	switch {
 	case t == wire.TypeReadKeyRequest:
@@ -18,13 +18,15 @@ func (s *Server) loopsFor(t wire.Type, payload int) *transport.Loops {
 	return nil
 }
 
-// loopBytes is the largest write for a loop.
+// loopBytes is the largest write payload that an event loop serves.
 const loopBytes = 2 << 10
 
-// joinLoop counts a request that was begun. After many of one kind a loop serves the connection, for as long as more of them come.
+// joinLoop is called after each request. After a long streak of requests of one kind, it runs the connection in
+// the event loop for that kind until the streak ends. The loop combines the writes of many connections into one
+// group commit, and their responses are flushed after it.
 func (c *conn) joinLoop(f *wire.Frame) (err error) {
 	loops := c.srv.loopsFor(f.Type, len(f.Payload))
-	if c.streak.Add(loops); !c.streak.Long() || c.reader.Buffered() > 0 || c.meter != nil { // a client with a quota may have to wait
+	if c.streak.Add(loops); !c.streak.Long() || c.reader.Buffered() > 0 || c.meter != nil { // throttling would block the loop
 		return nil
 	}
 	c.sendGathered()
@@ -48,14 +50,15 @@ func (c *conn) joinLoop(f *wire.Frame) (err error) {
 	return err
 }
 
-// beginBuffered begins the requests that have come whole, as long as they are for these loops and need not wait.
+// beginBuffered starts the requests that are fully buffered. It stops at the first one that does not belong to
+// loops or would block.
 func (c *conn) beginBuffered(loops *transport.Loops, begin func(wire.Frame, int64) error) error {
 	for {
 		h, whole := c.reader.Peek()
 		if !whole || c.srv.loopsFor(h.Type, h.Payload) != loops || checkHeader(h) != nil || !c.produces.try(int64(h.Payload)) {
 			return nil
 		}
-		f, _ := c.reader.Next() // it is in the buffer
+		f, _ := c.reader.Next() // cannot fail: the frame is buffered
 		c.srv.metrics.bytesIn.Add(float64(wire.HeaderSize + h.Message + h.Payload))
 		if err := begin(f, int64(h.Payload)); err != nil {
 			return &violation{f.ID, err}
@@ -63,7 +66,7 @@ func (c *conn) beginBuffered(loops *transport.Loops, begin func(wire.Frame, int6
 	}
 }
 
-// commit makes the writes of a loop's turn one commit round.
+// commit submits the writes of one loop iteration as a single group commit.
 func (s *Server) commit(begin func()) (more bool) {
 	s.broker.LeadAlone(begin)
 	return false

@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The limits that are counted when they are hit.
+// Label values for the metric that counts limit hits.
 const (
 	limitConnections  = "connections"
 	limitInFlight     = "requests_in_flight"
@@ -19,7 +19,7 @@ const (
 	limitWriteStall   = "write_stall"
 )
 
-// metrics are what the front counts.
+// metrics holds the server's Prometheus metrics.
 type metrics struct {
 	connections prometheus.Gauge
 	accepted    prometheus.Counter
@@ -27,8 +27,7 @@ type metrics struct {
 	bytesIn     prometheus.Counter
 	bytesOut    prometheus.Counter
 	limits      *prometheus.CounterVec
-	// succeeded has the counters of requests that ended well, by type: they
-	// are counted often.
+	// succeeded caches the success counter of each request type, to avoid a label lookup on the hot path.
 	succeeded map[wire.Type]prometheus.Counter
 }
 
@@ -71,7 +70,7 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 
 func (m *metrics) limit(name string) { m.limits.WithLabelValues(name).Inc() }
 
-// ended counts a request of type t with its outcome.
+// ended counts a completed request by type and result.
 func (m *metrics) ended(t wire.Type, err error) {
 	if err == nil {
 		m.succeeded[t].Inc()

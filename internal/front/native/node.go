@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Node is a node's broker with its coordinator, as this front sees them.
+// Node combines a node's broker and its coordinator into a Broker.
 func Node(b *node.Broker, c Coordinator) Broker { return nodeBroker{b, c} }
 
 type nodeBroker struct {
@@ -17,12 +17,12 @@ type nodeBroker struct {
 	Coordinator
 }
 
-// Access answers for a broker that asks nobody who he is.
+// Access always fails, because an embedded broker has no access control.
 func (n nodeBroker) Access(context.Context, *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
 	return nil, status.New(status.NotSupported, "this broker is part of a program, which says who may use it")
 }
 
-// Subscribe gives the node's subscription as the front's interface.
+// Subscribe adapts the node's subscription to the Subscription interface.
 func (n nodeBroker) Subscribe(ctx context.Context, req stream.SubscribeRequest) (Subscription, error) {
 	s, err := n.Broker.Subscribe(ctx, req)
 	if err != nil {

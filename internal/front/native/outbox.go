@@ -8,48 +8,48 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// The sizes of an outbox.
+// Size thresholds of an outbox.
 const (
-	// copyBelow: a smaller payload is copied behind its message, because that
-	// costs less than one more buffer in the write.
+	// Payloads smaller than copyBelow are copied into the frame buffer, which is cheaper than an extra buffer
+	// in a vectored write.
 	copyBelow = 1 << 10
-	// keptBuffer is the largest buffer that is kept for the next load, so that
-	// an idle connection stays small.
+	// keptBuffer is the size of the largest buffer kept for reuse. It limits the memory of an idle connection.
 	keptBuffer = 16 << 10
-	// gatheredBytes is how much the reader may gather before the writer begins with it.
+	// coalesceBytes is the buffer size at which stage wakes the writer without waiting for a flush.
 	gatheredBytes = 32 << 10
 )
 
-// outbox gathers answers for a connection's writer. There are two loads: one fills while the other
-// is written.
+// outbox queues responses for a connection's writer. It is double-buffered: one buffer fills while the other is
+// written.
 type outbox struct {
 	mu      sync.Mutex
-	more    sync.Cond // something was added, or no more will be
-	room    sync.Cond // something was written, or nothing more will be
+	more    sync.Cond // signaled when frames are added or the outbox closes
+	room    sync.Cond // signaled when frames are written or the outbox is killed
 	filling load
 	spare   load
-	frames  int  // added and not yet written
-	closed  bool // no more is taken; what there is will be written
+	frames  int  // frames queued or being written
+	closed  bool // new frames are dropped, but queued ones are still written
 	dead    bool // nothing more will be written
 	release func(int64)
 	socket  transport.TryWriter
 }
 
-// load is a run of frames, and what was borrowed for them.
+// writeBuffer is a sequence of frames and their budget reservations.
 type load struct {
 	wire.Parcel
 	frames int
 	loans  []loan
 }
 
-// loan is what was borrowed for a frame that ends behind so many bytes of the load.
+// reservation is the budget held by the frame that ends at byte offset end of a writeBuffer.
 type loan struct {
 	end  int
 	held int64
 	done func() // called when the frame is written; may be nil
 }
 
-// settle ends the loans of what is written up to so many bytes, and says how much comes back.
+// releaseWritten removes the reservations of the frames within the first written bytes and calls their done
+// functions. It returns the amount that the caller must release to the budget.
 func (l *load) settle(written int) (held int64) {
 	n := 0
 	for ; n < len(l.loans) && l.loans[n].end <= written; n++ {
@@ -61,7 +61,7 @@ func (l *load) settle(written int) (held int64) {
 	return held
 }
 
-// reset empties the load and keeps its memory, unless that is large.
+// reset empties the buffer, keeping its memory unless it is large.
 func (l *load) reset() {
 	l.Reset(keptBuffer)
 	clear(l.loans)
@@ -74,18 +74,19 @@ func newOutbox(release func(int64), socket transport.TryWriter) *outbox {
 	return o
 }
 
-// add queues a frame. held is what was borrowed for it; the outbox gives that
-// back when the frame was written or cannot be, and calls done, if not nil,
-// when it was written or copied. It fails only for a frame
-// over the limit; on a closed connection the frame is dropped.
+// add queues a frame and wakes the writer. The outbox takes over the held bytes of budget, and releases them
+// when the frame is written or dropped. done, if non-nil, is called once the payload has been written or
+// copied.
+//
+// add fails only if the frame is too large. A closed outbox drops the frame silently.
 func (o *outbox) add(t wire.Type, id uint64, m wire.Message, payload [][]byte, held int64, done func()) error {
 	err := o.gather(t, id, m, payload, held, done)
 	o.more.Signal()
 	return err
 }
 
-// gather is add for an answer that the connection's reader gives itself. It may stay
-// until the reader calls push, which that does before it waits for anything.
+// stage is like add but does not wake the writer, so that responses can be coalesced. The caller must call
+// flush before it blocks.
 func (o *outbox) gather(t wire.Type, id uint64, m wire.Message, payload [][]byte, held int64, done func()) error {
 	size := 0
 	for _, p := range payload {
@@ -128,8 +129,8 @@ func (o *outbox) gather(t wire.Type, id uint64, m wire.Message, payload [][]byte
 	return nil
 }
 
-// push sends what was gathered. If nobody else is writing, the caller writes it as far
-// as that needs no waiting. It gives how many bytes that were.
+// flush sends the staged frames. If the writer is idle, it tries a non-blocking write itself and leaves any
+// remainder to the writer. It returns the number of bytes that it wrote.
 func (o *outbox) push() (n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -155,9 +156,8 @@ func (o *outbox) push() (n int) {
 	return n
 }
 
-// addAlone is add for a small frame without a payload that no other will follow
-// soon. If the outbox is empty it is written by the caller, unless that would
-// have to wait. It gives how many bytes that were.
+// addAlone is like add for a small frame without a payload, when no other frame is expected soon. If the outbox
+// is empty, it tries a non-blocking write itself. It returns the number of bytes that it wrote.
 func (o *outbox) addAlone(t wire.Type, id uint64, m wire.Message) (n int, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -184,26 +184,25 @@ func (o *outbox) addAlone(t wire.Type, id uint64, m wire.Message) (n int, err er
 	return n, nil
 }
 
-// wait returns when fewer than n frames wait to be written. It is false when
-// nothing more will be written.
+// wait blocks until fewer than n frames are unwritten. It returns false if the outbox was killed.
 func (o *outbox) wait(n int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for o.frames >= n && !o.dead {
-		o.more.Signal() // they may have been gathered
+		o.more.Signal() // staged frames have not woken the writer yet
 		o.room.Wait()
 	}
 	return !o.dead
 }
 
-// full says whether wait would.
+// full reports whether wait(n) would block.
 func (o *outbox) full(n int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.frames >= n
 }
 
-// take waits for something to write. It is false when no more will come.
+// dequeue waits for frames and returns them. It returns false once the outbox is closed and empty.
 func (o *outbox) take() (load, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -215,7 +214,7 @@ func (o *outbox) take() (load, bool) {
 	return l, l.frames > 0
 }
 
-// written says that l was written, all of it.
+// written records that l was written completely, and recycles it.
 func (o *outbox) written(l load) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -225,7 +224,7 @@ func (o *outbox) written(l load) {
 	o.room.Signal()
 }
 
-// close lets take return what there is and then end.
+// close stops accepting frames. Queued frames are still written.
 func (o *outbox) close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -233,7 +232,7 @@ func (o *outbox) close() {
 	o.more.Signal()
 }
 
-// kill drops what there is.
+// kill closes the outbox and drops the queued frames.
 func (o *outbox) kill() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

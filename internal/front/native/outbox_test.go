@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// add queues a delivery of n bytes for which as many were borrowed.
+// add queues a delivery of n bytes that holds n bytes of budget.
 func add(t *testing.T, o *outbox, n int) error {
 	t.Helper()
 	return o.add(wire.TypeDelivery, 1, &quirev1.Delivery{}, [][]byte{make([]byte, n)}, int64(n), nil)
@@ -25,8 +25,7 @@ func TestOutboxGivesBackWhatItDoesNotTake(t *testing.T) {
 	if err := add(t, o, 5000); err != nil || back != wire.MaxFrame {
 		t.Fatalf("%v, %d bytes back", err, back)
 	}
-	// What is there when the connection is cut comes back, and all that comes
-	// later.
+	// Killing the outbox releases the budget of queued frames and of any added later.
 	back = 0
 	o.kill()
 	if back != 5000 {
@@ -64,8 +63,7 @@ func TestOutboxWritesWhatItTookBeforeItEnds(t *testing.T) {
 	}
 }
 
-// What the reader gathers leaves when it says so: from its own goroutine if nobody else is
-// writing, else with what the writer takes next.
+// Staged frames are sent on flush: inline if the writer is idle, and otherwise with the writer's next buffer.
 func TestGatheredAnswersLeaveTogether(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

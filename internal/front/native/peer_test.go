@@ -48,7 +48,7 @@ func (l *memoryListener) dial() net.Conn {
 	return a
 }
 
-// served is a running server over memory.
+// served is a running server with an in-memory listener.
 type served struct {
 	t   *testing.T
 	srv *Server
@@ -74,21 +74,21 @@ func serve(t *testing.T, b Broker, cfg Config) *served {
 	return s
 }
 
-// peer is a client that the test plays frame by frame.
+// peer is a client that the test drives frame by frame.
 type peer struct {
 	t  *testing.T
 	nc net.Conn
 	r  *wire.Reader
 }
 
-// dial connects without a word.
+// dial connects without a handshake.
 func (s *served) dial() *peer {
 	nc := s.ln.dial()
 	s.t.Cleanup(func() { _ = nc.Close() })
 	return &peer{s.t, nc, wire.NewReader(nc, wire.MaxFrame)}
 }
 
-// connect shakes hands.
+// connect connects and performs the handshake.
 func (s *served) connect() *peer {
 	s.t.Helper()
 	p := s.dial()
@@ -133,8 +133,7 @@ func (p *peer) next() (wire.Frame, wire.Message) {
 	return f, m
 }
 
-// expect reads a frame of type t for id, with the message want unless that is
-// nil.
+// expect reads a frame of type t for id. If want is non-nil, the message must equal it.
 func (p *peer) expect(t wire.Type, id uint64, want wire.Message) wire.Frame {
 	p.t.Helper()
 	f, m := p.next()
@@ -159,7 +158,7 @@ func (p *peer) expectError(id uint64, code status.Code) {
 	}
 }
 
-// expectEnd reads the end of the connection.
+// expectEnd checks that the server closes the connection.
 func (p *peer) expectEnd() {
 	p.t.Helper()
 	if f, err := p.r.Next(); err != io.EOF {

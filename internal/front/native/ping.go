@@ -7,12 +7,12 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// signInterval is how often a client hears of a connection that is not read,
-// because too many batches wait for their answer. It would take silence for the
-// end of the broker, come again and bring the same batches.
+// keepaliveInterval is the interval between keepalives while backpressure has paused reading. The client's
+// pings go unread then, so without keepalives it would assume that the broker is dead, reconnect and resend the
+// same batches.
 const signInterval = 2 * time.Second
 
-// ping answers a ping. The reader does it, which waits for no disk.
+// ping responds to a ping directly on the reader goroutine, so that the response does not depend on the disk.
 func (c *conn) ping(f wire.Frame) error {
 	if err := f.Unmarshal(&quirev1.PingRequest{}); err != nil {
 		return err
@@ -22,8 +22,7 @@ func (c *conn) ping(f wire.Frame) error {
 	return err
 }
 
-// reassure gives the client signs of life, if it takes them, until stop is
-// called.
+// startKeepalives sends keepalives until stop is called, if the client accepts unsolicited frames.
 func (c *conn) reassure() (stop func()) {
 	if !c.notices {
 		return func() {}
@@ -36,7 +35,7 @@ func (c *conn) reassure() (stop func()) {
 		for {
 			select {
 			case <-t.C:
-				_ = c.out.add(wire.TypePingResponse, 0, &quirev1.PingResponse{}, nil, 0, nil) // it is small
+				_ = c.out.add(wire.TypePingResponse, 0, &quirev1.PingResponse{}, nil, 0, nil) // too small to fail
 			case <-stopped:
 				return
 			}

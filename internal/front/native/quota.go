@@ -8,8 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// admitWrite slows down the reader of the connection, so that writes keep their order and wait in the client's
-// memory, not in the broker's.
+// admitWrite applies the client's write quota by blocking the reader. This keeps writes in order, and makes
+// them queue in the client's memory rather than the broker's.
 func (c *conn) admitWrite(use quota.Use) error {
 	if c.meter == nil {
 		return nil
@@ -31,7 +31,8 @@ func (c *conn) countDelivery(d *stream.Delivery) {
 	}
 }
 
-// metered answers a request of a type. If the answer has records or values, it is a read.
+// metered calls the given function to get a response. It applies the read quota if responses to type t contain
+// records or values.
 func (c *conn) metered(ctx context.Context, t wire.Type, answer func() (wire.Message, error)) (wire.Message, error) {
 	if c.meter == nil || t != wire.TypeClaimRequest && t != wire.TypeListDeadLettersRequest && t != wire.TypeScanKeysRequest {
 		return answer()

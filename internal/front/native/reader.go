@@ -13,12 +13,11 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// maxMessage bounds the message of a request. Names, cursors, keys and
-// settings are all that is in one.
+// maxMessage is the maximum size of a request message, excluding its payload. Messages contain only names,
+// cursors, keys and settings.
 const maxMessage = 64 << 10
 
-// requestTypes are what a client may send after the handshake, and whether
-// it gets an answer.
+// requestTypes maps each frame type that a client may send after the handshake to whether it gets a response.
 var requestTypes = map[wire.Type]bool{
 	wire.TypeCreateTopicRequest:   true,
 	wire.TypeListTopicsRequest:    true,
@@ -60,12 +59,12 @@ var requestTypes = map[wire.Type]bool{
 	wire.TypeDeleteReaderRequest:      true,
 }
 
-// readRequests reads frames and begins what they ask for, until the connection
-// ends. It waits for a request that it began only to lead, see lead.
+// readRequests reads and starts requests until the connection ends. It does not wait for them to finish, except
+// in commitInline.
 func (c *conn) readRequests() error {
 	defer c.sendGathered()
 	for {
-		// A client that does not read its answers is not read from either.
+		// Backpressure: stop reading from a client that does not read its responses.
 		if !c.out.wait(c.srv.cfg.MaxInFlight) {
 			return context.Cause(c.cut)
 		}
@@ -90,8 +89,8 @@ func (c *conn) readRequests() error {
 	}
 }
 
-// readFrame reads a frame. For the payload of a produce it borrows held bytes
-// first.
+// readFrame reads one frame. It reserves budget for the payload before reading it, and returns the amount as
+// held.
 func (c *conn) readFrame() (f wire.Frame, held int64, err error) {
 	if c.reader.Buffered() == 0 {
 		c.sendGathered()
@@ -101,8 +100,7 @@ func (c *conn) readFrame() (f wire.Frame, held int64, err error) {
 	}
 	timed := false
 	whole := func(n int) {
-		// Frames that are here already, which most small ones are, need no
-		// clock.
+		// Set a deadline only if the frame is incomplete. Most small frames are already buffered.
 		if c.reader.Buffered() < n {
 			c.sendGathered()
 			timed = true
@@ -132,15 +130,14 @@ func (c *conn) readFrame() (f wire.Frame, held int64, err error) {
 	return f, held, nil
 }
 
-// sendGathered sends the answers that this goroutine has gathered. It comes before whatever may
-// wait.
+// flushStaged sends the staged responses. The reader must call it before anything that may block.
 func (c *conn) sendGathered() {
 	if n := c.out.push(); n > 0 {
 		c.srv.metrics.bytesOut.Add(float64(n))
 	}
 }
 
-// checkHeader refuses, before it is read, what no client may send.
+// checkHeader rejects an invalid frame before its body is read.
 func checkHeader(h wire.Header) error {
 	_, known := requestTypes[h.Type]
 	switch {
@@ -157,7 +154,7 @@ func checkHeader(h wire.Header) error {
 	return nil
 }
 
-// borrow waits for room for a payload of n bytes.
+// reservePayload blocks until it has reserved budget for a payload of n bytes.
 func (c *conn) borrow(n int) (int64, error) {
 	if n == 0 {
 		return 0, nil
@@ -177,8 +174,8 @@ func (c *conn) slowFrame(err error) error {
 	return err
 }
 
-// begin begins what f asks for. An error is the client's violation of the
-// protocol; held is with the request or given back.
+// begin starts the request in f and takes over the held budget. An error means that the client violated the
+// protocol.
 func (c *conn) begin(f wire.Frame, held int64) error {
 	switch f.Type {
 	case wire.TypeProduceRequest:
@@ -204,8 +201,8 @@ func (c *conn) begin(f wire.Frame, held int64) error {
 	return c.topic(f)
 }
 
-// enter takes the request f in. It is false when there are too many; the
-// client has been told then. An error is a violation.
+// register adds f to the requests in flight. If there are too many, it sends the client an error and returns
+// false. A non-nil error is a protocol violation.
 func (c *conn) enter(f wire.Frame, r *request) (bool, error) {
 	err := c.requests.begin(f.ID, r)
 	if status.CodeOf(err) != status.LimitReached {
@@ -217,8 +214,8 @@ func (c *conn) enter(f wire.Frame, r *request) (bool, error) {
 	return false, nil
 }
 
-// produce hands a batch to the broker. It is called for one produce after the
-// other, so that their order stays.
+// produce submits a batch to the broker. Only the reader calls it, which preserves the order of a connection's
+// writes.
 func (c *conn) produce(f wire.Frame, held int64) error {
 	var m quirev1.ProduceRequest
 	err := f.Unmarshal(&m)
@@ -257,7 +254,7 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 	return nil
 }
 
-// credit passes credit on. A subscription that has ended meanwhile needs none.
+// credit grants flow-control credit to a subscription. Credit for a finished subscription is ignored.
 func (c *conn) credit(f wire.Frame) error {
 	var m quirev1.Credit
 	if err := f.Unmarshal(&m); err != nil {
@@ -274,8 +271,7 @@ func (c *conn) credit(f wire.Frame) error {
 	return nil
 }
 
-// cancelRequest ends a request early. One that cannot be, or has ended
-// meanwhile, takes its course.
+// cancelRequest handles a Cancel frame. It does nothing if the request has finished or cannot be canceled.
 func (c *conn) cancelRequest(f wire.Frame) error {
 	var m quirev1.Cancel
 	if err := f.Unmarshal(&m); err != nil {

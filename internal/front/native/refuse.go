@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	// maxRefusals bounds the connections that are being told why they are
-	// refused. More are closed without a word.
+	// maxRejections limits the rejected connections that are being sent an error at one time. Further ones are
+	// closed silently.
 	maxRefusals = 64
-	// lingerTime and lingerBytes bound how long a connection that this side
-	// ends is still read from.
+	// lingerTime and lingerBytes limit how long and how much the server drains from a connection that it is
+	// closing.
 	lingerTime  = 2 * time.Second
 	lingerBytes = 2 * wire.MaxFrame
 )
 
-// refuse tells nc, which has not been served, why it is not, and closes it.
+// reject sends reason to a new connection and closes it.
 func (s *Server) refuse(nc net.Conn, reason error) {
 	select {
 	case s.refused <- struct{}{}:
@@ -41,9 +41,8 @@ func (s *Server) refuse(nc net.Conn, reason error) {
 	})
 }
 
-// linger ends the sending side of nc and reads what the client has still sent.
-// Closing a TCP connection with unread bytes resets it, and a reset may
-// overtake the last answer.
+// linger half-closes nc and drains its remaining input. Closing a TCP connection with unread data sends a
+// reset, which can make the client lose the last response.
 func linger(nc net.Conn) {
 	half, ok := nc.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil || nc.SetReadDeadline(time.Now().Add(lingerTime)) != nil {
@@ -52,10 +51,10 @@ func linger(nc net.Conn) {
 	_, _ = io.CopyN(io.Discard, nc, lingerBytes)
 }
 
-// httpText is what a client reads that speaks HTTP on this port.
+// httpText is the response body for an HTTP request on the native port.
 const httpText = "This is the native port of a Quire broker. HTTP is served on its HTTP port.\n"
 
-// httpAnswer is httpText as HTTP has it.
+// httpResponse is a complete HTTP response containing httpText.
 var httpAnswer = "HTTP/1.1 400 Bad Request\r\n" +
 	"Content-Type: text/plain; charset=utf-8\r\n" +
 	"Content-Length: " + strconv.Itoa(len(httpText)) + "\r\n" +

@@ -87,7 +87,7 @@ func TestProducesReachTheBrokerInTheirOrder(t *testing.T) {
 		var got []string
 		b := &fakeBroker{produce: func(req topics.ProduceRequest, done func(leader.Result, error)) {
 			got = append(got, string(req.Batch))
-			// Answers come from elsewhere, in any order.
+			// Complete the writes from other goroutines, in any order.
 			go done(leader.Result{}, nil)
 		}}
 		p := serve(t, b, Config{}).connect()
@@ -144,8 +144,7 @@ func TestFetchSaysWhatIsAskedAndWhatIsThere(t *testing.T) {
 	})
 }
 
-// A long poll at the end of a topic answers with the first record that comes,
-// and otherwise with nothing when its time is over.
+// A long poll at the end of a topic returns the first new record, or an empty result when it times out.
 func TestLongPollEndsWithARecordOrItsTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		arrived := make(chan struct{})
@@ -188,8 +187,8 @@ func TestLongPollEndsWithARecordOrItsTime(t *testing.T) {
 	})
 }
 
-// What a long poll waited for is delivered as it came if it is small. If it
-// is large, it is not held without room, but read once there is some.
+// A small long-poll result is delivered directly. A large one is discarded and read again after budget is
+// reserved.
 func TestLongPollReadsALargeRecordOnlyWithRoom(t *testing.T) {
 	for size, reads := range map[int]int{1000: 2, maxPoll: 3} {
 		synctest.Test(t, func(t *testing.T) {
@@ -218,7 +217,7 @@ func TestCancelEndsALongPoll(t *testing.T) {
 		p.poll(2)
 		p.send(wire.TypeCancel, 2, &quirev1.Cancel{})
 		p.expectError(2, status.Canceled)
-		// Its id is free again, and a late or senseless cancel does no harm.
+		// The ID can be reused, and a late or unknown cancel is harmless.
 		p.send(wire.TypeCancel, 2, &quirev1.Cancel{})
 		p.produce(2, "batch")
 		p.expect(wire.TypeProduceResponse, 2, nil)

@@ -8,29 +8,29 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// requests are those of a connection that have no answer yet.
+// requests tracks a connection's requests in flight.
 type requests struct {
 	limit int
 
 	mu      sync.Mutex
 	open    map[uint64]*request
-	pending int           // requests whose last answer is not queued
-	settled chan struct{} // made by last, closed when none is pending
+	pending int           // requests whose final response is not queued yet
+	settled chan struct{} // created by drained; closed when pending reaches 0
 }
 
-// request is one that can be told something while it is in flight.
+// request holds the state that Cancel and Credit frames act on.
 type request struct {
-	// cancel ends it early. It is nil for one that cannot be.
+	// cancel cancels the request. It is nil if the request cannot be canceled.
 	cancel context.CancelCauseFunc
-	// window is that of a subscription; nil for others.
+	// window is non-nil for a subscription.
 	window *window
 }
 
-// uncancelable stands for all requests that run to their end.
+// uncancelable is the shared entry for all requests that always run to completion.
 var uncancelable = &request{}
 
-// begin takes a request in. Too many are limit_reached and end that request;
-// an id that is in use is a protocol_violation and ends the connection.
+// begin registers a request. It returns LimitReached if too many are in flight, which fails only that request.
+// It returns ProtocolViolation if the ID is in use, which closes the connection.
 func (r *requests) begin(id uint64, req *request) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -48,8 +48,8 @@ func (r *requests) begin(id uint64, req *request) error {
 	return nil
 }
 
-// end forgets a request. It comes before its last answer is queued, since the
-// client may use the id again as soon as it has that. It says how many are left.
+// end frees a request's ID and returns the number of requests still in flight. Call it before queuing the final
+// response, because the client may reuse the ID as soon as it has the response.
 func (r *requests) end(id uint64) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -57,8 +57,8 @@ func (r *requests) end(id uint64) int {
 	return len(r.open)
 }
 
-// settle says that the last answer of a request is queued. It comes after
-// that, since the connection may end when all are.
+// markResponded records that a request's final response is queued. Call it after queuing the response, because
+// the connection may close once no request is pending.
 func (r *requests) settle() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -69,15 +69,15 @@ func (r *requests) settle() {
 	}
 }
 
-// get is the request id, if it is in flight.
+// get returns the request with the given ID, or nil if it is not in flight.
 func (r *requests) get(id uint64) *request {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.open[id]
 }
 
-// last gives a channel that is closed when the last answers to all requests
-// are queued. None may begin after it.
+// drained returns a channel that is closed once all final responses are queued. No request may begin after this
+// call.
 func (r *requests) last() <-chan struct{} {
 	settled := make(chan struct{})
 	r.mu.Lock()
@@ -90,8 +90,8 @@ func (r *requests) last() <-chan struct{} {
 	return settled
 }
 
-// window passes credit on to a subscription, and keeps what arrives before the
-// subscription is made.
+// window forwards flow-control credit to a subscription. It accumulates credit that arrives before the
+// subscription exists.
 type window struct {
 	mu             sync.Mutex
 	sub            Subscription
@@ -109,7 +109,7 @@ func (w *window) grant(records, bytes uint64) {
 	w.records, w.bytes = sum(w.records, records), sum(w.bytes, bytes)
 }
 
-// attach gives the subscription what has been granted so far.
+// attach sets the subscription and grants it the accumulated credit.
 func (w *window) attach(sub Subscription) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -117,7 +117,7 @@ func (w *window) attach(sub Subscription) {
 	sub.Grant(w.records, w.bytes)
 }
 
-// sum adds without running over.
+// saturatingAdd returns a+b, or math.MaxUint64 on overflow.
 func sum(a, b uint64) uint64 {
 	if a > math.MaxUint64-b {
 		return math.MaxUint64

@@ -2,8 +2,7 @@ package native
 
 import "testing"
 
-// A connection ends when all answers are queued: an id that is free for the
-// client is not yet an answer on its way.
+// A connection must wait until every response is queued. Freeing a request's ID is not enough.
 func TestRequestsAreSettledByTheirAnswers(t *testing.T) {
 	r := requests{limit: 2}
 	for id := range uint64(2) {

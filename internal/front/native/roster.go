@@ -10,17 +10,16 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// roster is what clients are told of the cluster's brokers, and who hears of it
-// when that changes. Its lock is held while a frame is queued, so that no client
-// gets what is older after what is newer.
+// roster holds the broker addresses advertised to clients, and the clients that receive updates. Frames are
+// queued under mu, so that a client never receives an older list after a newer one.
 type roster struct {
 	mu      sync.Mutex
-	brokers *quirev1.Brokers // nil for a broker that is alone
+	brokers *quirev1.Brokers // nil for a standalone broker
 	clients map[*conn]struct{}
 }
 
-// greet ends the handshake id of c. A client that takes notices hears of changes
-// from then on, until it leaves.
+// sendHello queues the handshake response with the current broker list. If notices is set, it also registers c
+// for updates.
 func (r *roster) greet(c *conn, id uint64, m *quirev1.HelloResponse, notices bool) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -37,7 +36,7 @@ func (r *roster) leave(c *conn) {
 	delete(r.clients, c)
 }
 
-// change takes over what the broker says now.
+// update stores the broker list and, if it has changed, sends it to the registered clients.
 func (r *roster) change(b node.Brokers) {
 	m := brokersMessage(b)
 	r.mu.Lock()
@@ -47,12 +46,12 @@ func (r *roster) change(b node.Brokers) {
 	}
 	r.brokers = m
 	for c := range r.clients {
-		_ = c.out.add(wire.TypeBrokers, 0, m, nil, 0, nil) // it is far below the limit
+		_ = c.out.add(wire.TypeBrokers, 0, m, nil, 0, nil) // too small to fail
 	}
 }
 
-// brokersMessage leaves out what is over the limits. It is nil for a broker that
-// is alone.
+// brokersMessage converts b to a message, dropping addresses that exceed the protocol's limits. It returns nil
+// for a standalone broker.
 func brokersMessage(b node.Brokers) *quirev1.Brokers {
 	if b.Cluster == "" {
 		return nil
@@ -69,8 +68,7 @@ func brokersMessage(b node.Brokers) *quirev1.Brokers {
 	return m
 }
 
-// announce tells clients of the cluster's brokers whenever they change, until
-// the server takes no more connections.
+// announce sends changes of the broker list to clients until the server shuts down.
 func (s *Server) announce() {
 	for {
 		brokers, changed := s.broker.Brokers()

@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// cluster plays the brokers of a cluster. It is changed while the test waits.
+// cluster is a fake broker list that the test can change.
 type cluster struct {
 	now     node.Brokers
 	changed chan struct{}
@@ -28,7 +28,7 @@ func (c *cluster) change(others ...string) {
 	synctest.Wait()
 }
 
-// greet shakes hands and gives what is said of the cluster.
+// greet performs the handshake and returns the advertised brokers.
 func (p *peer) greet(notices bool) *quirev1.Brokers {
 	p.t.Helper()
 	p.write([]byte(wire.Preface))
@@ -52,7 +52,7 @@ func TestClientsAreToldOfTheBrokersAndOfEachChange(t *testing.T) {
 			c.change(addr)
 			p.expect(wire.TypeBrokers, 0, &quirev1.Brokers{Cluster: "c", Self: "a:1", Others: []string{addr}})
 		}
-		c.change("b:4") // the same again is not told
+		c.change("b:4") // an unchanged list is not sent again
 		if got := s.dial().greet(true); got.Others[0] != "b:4" {
 			t.Errorf("told %v", got)
 		}
@@ -78,8 +78,8 @@ func TestWhatIsToldOfTheBrokersIsBounded(t *testing.T) {
 	}
 }
 
-// A broker whose disk hangs answers pings, and a connection that is not read
-// because of it gives signs of life.
+// A broker with a hung disk still responds to pings, and sends keepalives on a connection that it has stopped
+// reading.
 func TestPingsAreAnsweredWhileTheDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var late []func(leader.Result, error)

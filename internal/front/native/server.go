@@ -10,30 +10,31 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Server serves a broker on any number of listeners.
+// Server serves the native protocol for a broker on any number of listeners.
 type Server struct {
 	broker  Broker
 	cfg     Config
 	metrics *metrics
-	// produces and answers are the budgets that all connections share.
+	// produces and responses are the byte budgets shared by all connections.
 	produces *budget
 	answers  *budget
-	// producing counts the produces that the broker has not answered.
+	// producing is the number of produces and key writes in flight in the broker.
 	producing atomic.Int64
 	roster    roster
-	// open ends, by shut, when no more connections are taken, and over, by end,
-	// when all are cut.
+	// accepting is canceled by stopAccepting when shutdown begins. running is canceled by abort, which aborts
+	// all connections.
 	open    context.Context
 	shut    context.CancelFunc
 	over    context.Context
 	end     context.CancelFunc
 	tasks   sync.WaitGroup // connections
-	refused chan struct{}  // a token for each connection that is being refused
+	refused chan struct{}  // semaphore for connections being rejected
 	warnTLS sync.Once
-	// readers of keys, writers and the workers of queues have loops for the busy connections.
+	// readers, writers and workers are the event loops for connections that are busy with key reads, small
+	// writes and queue requests, respectively.
 	readers, writers, workers transport.Loops
 	saves                     saves
-	// announcing is done once there is somebody to tell.
+	// announcing starts the announce goroutine on the first call to Serve.
 	announcing sync.Once
 
 	mu        sync.Mutex
@@ -42,8 +43,7 @@ type Server struct {
 	conns     map[*conn]struct{}
 }
 
-// New makes a server. It fails if cfg is out of its bounds or its metrics are
-// registered already.
+// New returns a server for broker. It fails if cfg is invalid or the metrics are already registered.
 func New(broker Broker, cfg Config) (*Server, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -73,8 +73,8 @@ func New(broker Broker, cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// Serve accepts connections of ln until Shutdown or Close, and then returns
-// nil, or until ln fails for good. It closes ln.
+// Serve accepts connections on ln. It returns nil after Shutdown or Close, or an error if ln fails permanently.
+// It always closes ln.
 func (s *Server) Serve(ln net.Listener) error {
 	if !s.listen(ln) {
 		return ln.Close()
@@ -86,7 +86,7 @@ func (s *Server) Serve(ln net.Listener) error {
 	})
 }
 
-// admit begins the connection nc, or refuses it.
+// admit starts serving nc, or rejects it if the server is closing or at its connection limit.
 func (s *Server) admit(nc net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,7 +106,7 @@ func (s *Server) admit(nc net.Conn) {
 	go c.run()
 }
 
-// forget is called when the connection c has ended.
+// forget unregisters a connection that has ended.
 func (s *Server) forget(c *conn) {
 	defer s.tasks.Done()
 	s.roster.leave(c)
@@ -133,10 +133,10 @@ func (s *Server) unlisten(ln net.Listener) {
 	delete(s.listeners, ln)
 }
 
-// Shutdown stops accepting and reading requests, lets those in flight finish
-// and their answers be written, and tells each client that this is the end.
-// Long polls and subscriptions end with unavailable. When ctx ends first,
-// what is left is cut and the error is that of ctx.
+// Shutdown stops the server gracefully. It stops accepting connections and reading requests, waits for requests
+// in flight and their responses, and sends each client a final Unavailable error. Long polls and subscriptions
+// end with Unavailable immediately. If ctx is done first, Shutdown aborts the remaining connections and returns
+// ctx's cause.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	s.closing = true
@@ -158,11 +158,11 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return nil
 }
 
-// Close cuts all connections and waits until they are gone.
+// Close aborts all connections and waits for their goroutines to exit.
 func (s *Server) Close() error {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = s.Shutdown(ctx) // that they were cut is what Close is for
+	_ = s.Shutdown(ctx) // the cancellation error is expected
 	return nil
 }
 

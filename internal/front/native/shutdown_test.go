@@ -30,7 +30,7 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 
 		down := make(chan error, 1)
 		go func() { down <- s.srv.Shutdown(t.Context()) }()
-		// What waits for something to happen ends at once …
+		// Long polls and subscriptions end immediately.
 		ended := map[uint64]bool{}
 		for range 2 {
 			f, m := p.next()
@@ -45,8 +45,7 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 		<-sub.closed
 		idle.expectError(0, status.Unavailable)
 		idle.expectEnd()
-		// … and what is being done is done, after which the client is told
-		// that there is no more.
+		// Other requests run to completion, and then the client gets the final error frame.
 		synctest.Wait()
 		select {
 		case err := <-down:
@@ -83,7 +82,7 @@ func TestShutdownCutsWhatDoesNotFinish(t *testing.T) {
 			t.Errorf("took %v", took)
 		}
 		p.expectEnd()
-		// The broker's answer may still come and goes nowhere.
+		// A late completion from the broker is dropped.
 		late(leader.Result{}, nil)
 		if s.srv.produces.lent != 0 {
 			t.Errorf("%d bytes are still borrowed", s.srv.produces.lent)
@@ -91,7 +90,7 @@ func TestShutdownCutsWhatDoesNotFinish(t *testing.T) {
 	})
 }
 
-// A connection that is stopped while it sets the clock for a frame stays so.
+// Setting a frame deadline must not undo a concurrent stop.
 func TestStoppedConnectionReadsNothingMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		srv, err := New(&fakeBroker{}, Config{})
@@ -125,7 +124,7 @@ func TestServeAfterShutdownEndsAtOnce(t *testing.T) {
 	})
 }
 
-// A client that ends its sending side gets the answers to what it asked.
+// A client that half-closes its connection still gets its responses.
 func TestAnswersComeAfterTheClientHasEndedItsSide(t *testing.T) {
 	_, addr := serveTCP(t, &fakeBroker{}, Config{})
 	p := dialTCP(t, addr)

@@ -47,8 +47,7 @@ func TestTLSIsClosedAndLoggedOnce(t *testing.T) {
 	})
 }
 
-// What is no request ends the connection with an Error that names its id if
-// it had one.
+// An invalid frame closes the connection with an Error that carries the frame's ID, if it had one.
 func TestViolationsAreNamedAndEndTheConnection(t *testing.T) {
 	frame := func(typ wire.Type, id uint64, m wire.Message, payload ...[]byte) []byte {
 		bufs, err := wire.Encode(typ, id, m, payload...)
@@ -95,10 +94,10 @@ func TestViolationsAreNamedAndEndTheConnection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := serve(t, &fakeBroker{}, Config{}).connect()
-				go func() { _, _ = p.nc.Write(tc.sent) }() // the server need not read it all
+				go func() { _, _ = p.nc.Write(tc.sent) }() // the server may not read all of it
 				p.expectError(tc.id, tc.code)
 				for {
-					// A poll that the violation ended may still be told.
+					// An error for a poll that the violation canceled may still arrive.
 					f, err := p.r.Next()
 					if err == io.EOF {
 						return
@@ -147,7 +146,7 @@ func TestHandshakesThatCannotBeAreRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := serve(t, &fakeBroker{}, Config{}).dial()
-				go func() { _, _ = p.nc.Write(tc.sent) }() // the server need not read it all
+				go func() { _, _ = p.nc.Write(tc.sent) }() // the server may not read all of it
 				p.expectError(tc.id, tc.code)
 				p.expectEnd()
 			})

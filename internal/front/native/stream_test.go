@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// subscribed is a broker with one subscription.
+// subscribed returns a broker with one subscription.
 func subscribed() (*fakeBroker, *fakeSubscription) {
 	sub := newFakeSubscription()
 	return &fakeBroker{subscribe: func(context.Context, stream.SubscribeRequest) (Subscription, error) {
@@ -26,7 +26,7 @@ func TestSubscriptionDeliversWhileThereIsCredit(t *testing.T) {
 		credit := &quirev1.Credit{Records: 1, Bytes: 100}
 		p.send(wire.TypeSubscribeRequest, 2, &quirev1.SubscribeRequest{Credit: credit})
 		synctest.Wait()
-		if got := sub.credit(); got != "0 records, 100 bytes" { // Next has taken its record
+		if got := sub.credit(); got != "0 records, 100 bytes" { // Next has consumed one record of credit
 			t.Errorf("the first credit is %s", got)
 		}
 		sub.deliveries <- deliveryOf(10, "c1")
@@ -35,7 +35,7 @@ func TestSubscriptionDeliversWhileThereIsCredit(t *testing.T) {
 			t.Errorf("read %v %d %v", f.Type, f.ID, m)
 		}
 
-		// Without credit nothing is taken from the subscription.
+		// Without credit, nothing is read from the subscription.
 		synctest.Wait()
 		select {
 		case sub.deliveries <- deliveryOf(10, "c2"):
@@ -67,7 +67,7 @@ func TestCreditThatComesBeforeTheSubscriptionIsKept(t *testing.T) {
 		synctest.Wait()
 		close(made)
 		synctest.Wait()
-		// Credit adds up and does not run over; Next has taken a record.
+		// Credit accumulates and saturates. Next has consumed one record.
 		if got := sub.credit(); got != "18446744073709551614 records, 111 bytes" {
 			t.Errorf("credit is %s", got)
 		}
@@ -86,7 +86,7 @@ func TestCancelEndsASubscription(t *testing.T) {
 		p.send(wire.TypeCancel, 2, &quirev1.Cancel{})
 		p.expectError(2, status.Canceled)
 		<-sub.closed
-		// Credit may have crossed the end on its way.
+		// Credit may arrive after the subscription has ended.
 		p.send(wire.TypeCredit, 2, &quirev1.Credit{Records: 1})
 		p.produce(3, "batch")
 		p.expect(wire.TypeProduceResponse, 3, nil)

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// subscribe begins a subscription.
+// subscribe starts a subscription on its own goroutine.
 func (c *conn) subscribe(f wire.Frame) error {
 	var m quirev1.SubscribeRequest
 	if err := f.Unmarshal(&m); err != nil {
@@ -30,7 +30,7 @@ func (c *conn) subscribe(f wire.Frame) error {
 	return nil
 }
 
-// push sends what the subscription gives until that ends, and says why.
+// push sends deliveries until the subscription ends, and returns the error that ended it.
 func (c *conn) push(ctx context.Context, id uint64, w *window, m *quirev1.SubscribeRequest) error {
 	req, err := subscribeRequest(m)
 	if err != nil {
@@ -44,7 +44,7 @@ func (c *conn) push(ctx context.Context, id uint64, w *window, m *quirev1.Subscr
 	w.attach(sub)
 	for {
 		c.meter.Wait(ctx, quota.Read)
-		// While the client does not read, nothing more is read for it.
+		// Backpressure: do not read more records while the response budget is exhausted.
 		some, err := c.room(ctx, 1)
 		if err != nil {
 			return err

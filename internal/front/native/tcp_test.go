@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// serveTCP is serve on a loopback port.
+// serveTCP is like serve, on a loopback port.
 func serveTCP(t testing.TB, b Broker, cfg Config) (*Server, string) {
 	t.Helper()
 	srv, err := New(b, cfg)
@@ -46,7 +46,7 @@ func dialTCP(t *testing.T, addr string) *peer {
 	return &peer{t, nc, wire.NewReader(nc, wire.MaxFrame)}
 }
 
-// Large and small batches arrive as they were, in the order of the message.
+// Large and small batches arrive intact and in the order listed in the message.
 func TestDeliveriesArriveWholeOverTCP(t *testing.T) {
 	var slices []stream.Slice
 	for i, n := range []int{3, 70_000, 1, 2 << 20, 5000, 1 << 20} {
@@ -83,13 +83,13 @@ func TestDeliveriesArriveWholeOverTCP(t *testing.T) {
 	}
 }
 
-// A client that is still sending can finish, and then reads the refusal.
+// A client that is still sending can finish its write and then read the rejection.
 func TestRefusalOfAHugeFrameArrives(t *testing.T) {
 	_, addr := serveTCP(t, &fakeBroker{}, Config{})
 	p := dialTCP(t, addr)
 	p.hello()
 	frame := make([]byte, 8<<20)
-	copy(frame, "\x00\x00\x40\x01\x14\x00\x00\x00\x09") // it says 20 MiB, produce, id 9
+	copy(frame, "\x00\x00\x40\x01\x14\x00\x00\x00\x09") // header: 20 MiB, produce, ID 9
 	p.write(frame)
 	p.expectError(9, status.FrameTooLarge)
 	p.expectEnd()

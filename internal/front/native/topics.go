@@ -13,16 +13,15 @@ import (
 )
 
 const (
-	// topicRequests is how many requests about topics a connection runs at a
-	// time. Their answers can be large, and exist before there is room for
-	// them.
+	// topicRequests limits the concurrent administrative requests of a connection. Their responses can be
+	// large, and are built before budget is reserved for them.
 	topicRequests = 8
-	// maxList is the most topics in an answer, which is also the default.
+	// maxList is the default and maximum number of topics in a list response.
 	maxList = 1000
 )
 
-// topic begins a request about topics. They run beside each other: a client
-// that wants an order waits for the answer.
+// topic starts an administrative request or a scan. These run concurrently, so a client that needs ordering
+// must wait for each response.
 func (c *conn) topic(f wire.Frame) error {
 	m := wire.New(f.Type)
 	if err := f.Unmarshal(m); err != nil {
@@ -48,13 +47,13 @@ func (c *conn) topic(f wire.Frame) error {
 			c.fail(t, id, told(c.cut, err))
 			return
 		}
-		// The answer of a request has the next number.
+		// The response type is always the request type plus one.
 		c.answer(t, id, t+1, answer, nil, held, nil)
 	})
 	return nil
 }
 
-// ask puts one request to the broker.
+// dispatchAdmin calls the broker method for the request m and returns the response.
 func ask(ctx context.Context, b Topics, m wire.Message) (wire.Message, error) {
 	switch m := m.(type) {
 	case *quirev1.CreateTopicRequest:
@@ -144,7 +143,7 @@ func listTopics(ctx context.Context, b Topics, m *quirev1.ListTopicsRequest) (wi
 	topics, more, err := b.ListTopics(ctx, m.Internal, m.After, limit)
 	answer := &quirev1.ListTopicsResponse{Topics: make([]*quirev1.Topic, len(topics)), More: more}
 	for i := range topics {
-		if m.SharedSettings && i > 0 && topics[i].Settings == topics[i-1].Settings { // as most have
+		if m.SharedSettings && i > 0 && topics[i].Settings == topics[i-1].Settings { // omit repeated settings, the common case
 			answer.Topics[i] = topicWith(&topics[i], nil)
 		} else {
 			answer.Topics[i] = topicInfo(&topics[i])

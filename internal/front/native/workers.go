@@ -9,20 +9,21 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// workersLinger is about a claim and an acknowledgement over a fast network. Workers whose acknowledgements share a sync
-// come back together, and share the next.
+// workersLinger is how long the queue loop waits for more acks before it commits. It is roughly the time for a
+// claim and an ack on a fast network. Workers whose acks share a sync get their responses together, so their
+// next acks can share a sync too.
 const workersLinger = 250 * time.Microsecond
 
-// turnAcks is with how many acknowledgements a connection stops reading until they are committed.
+// maxAcksPerCommit is the number of pending acks at which a connection stops reading until they are committed.
 const turnAcks = 64
 
-// workerTurn has the claims and acknowledgements of a connection in one turn of a loop.
+// workerBatch collects a connection's claims and acks during one iteration of the queue event loop.
 type workerTurn struct {
 	c     *conn
 	begun []begun
-	// declined: there was a request that the loop is of no use for.
+	// declined is set once a request had to take the blocking path, which makes the connection leave the loop.
 	declined bool
-	// away counts the workers that have had an answer and not asked again.
+	// expected is the number of workers that have received a response and not yet sent their next request.
 	away int
 }
 
@@ -31,8 +32,8 @@ type begun struct {
 	asked
 }
 
-// run answers claims at once, and acknowledgements after the commit of the turn. Until that it serves the other workers of the
-// connection.
+// run serves one loop iteration. It responds to claims immediately, and to acks after the iteration's commit.
+// While it waits for the commit, it keeps serving the connection's other workers.
 func (w *workerTurn) run(m *transport.Member) error {
 	c := w.c
 	save := func() { w.save(m) }
@@ -48,7 +49,7 @@ func (w *workerTurn) run(m *transport.Member) error {
 		}
 	}
 	if len(w.begun) > 0 {
-		w.away = 0 // who has missed this commit is not waited for
+		w.away = 0 // do not wait for workers that missed this commit
 	}
 	for i := range w.begun {
 		w.answer(&w.begun[i])
@@ -95,7 +96,8 @@ func (w *workerTurn) save(m *transport.Member) {
 	}
 }
 
-// answer leaves to a goroutine what has to wait for the disk or for memory.
+// respond stages the response to b. If that would block on the disk or the response budget, it hands b to
+// another goroutine.
 func (w *workerTurn) answer(b *begun) {
 	c := w.c
 	if !b.Ready() {
@@ -113,7 +115,7 @@ func (w *workerTurn) answer(b *begun) {
 	c.answered(b.typ, b.id, c.out.gather(b.typ+1, b.id, answer, nil, int64(answer.SizeVT()), nil))
 }
 
-// saves are those of the queues that were changed in a turn.
+// saves collects the functions that persist the queues modified in one loop iteration.
 type saves struct {
 	mu   sync.Mutex
 	list []func()
@@ -125,7 +127,8 @@ func (s *saves) add(save func()) {
 	s.list = append(s.list, save)
 }
 
-// commit runs them side by side, and waits for one.
+// commit calls add to collect the saves and then runs them concurrently. It runs the last one inline and waits
+// only for that one.
 func (s *saves) commit(add func()) (more bool) {
 	add()
 	s.mu.Lock()

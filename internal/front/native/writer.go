@@ -11,20 +11,19 @@ import (
 )
 
 const (
-	// maxWrite is how much is given to one write. What was borrowed for a frame comes back
-	// when that is written.
+	// maxWrite is the maximum size of one write. Budget is released after each write for the frames that it
+	// completed.
 	maxWrite = 1 << 20
-	// keptList is the longest list of buffers that is kept for the next write.
+	// keptList is the capacity of the largest buffer list kept for reuse.
 	keptList = 64
-	// writeTick is how often a write that makes no progress is looked at.
+	// writeTick is the interval at which a blocked write is checked for progress.
 	writeTick = 2 * time.Second
-	// pressedStall stands in for Config.WriteStall while other connections
-	// wait for what this one holds.
+	// contendedStall replaces Config.WriteStall while goroutines are waiting for the shared response budget.
 	pressedStall = 2 * writeTick
 )
 
-// write sends what the outbox gathers until that is closed. When the client
-// takes no more the connection is cut.
+// write is the writer goroutine. It sends frames until the outbox is closed, and aborts the connection if a
+// write fails or stalls.
 func (c *conn) write() {
 	var list net.Buffers
 	for {
@@ -43,20 +42,20 @@ func (c *conn) write() {
 	}
 }
 
-// writeLoad writes a load. Whether it can or not, it gives back what was borrowed. list is memory for
-// it, and comes back as well.
+// writeFrames writes l and releases its budget, even on failure. list is scratch space, and is returned for
+// reuse.
 func (c *conn) writeLoad(l *load, list net.Buffers) (net.Buffers, error) {
 	for sent := 0; ; {
 		var n int
 		if list, n = l.Next(list[:0], maxWrite); n == 0 {
 			return list, nil
 		}
-		work := list // writing consumes the slice, and leaves the array to use again
+		work := list // writing consumes the slice, so keep list for reuse
 		err := c.writeAll(&work)
 		clear(list)
 		if err != nil {
-			// Before anything is given back, so that nobody borrows it for an
-			// answer that cannot be written either.
+			// Abort before releasing the budget, so that it is not used for another response on this dead
+			// connection.
 			c.kill(err)
 			c.answers.release(l.settle(l.Size()))
 			return list, err
@@ -66,8 +65,7 @@ func (c *conn) writeLoad(l *load, list net.Buffers) (net.Buffers, error) {
 	}
 }
 
-// writeAll writes bufs in one call if the client takes them. A client that
-// takes them slowly may take its time; one that takes nothing is cut.
+// writeAll writes all of bufs. It tolerates a slow client, but fails if the client reads nothing for too long.
 func (c *conn) writeAll(bufs *net.Buffers) error {
 	tick := min(writeTick, c.srv.cfg.WriteStall)
 	if c.patient != nil {
@@ -98,7 +96,7 @@ func (c *conn) writeAll(bufs *net.Buffers) error {
 	return nil
 }
 
-// waited refuses to wait any longer for a client that has taken nothing for too long.
+// checkStall returns an error if the client has read nothing for longer than the stall limit.
 func (c *conn) waited(stalled time.Duration) error {
 	limit := c.srv.cfg.WriteStall
 	if c.answers.shared.starved() {
