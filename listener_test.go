@@ -6,7 +6,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The addresses are only looked at here: nothing listens on them.
+// This test only validates the addresses and does not listen on them.
 func TestOtherHostsReachABrokerOnlyIfThatIsMeant(t *testing.T) {
 	for _, addr := range []string{":4600", "0.0.0.0:4600", "[::]:4600"} {
 		var closed, opened config

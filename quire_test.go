@@ -70,8 +70,7 @@ func mustOpen(t *testing.T, dir string) (*quire.Broker, *client.Client) {
 	return b, c
 }
 
-// A cursor that an embedded broker gave goes on in the next one on the same
-// directory.
+// A cursor stays valid when an embedded broker is reopened on the same directory.
 func TestAnEmbeddedBrokerKeepsRecordsAndCursors(t *testing.T) {
 	dir, ctx := t.TempDir(), context.Background()
 	b, c := mustOpen(t, dir)
@@ -125,8 +124,7 @@ func TestADirectoryIsOpenOnce(t *testing.T) {
 	}
 }
 
-// Nobody answers any more when the broker is closed, so nothing waits for it: neither a request nor
-// what goes on until it is ended.
+// After the broker is closed, both single calls and long-running operations fail instead of waiting for it.
 func TestClosingTheBrokerEndsItsClients(t *testing.T) {
 	b, c := mustOpen(t, t.TempDir())
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)

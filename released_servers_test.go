@@ -21,7 +21,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// releasedBroker is today's broker with all servers, running on a directory that tools/released.sh wrote.
+// releasedBroker is the current broker with all servers, running on a directory that tools/released.sh wrote.
 type releasedBroker struct {
 	*client.Client
 	t                   *testing.T

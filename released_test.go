@@ -19,8 +19,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// What a released build stored is there whole, and what it gave its clients goes on: the
-// brokers of these directories were killed while they had all that tools/released.sh wrote.
+// Data written by released builds is intact, and the cursors that they issued still work. Each directory comes
+// from a broker that was killed after tools/released.sh had written to it.
 func TestDirectoriesOfReleasedBuildsOpenWhole(t *testing.T) {
 	archives, err := filepath.Glob("testdata/*/*.tar.gz")
 	if err != nil || len(archives) == 0 {
@@ -50,7 +50,7 @@ func TestDirectoriesOfReleasedBuildsOpenWhole(t *testing.T) {
 	}
 }
 
-// visit opens a directory for a while.
+// visit opens a broker on dir for the duration of the callback.
 func visit(t *testing.T, dir string, look func(context.Context, *client.Client)) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -69,7 +69,7 @@ func visit(t *testing.T, dir string, look func(context.Context, *client.Client))
 	}
 }
 
-// orders reads the topic and counts: the orders of each key are numbered by fives.
+// orders reads the topic and returns the number of records. Each key's order numbers increase in steps of five.
 func orders(ctx context.Context, t *testing.T, c *client.Client, from client.From) (n int) {
 	t.Helper()
 	reading, err := c.Read(ctx, "orders", from)
@@ -136,7 +136,7 @@ func checkReleased(ctx context.Context, t *testing.T, c *client.Client, cursor, 
 	check("another order", 0, 0, err)
 }
 
-// unpack writes an archive to a directory. Blocks of zeros become holes.
+// unpack extracts an archive into a directory, turning blocks of zeros into holes.
 func unpack(t *testing.T, archive, dir string) {
 	t.Helper()
 	packed, err := os.ReadFile(archive)

@@ -11,9 +11,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// A producer learns where its topic is split, and goes on: every record is
-// written once, those of a key in their order, and the callbacks come in the
-// order of Send.
+// A producer adapts to a split. Every record is written once and in key order, and callbacks run in Send order.
 func TestAProducerGoesOnWhileItsTopicIsSplit(t *testing.T) {
 	b, err := quire.Open(t.TempDir())
 	if err != nil {
@@ -64,7 +62,7 @@ func TestAProducerGoesOnWhileItsTopicIsSplit(t *testing.T) {
 	compare(t, c, keys, keys*each)
 }
 
-// compare reads all back.
+// compare reads back and checks all records.
 func compare(t *testing.T, c *client.Client, keys, total int) {
 	t.Helper()
 	reading, err := c.Read(context.Background(), "t", client.Start())

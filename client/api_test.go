@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// What users see must not need types that they cannot import.
+// The public API must not use types that users cannot import.
 func TestNoExportedSignatureMentionsAnInternalPackage(t *testing.T) {
 	entries, err := os.ReadDir(".")
 	if err != nil {
@@ -47,7 +47,7 @@ func TestNoExportedSignatureMentionsAnInternalPackage(t *testing.T) {
 	}
 }
 
-// internalNames are the names by which a file knows internal packages.
+// internalNames returns the names under which f imports internal packages.
 func internalNames(t *testing.T, f *ast.File) map[string]bool {
 	names := map[string]bool{}
 	for _, imp := range f.Imports {
@@ -67,9 +67,9 @@ func internalNames(t *testing.T, f *ast.File) map[string]bool {
 	return names
 }
 
-// shown are the parts of a declaration that users see: signatures, exported
-// fields of exported types, and the types of exported variables. The value of
-// a constant may come from anywhere, as long as it has a plain type.
+// publicNodes returns the parts of a declaration that users see: signatures, exported fields of exported types,
+// and the types of exported variables. A constant's value may come from any package, as long as its type is a
+// basic one.
 func shown(decl ast.Decl) (nodes []ast.Node) {
 	switch d := decl.(type) {
 	case *ast.FuncDecl:
@@ -93,7 +93,7 @@ func shown(decl ast.Decl) (nodes []ast.Node) {
 	return nodes
 }
 
-// shownType leaves out what is not exported of a struct or an interface.
+// publicTypeNodes omits the unexported members of a struct or interface.
 func shownType(t ast.Expr) (nodes []ast.Node) {
 	var fields *ast.FieldList
 	switch t := t.(type) {

@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// serve answers every produce at once, on a socket of the loopback.
+// serve starts a fake broker on a loopback socket that acknowledges every produce immediately.
 func serve(b *testing.B) (addr string) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -36,7 +36,7 @@ func serve(b *testing.B) (addr string) {
 	return ln.Addr().String()
 }
 
-// answer reads past the batches, so that what is measured is the client.
+// answer discards the batches, so that the benchmark measures only the client.
 func answer(nc net.Conn) {
 	defer nc.Close()
 	r := bufio.NewReaderSize(nc, 256<<10)
@@ -80,8 +80,8 @@ func benchRecord() record.Record {
 	return record.Record{Key: make([]byte, 16), Value: make([]byte, 256), Time: time.Now()}
 }
 
-// BenchmarkSend is the way of a record through a producer to a broker that
-// answers at once, callbacks included.
+// BenchmarkSend measures the producer's cost per record, including callbacks, against a broker that responds
+// immediately.
 func BenchmarkSend(b *testing.B) {
 	p := dialBench(b).NewProducer("orders")
 	r := benchRecord()
@@ -106,7 +106,7 @@ func BenchmarkSend(b *testing.B) {
 	}
 }
 
-// BenchmarkSendToRanges is BenchmarkSend with random keys, to one range and to 64.
+// BenchmarkSendToRanges is like BenchmarkSend with random keys, for 1 and 64 ranges.
 func BenchmarkSendToRanges(b *testing.B) {
 	for _, ranges := range []int{1, 64} {
 		b.Run(strconv.Itoa(ranges), func(b *testing.B) {
@@ -134,7 +134,7 @@ func BenchmarkSendToRanges(b *testing.B) {
 	}
 }
 
-// BenchmarkProduce is one record a request, one request at a time.
+// BenchmarkProduce measures sequential requests of one record each.
 func BenchmarkProduce(b *testing.B) {
 	c := dialBench(b)
 	r := benchRecord()
@@ -146,7 +146,7 @@ func BenchmarkProduce(b *testing.B) {
 	}
 }
 
-// BenchmarkProduceParallel is one record a request, 64 requests at a time.
+// BenchmarkProduceParallel measures 64 concurrent requests of one record each.
 func BenchmarkProduceParallel(b *testing.B) {
 	c := dialBench(b)
 	b.SetParallelism(32)
@@ -161,7 +161,7 @@ func BenchmarkProduceParallel(b *testing.B) {
 	})
 }
 
-// BenchmarkDecode is the way of a delivered record to its reader.
+// BenchmarkDecode measures the cost of decoding a delivered record.
 func BenchmarkDecode(b *testing.B) {
 	builder := batch.NewBuilder(batch.Options{})
 	r := benchRecord()

@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// background runs f and gives a channel with its error.
+// background runs f in a goroutine and returns a channel for its error.
 func background(f func() error) <-chan error {
 	done := make(chan error, 1)
 	go func() { done <- f() }()
@@ -96,7 +96,7 @@ func TestACanceledLongPollIsCanceledAtTheBroker(t *testing.T) {
 			t.Errorf("canceled request %d, want %d", f.ID, id)
 		}
 		p.refuse(id, status.Canceled, "canceled")
-		// The connection serves on.
+		// The connection is still usable.
 		again := background(func() error { return c.DeleteTopic(t.Context(), "orders") })
 		p.send(wire.TypeDeleteTopicResponse, p.next(wire.TypeDeleteTopicRequest).ID, &quirev1.DeleteTopicResponse{})
 		if err := <-again; err != nil {
@@ -171,7 +171,7 @@ func TestAWriteThatWasNotSentWholeIsSentAgain(t *testing.T) {
 			return err
 		})
 		p := n.accept()
-		// The broker gets some of the frame and breaks.
+		// The broker reads part of the frame and disconnects.
 		if _, err := p.nc.Read(make([]byte, 500)); err != nil {
 			t.Fatal(err)
 		}
@@ -399,7 +399,7 @@ func TestABrokerThatStopsReadingIsGivenUp(t *testing.T) {
 			_, err := c.Produce(t.Context(), "orders", rec("x"))
 			return err
 		})
-		n.accept() // and reads nothing
+		n.accept() // accept, but never read
 		begin := time.Now()
 		p := n.accept()
 		if took := time.Since(begin); took < writeStall || took > writeStall+time.Second {
@@ -415,7 +415,7 @@ func TestABrokerThatStopsReadingIsGivenUp(t *testing.T) {
 
 func TestWhatIsOverTheLimitsIsRefusedBeforeItIsSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newNetwork(t).client() // nobody accepts
+		c := newNetwork(t).client() // no broker accepts the connection
 		for _, test := range []struct {
 			name string
 			recs []record.Record

@@ -48,7 +48,7 @@ func TestDialTriesEachAddress(t *testing.T) {
 		}
 		defer c.Close()
 		want(t, tried, []string{"a:1", "b:2", "c:3"})
-		// It comes back to the one that answered, and moves on from there.
+		// The client tries the last working address first, and then the following ones.
 		b.hangUp()
 		n.refuse = func(addr string) error {
 			tried = append(tried, addr)
@@ -73,7 +73,7 @@ func TestDialTriesEachAddress(t *testing.T) {
 
 func TestDialHasALimitForEachAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNetwork(t) // connects, and nobody shakes hands
+		n := newNetwork(t) // dials succeed, but the handshake never completes
 		begin := time.Now()
 		_, err := Dial(t.Context(), "", WithDialer(n.dial), WithDialTimeout(3*time.Second))
 		wantCode(t, err, status.Unavailable)
@@ -151,7 +151,7 @@ func TestARequestFailsWithAReasonWhenNoBrokerAnswersForLong(t *testing.T) {
 			t.Errorf("it says %v", err)
 		}
 		want(t, time.Since(begin), DefaultReconnectTimeout)
-		// The pauses grow from 20 ms to 2 s: far fewer than without.
+		// Backoff from 20 ms to 2 s keeps the number of rounds low.
 		if rounds < 10 || rounds > 20 {
 			t.Errorf("%d rounds in %v", rounds, DefaultReconnectTimeout)
 		}

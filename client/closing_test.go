@@ -11,8 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A program whose last act is to close its producer ends, also without a broker, and hears of each record
-// whether it may have been written.
+// Close returns even without a broker, and reports for each record whether it may have been written.
 func TestCloseGivesUpWithoutABroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t)
@@ -36,8 +35,8 @@ func TestCloseGivesUpWithoutABroker(t *testing.T) {
 	})
 }
 
-// A broker that does not answer is not waited for either; one that answers something, or that has not taken
-// everything yet, is.
+// Close also stops waiting for an unresponsive broker. It keeps waiting while responses arrive or data is still
+// being sent.
 func TestCloseWaitsWhileRecordsAreAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)

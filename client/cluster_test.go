@@ -17,19 +17,19 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// clusterOf is what a broker tells of its cluster.
+// clusterOf returns a broker's advertisement of its cluster.
 func clusterOf(self string, others ...string) *quirev1.Brokers {
 	return &quirev1.Brokers{Cluster: "c", Self: self, Others: others}
 }
 
-// reach is the one address that clients reach, and notes which they try.
+// reach restricts dials to one address and records the addresses tried.
 type reach struct {
 	addr  string
 	mu    sync.Mutex
 	tried []string
 }
 
-// only lets clients reach one address from now on.
+// only makes addr the only reachable address.
 func (n *network) only(addr string) *reach {
 	r := &reach{addr: addr}
 	n.reach.Store(r)
@@ -49,7 +49,7 @@ func (r *reach) all() []string {
 	return slices.Clone(r.tried)
 }
 
-// reads makes a read in the background.
+// reads starts a read in the background.
 func reads(t *testing.T, c *Client) <-chan error {
 	return background(func() error {
 		_, err := c.Fetch(t.Context(), "orders", Start())
@@ -57,7 +57,7 @@ func reads(t *testing.T, c *Client) <-chan error {
 	})
 }
 
-// serveRead answers a read.
+// serveRead responds to a read.
 func (p *peer) serveRead(read <-chan error) {
 	p.t.Helper()
 	id, _ := p.fetch()
@@ -67,7 +67,7 @@ func (p *peer) serveRead(read <-chan error) {
 	}
 }
 
-// pong answers a ping.
+// pong responds to a ping.
 func (p *peer) pong() {
 	p.t.Helper()
 	p.send(wire.TypePingResponse, p.next(wire.TypePingRequest).ID, &quirev1.PingResponse{})
@@ -88,7 +88,7 @@ func TestAClientOfOneAddressSurvivesTheLossOfItsBroker(t *testing.T) {
 		p = n.accept()
 		p.serveRead(read)
 
-		// The cluster has changed, and the client is told.
+		// Notify the client of a membership change.
 		p.send(wire.TypeBrokers, 0, clusterOf("b:2", "d:4"))
 		synctest.Wait()
 		tried := n.only("d:4")
@@ -101,7 +101,7 @@ func TestAClientOfOneAddressSurvivesTheLossOfItsBroker(t *testing.T) {
 	})
 }
 
-// What a broker tells may be the address of somebody else where the client is.
+// An advertised address may belong to an unrelated broker on the client's network.
 func TestABrokerOfAnotherClusterIsNotTaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -137,7 +137,7 @@ func TestAnAddressThatLeadsNowhereCostsLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		for _, cost := range []time.Duration{2 * nextAfter, 0} { // it remembers
+		for _, cost := range []time.Duration{2 * nextAfter, 0} { // the second dial starts with the working address
 			begin := time.Now()
 			read := reads(t, c)
 			p := n.accept()
@@ -149,8 +149,7 @@ func TestAnAddressThatLeadsNowhereCostsLittle(t *testing.T) {
 	})
 }
 
-// The same for one that only a broker has told, while the client's own is being
-// started again.
+// An unreachable advertised address must not delay reconnecting to a seed broker that is restarting.
 func TestAWrongAddressKeepsNobodyFromTheRightOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -232,7 +231,7 @@ func TestALongPollOwesNothingWhilePingsAreAnswered(t *testing.T) {
 		if err := <-poll; err != nil {
 			t.Fatal(err)
 		}
-		// With nothing owed there is nothing to ask.
+		// With no request outstanding, the client sends no pings.
 		time.Sleep(time.Hour)
 		read := reads(t, c)
 		p.serveRead(read)
@@ -253,8 +252,7 @@ func TestABrokerThatKnowsNoPingsMayBeSilent(t *testing.T) {
 	})
 }
 
-// A slow line is no dead broker: it takes a batch for longer than a broker may be
-// silent.
+// A slow network is not a dead broker, even if sending a batch takes longer than the silence timeout.
 func TestABrokerThatTakesABatchSlowlyIsNotLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -278,7 +276,7 @@ func TestABrokerThatTakesABatchSlowlyIsNotLeft(t *testing.T) {
 	})
 }
 
-// slow is a line for 64 KiB a second.
+// slow is a connection limited to 64 KiB per second.
 type slow struct{ net.Conn }
 
 func (s slow) Read(b []byte) (int, error) {
@@ -342,8 +340,8 @@ func TestABrokerThatRefusesEverythingIsLeftForAnother(t *testing.T) {
 	}
 }
 
-// A broker that lost its cluster may not know what became of a batch. A producer
-// finds out by sending it again, and so does what does no harm twice.
+// A broker that has lost its cluster may not know the outcome of a request. Producers and idempotent calls
+// retry in that case.
 func TestWhatABrokerDoesNotKnowIsSentAgainWhereThatIsSafe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -383,8 +381,7 @@ func TestWhatABrokerDoesNotKnowIsSentAgainWhereThatIsSafe(t *testing.T) {
 	})
 }
 
-// A broker that serves something is not useless, and one without another beside it
-// is all there is.
+// The client keeps a broker that serves some requests, or that is the only one known.
 func TestABrokerThatServesSomethingIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -408,7 +405,7 @@ func TestABrokerThatServesSomethingIsKept(t *testing.T) {
 	})
 }
 
-// Most failovers take less than 3 s, and the first answer comes soon after.
+// Most failovers take less than 3 seconds, and the client must resume soon afterwards.
 func TestAFailoverIsNoticedSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -438,6 +435,6 @@ func TestTheAddressesOfAClientAreBounded(t *testing.T) {
 		a.postpone([]string{"a:1"})
 		want(t, a.order[len(a.order)-1], "a:1")
 	}
-	a.learn(nil) // a broker that is alone
+	a.learn(nil) // a standalone broker
 	want(t, a.order, []string{"b:2", "a:1"})
 }

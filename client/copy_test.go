@@ -8,8 +8,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Whoever reads a cache as a stream, and writes what was read into another one, has a copy: without
-// what was deleted, and with what expires.
+// Reading a cache as a stream and writing the records to another cache copies it, including deletions and
+// expiry times.
 func TestACacheIsCopiedByItsStream(t *testing.T) {
 	ctx := t.Context()
 	c, stop := open(ctx, "orders")

@@ -16,8 +16,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// tally counts what was read of a load. Every record has to come once, those of a key in order if
-// the way of reading keeps it.
+// tally checks the records read from a load. Each must arrive exactly once, and in key order if the reader
+// guarantees that.
 type tally struct {
 	mu        sync.Mutex
 	rng       *rand.Rand
@@ -47,14 +47,14 @@ func (y *tally) take(rec record.Record) error {
 	return nil
 }
 
-// read is how many records were read.
+// read returns the number of records read.
 func (y *tally) read() int {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	return len(y.seen)
 }
 
-// first takes the first n records of an iteration, or all.
+// first consumes up to n records of an iteration.
 func (y *tally) first(n int, all iter.Seq2[record.Record, error]) error {
 	for rec, err := range all {
 		if err == nil {
@@ -67,14 +67,14 @@ func (y *tally) first(n int, all iter.Seq2[record.Record, error]) error {
 	return nil
 }
 
-// few is after how many records a reading is left.
+// few returns the number of records after which to abandon a reader.
 func (y *tally) few() int {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	return 1 + y.rng.IntN(200)
 }
 
-// shortReadings are ways to read for a short while, each time from the cursor of the last time.
+// shortReadings lists ways to read briefly, each resuming from the previous cursor.
 var shortReadings = map[string]func(context.Context, *client.Client, client.From, *tally) (next string, err error){
 	"read": func(ctx context.Context, c *client.Client, from client.From, y *tally) (string, error) {
 		r, err := c.Read(ctx, "numbers", from)
@@ -110,14 +110,13 @@ var shortReadings = map[string]func(context.Context, *client.Client, client.From
 		}
 		defer s.Close()
 		if err = y.first(y.few(), s.All()); ctx.Err() != nil {
-			err = nil // there were no more
+			err = nil // no more records
 		}
 		return s.Cursor(), err
 	},
 }
 
-// Short readings of any kind get every record once, and those of a key in their order, while
-// ranges are split and merged.
+// Short reads of every kind get each record once, in key order, while ranges are split and merged.
 func TestShortReadingsCrossSplitsAndMerges(t *testing.T) {
 	for name, read := range shortReadings {
 		t.Run(name, func(t *testing.T) {
@@ -131,8 +130,8 @@ func TestShortReadingsCrossSplitsAndMerges(t *testing.T) {
 	}
 }
 
-// The members of a group come and go while ranges are split and merged and the broker is started
-// again. Nobody waits for ever for the part of a range that another member has read.
+// Members join and leave while ranges are split and merged and the broker restarts. No member blocks forever on
+// a part of a range that another member has read.
 func TestAGroupCrossesSplitsAndMerges(t *testing.T) {
 	crossing(t, func(r *restartable, round int) {
 		if r.reshape(round); round%5 >= 3 {
@@ -147,7 +146,7 @@ func TestAGroupCrossesSplitsAndMerges(t *testing.T) {
 	})
 }
 
-// member reads as a member of a group for a while.
+// member joins a group and reads for a while.
 func (y *tally) member(ctx context.Context, c *client.Client) error {
 	m, err := c.Join(ctx, "numbers", "g", client.PollWait(50*time.Millisecond))
 	if err != nil {
@@ -170,7 +169,7 @@ func (y *tally) member(ctx context.Context, c *client.Client) error {
 	return m.Close()
 }
 
-// A queue hands out each record once while ranges are split and merged.
+// A queue delivers each record once while ranges are split and merged.
 func TestAQueueCrossesSplitsAndMerges(t *testing.T) {
 	crossing(t, (*restartable).reshape, func(ctx context.Context, c *client.Client, y *tally) error {
 		y.unordered = true
@@ -189,8 +188,8 @@ func TestAQueueCrossesSplitsAndMerges(t *testing.T) {
 	})
 }
 
-// crossing reads again and again until everything was read that a producer has written while
-// something befell the broker and the ranges of its topic.
+// crossing calls read repeatedly until it has read everything that a producer wrote, while faults are injected
+// into the broker and the topic's ranges.
 func crossing(t *testing.T, befall func(r *restartable, round int), read func(context.Context, *client.Client, *tally) error) {
 	r := startBroker(t)
 	c := r.client()

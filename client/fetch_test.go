@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// samples are records of every shape.
+// samples returns records of every shape.
 func samples() []record.Record {
 	at := time.Date(2016, 1, 2, 3, 4, 5, 6000, time.UTC)
 	return []record.Record{
@@ -35,7 +35,7 @@ func samples() []record.Record {
 	}
 }
 
-// It runs in no bubble: the coders of zstd outlive it.
+// This test does not use synctest, because zstd's goroutines would outlive the bubble.
 func TestFetchedRecordsAreThoseThatWereProduced(t *testing.T) {
 	for _, comp := range []batch.Compression{batch.None, batch.S2, batch.Zstd} {
 		t.Run(fmt.Sprint(comp), func(t *testing.T) {
@@ -143,7 +143,7 @@ func TestAFetchAsksForWhatItsOptionsSay(t *testing.T) {
 }
 
 func TestAFetchOptionOutOfBoundsIsRefused(t *testing.T) {
-	c := newNetwork(t).client() // nobody accepts
+	c := newNetwork(t).client() // no broker accepts the connection
 	for _, opt := range []FetchOption{
 		MaxRecords(MaxFetchRecords + 1), MaxRecords(-1), MaxBytes(MaxFetchBytes + 1), Wait(MaxWait + 1), Wait(-1),
 		Key(make([]byte, record.MaxKey+1)), KeyPrefix(make([]byte, record.MaxKey+1)),

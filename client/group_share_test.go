@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// A group is at the end when all is done, also if only one of its members has had records.
+// A group has no lag once all records are processed, even if only one member received any.
 func TestAGroupIsDoneWhenItsRecordsAre(t *testing.T) {
 	c := shared(t)
 	ctx, stop := context.WithCancel(t.Context())
@@ -41,13 +41,13 @@ func TestAGroupIsDoneWhenItsRecordsAre(t *testing.T) {
 		if info.Lag == (client.Lag{}) {
 			return
 		}
-		if time.Since(began) > 10*time.Second { // a poll waits for twice as long
+		if time.Since(began) > 10*time.Second { // half of the long-poll duration
 			t.Fatalf("everything is done, and the group is behind: %+v", info)
 		}
 	}
 }
 
-// Whoever works on a record for long holds up those of the same key, and none that others could read.
+// A member that is slow on one record blocks only that key, not the keys that other members could read.
 func TestAMemberThatWorksOnARecordLetsOthersHaveTheRest(t *testing.T) {
 	c := shared(t)
 	const keys = 100
@@ -77,7 +77,7 @@ func TestAMemberThatWorksOnARecordLetsOthersHaveTheRest(t *testing.T) {
 	if seen[string(first[0].Value)] > 0 {
 		t.Error("the record that is worked on is given to another member")
 	}
-	// What the slow member is done with at last is committed, and it goes on.
+	// When the slow member finishes, its record is committed and it continues.
 	seen[string(first[0].Value)]++
 	for len(seen) < keys {
 		for _, m := range []*client.Member{slow, other} {
@@ -97,7 +97,7 @@ func TestAMemberThatWorksOnARecordLetsOthersHaveTheRest(t *testing.T) {
 	}
 }
 
-// A member joins and leaves in a loop. The others go on meanwhile, and no record comes twice or out of order.
+// One member joins and leaves in a loop. The others keep reading, and no record is duplicated or reordered.
 func TestAMemberThatJoinsAndLeavesInALoopHoldsUpNobody(t *testing.T) {
 	c := shared(t)
 	g := &crew{t: t, c: c, next: map[string]int{}, by: map[string]int{}}

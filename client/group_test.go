@@ -15,16 +15,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// crew reads a topic by a group, and checks that each key's records come in their order.
+// groupChecker reads a topic through a group and checks the order of each key's records.
 type crew struct {
 	t    testing.TB
 	c    *client.Client
 	over sync.WaitGroup
 
 	mu   sync.Mutex
-	next map[string]int // the record that is due, by key
+	next map[string]int // next expected record, by key
 	seen int
-	by   map[string]int // records by member
+	by   map[string]int // record count, by member
 }
 
 func (g *crew) join(ctx context.Context, name string, opts ...client.MemberOption) {
@@ -73,7 +73,7 @@ func (g *crew) count() int {
 	return g.seen
 }
 
-// shared gives a client of an embedded broker with an empty topic t.
+// shared returns a client of an embedded broker with an empty topic "t".
 func shared(t *testing.T) *client.Client {
 	t.Helper()
 	broker, err := quire.Open(t.TempDir())
@@ -92,8 +92,7 @@ func shared(t *testing.T) *client.Client {
 	return c
 }
 
-// The members of a group share a topic, while they come and go and its ranges are split and
-// merged: every record is worked on once, and those of a key in their order.
+// Each record is processed once and in key order, while members join and leave and ranges are split and merged.
 func TestMembersOfAGroupShareATopic(t *testing.T) {
 	c := shared(t)
 	const keys, rounds, each = 40, 12, 25
@@ -160,7 +159,7 @@ func TestMembersOfAGroupShareATopic(t *testing.T) {
 	t.Log(g.by)
 }
 
-// What could not be committed is not committed by asking again.
+// Retrying a rejected commit must not make it succeed.
 func TestACommitThatIsRefusedStaysSo(t *testing.T) {
 	c := shared(t)
 	if _, err := c.Produce(t.Context(), "t", record.Record{Value: []byte("v")}); err != nil {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// hands has a program poll so often that takes some time for each poll and each record, and gives the
-// sizes of the last few hands.
+// simulatePolls simulates an application with a fixed cost per poll and a cost per record. It returns the
+// resulting poll size and the longest processing time.
 func hands(polls int, fixed, each time.Duration) (most int, longest time.Duration) {
 	var h hand
 	now := time.Unix(0, 0)
@@ -22,7 +22,7 @@ func hands(polls int, fixed, each time.Duration) (most int, longest time.Duratio
 	return most, longest
 }
 
-// Whoever works on one record after the other has few of them, so that others get theirs soon.
+// An application that processes records one by one gets small polls, so that keys can be reassigned quickly.
 func TestASlowProgramIsGivenFewRecordsAtATime(t *testing.T) {
 	for _, each := range []time.Duration{time.Millisecond, 5 * time.Millisecond, 40 * time.Millisecond, time.Second, time.Minute} {
 		if most, longest := hands(20, 0, each); longest > max(each, longHand) {

@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// A record has one id for all who read it, also after splits, and no other one has it.
+// A record's ID is unique and is the same for all readers, even after splits.
 func TestARecordHasOneIDForAllReaders(t *testing.T) {
 	c := shared(t)
 	ctx := t.Context()

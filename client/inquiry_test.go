@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// opinion answers a client that asks about the broker at a:1.
+// serveProbe responds to a client's probe about the broker at a:1.
 func (p *peer) opinion(led, alive bool) {
 	p.t.Helper()
 	id := p.next(wire.TypeClusterStatusRequest).ID
@@ -18,7 +18,7 @@ func (p *peer) opinion(led, alive bool) {
 	})
 }
 
-// pongs answers pings, and gives a channel that is closed when the client has gone.
+// pongs responds to pings, and returns a channel that is closed when the client disconnects.
 func (p *peer) pongs() <-chan struct{} {
 	gone := make(chan struct{})
 	go func() {
@@ -32,8 +32,8 @@ func (p *peer) pongs() <-chan struct{} {
 	return gone
 }
 
-// A broker that is cut off from the others answers pings, and holds everything else for long. The
-// client goes on with one that knows it.
+// A partitioned broker responds to pings but stalls other requests. The client switches to a broker that
+// reports it dead.
 func TestABrokerThatTheOthersHaveLostIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -58,13 +58,13 @@ func TestABrokerThatTheOthersHaveLostIsLeft(t *testing.T) {
 		begin := time.Now()
 		gone := p.pongs()
 		other := n.accept()
-		other.opinion(false, true) // they elect a leader
+		other.opinion(false, true) // an election is in progress
 		other.opinion(true, false)
 		<-gone
 		if took := time.Since(begin); took > 3*time.Second {
 			t.Errorf("it was left after %v", took)
 		}
-		for range 2 { // all that the client does goes on there
+		for range 2 { // all of the client's requests move to the new broker
 			f, err := other.r.Next()
 			if err != nil {
 				t.Fatal(err)
@@ -84,7 +84,7 @@ func TestABrokerThatTheOthersHaveLostIsLeft(t *testing.T) {
 	})
 }
 
-// A broker that is only slow is kept, and the others are asked about it less and less.
+// A broker that is merely slow is kept, and probes become less frequent.
 func TestASlowBrokerIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -118,8 +118,7 @@ func TestASlowBrokerIsKept(t *testing.T) {
 	})
 }
 
-// A subscription hears nothing from a broker that is cut off, nor from one that has nothing to tell. The
-// others are asked seldom.
+// To a subscription, a partitioned broker looks the same as an idle one, so the client probes occasionally.
 func TestABrokerWithoutNewsIsAskedAboutSeldom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -149,8 +148,8 @@ func TestABrokerWithoutNewsIsAskedAboutSeldom(t *testing.T) {
 	})
 }
 
-// Nodes that listen on all interfaces tell the same address, and some tell none. That one of them is dead says
-// nothing of the broker that the client has.
+// Nodes that listen on all interfaces advertise the same address, and some advertise none. A dead node of that
+// kind must not be mistaken for the client's broker.
 func TestADeadNodeIsNotTakenForABrokerOfItsAddress(t *testing.T) {
 	for name, addr := range map[string]string{"all interfaces": "[::]:4600", "no address": ""} {
 		t.Run(name, func(t *testing.T) {
@@ -169,7 +168,7 @@ func TestADeadNodeIsNotTakenForABrokerOfItsAddress(t *testing.T) {
 				other := n.accept()
 				nodes := []*quirev1.Node{{Listen: addr}, {Listen: addr, Alive: true}, {Listen: addr, Alive: true}}
 				if addr == "" {
-					nodes = nodes[:1] // the living ones have an address
+					nodes = nodes[:1] // the live nodes have an address
 				}
 				other.send(wire.TypeClusterStatusResponse, other.next(wire.TypeClusterStatusRequest).ID,
 					&quirev1.ClusterStatusResponse{Led: true, Nodes: nodes})

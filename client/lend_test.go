@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// lending is a client whose callers read their own answers.
+// lending is a client whose callers read their own responses inline.
 type lending struct {
 	*peer
 	t *testing.T

@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A broker of the first release would put an empty value where it is told to touch one, and let go of
-// an expiry that is to be kept. It is not asked.
+// A broker of the first release would treat a touch as a put of an empty value, and would ignore KeepTTL. The
+// client must not send it such requests.
 func TestABrokerIsNotAskedForWhatItDoesNotKnow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)

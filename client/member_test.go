@@ -21,7 +21,7 @@ func join(t *testing.T, c *client.Client, opts ...client.MemberOption) *client.M
 	return m
 }
 
-// polls gives the values of one poll.
+// polls returns the values of one poll.
 func polls(t *testing.T, m *client.Member, most int) (vals string) {
 	t.Helper()
 	recs, err := m.PollMax(t.Context(), most)
@@ -43,8 +43,7 @@ func write(t *testing.T, c *client.Client, values string) {
 	}
 }
 
-// A member that is closed reads nothing any more, and the group is without it. What it was done with
-// is not repeated, and what it was not is.
+// A closed member stops reading and leaves the group. Only its unprocessed records are redelivered.
 func TestAClosedMemberHasLeft(t *testing.T) {
 	c := shared(t)
 	write(t, c, "abc")
@@ -75,7 +74,7 @@ func TestAClosedMemberHasLeft(t *testing.T) {
 	}
 }
 
-// Whoever ends a program closes its member, whatever that does.
+// Close may be called at any time, including during a poll.
 func TestCloseEndsAPollThatWaits(t *testing.T) {
 	c := shared(t)
 	write(t, c, "a")
@@ -93,7 +92,7 @@ func TestCloseEndsAPollThatWaits(t *testing.T) {
 		}
 	}()
 	<-polled
-	for { // until it has polled again, which commits
+	for { // wait for the next poll, which commits
 		if info, err := c.DescribeGroup(t.Context(), "t", "g"); err != nil {
 			t.Fatal(err)
 		} else if info.Lag.Records == 0 {
@@ -110,7 +109,7 @@ func TestCloseEndsAPollThatWaits(t *testing.T) {
 	}
 }
 
-// The context of a program is over when it closes its members.
+// Programs typically close their members after their context is canceled.
 func TestCloseCommitsAfterAnInterrupt(t *testing.T) {
 	c := shared(t)
 	write(t, c, "abc")
@@ -134,8 +133,7 @@ func TestCloseCommitsAfterAnInterrupt(t *testing.T) {
 	}
 }
 
-// The members of a group that is deleted do not make it again by themselves: they would begin with
-// records that were done with long ago.
+// Members must not recreate a deleted group automatically, because they would reread old records.
 func TestAMemberIsToldThatItsGroupWasDeleted(t *testing.T) {
 	for name, values := range map[string]string{"while it works": "a", "while it waits": ""} {
 		t.Run(name, func(t *testing.T) {

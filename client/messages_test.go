@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A program that is started again writes all that it does not know to be written. With an
-// identity each message is there once, with or without a key, also if the topic was split.
+// A restarted program resends everything that it does not know to be written. With message IDs, each record is
+// stored once, with or without a key, even after a split.
 func TestAProgramThatIsStartedAgainWritesAMessageOnce(t *testing.T) {
 	b := startBroker(t)
 	ctx, c := t.Context(), b.client()

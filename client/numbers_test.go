@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A batch that comes too early is sent again when those before it are there.
+// A batch that arrives out of order is resent after its predecessors.
 func TestABatchOutOfOrderIsSentAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -38,8 +38,7 @@ func TestABatchOutOfOrderIsSentAgain(t *testing.T) {
 	})
 }
 
-// What was given up may still arrive: what comes after it says so until
-// everything before is settled.
+// A failed batch may still arrive, so later batches keep it in prev until the floor passes it.
 func TestWhatWasGivenUpCountsUntilTheFloorPassesIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -63,8 +62,7 @@ func TestWhatWasGivenUpCountsUntilTheFloorPassesIt(t *testing.T) {
 	})
 }
 
-// A batch that is refused because its topic was split is cut, and its callbacks
-// stay in the order of Send.
+// A batch rejected after a split is divided, and its callbacks still run in Send order.
 func TestABatchThatStraddlesASplitIsCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -73,7 +71,7 @@ func TestABatchThatStraddlesASplitIsCut(t *testing.T) {
 		keys, cut := halves()
 		var o outcomes
 		send := func(from, to int) {
-			p.mu.Lock() // so that they gather
+			p.mu.Lock() // make the records share a batch
 			for i := from; i < to; i++ {
 				v := strconv.Itoa(i)
 				r := record.Record{Key: keys[i%2], Value: []byte(v), Time: time.Now()}
@@ -94,7 +92,7 @@ func TestABatchThatStraddlesASplitIsCut(t *testing.T) {
 		want(t, b.place(), "1 3 after 0, settled 0")
 		upper := b.last
 		want(t, b.place(), "2 4 after 1, settled 1")
-		b.ack(b.last) // so that one more goes
+		b.ack(b.last) // free a slot for the next batch
 		want(t, b.place(), "5 after 3, settled 0")
 		fifth := b.last
 		b.ack(upper)
@@ -108,8 +106,7 @@ func TestABatchThatStraddlesASplitIsCut(t *testing.T) {
 	})
 }
 
-// halves gives a key of each half of the keyspace, the upper one first, and
-// where they meet.
+// halves returns one key from each half of the keyspace, upper half first, and the boundary between them.
 func halves() (keys [2][]byte, cut uint64) {
 	cut = 1 << 63
 	for i := 0; keys[0] == nil || keys[1] == nil; i++ {
@@ -123,8 +120,7 @@ func halves() (keys [2][]byte, cut uint64) {
 	return keys, cut
 }
 
-// After a merge, what was gathered before is settled before anything that
-// speaks for the wider key range is sent.
+// After a merge, batches built for the old ranges finish before any batch for the merged range is sent.
 func TestWhatWasGatheredBeforeAMergeIsSettledFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -156,7 +152,7 @@ func TestWhatWasGatheredBeforeAMergeIsSettledFirst(t *testing.T) {
 		send(4)
 		synctest.Wait()
 		b.ack(second)
-		synctest.Wait() // the fourth still waits, or the next would be it
+		synctest.Wait() // the fourth batch must still be held back, or it would be read next
 		b.refuse(third, status.Overloaded, "busy")
 		want(t, b.place(), "3 after 2, settled 2")
 		b.ack(b.last)
@@ -169,8 +165,8 @@ func TestWhatWasGatheredBeforeAMergeIsSettledFirst(t *testing.T) {
 	})
 }
 
-// What went over a connection that broke may arrive late, and must be recognized then: the
-// broker is not asked to forget the producer.
+// A batch sent on a failed connection may arrive late and must be deduplicated, so the producer does not
+// release its session.
 func TestAProducerWhoseBatchesStrayedIsRemembered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -189,6 +185,6 @@ func TestAProducerWhoseBatchesStrayedIsRemembered(t *testing.T) {
 			t.Fatal(err)
 		}
 		want(t, o.String(), "1:ok")
-		want(t, time.Since(began), time.Duration(0)) // it waits for no answer
+		want(t, time.Since(began), time.Duration(0)) // Close did not wait for a response
 	})
 }

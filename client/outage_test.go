@@ -14,12 +14,11 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// station is a broker of the network n with one topic, that can be away. Its records are the numbers of
-// their offsets.
+// outageBroker is a fake broker with one topic that can be taken offline. Each record's value is its offset.
 type station struct {
 	n   *network
 	end atomic.Int64
-	// committed is the offset up to which the group is.
+	// committed is the group's committed offset.
 	committed atomic.Int64
 	written   atomic.Int64 // batches
 	away      atomic.Bool
@@ -36,7 +35,7 @@ func newStation(t *testing.T) *station {
 	return s
 }
 
-// serve answers one connection until that ends.
+// serve serves one connection until it ends.
 func (s *station) serve() *peer {
 	p := s.n.accept()
 	p.lenient = true
@@ -65,7 +64,7 @@ func (s *station) answer(p *peer, f wire.Frame) {
 		if m.HeardTurn != 1 {
 			res.Cursor = tokenAt(int(s.committed.Load()))
 		} else if m.WaitMs > 0 {
-			return // nothing happens to the group
+			return // the assignment never changes
 		}
 		p.send(wire.TypeSyncGroupResponse, f.ID, res)
 	case wire.TypeFetchRequest:
@@ -83,7 +82,7 @@ func (s *station) answer(p *peer, f wire.Frame) {
 	}
 }
 
-// deliver sends what there is behind a cursor, or that there is nothing, after a while.
+// deliver sends the records after cursor, or an empty delivery after a wait.
 func (s *station) deliver(p *peer, id uint64, cursor string, wait time.Duration) {
 	at, end := 0, int(s.end.Load())
 	if cursor != "" {
@@ -96,7 +95,7 @@ func (s *station) deliver(p *peer, id uint64, cursor string, wait time.Duration)
 	time.AfterFunc(wait, func() { p.send(wire.TypeDelivery, id, &quirev1.Delivery{Cursor: tokenAt(end), AtEnd: true}) })
 }
 
-// What goes on until the program ends it does so through an outage of any length.
+// Long-running operations survive an outage of any length.
 func TestWhatLastsOutlivesAnOutage(t *testing.T) {
 	for name, begin := range map[string]func(t *testing.T, c *Client, got func(string)) error{
 		"a member": func(t *testing.T, c *Client, got func(string)) error {
@@ -146,7 +145,7 @@ func TestWhatLastsOutlivesAnOutage(t *testing.T) {
 				values := make(chan string)
 				ended := background(func() error { return begin(t, c, func(v string) { values <- v }) })
 				p := s.serve()
-				synctest.Wait() // it tells the first value, and wants nothing of the broker meanwhile
+				synctest.Wait() // the watch is yielding the first value and has no request in flight
 				s.away.Store(true)
 				p.hangUp()
 				want(t, <-values, "0")
@@ -166,7 +165,7 @@ func TestWhatLastsOutlivesAnOutage(t *testing.T) {
 	}
 }
 
-// A single call tells soon that there is no broker, and so does everything where the program wants it.
+// A single call fails soon without a broker. With WithReconnectTimeout, long-running operations do too.
 func TestAnOutageEndsWhatIsToEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t)
@@ -195,8 +194,8 @@ func TestAnOutageEndsWhatIsToEnd(t *testing.T) {
 	})
 }
 
-// A poll that does not wait for ever ends in its time, also without a broker, and also if that is longer than
-// one request waits. Only what it has to commit holds it up.
+// A poll with PollWait returns on time without a broker, even if the wait exceeds the timeout of a single call.
+// Only a pending commit can delay it.
 func TestAPollEndsInItsTimeWithoutABroker(t *testing.T) {
 	for _, wait := range []time.Duration{2 * time.Second, 3 * pollWait} {
 		t.Run(wait.String(), func(t *testing.T) {
@@ -255,8 +254,8 @@ func pollsWithoutABroker(t *testing.T, wait time.Duration) {
 	want(t, s.committed.Load(), 1)
 }
 
-// At Ctrl-C the program is done with what it has polled before its last poll. That is committed even if
-// the program ends without closing the member.
+// After Ctrl-C, the last Poll still commits the previous records, even if the program exits without closing the
+// member.
 func TestAPollCommitsWhenItsContextHasEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t)
@@ -282,7 +281,7 @@ func TestAPollCommitsWhenItsContextHasEnded(t *testing.T) {
 	})
 }
 
-// Nobody waits for an outage to end to hear what may have been written; what was never sent is kept.
+// Ambiguous batches are reported without waiting for the outage to end. Unsent records are kept.
 func TestAnOutageIsSurvivedByWhatWasNotSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t)
@@ -310,7 +309,7 @@ func TestAnOutageIsSurvivedByWhatWasNotSent(t *testing.T) {
 	})
 }
 
-// A broker may live, and never answer a batch.
+// A broker may stay alive but never respond to a batch.
 func TestABatchWithoutAnAnswerHoldsAProducerUpForAnHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -333,7 +332,7 @@ func TestABatchWithoutAnAnswerHoldsAProducerUpForAnHour(t *testing.T) {
 	})
 }
 
-// The context of a program has ended when it closes its producers after Ctrl-C.
+// After Ctrl-C, a program closes its producers with a canceled context.
 func TestCloseWritesWhatIsLeftAfterAnInterrupt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -353,7 +352,7 @@ func TestCloseWritesWhatIsLeftAfterAnInterrupt(t *testing.T) {
 	})
 }
 
-// Close ends a subscription also while it waits for a broker, whoever calls it.
+// Close, from any goroutine, ends a subscription that is waiting for a broker.
 func TestASubscriptionIsClosedDuringAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t)

@@ -53,7 +53,7 @@ func TestRequestsWaitWhileTooMuchWaitsToBeSent(t *testing.T) {
 	})
 }
 
-// counting is a connection that takes so many bytes and then fails.
+// counting is a connection that accepts a fixed number of bytes and then fails.
 type counting struct {
 	net.Conn
 	left   int
@@ -72,8 +72,8 @@ func (c *counting) Write(b []byte) (int, error) {
 	return n, nil
 }
 
-// Frames of every size, of which the connection takes some bytes: exactly the
-// whole ones count as sent, and what arrives is a prefix of what was put.
+// The connection fails partway through frames of varying sizes. Exactly the complete frames are marked as sent,
+// and the bytes written are a prefix of the bytes queued.
 func TestWhatIsWholeOnItsWayCountsAsSent(t *testing.T) {
 	sizes := []int{0, 1, copyBelow - 1, copyBelow, 0, copyBelow + 1, maxWrite + 5, 7}
 	var whole bytes.Buffer
@@ -93,7 +93,7 @@ func TestWhatIsWholeOnItsWayCountsAsSent(t *testing.T) {
 		cuts = append(cuts, end-1, end, end+1)
 	}
 	for _, cut := range cuts {
-		near, _ := net.Pipe() // for its deadlines
+		near, _ := net.Pipe() // provides the deadline methods
 		var o outbox
 		o.init(nil)
 		requests := make([]*request, len(sizes))

@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// A follower whose cursor retention has overtaken is told what it missed. If it stops before it
-// was told, it is told the next time.
+// A subscriber whose cursor has been overtaken by retention gets a gap. If it stops before seeing the gap, it
+// gets it on the next subscription.
 func TestASubscriptionTellsOfTheGapBeforeItBegins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -44,8 +44,7 @@ func TestASubscriptionTellsOfTheGapBeforeItBegins(t *testing.T) {
 	})
 }
 
-// Copies that compaction wrote behind the end of a reading belong to it if what they are copies of
-// was there.
+// A bounded read includes compaction copies past its end if their originals were before the end.
 func TestAReadingHasTheCopiesOfWhatWasThere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, b := reading(t, newNetwork(t), 5)

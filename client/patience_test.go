@@ -11,8 +11,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Without a quorum a broker waits for a while before it refuses. That is a part of the time
-// for which a producer has patience.
+// A broker without a quorum waits before it rejects a request. That time counts against the producer's
+// reconnect timeout.
 func TestAProducerWithoutAQuorumFailsInItsTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -34,7 +34,7 @@ func TestAProducerWithoutAQuorumFailsInItsTime(t *testing.T) {
 	})
 }
 
-// A caller whose time ends learns why there was no answer.
+// A timeout error includes the broker's last rejection.
 func TestADeadlineAmongRefusalsNamesTheRefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)

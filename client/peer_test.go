@@ -23,15 +23,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// network is a place for clients to dial in memory; the test is the broker.
+// network is an in-memory network on which the test acts as the broker.
 type network struct {
 	t     *testing.T
 	dials chan net.Conn
-	// refuse, if set, says why an address cannot be dialed.
+	// refuse, if set, returns the dial error for an address.
 	refuse func(addr string) error
-	// reach, if set, says which address is left.
+	// reach, if set, restricts dials to one address.
 	reach atomic.Pointer[reach]
-	// producer is the one whose batches place has read.
+	// producer is the producer ID of the batches read by place.
 	producer batch.ProducerID
 	hello    *quirev1.HelloResponse
 }
@@ -57,7 +57,7 @@ func (n *network) dial(_ context.Context, _, addr string) (net.Conn, error) {
 	return near, nil
 }
 
-// client makes a client that has not connected yet, and closes it at the end.
+// client returns an unconnected client that is closed when the test ends.
 func (n *network) client(opts ...Option) *Client {
 	n.t.Helper()
 	opts = append([]Option{WithDialer(n.dial), WithLazyDial()}, opts...)
@@ -75,13 +75,13 @@ type peer struct {
 	t  *testing.T
 	nc net.Conn
 	r  *wire.Reader
-	// lenient: the client may hang up before it has its answers.
+	// lenient allows the client to disconnect before it has read its responses.
 	lenient bool
 
-	last uint64 // the request that place read
+	last uint64 // ID of the last request read by place
 }
 
-// accept waits for a client and shakes hands.
+// accept waits for a client and performs the handshake.
 func (n *network) accept() *peer {
 	n.t.Helper()
 	p := &peer{n: n, t: n.t, nc: <-n.dials}
@@ -136,16 +136,14 @@ func (p *peer) refuse(id uint64, code status.Code, message string) {
 	p.send(wire.TypeError, id, &quirev1.Error{Code: string(code), Message: message})
 }
 
-// produce reads a produce request and gives its id and the values of its
-// records.
+// produce reads a produce request and returns its ID and record values.
 func (p *peer) produce() (uint64, []string) {
 	p.t.Helper()
 	f := p.next(wire.TypeProduceRequest)
 	return f.ID, values(p.t, f.Payload)
 }
 
-// place reads a produce request and says where its records are in the order of
-// their producer.
+// place reads a produce request and describes its sequence numbers, prev and floor.
 func (p *peer) place() string {
 	p.t.Helper()
 	f := p.next(wire.TypeProduceRequest)
@@ -179,8 +177,7 @@ func (p *peer) fetch() (uint64, *quirev1.FetchRequest) {
 	return f.ID, &m
 }
 
-// subscribe reads a subscribe request, after the fetch that finds its cursor
-// if that is asked for.
+// subscribe reads a subscribe request, first serving any fetch that resolves its cursor.
 func (p *peer) subscribe() (uint64, *quirev1.SubscribeRequest) {
 	p.t.Helper()
 	f := p.next(wire.TypeSubscribeRequest)
@@ -201,8 +198,7 @@ func (p *peer) credit() (uint64, *quirev1.Credit) {
 	return f.ID, &m
 }
 
-// deliver sends the records with the given values that stand from offset base
-// on.
+// deliver sends records with the given values, starting at offset base.
 func (p *peer) deliver(id uint64, base int, vals ...string) {
 	p.t.Helper()
 	p.send(wire.TypeDelivery, id, deliveryFrom(base, vals...), stored(p.t, base, batch.None, vals...))
@@ -216,13 +212,13 @@ func deliveryFrom(base int, vals ...string) *quirev1.Delivery {
 	}
 }
 
-// atEnd answers a fetch that found nothing.
+// atEnd responds to a fetch with an empty delivery.
 func (p *peer) atEnd(id uint64, offset int) {
 	p.t.Helper()
 	p.send(wire.TypeDelivery, id, &quirev1.Delivery{Cursor: tokenAt(offset), AtEnd: true})
 }
 
-// tokenAt is the cursor at an offset of a topic of one range.
+// tokenAt returns the cursor for an offset in a single-range topic.
 func tokenAt(offset int) string {
 	return lineage.Cursor{
 		Topic: ident.TopicID{1},
@@ -233,7 +229,7 @@ func tokenAt(offset int) string {
 	}.Encode()
 }
 
-// offset is what tokenAt was given.
+// offset is the inverse of tokenAt.
 func offset(t *testing.T, token string) int {
 	t.Helper()
 	c, err := lineage.Decode(token)
@@ -243,7 +239,7 @@ func offset(t *testing.T, token string) int {
 	return int(c.Entries[0].Place.Offset)
 }
 
-// stored is a batch as the broker stores it.
+// stored returns a batch in the broker's storage format.
 func stored(t *testing.T, base int, comp batch.Compression, vals ...string) []byte {
 	b := batch.NewBuilder(batch.Options{Compression: comp})
 	for _, v := range vals {
@@ -257,7 +253,7 @@ func stored(t *testing.T, base int, comp batch.Compression, vals ...string) []by
 	return out
 }
 
-// values are the values of a batch's records.
+// values returns the values of a batch's records.
 func values(t *testing.T, b []byte) (vals []string) {
 	t.Helper()
 	var r batch.Reader

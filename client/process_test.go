@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// counter is where the records of a queue are handed out. What it is told is in said.
+// queueBroker is a fake broker for a queue. It records the acks, nacks and rejects that it receives.
 type counter struct {
 	*station
 	jobs []*quirev1.QueueRecord
@@ -29,7 +29,7 @@ func newCounter(t *testing.T, receipts ...string) *counter {
 	return c
 }
 
-// serve answers one connection until that ends. One request at a time is looked at.
+// serve serves one connection until it ends, one request at a time.
 func (c *counter) serve() *peer {
 	p := c.n.accept()
 	go func() {
@@ -49,7 +49,7 @@ func (c *counter) answer(p *peer, f wire.Frame) {
 		}
 		n := min(int(m.Max), len(c.jobs))
 		if n == 0 {
-			return // it waits
+			return // leave the long poll pending
 		}
 		out := c.jobs[:n]
 		c.jobs = c.jobs[n:]
@@ -66,7 +66,7 @@ func (c *counter) answer(p *peer, f wire.Frame) {
 	}
 }
 
-// Process goes on through an outage of any length, and what was worked on meanwhile is settled after it.
+// Process survives an outage of any length, and afterwards acknowledges the records handled during it.
 func TestProcessOutlivesAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newCounter(t, "a", "b")
@@ -99,7 +99,7 @@ func TestProcessOutlivesAnOutage(t *testing.T) {
 	})
 }
 
-// What was said to a broker that gave no answer may have been done, whatever becomes of the next try.
+// A request without a response may have taken effect, regardless of the result of the retry.
 func TestAVerdictWithoutAnAnswerIsNotToldToHaveNoEffect(t *testing.T) {
 	for name, c := range map[string]struct {
 		settle func(context.Context, *Queue) error
@@ -134,7 +134,7 @@ func TestAVerdictWithoutAnAnswerIsNotToldToHaveNoEffect(t *testing.T) {
 	}
 }
 
-// An error of any length and with any bytes is a reason.
+// Error text of any length and content can be used as a reason.
 func TestAReasonIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newCounter(t)

@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// outcomes collects what callbacks say, in their order.
+// outcomes collects callback results in order.
 type outcomes struct {
 	mu  sync.Mutex
 	all []string
@@ -65,7 +65,7 @@ func TestRecordsGatherWhileTwoRequestsAreUnderWay(t *testing.T) {
 		want(t, vals, []string{"2"})
 		for _, v := range numbered(3, 50) {
 			o.send(t, p, v)
-			synctest.Wait() // so that a producer that sends at once does so
+			synctest.Wait() // let the producer send now if it is going to
 		}
 		b.ack(first)
 		third, vals := b.produce()
@@ -265,8 +265,7 @@ func TestSendRefusesARecordOverItsLimitsAndGoesOn(t *testing.T) {
 	})
 }
 
-// What was sent goes again with its sequences, in order, and says what came
-// before it.
+// Batches are resent in order, with their original sequence numbers and the correct prev.
 func TestABrokenConnectionSendsEverythingAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
@@ -307,7 +306,7 @@ func TestWhatWasNotSentWholeKeepsItsPlace(t *testing.T) {
 		b := n.accept()
 		b.produce()
 		o.send(t, p, "2", "3", "4")
-		synctest.Wait() // two more wait for the broker to read
+		synctest.Wait() // two more batches are queued behind the blocked write
 		b.hangUp()
 		b = n.accept()
 		for _, v := range []string{"1", "2", "3", "4"} {
@@ -364,7 +363,7 @@ func TestRefusedBatchesAreSentAgainInOrder(t *testing.T) {
 		b.refuse(second, status.Overloaded, "busy")
 		b.ack(first)
 		synctest.Wait()
-		want(t, o.String(), "1:ok") // and the second waits for what becomes of the third
+		want(t, o.String(), "1:ok") // the second record waits for the outcome of the third request
 		b.refuse(third, status.Overloaded, "busy")
 		for _, v := range []string{"2", "3", "4"} {
 			id, vals := b.produce()
@@ -481,7 +480,7 @@ func TestRecordsFailWhenNoBrokerAnswersForLong(t *testing.T) {
 		wantCode(t, err, status.Unavailable)
 		want(t, time.Since(begin), 3*time.Second)
 		want(t, o.String(), "1:unavailable 2:unavailable 3:unavailable")
-		// What comes later has its own time.
+		// Later records get a fresh timeout.
 		o.send(t, p, "4")
 		wantCode(t, p.Flush(t.Context()), status.Unavailable)
 		want(t, time.Since(begin), 6*time.Second)
@@ -641,7 +640,7 @@ func TestAnOptionOutOfBoundsIsReportedBySend(t *testing.T) {
 	})
 }
 
-// It runs in no bubble: the coders of zstd outlive it.
+// This test does not use synctest, because zstd's goroutines would outlive the bubble.
 func TestCompressedBatchesArrive(t *testing.T) {
 	for _, comp := range []Compression{CompressionNone, CompressionS2, CompressionZstd} {
 		t.Run(comp.String(), func(t *testing.T) {
@@ -668,7 +667,7 @@ func TestCompressedBatchesArrive(t *testing.T) {
 	}
 }
 
-// closeNow gives up what is left.
+// closeNow closes p and abandons its remaining records.
 func closeNow(t *testing.T, p *Producer) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()

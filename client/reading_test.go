@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// reading makes a reading of a topic whose end is at an offset.
+// reading starts a Reading of a topic that ends at the given offset.
 func reading(t *testing.T, n *network, end int, opts ...ReadOption) (*Reading, *peer) {
 	t.Helper()
 	c := n.client()
@@ -60,7 +60,7 @@ func TestAReadingFetchesAheadOfWhatIsConsumed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, b := reading(t, newNetwork(t), 5)
 		next := pull(t, r)
-		want(t, next(), "0") // and there is another one in hand
+		want(t, next(), "0") // the current delivery still has another record
 		id, _ := b.fetch()
 		b.deliver(id, 2, "2", "3", "4")
 		synctest.Wait()
@@ -170,7 +170,7 @@ func TestAReadingTellsWhyItEndsEarly(t *testing.T) {
 	})
 }
 
-// A fetch that is left behind by its reader ends with the client.
+// The prefetch of an abandoned Reading ends when the client closes.
 func TestALeftReadingHoldsNothingUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)

@@ -22,13 +22,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// restartable is a broker on a disk in memory that is stopped and started
-// again, each time at another address.
+// restartable is a broker on an in-memory disk that can be restarted, each time on a new address.
 type restartable struct {
 	t           *testing.T
 	mu          sync.Mutex
-	conns       []net.Conn // of its clients, at their end
-	off         bool       // nobody reaches it
+	conns       []net.Conn // the client side of each connection
+	off         bool       // dials fail while set
 	fs          *vfs.MemFS
 	rng         *rand.Rand
 	addr        atomic.Pointer[string]
@@ -48,7 +47,7 @@ func startBroker(t *testing.T) *restartable {
 func (r *restartable) start() {
 	r.t.Helper()
 	var err error
-	// A small journal and no ballast: both are written in full at each start.
+	// Use a small journal and no reserved space, because both are written in full at each start.
 	small := segment.Config{JournalFileBytes: 1 << 20, BallastReserve: -1}
 	if r.node, err = node.Open(node.Config{Dir: "data", FS: r.fs, Store: small}); err != nil {
 		r.t.Fatal(err)
@@ -67,7 +66,7 @@ func (r *restartable) start() {
 	r.addr.Store(&addr)
 }
 
-// stop stops the broker in order.
+// stop shuts the broker down gracefully.
 func (r *restartable) stop() {
 	_ = r.server.Shutdown(context.Background())
 	r.coordinator.Close()
@@ -81,7 +80,7 @@ func (r *restartable) restart() {
 	r.start()
 }
 
-// cut breaks every connection in the middle of what it does.
+// cut closes all connections abruptly.
 func (r *restartable) cut() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -115,11 +114,10 @@ func (r *restartable) client() *client.Client {
 	return c
 }
 
-// crash takes the broker's power: it comes back with what was synced and, of the
-// rest, what chance has written.
+// crash simulates a power loss. The broker restarts with its synced data and a random part of the rest.
 func (r *restartable) crash() {
 	r.t.Helper()
-	// What it answers from here on nobody hears.
+	// No response may reach a client after this point.
 	r.mu.Lock()
 	r.off = true
 	r.mu.Unlock()
@@ -133,7 +131,7 @@ func (r *restartable) crash() {
 	r.mu.Unlock()
 }
 
-// load is a producer that counts upwards, over some keys and none.
+// load produces increasing numbers, with several keys and without a key.
 type load struct {
 	next int
 	acks chan int
@@ -141,7 +139,7 @@ type load struct {
 
 const loadKeys = 5
 
-// keyOf is the key of a record; each sixth has none.
+// keyOf returns the key of record i. Every sixth record has none.
 func keyOf(i int) []byte {
 	if i%(loadKeys+1) == loadKeys {
 		return nil
@@ -175,9 +173,8 @@ func (l *load) run(t *testing.T, p *client.Producer, stop <-chan struct{}) {
 	}
 }
 
-// trouble has a producer and a subscriber work while something befalls their
-// broker again and again. Every record is acknowledged, and the subscriber gets
-// each once, those of a key in order.
+// runWithFaults runs a producer and a subscriber while repeatedly injecting a fault. Every record must be
+// acknowledged, and received once in key order.
 func trouble(t *testing.T, rounds int, befall func(r *restartable, round int)) {
 	r := startBroker(t)
 	c := r.client()
@@ -260,8 +257,8 @@ func TestCrashesAmongSplitsAndMergesWriteEveryRecordOnce(t *testing.T) {
 	})
 }
 
-// reshape splits the topic three times, then merges it twice, and so on. A range
-// with one key is not split.
+// splitOrMerge splits the topic three times, then merges it twice, and so on. A range with a single key is not
+// split.
 func (r *restartable) reshape(round int) {
 	r.t.Helper()
 	var err error
@@ -275,7 +272,7 @@ func (r *restartable) reshape(round int) {
 	}
 }
 
-// Records without a key go to all ranges.
+// Records without a key are spread over all ranges.
 func TestRecordsWithoutAKeySpread(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()
@@ -310,7 +307,7 @@ func TestRecordsWithoutAKeySpread(t *testing.T) {
 	}
 }
 
-// Of two producers with one name, the one that was begun last writes.
+// Of two producers with the same name, only the newer one can write.
 func TestAProducerIsFencedByTheNextOfItsName(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()

@@ -12,8 +12,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// hush is a connection that breaks, once it is told to, with the next answer of the broker,
-// which nobody hears.
+// lossyConn is a connection that, once armed, drops the broker's next response and fails.
 type hush struct {
 	net.Conn
 	now *atomic.Bool
@@ -28,7 +27,7 @@ func (h hush) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// A write whose answer was lost is sent again, and made once.
+// A write whose response was lost is retried and applied once.
 func TestAWriteWithoutAnAnswerIsMadeOnce(t *testing.T) {
 	r := startBroker(t)
 	var lost atomic.Bool
@@ -71,10 +70,10 @@ func TestAWriteWithoutAnAnswerIsMadeOnce(t *testing.T) {
 	}
 }
 
-// besiege has writers work, each in turns of its own, while connections are cut, ranges
-// split and merged, and the broker loses its power. It returns when all have ended.
+// runWritersWithFaults runs concurrent writers while connections fail, ranges are split and merged, and the
+// broker crashes. It returns when all writers have finished.
 func besiege(t *testing.T, r *restartable, writers int, turn func(writer int) error) {
-	const rounds, turns = 8, 40 // as many as each writer takes in a round
+	const rounds, turns = 8, 40 // turns is the number of writes per writer and round
 	var working sync.WaitGroup
 	var done atomic.Bool
 	taken := make(chan struct{})
@@ -114,8 +113,8 @@ func besiege(t *testing.T, r *restartable, writers int, turn func(writer int) er
 	}
 }
 
-// No add is lost, refused or counted twice, whatever becomes of its answer, and each is told
-// the sum that it made.
+// No add is lost, rejected or counted twice, even if its response is lost, and each returns the sum that it
+// produced.
 func TestAnAddIsCountedOnce(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()
@@ -142,8 +141,7 @@ func TestAnAddIsCountedOnce(t *testing.T) {
 	}
 }
 
-// Who appends to a key alone is never told that somebody else was faster: that was an
-// earlier try of its own.
+// The only writer of a key must never get a condition failure caused by its own earlier attempt.
 func TestAnAppendIsNotRefusedForItsOwnSake(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()

@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// slowLine takes a little of what is written each few seconds, and after a while nothing.
+// slowLine accepts a few bytes every few seconds, and eventually stalls.
 type slowLine struct {
 	net.Conn
 	pause time.Duration
@@ -34,8 +34,8 @@ func (l *slowLine) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// A request that takes minutes on a slow line arrives whole, and the connection goes on. Only a line that takes nothing
-// for half a minute is given up.
+// A request that takes minutes on a slow network arrives intact. The connection fails only after 30 seconds
+// without progress.
 func TestASlowLineDoesNotBreakTLS(t *testing.T) {
 	authority, err := transport.NewAuthority()
 	if err != nil {

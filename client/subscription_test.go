@@ -18,8 +18,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// subscribed makes a subscription from the end of a topic with at records, and
-// gives the broker's end and the subscription's id there.
+// subscribed subscribes at the end of a topic that has at records. It also returns the broker's side of the
+// connection and the request ID.
 func subscribed(t *testing.T, n *network, at int, opts ...SubscribeOption) (*Subscription, *peer, uint64) {
 	t.Helper()
 	return subscribedBy(t, t.Context(), n, at, opts...)
@@ -55,7 +55,7 @@ func subscribedBy(t *testing.T, ctx context.Context, n *network, at int, opts ..
 	return m.s, b, id
 }
 
-// pull gives the next value or error of an iteration.
+// pull returns a function that yields the next value or error of an iteration.
 func pull(t *testing.T, s interface {
 	All() iter.Seq2[record.Record, error]
 },
@@ -189,14 +189,14 @@ func TestCreditIsGivenBackAsRecordsAreConsumed(t *testing.T) {
 			got.records += int(c.Records)
 			got.bytes += int(c.Bytes)
 		}
-		// Each quarter of the window is worth a frame.
+		// Credit is returned after each quarter of the window.
 		for range 4 {
 			first := next()
 			want(t, next() != first, true)
 			take()
 		}
 		want(t, got, credit{8, len(stored(t, 0, batch.None, numbered(0, 8)...))})
-		// Less is given back when the iteration has to wait.
+		// Smaller amounts are returned when the iterator is about to block.
 		b.deliver(id, 8, "8")
 		want(t, next(), "8")
 		last := make(chan string, 1)
@@ -319,7 +319,7 @@ func TestASubscriptionEndsWhenNoBrokerAnswersForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		s, b, _ := subscribed(t, n, 7)
-		s.c.cfg.reconnectTimeout.lasting = DefaultReconnectTimeout // as WithReconnectTimeout has it
+		s.c.cfg.reconnectTimeout.lasting = DefaultReconnectTimeout // same effect as WithReconnectTimeout
 		next := pull(t, s)
 		n.refuse = func(string) error { return errors.New("connection refused") }
 		b.hangUp()
@@ -336,7 +336,7 @@ func TestABrokerThatIgnoresTheWindowIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, b, id := subscribed(t, newNetwork(t), 0)
 		s.stream.mu.Lock()
-		s.stream.limit = 200 // of the window and a frame, which would take long to fill
+		s.stream.limit = 200 // the real limit, a window plus a frame, would take too long to fill
 		s.stream.mu.Unlock()
 		for i := range 3 {
 			b.deliver(id, i, strings.Repeat("x", 100))

@@ -18,7 +18,7 @@ func TestRequestsThatWaitLeaveRoomForOthers(t *testing.T) {
 			go func() { _, _ = c.Fetch(ctx, "orders", End(), Wait(time.Minute)) }()
 		}
 		waiting, stop := context.WithCancel(t.Context())
-		// fill accepts the next connection and reads as many polls as it takes, which are not answered.
+		// fill accepts the next connection and reads a full load of long polls without responding.
 		fill := func() *peer {
 			for range maxWaits {
 				poll(waiting)
@@ -36,7 +36,7 @@ func TestRequestsThatWaitLeaveRoomForOthers(t *testing.T) {
 		first.send(wire.TypeDeleteTopicResponse, first.next(wire.TypeDeleteTopicRequest).ID, &quirev1.DeleteTopicResponse{})
 		want(t, <-got, nil)
 
-		// When they have ended there is room for others again.
+		// Finished polls free their slots.
 		go drain(first)
 		go drain(second)
 		stop()
@@ -49,7 +49,7 @@ func TestRequestsThatWaitLeaveRoomForOthers(t *testing.T) {
 	})
 }
 
-// drain reads what comes.
+// drain discards incoming frames.
 func drain(p *peer) {
 	for {
 		if _, err := p.r.Next(); err != nil {

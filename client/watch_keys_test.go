@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// A watch tells the value that is there, and then each change once, the first one too.
+// A watch yields the current value and then each change exactly once, including the first.
 func TestAWatchTellsWhatIsThereAndEachChange(t *testing.T) {
 	c, stop := open(t.Context(), "orders")
 	defer stop()

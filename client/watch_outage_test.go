@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// A watch reads values besides what its subscription tells. An outage just then does not end it.
+// A watch also reads values outside its subscription. An outage during such a read does not end it.
 func TestAWatchReadsOnAfterAnOutage(t *testing.T) {
 	version := keytable.Version{Epoch: 1, Offset: 9}.String()
 	value := func(p *peer, f wire.Frame) {
@@ -78,7 +78,7 @@ func TestAWatchReadsOnAfterAnOutage(t *testing.T) {
 				p = s.n.accept()
 				f, err := p.r.Next()
 				for err == nil && f.Type != c.typ {
-					f, err = p.r.Next() // the subscription goes on as well
+					f, err = p.r.Next() // the subscription is resumed too
 				}
 				if err != nil {
 					t.Fatal(err)

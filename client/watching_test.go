@@ -9,8 +9,7 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// Whoever watches a cache is told of every change once, those of a key in their order, while its
-// ranges are split and merged.
+// A cache watch yields each change once, in key order, while ranges are split and merged.
 func TestAWatchCrossesSplitsAndMerges(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()
