@@ -16,8 +16,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A program that embeds a broker lets others look inside: with a fixed port, such as
-// 127.0.0.1:4600, `quire topic list` does.
+// An embedded broker can also accept network clients. With a fixed address such as 127.0.0.1:4600, commands
+// like `quire topic list` can inspect it.
 func ExampleWithListener() {
 	dir, err := os.MkdirTemp("", "quire")
 	if err != nil {

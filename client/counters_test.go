@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Each client may log in three times a minute, counted from its first try.
+// A fixed-window rate limit: each client may log in three times per minute, counted from its first attempt.
 func ExampleKeepTTL() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
@@ -34,8 +34,7 @@ func ExampleKeepTTL() {
 	// false
 }
 
-// A session stays for as long as somebody uses it, and whoever changes it need not know how long
-// that is.
+// A sliding session expiry: each use extends the session, and writers preserve the expiry without knowing it.
 func ExampleCache_Touch() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")

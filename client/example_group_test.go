@@ -11,8 +11,8 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// A worker reads orders as a member of the group "billing" until Ctrl-C. Whenever it starts again it goes
-// on where it was, and so do others beside it.
+// A worker reads orders as a member of the group "billing" until Ctrl-C. After a restart it resumes from the
+// group's committed position. Several such workers can run at once.
 func ExampleClient_Join() {
 	background := context.Background()
 	c, stop := open(background, "orders", order("ann", "1 book"), order("bob", "2 pens"), order("ann", "3 cups"))
@@ -25,9 +25,9 @@ func ExampleClient_Join() {
 		if err != nil {
 			return err
 		}
-		defer m.Close() // leaves the group, so that others go on at once
+		defer m.Close() // leave the group, so that other members take over immediately
 		for done := 0; ; {
-			recs, err := m.PollMax(ctx, most) // says that those of the last time are done
+			recs, err := m.PollMax(ctx, most) // also commits the records of the previous poll
 			var gap *client.GapError
 			switch {
 			case errors.As(err, &gap):
@@ -41,7 +41,7 @@ func ExampleClient_Join() {
 				fmt.Printf("%s: %s\n", rec.Key, rec.Value)
 			}
 			if done += len(recs); done == most {
-				interrupt() // as Ctrl-C does
+				interrupt() // simulate Ctrl-C
 			}
 		}
 	}
@@ -59,12 +59,12 @@ func ExampleClient_Join() {
 	// ann: 3 cups
 }
 
-// What was worked on and not committed comes again. The id of a record tells.
+// Records that were processed but not committed are redelivered. Their IDs reveal the duplicates.
 func ExampleMember_ID() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders", order("ann", "1 book"))
 	defer stop()
-	paid := map[string]bool{} // in a database, changed in the transaction that does the work
+	paid := map[string]bool{} // in practice a table, updated in the same transaction as the work
 	for range 2 {
 		m, err := c.Join(ctx, "orders", "billing")
 		if err != nil {
@@ -82,7 +82,7 @@ func ExampleMember_ID() {
 				paid[id] = true
 			}
 		}
-		if err := m.Close(); err != nil { // before another poll or a commit
+		if err := m.Close(); err != nil { // close without committing
 			log.Fatal(err)
 		}
 	}
@@ -107,7 +107,7 @@ func ExampleCache_Watch() {
 	put("ada", "online")
 	for change, err := range sessions.Watch(ctx, client.WatchConfig{Retained: true}) {
 		if err != nil {
-			log.Fatal(err) // a GapError: watch again, to get the present values
+			log.Fatal(err) // after a GapError, watch again to get the current values
 		}
 		fmt.Printf("%v %q %q\n", change.Kind, change.Item.Key, change.Item.Value)
 		switch {

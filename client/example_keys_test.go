@@ -28,7 +28,7 @@ func ExampleClient_Cache() {
 	}
 	fmt.Printf("%s %v\n", item.Value, found)
 
-	// Of two that change what they have read, the second is refused.
+	// Two writers update the same version. The second one is rejected.
 	_, first := sessions.Put(ctx, ada, []byte("away"), client.IfVersion(item.Version))
 	_, second := sessions.Put(ctx, ada, []byte("busy"), client.IfVersion(item.Version))
 	fmt.Println(first, status.CodeOf(second))
@@ -37,8 +37,8 @@ func ExampleClient_Cache() {
 	// <nil> condition_failed
 }
 
-// What was not found has no version, and a deadline may have passed: neither makes a
-// change that goes through whatever is there, or a value that stays for ever.
+// An empty version and a negative TTL are errors. Ignoring them would turn a conditional write into an
+// unconditional one, or store a value without an expiry.
 func ExamplePutOption() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
@@ -78,8 +78,8 @@ func ExampleClient_Counter() {
 	// Output: 3 <nil>
 }
 
-// Two clerks know the same history of an account. Of what they append to it only the first
-// is taken; the other one reads what is new, and decides again.
+// Two clerks read the same account history and both append to it. Only the first succeeds. The second reads the
+// new events and decides again.
 func ExampleClient_Append() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")

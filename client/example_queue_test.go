@@ -25,7 +25,7 @@ func ExampleQueue_Process() {
 	left := 3
 	err := c.Queue("mails", "sender").Process(ctx, func(ctx context.Context, job client.Job) error {
 		if left--; left == 0 {
-			stop() // handlers that run are waited for
+			stop() // Process waits for the running handlers
 		}
 		return send(ctx, job)
 	})
@@ -48,7 +48,7 @@ func ExampleQueue_Claim() {
 	for _, job := range jobs {
 		fmt.Printf("%s, attempt %d: %v\n", job.Value, job.Attempt, mails.Ack(ctx, job.Receipt))
 	}
-	// Whoever comes late is told which receipts are worth nothing any more.
+	// The error lists the receipts whose leases have already ended.
 	var refused *client.RefusedError
 	fmt.Println(errors.As(mails.Nack(ctx, 0, jobs[0].Receipt), &refused))
 	// Output:

@@ -14,8 +14,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// open starts a broker in a directory that stop removes, with a topic that has
-// some records. Programs that talk to a broker of their own use client.Dial.
+// open starts an embedded broker in a temporary directory, which stop removes, and creates a topic with some
+// records. To connect to a separate broker, use client.Dial.
 func open(ctx context.Context, topic string, recs ...record.Record) (c *client.Client, stop func()) {
 	dir, err := os.MkdirTemp("", "quire-example-")
 	if err != nil {
@@ -142,7 +142,7 @@ func ExampleClient_Produce() {
 	}
 	fmt.Println(time.Since(appended) < time.Minute)
 
-	// What is over a limit is refused before anything is sent.
+	// An oversized record is rejected before anything is sent.
 	_, err = c.Produce(ctx, "orders", record.Record{Key: make([]byte, 5000)})
 	fmt.Println(err)
 	// Output:
@@ -158,14 +158,14 @@ func ExampleClient_NewProducer() {
 	for i := range 10_000 {
 		err := p.Send(ctx, order("ann", fmt.Sprint(i)), func(err error) {
 			if err != nil {
-				log.Print(err) // of this record
+				log.Print(err) // this record failed
 			}
 		})
 		if err != nil {
 			log.Fatal(err)
 		}
 	}
-	// Close writes what is left. It tells how many records failed, if any.
+	// Close flushes the remaining records and reports how many failed, if any.
 	if err := p.Close(ctx); err != nil {
 		log.Fatal(err)
 	}
@@ -209,7 +209,7 @@ func ExampleClient_Fetch() {
 		for _, rec := range got.Records {
 			fmt.Printf("%s: %s\n", rec.Key, rec.Value)
 		}
-		// The cursor can be kept anywhere: it continues exactly here.
+		// Store the cursor anywhere to resume at exactly this position.
 		from = client.Cursor(got.Cursor)
 		if got.AtEnd {
 			break
@@ -254,7 +254,7 @@ func ExampleClient_Subscribe() {
 		var gap *client.GapError
 		switch {
 		case errors.As(err, &gap):
-			fmt.Println(gap) // records that are gone; the iteration goes on
+			fmt.Println(gap) // some records are missing; the iteration continues
 			continue
 		case err != nil:
 			log.Fatal(err)
@@ -264,7 +264,7 @@ func ExampleClient_Subscribe() {
 			break
 		}
 	}
-	// The next program starts from where this one was.
+	// A later subscriber resumes from this one's cursor.
 	cursor := sub.Cursor()
 	if _, err := c.Produce(ctx, "orders", order("ann", "3 cups")); err != nil {
 		log.Fatal(err)
