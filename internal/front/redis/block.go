@@ -13,7 +13,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// xreadCommand answers XREAD and XREADGROUP, which may wait for entries.
+// xreadCommand returns the handler of XREAD, or of XREADGROUP if grouped is set. Both may block until entries
+// arrive.
 func xreadCommand(grouped bool) func(*call) {
 	return func(k *call) {
 		r, fault := parseReading(k.args, grouped)
@@ -70,7 +71,7 @@ func (k *call) readAndWait(r *reading) {
 	run(r.stream)
 }
 
-// readStreams starts an operation on each stream of a command.
+// readStreams submits operation(i) for the i-th stream of the command. It does not wait for the results.
 func (k *call) readStreams(r *reading, operation func(i int) func(*turn)) {
 	k.split(len(r.keys))
 	k.streamOps = slices.Grow(k.streamOps[:0], len(r.keys))[:len(r.keys)]
@@ -83,11 +84,11 @@ func (k *call) readStreams(r *reading, operation func(i int) func(*turn)) {
 	}
 }
 
-// joinStreams answers with the streams that have something.
+// joinStreams combines the per-stream results into the reply, omitting streams that returned no entries.
 func (k *call) joinStreams(r *reading) {
 	n := 0
 	var all outcome
-	var rejection []byte // an error of Redis, such as NOGROUP
+	var rejection []byte // a Redis error reply, such as NOGROUP
 	for i := range r.keys {
 		o := &k.streamOps[i]
 		if b := o.out.buf; o.err == nil && len(b) > 0 && b[0] == '-' && rejection == nil {
@@ -130,11 +131,11 @@ func (k *call) joinStreams(r *reading) {
 	}
 }
 
-// block reads streams, and waits until one of them has something or the time is over. The commands before it are
-// answered first, and those behind it wait.
+// block runs a read with the BLOCK option: it waits until one of the streams has entries or the timeout
+// expires. Replies to earlier commands are sent first, and later commands do not start until it returns.
 func (c *conn) block(k *call, r *reading) {
 	for i := range r.keys {
-		r.keys[i] = bytes.Clone(r.keys[i]) // the buffer is read into meanwhile
+		r.keys[i] = bytes.Clone(r.keys[i]) // the read buffer is reused while the command blocks
 	}
 	c.finishBefore(k)
 	c.db.blocked.Add(1)
@@ -163,14 +164,16 @@ func (c *conn) block(k *call, r *reading) {
 
 var errInterrupted = status.New(status.Unavailable, "the wait was interrupted because the broker is stopping or the connection was closed")
 
-// foundNothing reports whether the reply is that of a read without entries.
+// foundNothing reports whether the reply is the null array, which means that the read found no entries.
 func (k *call) foundNothing() bool {
 	nothing := reply{resp3: k.reply.resp3}
 	nothing.nullArray()
 	return bytes.Equal(k.reply.buf, nothing.buf)
 }
 
-// whileConnected calls f with a context that ends after some milliseconds, 0 for never, and when the client leaves.
+// whileConnected calls f with a context that is done after ms milliseconds (0 means no timeout), when the
+// client disconnects, or when the server stops. It detects a disconnect by reading from the connection while f
+// runs, so f must not use arguments that point into the read buffer.
 func (c *conn) whileConnected(ms int64, f func(context.Context)) {
 	ctx, cancel := context.WithCancel(c.s.serving)
 	defer cancel()
@@ -199,8 +202,8 @@ func (c *conn) whileConnected(ms int64, f func(context.Context)) {
 	_ = c.nc.SetReadDeadline(time.Time{})
 }
 
-// watch gives a function that waits until one of some streams may have new entries, or the context ends. It counts from
-// before the call.
+// watch subscribes to changes of the given streams. wait blocks until one of them may have new entries or its
+// context is done; it also sees changes made between the calls to watch and wait. The caller must call unwatch.
 func (s *database) watch(keys [][]byte) (wait func(context.Context), unwatch func()) {
 	woken := make(chan struct{}, 1)
 	ctx, cancel := context.WithCancel(s.serving)
@@ -208,7 +211,7 @@ func (s *database) watch(keys [][]byte) (wait func(context.Context), unwatch fun
 		at := s.home(key)
 		k := s.streams.at(at.streams, at.key)
 		news := k.watch()
-		for news == nil { // its state was let go of meanwhile
+		for news == nil { // the stream was evicted in the meantime
 			k = s.streams.at(at.streams, at.key)
 			news = k.watch()
 		}
@@ -232,8 +235,9 @@ func (s *database) watch(keys [][]byte) (wait func(context.Context), unwatch fun
 	}, cancel
 }
 
-// watch gives a channel that is closed when there are new entries. As long as somebody has it, the log is followed:
-// other brokers append too.
+// watch registers a watcher and returns a channel that is closed when the stream has new entries, or nil if the
+// stream was evicted. While there are watchers, a goroutine tails the log to detect appends through other
+// brokers.
 func (k *streamKey) watch() <-chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -258,25 +262,26 @@ func (k *streamKey) unwatched() {
 	}
 	k.mu.Unlock()
 	if last {
-		k.refresh() // what is no stream is forgotten
+		k.refresh() // evicts the state if the stream does not exist
 	}
 }
 
-// refresh brings the state up to date.
+// refresh queues an empty operation, which brings the state up to date with the log.
 func (k *streamKey) refresh() {
 	k.all.submit(k.topic, k.key, &streamOp{run: func(*turn) {}, out: &reply{}, anyType: true})
 }
 
-// follow has the state brought up to date when the log has new records of the stream.
+// follow tails the log and refreshes the state whenever the stream has new records, until ctx is done.
 func (k *streamKey) follow(ctx context.Context) {
-	// What came before the end was found is looked at once, and what comes behind it each time.
+	// The first fetch only finds the end of the log, and one refresh covers all earlier records. After that,
+	// each fetch that returns records triggers a refresh.
 	from, wait := stream.Start{Kind: stream.StartEnd}, time.Duration(0)
 	for ctx.Err() == nil {
 		d, err := k.all.broker.Fetch(ctx, stream.FetchRequest{
 			Topic: k.topic, Start: from, Filter: stream.Filter{Key: k.key}, Wait: wait, MaxRecords: 1000,
 		})
 		if err != nil {
-			// The cursor may be of a topic that was deleted, so start again at the end.
+			// The cursor may belong to a deleted topic, so start again at the end.
 			from, wait = stream.Start{Kind: stream.StartEnd}, 0
 			tasks.Pause(ctx, 100*time.Millisecond)
 			continue

@@ -9,36 +9,37 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// action is what a command does to a topic.
+// action is the kind of access that a command needs to a topic.
 type action string
 
-// The actions.
 const (
 	reads  action = "read"
 	writes action = "write"
 )
 
-// command is one that clients may send.
+// command describes a Redis command and holds its handlers.
 type command struct {
 	name string
-	// arity is how many arguments it has with its name; negative is at least so many.
+	// arity is the number of arguments, including the command name. A negative value -n means at least n.
 	arity int
 	does  action
-	// first, last and step say which arguments are keys, as COMMAND does: a negative last counts from the end.
+	// first, last and step locate the keys among the arguments, as in the reply of COMMAND. A negative last
+	// counts from the end.
 	first, last, step int
 
-	// apply is what it does to a string. blind, if not nil, says that what the key has does not matter, any that it may
-	// be a stream.
+	// apply runs the command on one string key. blind, if not nil, reports whether the command is a blind
+	// write, which does not depend on the current value. anyType allows the key to hold a stream instead of
+	// failing with WRONGTYPE.
 	apply func(*op, *value)
 	blind func(args [][]byte) bool
 	any   bool
 	// reveals, if not nil, reports whether a write also returns stored data, and so needs the read permission.
 	reveals func(args [][]byte) bool
-	// join makes one answer of those for several keys.
+	// join combines the per-key results of a multi-key command into one reply.
 	join func(*call)
-	// stream is what it does to a stream.
+	// stream runs the command on one stream key.
 	stream func(*turn)
-	// run answers a command that is about no key, or about keys in places of its own.
+	// run handles a command that has no keys or that locates its keys itself.
 	run func(*call)
 
 	succeeded, failed prometheus.Counter
@@ -48,12 +49,12 @@ const errLoading = "LOADING Redis is loading the dataset in memory"
 
 func always([][]byte) bool { return true }
 
-// key is a command for one string.
+// singleKey returns a command that operates on one string key.
 func key(name string, arity int, does action, apply func(*op, *value)) command {
 	return command{name: name, arity: arity, does: does, first: 1, last: 1, step: 1, apply: apply}
 }
 
-// all is a command for several strings.
+// multiKey returns a command that operates on several string keys, one every step arguments.
 func all(name string, arity int, does action, step int, apply func(*op, *value), join func(*call)) command {
 	return command{name: name, arity: arity, does: does, first: 1, last: -1, step: step, apply: apply, join: join}
 }
@@ -74,7 +75,7 @@ func (c command) revealing(when func([][]byte) bool) command {
 	return c
 }
 
-// commandTable has all commands.
+// commandTable returns all supported commands.
 func commandTable() []command {
 	return slices.Concat(sessionCommands(), keyspaceCommands(), streamCommands(), pubsubCommands(), []command{
 		key("get", 2, reads, get),
@@ -113,7 +114,7 @@ func commandTable() []command {
 	})
 }
 
-// commands finds them by their name, which is in lower case.
+// commands returns the commands indexed by lower-case name, with their metrics attached.
 func commands(m *metrics) map[string]*command {
 	found := map[string]*command{}
 	for _, c := range commandTable() {
@@ -123,7 +124,7 @@ func commands(m *metrics) map[string]*command {
 	return found
 }
 
-// run begins a command. Its answer may come later.
+// run validates a command and starts it. The reply may be completed asynchronously.
 func (c *conn) run(k *call) {
 	if k.command == nil {
 		k.reply.fail(unknown(k.args))
@@ -163,7 +164,7 @@ func (c *conn) run(k *call) {
 	c.keyed(k)
 }
 
-// find gives the command of a name in any case.
+// find looks up a command by name, ignoring case. It returns nil for an unknown command.
 func (c *conn) find(name []byte) *command {
 	var lower [32]byte
 	if len(name) > len(lower) {
@@ -178,7 +179,7 @@ func (c *conn) find(name []byte) *command {
 	return c.s.commands[string(lower[:len(name)])]
 }
 
-// unknown is what Redis says of a command that it does not know.
+// unknownCommandError returns the error text that Redis uses for an unknown command.
 func unknown(args [][]byte) string {
 	var said strings.Builder
 	for _, a := range args[1:] {
@@ -190,7 +191,7 @@ func unknown(args [][]byte) string {
 	return fmt.Sprintf("ERR unknown command '%s', with args beginning with: %s", args[0][:min(len(args[0]), 128)], said.String())
 }
 
-// keyed applies a command to its keys.
+// runStringCommand checks permissions and submits one operation for each key of the command.
 func (c *conn) keyed(k *call) {
 	cmd := k.command
 	last := cmd.last
@@ -249,7 +250,7 @@ func (c *conn) keyed(k *call) {
 	}
 }
 
-// streamed applies a command to its stream.
+// runStreamCommand checks permissions and submits the command to the queue of its stream.
 func (c *conn) streamed(k *call) {
 	if !c.s.isReady() {
 		k.reply.fail(errLoading)
@@ -270,8 +271,9 @@ func (c *conn) streamed(k *call) {
 	c.s.streams.submit(at.streams, at.key, &k.streamOps[0])
 }
 
-// now answers a command that only reads, if the value is at hand and nobody is changing it: this connection might,
-// and reads what it has written.
+// tryFastRead runs a read-only operation inline and reports whether it did. That requires a value that can be
+// read without blocking. If this connection has commands in flight, the key must also have no active queue,
+// because the client must see its own writes.
 func (c *conn) now(o *op) bool {
 	if o.call.command.does != reads || o.strings == "" || c.left.Load() > 1 && c.db.lanes.busy(&o.home) {
 		return false

@@ -15,32 +15,35 @@ import (
 	"github.com/quirelog/quire/internal/transport"
 )
 
-// Bounds of what a connection takes before it answers. More is read when the client has had its answers.
+// Limits of a round, the batch of pipelined commands that a connection starts before it replies. Further
+// commands wait until the replies have been sent.
 const (
 	maxRound      = 4096    // commands
-	maxRoundBytes = 1 << 20 // of answers that are there already
-	maxRoundReads = 64      // values that have to be fetched, of which nobody knows yet how large they are
+	maxRoundBytes = 1 << 20 // bytes of completed replies
+	maxRoundReads = 64      // asynchronous key operations, whose reply size is not known yet
 )
 
-// conn is a connection of a client.
+// conn is a client connection. One goroutine serves it in rounds: it starts the buffered commands, waits for
+// all of them, and writes their replies in order.
 type conn struct {
 	s  *Server
 	nc net.Conn
-	// db is that of the client's tenant; prepared says that its topics are there.
+	// db is the database of the client's tenant. prepared is set once its topics are known to exist.
 	db       *database
 	prepared bool
 	meter    quota.Meter
-	// may says what the client may do, nil before it has logged in; leave ends that.
+	// authorize checks the client's permissions, and endSession releases its login. Both are nil before
+	// authentication.
 	may   func(change bool, topic string) error
 	leave func()
-	// late cuts a client off that does not log in; known says that it has.
+	// loginTimer closes the connection unless authenticated is set before it fires.
 	late  *time.Timer
 	known atomic.Bool
 	in    *reader
 	ahead lookahead
 	id    int64
 	name  string
-	// libName and libVersion are what the client says of itself.
+	// libName and libVersion are set by CLIENT SETINFO.
 	libName, libVersion string
 	resp3               bool
 	quits               bool
@@ -49,42 +52,45 @@ type conn struct {
 
 	// sub is nil until the client subscribes to something.
 	sub *subscriber
-	// open ends with the connection, by end.
+	// open is a context that lasts as long as the connection; end cancels it.
 	open context.Context
 	end  context.CancelFunc
 
-	// calls are those of this round, and of former ones for their memory.
+	// calls[:used] are the commands of the current round. The rest are kept for reuse.
 	calls []*call
 	used  int
-	// left counts what has to end before the round may be answered; answered gets a token then.
+	// pending counts the unfinished commands of the round, plus one that the connection's goroutine holds until
+	// it waits. The command that brings it to zero sends on roundDone.
 	left     atomic.Int32
 	answered chan struct{}
-	// read is the value of a command that is answered at once.
+	// read and peeked are scratch space for tryFastRead.
 	read   value
 	peeked [1]keys.Peeked
-	// size and reads are what the round has so far.
+	// size and reads track the current round against maxRoundBytes and maxRoundReads.
 	size, reads int
 	out         []byte
-	// stalls is when a write would be given up, partial since when a part of a command waits for the rest.
+	// writeDeadline is the deadline currently set for writes. partial is set while an incomplete command is
+	// buffered.
 	stalls  time.Time
 	partial bool
 
-	// streak says when it joins a loop, and member is its place there.
+	// streak decides when the connection joins an event loop. member is its membership in that loop, or nil.
 	streak transport.Streak
 	member atomic.Pointer[transport.Member]
-	// takeFunc is take. mayWait: that has stopped before a command which is not for its loop.
+	// startFunc caches the method value startCommands. mayBlock is set when startCommands stopped at a command
+	// that cannot run in the connection's current event loop.
 	takeFunc func()
 	mayWait  bool
 }
 
-// call is one command of a connection.
+// call is one invocation of a command on a connection.
 type call struct {
 	conn    *conn
 	command *command
 	args    [][]byte
 	reply   reply
-	// ops and streamOps are what it does to keys, parts their answers, and left counts those without an outcome. join, if
-	// not nil, makes the answer of theirs.
+	// ops and streamOps are the command's per-key operations, and parts holds their replies. pending counts the
+	// unfinished operations. join, if not nil, builds the reply from their results.
 	ops       []op
 	streamOps []streamOp
 	parts     []reply
@@ -102,7 +108,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	return c
 }
 
-// serve runs until the client has left, or is told to.
+// serve runs the connection until the client disconnects or quits, an error occurs, or the server stops.
 func (c *conn) serve() {
 	defer c.nc.Close()
 	defer func() { c.db.clients.Add(-1) }()
@@ -121,7 +127,7 @@ func (c *conn) serve() {
 	}
 }
 
-// step takes a round of commands and answers it.
+// step runs one round of commands and sends the replies.
 func (c *conn) step() {
 	err := c.round()
 	if c.answer() != nil {
@@ -133,14 +139,15 @@ func (c *conn) step() {
 	c.quits = c.quits || err != nil || c.s.serving.Err() != nil
 }
 
-// refuse tells a client why its connection ends, if it can be told.
+// reportFatal handles an error that ends the connection. It sends a protocol error to the client and logs any
+// other error except io.EOF.
 func (c *conn) refuse(err error) {
 	var fault protocolError
 	if errors.As(err, &fault) {
 		r := reply{}
 		r.fail("ERR " + fault.Error())
 		c.out = append(c.out, r.buf...)
-		_ = c.flush() // a client that has gone need not know
+		_ = c.flush() // the connection is closing anyway
 		return
 	}
 	if errors.Is(err, errAttack) {
@@ -150,9 +157,9 @@ func (c *conn) refuse(err error) {
 	}
 }
 
-// round takes the commands that have come, and waits for some if there are none.
+// round starts the buffered commands. If no complete command is buffered, it reads until one arrives.
 func (c *conn) round() error {
-	c.left.Store(1) // for taking commands
+	c.left.Store(1) // keeps the round open while commands are being started
 	for m := c.member.Load(); ; {
 		if a := &c.ahead; c.in.start < c.in.end || a.next < a.end {
 			if m.Commit(c.takeFunc); c.mayWait {
@@ -168,7 +175,8 @@ func (c *conn) round() error {
 			c.pause(c.in.start < c.in.end)
 		}
 		if !m.InLoop() {
-			// Others first: the next command has often come then, and the connection need not be waited for.
+			// Yield first. The next command has often arrived by the time this goroutine runs again, so the
+			// read does not block.
 			runtime.Gosched()
 		}
 		if err := c.in.fill(); err != nil {
@@ -177,7 +185,8 @@ func (c *conn) round() error {
 	}
 }
 
-// take begins the commands that have come whole. In a loop it stops before one that is not for a loop.
+// startCommands starts the complete commands in the buffer, up to the limits of a round. Inside an event loop
+// it stops at a command that the loop cannot run, and sets mayBlock.
 func (c *conn) take() {
 	for c.used < maxRound && c.size < maxRoundBytes && c.reads < maxRoundReads && !c.quits && c.readAhead() {
 		loops := c.s.loopsFor(c.ahead.commands[c.ahead.next])
@@ -188,13 +197,14 @@ func (c *conn) take() {
 		c.ahead.pop(k)
 		c.used++
 		c.run(k)
-		if k.left.Load() == 0 { // else somebody is writing the answer
+		if k.left.Load() == 0 { // otherwise another goroutine may still be writing the reply
 			c.size += len(k.reply.buf)
 		}
 	}
 }
 
-// pause notes whether the client has sent a part of a command, the rest of which has to come in time.
+// setPartial records whether an incomplete command is buffered. If one is, it sets a read deadline for the rest
+// of the command; otherwise it clears the deadline.
 func (c *conn) pause(partial bool) {
 	if partial == c.partial {
 		return
@@ -205,11 +215,11 @@ func (c *conn) pause(partial bool) {
 		until = time.Now().Add(2 * c.s.cfg.Stall)
 	}
 	if c.s.serving.Err() == nil {
-		_ = c.nc.SetReadDeadline(until) // the next read fails if this does
+		_ = c.nc.SetReadDeadline(until) // if this fails, so does the next read
 	}
 }
 
-// call is the memory for the next command.
+// call returns a reset call for the next command, reusing one from an earlier round if possible.
 func (c *conn) call() *call {
 	if c.used == len(c.calls) {
 		c.calls = append(c.calls, &call{conn: c})
@@ -221,13 +231,13 @@ func (c *conn) call() *call {
 	return k
 }
 
-// keptCalls and keptBytes bound the memory that a connection keeps for later commands.
+// maxIdleCalls and maxIdleBytes limit the calls and reply buffers that a connection keeps for reuse.
 const (
 	keptCalls = 64
 	keptBytes = 16 << 10
 )
 
-// answer waits until all commands of the round have their outcome, and writes the answers.
+// finishRound waits for all commands of the round and sends their replies.
 func (c *conn) answer() error {
 	c.await()
 	c.write(c.calls[:c.used])
@@ -239,7 +249,7 @@ func (c *conn) answer() error {
 	return c.flush()
 }
 
-// await waits until all that was begun has its outcome.
+// await blocks until all started commands have completed.
 func (c *conn) await() {
 	c.ahead.forgetValues()
 	if c.left.Add(-1) != 0 {
@@ -248,17 +258,19 @@ func (c *conn) await() {
 	c.left.Store(1)
 }
 
-// finishBefore answers all commands before the one that is run, which waits for something.
+// finishBefore waits for the commands that precede k and sends their replies. It is called before k blocks, so
+// that they are not delayed.
 func (c *conn) finishBefore(k *call) {
 	c.await()
 	last := c.used - 1
 	c.write(c.calls[:last])
 	c.calls[0], c.calls[last] = k, c.calls[0]
 	c.used = 1
-	_ = c.flush() // the next write fails as well
+	_ = c.flush() // if this fails, so does the next write
 }
 
-// write puts the answers of commands into the buffer.
+// write appends the replies of completed calls to the output buffer, and updates the read quota and the
+// metrics.
 func (c *conn) write(calls []*call) {
 	for _, k := range calls {
 		if k.join != nil {
@@ -275,7 +287,8 @@ func (c *conn) write(calls []*call) {
 	}
 }
 
-// flush writes what there is to say.
+// flush sends the output buffer. For a subscriber it also releases the write lock, which lets queued messages
+// through.
 func (c *conn) flush() error {
 	if s := c.sub; s != nil {
 		if !s.held {
@@ -291,12 +304,12 @@ func (c *conn) flush() error {
 	return err
 }
 
-// send writes to the client. It is called by one at a time.
+// send writes b to the client. It must not be called concurrently.
 func (c *conn) send(b []byte) error {
 	if len(b) == 0 {
 		return nil
 	}
-	// A deadline is moved only now and then: it costs more than the rest of this.
+	// Setting a deadline is expensive, so extend it only when less than Stall remains.
 	if now := time.Now(); c.stalls.Sub(now) < c.s.cfg.Stall {
 		c.stalls = now.Add(2 * c.s.cfg.Stall)
 		if err := c.nc.SetWriteDeadline(c.stalls); err != nil {
@@ -307,13 +320,13 @@ func (c *conn) send(b []byte) error {
 	return err
 }
 
-// begin makes room for n parts of the command that end later.
+// begin marks the command as in flight with n asynchronous operations. Each must call completePart.
 func (k *call) begin(n int) {
 	k.left.Store(int32(n))
 	k.conn.left.Add(1)
 }
 
-// split gives the command n parts, each with an answer of its own.
+// split allocates a separate reply for each of the command's n operations.
 func (k *call) split(n int) {
 	k.parts = slices.Grow(k.parts[:0], n)[:n]
 	for i := range k.parts {
@@ -321,7 +334,8 @@ func (k *call) split(n int) {
 	}
 }
 
-// settle says that a part of the command has its outcome.
+// completePart marks one operation of the command as finished, and wakes the connection if that completes the
+// round. It may be called from any goroutine.
 func (k *call) settle() {
 	if k.left.Add(-1) != 0 {
 		return
@@ -332,7 +346,7 @@ func (k *call) settle() {
 	}
 }
 
-// count notes the command for the metrics.
+// count records the command's success or failure in the metrics.
 func (k *call) count() {
 	if k.command == nil {
 		return

@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/catalog"
 )
 
-// database is the server as the clients of one tenant see it: their keys and channels are in topics of that tenant.
+// database is one tenant's view of the server. Its keys and channels are stored in topics of that tenant.
 type database struct {
 	*Server
 	tenant                   string
@@ -16,18 +16,19 @@ type database struct {
 	prefixes                 []Prefix
 	lanes                    *lanes
 	hub                      *hub
-	// clients counts its connections, blocked those that wait for entries.
+	// clients counts the tenant's connections, and blocked counts those in a blocking read.
 	clients, blocked atomic.Int64
 }
 
-// keptDatabases is how many there are before those without clients are forgotten.
+// maxCachedDatabases is the number of tenant databases at which those without clients are evicted.
 const keptDatabases = 1000
 
 func topicOf(tenant, topic string) string {
 	return catalog.Name{Tenant: tenant, Namespace: catalog.DefaultNamespace, Topic: topic}.Short()
 }
 
-// stringsBeside is the topic whose strings have the same keys as the streams of a topic, if there is one.
+// stringTopicFor returns the string topic that shares its key space with a stream topic, and reports whether
+// there is one.
 func stringsBeside(topic string) (string, bool) {
 	scope, ok := strings.CutSuffix(topic, StreamTopic)
 	return scope + StringTopic, ok && (scope == "" || strings.HasSuffix(scope, "/"+catalog.DefaultNamespace+"/"))
@@ -47,7 +48,7 @@ func (s *Server) newDatabase(tenant string) *database {
 	return db
 }
 
-// enter moves the connection to the database of a tenant.
+// selectTenant switches the connection to a tenant's database, creating the database if necessary.
 func (c *conn) enter(tenant string) {
 	s := c.s
 	s.mu.Lock()
@@ -66,7 +67,8 @@ func (c *conn) enter(tenant string) {
 	c.prepared = c.db == s.main
 }
 
-// prepare creates the topics of a tenant, for the first command of a connection that has a right to one of them.
+// prepare creates the tenant's topics when the connection first accesses one of them. It is called only after
+// the permission check has passed.
 func (c *conn) prepare(topic string) error {
 	if c.prepared || topic != c.db.stringTopic && topic != c.db.streamTopic && topic != c.db.hub.topic {
 		return nil
@@ -76,7 +78,7 @@ func (c *conn) prepare(topic string) error {
 	return err
 }
 
-// createTopics creates those that are not there.
+// createTopics creates the tenant's string, stream and message topics if they do not exist.
 func (s *database) createTopics() error {
 	if err := s.create(s.stringTopic, catalog.Cache, map[string]string{"max-value-bytes": "8128KiB"}); err != nil {
 		return err
@@ -84,7 +86,8 @@ func (s *database) createTopics() error {
 	if err := s.create(s.streamTopic, catalog.Log, map[string]string{"key-index": "true", "max-value-bytes": "8128KiB"}); err != nil {
 		return err
 	}
-	// As with Redis, a message is for who listens: it is in memory when it is answered, and soon forgotten.
+	// As in Redis, messages are only for current subscribers, so they are acknowledged without a sync and
+	// retained briefly.
 	return s.create(s.hub.topic, catalog.Log, map[string]string{
 		"ack": "primary", "fsync": "never", "retention-age": "10m", "segment-age": "10m", "max-value-bytes": "8128KiB",
 	})

@@ -8,11 +8,11 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// timeUnit says how a command counts time.
+// timeUnit describes how to interpret a command's time argument.
 type timeUnit struct {
-	// us are the microseconds of one.
+	// us is the length of the unit in microseconds.
 	us int64
-	// absolute: from 1970 on, else from now.
+	// absolute selects Unix time instead of a duration from now.
 	absolute bool
 }
 
@@ -45,7 +45,8 @@ func (u timeUnit) at(n int64, now ident.Timestamp) (ident.Timestamp, bool) {
 	return ident.Timestamp(min(max(us, 1), lastExpiryMillis*1_000)), true
 }
 
-// setExpiry reads the number of an option such as EX, which has to be above zero.
+// setExpiry parses the argument of an option such as EX, which must be positive, and returns the expiry time.
+// On failure it writes the error reply.
 func setExpiry(o *op, v *value, u timeUnit, arg []byte) (at ident.Timestamp, ok bool) {
 	n, ok := integer(arg)
 	if !ok {
@@ -62,7 +63,7 @@ func setExpiry(o *op, v *value, u timeUnit, arg []byte) (at ident.Timestamp, ok 
 	return at, true
 }
 
-// expire is EXPIRE and its kind.
+// expire returns the handler of EXPIRE, PEXPIRE, EXPIREAT or PEXPIREAT.
 func expire(u timeUnit) func(*op, *value) {
 	return func(o *op, v *value) {
 		n, ok := integer(o.args[2])
@@ -80,7 +81,7 @@ func expire(u timeUnit) func(*op, *value) {
 			o.out.fail("ERR invalid expire time in '" + o.name() + "' command")
 			return
 		}
-		// No expiry is later than any.
+		// For GT and LT, a key without an expiry counts as having an infinite one.
 		is := func(later, before bool) bool {
 			switch {
 			case later && (v.expiry == 0 || at <= v.expiry):
@@ -127,7 +128,7 @@ func expireFlags(options [][]byte) (nx, xx, gt, lt bool, fault string) {
 	return nx, xx, gt, lt, fault
 }
 
-// ttl is TTL and its kind: how long the key stays, or until when.
+// ttl returns the handler of TTL, PTTL, EXPIRETIME or PEXPIRETIME.
 func ttl(u timeUnit) func(*op, *value) {
 	return func(o *op, v *value) {
 		switch {
@@ -160,7 +161,7 @@ func persist(o *op, v *value) {
 	o.out.bool(had)
 }
 
-// unitOf is the unit of an option of SET or GETEX.
+// unitOf returns the time unit of the option EX, PX, EXAT or PXAT.
 func unitOf(option []byte) (u timeUnit, ok bool) {
 	for name, u := range map[string]timeUnit{"ex": seconds, "px": millis, "exat": atSeconds, "pxat": atMillis} {
 		if bytes.EqualFold(option, []byte(name)) {

@@ -13,17 +13,18 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Changes of keys whose leader is another broker go there one by one, since each is judged there. Those that need no
-// judgement are records like any other, and go as one batch.
+// Writes to keys with a remote leader are normally forwarded one at a time, because the leader must evaluate
+// each of them. Writes that need no evaluation are ordinary records, so they can be forwarded as one batch per
+// range.
 
-// plain says whether a change needs no judgement of the leader: it has no condition, and no expiry, which is counted by the
-// leader's clock.
+// isPlainWrite reports whether a write needs no evaluation by the leader: it has no condition and no TTL, which
+// would depend on the leader's clock.
 func plain(g *leader.GroupWrite) bool {
 	return g.If == keytable.Version{} && !g.IfAbsent && g.TTL == 0 && !g.KeepTTL
 }
 
-// forward sends what it can of a group to other brokers, and gives the rest. landed is called when all that was sent has
-// its outcome.
+// forward sends the plain writes in group to their remote leaders and returns the remaining writes. It calls
+// done once all forwarded writes have completed.
 func (w *writer) forward(group []*leader.GroupWrite, landed func()) (rest []*leader.GroupWrite) {
 	t, err := w.broker.Lookup(group[0].Topic)
 	elsewhere := func(r *topics.Range) bool { return !r.Elsewhere().IsZero() }
@@ -47,7 +48,8 @@ func (w *writer) forward(group []*leader.GroupWrite, landed func()) (rest []*lea
 	return rest
 }
 
-// produce appends changes as one batch.
+// produce appends writes to one range as a single batch and calls end when it completes. If the batch fails
+// without effect, each write is handed back to be retried individually.
 func (w *writer) produce(part []*leader.GroupWrite, end func()) {
 	by, as := w.numbers.next(uint64(len(part)))
 	b := batch.NewBuilder(batch.Options{Producer: as})
@@ -57,7 +59,7 @@ func (w *writer) produce(part []*leader.GroupWrite, end func()) {
 		if g.Change == leader.KeyDelete {
 			r.Kind, r.Value = batch.Tombstone, nil
 		}
-		if b.Add(&r) != nil { // it is refused when it goes alone, with the reason
+		if b.Add(&r) != nil { // the individual retry reports the actual error
 			w.numbers.settle(by, as.First)
 			leader.LeaveGroup(part)
 			end()

@@ -2,8 +2,9 @@ package redis
 
 import "bytes"
 
-// matches says whether a name fits a pattern of Redis: * is any bytes, ? any one, [a-c] and [^a] one of some, and \ takes
-// the next one as it is. It takes no more than the product of the lengths.
+// matches reports whether name matches a Redis glob pattern: * matches any sequence of bytes, ? any single
+// byte, [a-c] and [^a] a set of bytes, and \ escapes the next byte. It runs in O(len(pattern) * len(name))
+// time.
 func matches(pattern, name []byte) bool {
 	star, again := -1, 0
 	p, n := 0, 0
@@ -27,7 +28,7 @@ func matches(pattern, name []byte) bool {
 	return len(bytes.TrimLeft(pattern[p:], "*")) == 0
 }
 
-// one says whether a byte fits the begin of a pattern, and how long that is.
+// matchByte reports whether b matches the first element of pattern, and returns the length of that element.
 func one(pattern []byte, b byte) (size int, ok bool) {
 	if len(pattern) == 0 {
 		return 0, false
@@ -45,7 +46,7 @@ func one(pattern []byte, b byte) (size int, ok bool) {
 	return 1, pattern[0] == b
 }
 
-// class is a set of bytes in brackets. One that does not end goes to the end of the pattern.
+// matchClass is matchByte for a bracketed set. An unterminated set extends to the end of the pattern.
 func class(pattern []byte, b byte) (size int, ok bool) {
 	i := 1
 	not := i < len(pattern) && pattern[i] == '^'
@@ -68,7 +69,7 @@ func class(pattern []byte, b byte) (size int, ok bool) {
 	return min(i+1, len(pattern)), ok != not
 }
 
-// literal is what all names begin with that fit a pattern.
+// literalPrefix returns the part of pattern before the first special character. Every match starts with it.
 func literal(pattern []byte) []byte {
 	if i := bytes.IndexAny(pattern, `*?[\`); i >= 0 {
 		return pattern[:i]

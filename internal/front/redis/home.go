@@ -6,18 +6,19 @@ import (
 	"github.com/quirelog/quire/internal/catalog"
 )
 
-// Prefix says that keys which begin alike are those of a topic, without what they begin with: a cache has strings, a log
-// with a key index has streams.
+// Prefix maps the keys that start with Text to Topic, where they are stored without the prefix. The keys of a
+// cache topic are strings, and the keys of a log with a key index are streams.
 type Prefix struct{ Text, Topic string }
 
-// home is where a key is.
+// keyLocation identifies where a Redis key is stored.
 type home struct {
-	// strings and streams are the topics that may have it. At most one is empty: there is nothing of that type.
+	// strings and streams are the topics that hold the key if it has that type. One of them may be empty, which
+	// means that the key cannot have that type.
 	strings, streams string
 	key              []byte
 }
 
-// home finds the topics of a key.
+// locate returns the topics of a key, and the key with any configured prefix removed.
 func (s *database) home(key []byte) home {
 	for _, p := range s.prefixes {
 		rest, ok := bytes.CutPrefix(key, []byte(p.Text))
@@ -27,7 +28,7 @@ func (s *database) home(key []byte) home {
 		t, err := s.broker.Lookup(p.Topic)
 		switch {
 		case err != nil:
-			return home{p.Topic, p.Topic, rest} // whoever asks for it is told why
+			return home{p.Topic, p.Topic, rest} // the operation on the key reports the error
 		case t.Info().Type == catalog.Log:
 			return home{"", p.Topic, rest}
 		}

@@ -13,8 +13,9 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// hub hands messages to the clients that have subscribed. A message is a record of a log, whose key is its channel, so
-// that subscribers at other brokers get it too. The log is followed as long as somebody has subscribed here.
+// hub delivers pub/sub messages to one tenant's subscribers on this broker. Each message is appended to a log
+// with its channel as the key, so subscribers on other brokers receive it too. The hub tails that log while it
+// has at least one subscriber.
 type hub struct {
 	broker  Broker
 	topic   string
@@ -23,14 +24,14 @@ type hub struct {
 	mu       sync.Mutex
 	channels map[string]map[*conn]struct{}
 	patterns map[string]map[*conn]struct{}
-	stop     context.CancelFunc // nil while the log is not followed
+	stop     context.CancelFunc // nil while the log is not being tailed
 }
 
 func newHub(b Broker, topic string, serving context.Context) *hub {
 	return &hub{broker: b, topic: topic, serving: serving, channels: map[string]map[*conn]struct{}{}, patterns: map[string]map[*conn]struct{}{}}
 }
 
-// lists are the subscriptions to channels, or to patterns.
+// subscriptions returns the subscribers by pattern if pattern is set, and by channel otherwise.
 func (h *hub) lists(pattern bool) map[string]map[*conn]struct{} {
 	if pattern {
 		return h.patterns
@@ -38,7 +39,7 @@ func (h *hub) lists(pattern bool) map[string]map[*conn]struct{} {
 	return h.channels
 }
 
-// subscribe has a client get what is published from now on.
+// subscribe subscribes c to messages published from now on. The first subscription starts tailing the log.
 func (h *hub) subscribe(c *conn, name string, pattern bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -73,7 +74,7 @@ func (h *hub) unsubscribe(c *conn, name string, pattern bool) {
 	}
 }
 
-// follow hands on what is published.
+// follow tails the log from cursor and delivers its messages until ctx is done.
 func (h *hub) follow(ctx context.Context, cursor string) {
 	for ctx.Err() == nil {
 		d, err := h.broker.Fetch(ctx, stream.FetchRequest{
@@ -91,13 +92,13 @@ func (h *hub) follow(ctx context.Context, cursor string) {
 
 func (h *hub) deliver(d *stream.Delivery) {
 	var r batch.Reader
-	_ = d.Each(&r, func(v *batch.View, _ int) error { // what is damaged, the broker says where it reads
+	_ = d.Each(&r, func(v *batch.View, _ int) error { // the broker reports corrupt data when it reads it
 		h.tell(v.Key, v.Value)
 		return nil
 	})
 }
 
-// tell gives a message to all who have subscribed to its channel.
+// broadcast queues a message for every subscriber whose channel or pattern matches.
 func (h *hub) tell(channel, message []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -113,7 +114,7 @@ func (h *hub) tell(channel, message []byte) {
 	}
 }
 
-// count says how many clients of this broker get a message of a channel, once for each of their subscriptions.
+// count returns the number of subscriptions on this broker that match a channel.
 func (h *hub) count(channel []byte) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -126,7 +127,7 @@ func (h *hub) count(channel []byte) int {
 	return n
 }
 
-// publish appends a message.
+// publish appends a message to the log and calls done with the result.
 func (h *hub) publish(channel, message []byte, done func(error)) {
 	b := batch.NewBuilder(batch.Options{})
 	if err := b.AddRecord(&record.Record{Key: channel, Value: message, Time: time.Now()}); err != nil {

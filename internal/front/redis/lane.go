@@ -14,61 +14,72 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// op is what a command does to one key of a cache.
+// op is a command's operation on one string key.
 type op struct {
 	call *call
 	home
-	// args are those of the command; args[1] is the key.
+	// args is a window of the command's arguments in which args[1] is this key.
 	args  [][]byte
 	apply func(*op, *value)
-	// blind: what the key has does not matter. any: it may be a stream.
+	// blind is set if the operation does not depend on the current value. anyType allows the key to hold a
+	// stream.
 	blind, any bool
-	// most is how long the value may become.
+	// maxBytes is the maximum length of the resulting value.
 	most int
-	// out is where the answer goes, n a part of one.
+	// out receives the reply. n is this key's contribution to the result of a multi-key command.
 	out *reply
 	n   int64
-	// err is the error of the broker with which the operation failed.
+	// err is the broker error that failed the operation, if any.
 	err error
 }
 
-// name is that of the command, as errors have it.
+// name returns the command's name for use in error messages.
 func (o *op) name() string { return o.call.command.name }
 
-// lanes have the keys that somebody is changing. All that comes for such a key waits in its lane: it is applied
-// together and written as one value, so that any number of connections change a key with one write for each sync,
-// and none of them has to try again.
+// keyQueues serializes the commands on each string key and combines their writes.
 //
-// The write has the condition that the key is as it was read. If another broker, or a client of another protocol,
-// was faster, the commands are applied anew. So a command takes effect once, or is told that it had none.
+// A key has a queue only while commands on it are in flight. The queue reads the current value, applies its
+// commands to it in memory in arrival order, and stores the result with a single write. Commands that arrive in
+// the meantime wait and form the next batch, which starts from the value just written. A hot key therefore
+// costs one write per sync however many connections change it, and those connections never conflict with each
+// other.
+//
+// The write is a compare-and-set on the version that was read. If another broker or a client of another
+// protocol changed the key first, the queue reads it again and reapplies the batch. Replies are released only
+// after the write has completed, so a lost race is invisible to clients and no command is applied twice. A
+// batch that starts with a blind write, such as a plain SET, needs neither the read nor the condition.
+//
+// A queue has no goroutine of its own. Each step runs on the goroutine that completed the previous one.
 type lanes struct {
 	broker  Broker
 	streams *streams
 	writer  writer
 	shards  [64]shard
-	spare   sync.Pool // lanes that have ended
+	spare   sync.Pool // free list of keyQueue values
 }
 
-// lane is the queue of one key.
+// keyQueue is the command queue of one string key.
 type lane struct {
 	all   *lanes
 	shard *shard
 	hash  uint64
-	// chained is the next lane in its bucket.
+	// chained is the next queue in the same hash bucket.
 	chained *lane
-	// waiting are the commands that have come since; the shard's lock guards it.
+	// waiting holds the operations that arrived after the running batch started. It is guarded by shard.mu.
 	waiting []*op
 	running []*op
-	first   [1]*op // the memory of running for a single one
-	// version is that of the value which was read or written last, zero for none, if known.
+	first   [1]*op // backing array for running, which avoids an allocation
+	// version and value are the key's state as last read or written, and are valid only if known is set. A zero
+	// version means that the key does not exist.
 	known   bool
 	version keytable.Version
 	value   value
-	// change is the write on its way, which makes the key have next. began is when one was refused first.
+	// change is the write in flight, and next is the value that it stores. firstConflict is when the running
+	// batch first failed its condition.
 	change leader.GroupWrite
 	next   value
 	began  time.Time
-	// replaces: the key may be a stream, which ends with the write.
+	// replacesStream is set if the key may hold a stream, which must be deleted once the write succeeds.
 	replaces bool
 	peeked   [1]keys.Peeked
 }
@@ -77,7 +88,8 @@ func newLanes(b Broker, g *gathered) *lanes {
 	return &lanes{broker: b, writer: writer{broker: b, gathered: g}}
 }
 
-// submit has a command applied behind all that came before it for its key. had, if not nil, is what that had a moment ago.
+// submit queues o after all earlier operations on its key, and starts the queue if there was none. prefetched,
+// if not nil, is a recently read value of the key.
 func (l *lanes) submit(o *op, had *keys.Peeked) {
 	s, hash := l.shardOf(o.key)
 	s.mu.Lock()
@@ -101,7 +113,7 @@ func (l *lanes) submit(o *op, had *keys.Peeked) {
 	at.run()
 }
 
-// busy says whether somebody is changing a key.
+// busy reports whether a key has operations in flight.
 func (l *lanes) busy(of *home) bool {
 	s, hash := l.shardOf(of.key)
 	s.mu.Lock()
@@ -109,10 +121,10 @@ func (l *lanes) busy(of *home) bool {
 	return s.find(hash, of) != nil
 }
 
-// patience is how long a command is tried while others change its key or no leader can be found.
+// commandTimeout limits how long a command is retried while its key is contended or has no reachable leader.
 const patience = 10 * time.Second
 
-// run applies the commands that are running.
+// run starts the running batch, reading the key first unless its value is known or not needed.
 func (at *lane) run() {
 	if at.known || at.running[0].blind {
 		at.apply(false)
@@ -121,14 +133,16 @@ func (at *lane) run() {
 	at.look()
 }
 
-// look reads what the key has, and applies the commands to that. For writes a loop that is about to commit does so.
+// read reads the key and then applies the running batch. For a write during an event loop's commit, the read is
+// deferred so that the loop can batch it with others.
 func (at *lane) look() {
 	if g := at.all.writer.gathered; at.running[0].call.command.does == reads || !gather(g, &g.looks, at) {
 		at.looked(peek(at.all.broker, &at.running[0].home, &at.peeked))
 	}
 }
 
-// lookTogether reads the keys that the commands of a turn depend on. Most of that is waiting for memory, and several can wait at once.
+// readBatch reads the keys of several queues and resumes each queue. A lookup is dominated by CPU cache misses,
+// which overlap when keys are looked up together.
 func lookTogether(b Broker, looks []*lane) {
 	peeked := make([]keys.Peeked, min(len(looks), keytable.PrefetchKeys))
 	for len(looks) > 0 {
@@ -144,7 +158,8 @@ func lookTogether(b Broker, looks []*lane) {
 	}
 }
 
-// looked goes on with what a peek has found, or asks for the key.
+// onPeek applies the running batch to the result of a non-blocking read. If that result is inconclusive, it
+// first does a blocking read in a new goroutine.
 func (at *lane) looked(v *keys.Peeked) {
 	of := &at.running[0].home
 	if v.Known && (v.Found || at.all.streams.surelyNone(of)) {
@@ -169,20 +184,20 @@ func (at *lane) looked(v *keys.Peeked) {
 	}()
 }
 
-// peek reads one key into some memory.
+// peek reads one key without blocking, using into as storage for the result.
 func peek(b Broker, of *home, into *[1]keys.Peeked) *keys.Peeked {
 	into[0] = keys.Peeked{Key: of.key}
 	b.Peek(of.strings, into[:])
 	return &into[0]
 }
 
-// versionOf reads a version that a broker gave.
+// versionOf parses a version returned by the broker. An empty string yields the zero version.
 func versionOf(text string) keytable.Version {
 	v, _ := keytable.ParseVersion(text)
 	return v
 }
 
-// learn takes what the key has.
+// setCurrent records v as the key's current state. stream is set if the key holds a stream.
 func (at *lane) learn(v *keys.Peeked, stream bool) {
 	at.known, at.version = true, keytable.Version{}
 	if at.value, at.change.HeldAt = (value{stream: stream}), (keytable.Version{}); v.Expiry == 0 {
@@ -194,8 +209,9 @@ func (at *lane) learn(v *keys.Peeked, stream bool) {
 	}
 }
 
-// apply applies the commands. Fresh says that the value was read for them: without that, who only reads would be
-// told what another broker may have changed.
+// apply runs the batch against a copy of the current value and writes the result if it changed. fresh is set if
+// the value was read for this batch. A batch that changed nothing has no conditional write to validate a
+// remembered value, which another broker may have overwritten, so it runs again after a fresh read.
 func (at *lane) apply(fresh bool) {
 	v := &at.next
 	if *v = (value{}); at.known {
@@ -204,7 +220,7 @@ func (at *lane) apply(fresh bool) {
 	v.clock, v.at, v.changed = at.all.broker, 0, false
 	for _, o := range at.running {
 		if !at.known && !v.changed && !o.blind {
-			at.look() // the blind ones before it were refused
+			at.look() // the preceding blind writes were rejected, so the value is still unknown
 			return
 		}
 		if o.out.buf = o.out.buf[:0]; v.stream && !o.any {
@@ -223,7 +239,7 @@ func (at *lane) apply(fresh bool) {
 	}
 }
 
-// write stores what the commands have made of the value.
+// write stores the value that the batch produced, conditional on the key's version if that is known.
 func (at *lane) write() {
 	v, w := &at.next, &at.change.KeyWrite
 	*w = leader.KeyWrite{Topic: at.running[0].strings, Key: at.running[0].key, Change: leader.KeyDelete}
@@ -245,7 +261,8 @@ func (at *lane) write() {
 	at.all.writer.write(&at.change)
 }
 
-// wrote takes the outcome of a write that went with others. What had no effect goes alone.
+// onGroupWrite handles the result of a batched write. A write that failed with status.Unavailable had no effect
+// and is retried individually.
 func (at *lane) wrote(version keytable.Version, err error) {
 	if status.CodeOf(err) == status.Unavailable {
 		at.all.writer.alone(at.change.Alone(), func(res keys.KeyResult, err error) { at.ended(versionOf(res.Version), err) })
@@ -254,7 +271,8 @@ func (at *lane) wrote(version keytable.Version, err error) {
 	at.ended(version, err)
 }
 
-// ended takes the outcome of a write.
+// onWrite handles the final result of a write. After a failed condition it reruns the batch, for up to
+// commandTimeout.
 func (at *lane) ended(version keytable.Version, err error) {
 	code := status.CodeOf(err)
 	if code == status.ConditionFailed && at.began.IsZero() {
@@ -290,7 +308,7 @@ func ttlUntil(expiry, now ident.Timestamp) time.Duration {
 	return time.Duration(min(max(int64(expiry-now), 1), maxTTLMicros)) * time.Microsecond
 }
 
-// fail answers the commands with an error.
+// fail completes all running operations with err.
 func (at *lane) fail(err error) {
 	at.known = false
 	for _, o := range at.running {
@@ -301,14 +319,14 @@ func (at *lane) fail(err error) {
 	at.answer()
 }
 
-// answer says that the commands are done, and goes on with those that have come since.
+// complete releases the replies of the running batch and starts the next batch, if there is one.
 func (at *lane) answer() {
 	if at.answerLast() {
 		done := at.running
 		at.shard.mu.Lock()
 		at.running, at.waiting = at.waiting, nil
 		at.shard.mu.Unlock()
-		at.value.bytes = bytes.Clone(at.value.bytes) // they may be those of a command that is over now
+		at.value.bytes = bytes.Clone(at.value.bytes) // the bytes may point into the arguments of a finished command
 		at.began = time.Time{}
 		for _, o := range done {
 			o.call.settle()
@@ -317,7 +335,8 @@ func (at *lane) answer() {
 	}
 }
 
-// answerLast ends the lane and says that its commands are done, unless others have come since.
+// retireIfIdle completes the running batch and recycles the queue if no operations are waiting. Otherwise it
+// does nothing and returns true.
 func (at *lane) answerLast() (more bool) {
 	at.shard.mu.Lock()
 	if len(at.waiting) > 0 {

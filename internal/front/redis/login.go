@@ -10,20 +10,21 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Login is what a client may do.
+// Login is the session of an authenticated client.
 type Login struct {
-	// Tenant has its keys and channels. Meter holds it to its quotas.
+	// Tenant owns the client's keys and channels. Meter enforces the client's quotas.
 	Tenant string
 	Meter  quota.Meter
-	// May says why the client may not read a topic, or change it.
+	// May returns an error unless the client is authorized to read the topic or, if change is set, to write to
+	// it.
 	May func(change bool, topic string) error
-	// Over ends when the client has other rights than it had, or none any more.
+	// Over is done when the client's permissions change or are revoked.
 	Over context.Context
-	// Done is called when the client has left, or has logged in again.
+	// Done is called when the client disconnects, resets the connection or authenticates again.
 	Done func()
 }
 
-// loginTime is how long a client may take until it has logged in.
+// loginTimeout is how long a new connection may remain unauthenticated.
 const loginTime = 10 * time.Second
 
 const (
@@ -31,7 +32,8 @@ const (
 	errWrongPass = "WRONGPASS invalid username-password pair or user is disabled."
 )
 
-// greet logs a client in by its certificate, if it has one.
+// startAuth authenticates a new connection by its TLS client certificate, if it has one, and starts the login
+// timer. It rejects a plaintext connection to a TLS port, and does nothing if authentication is disabled.
 func (c *conn) greet() error {
 	if c.in.stranger = c.stranger(); !c.in.stranger {
 		return nil
@@ -42,7 +44,7 @@ func (c *conn) greet() error {
 	if secure, ok := c.nc.(*tls.Conn); ok {
 		state := secure.ConnectionState()
 		if names := transport.Names(&state); len(names) > 0 {
-			_ = c.identify(transport.Claim{Names: names}) // or by AUTH
+			_ = c.identify(transport.Claim{Names: names}) // on failure the client can still use AUTH
 		}
 	}
 	c.late = time.AfterFunc(loginTime, func() {
@@ -53,8 +55,9 @@ func (c *conn) greet() error {
 	return nil
 }
 
-// login is where a connection gets its identity: by a name and a token, or both as the password of the user default,
-// whom clients name that were told none. It gives the error for a client that is refused, empty for none.
+// login authenticates the connection with a name and a token. Clients that are configured without a user name
+// send the user "default", in which case the password has the form name.token. login returns the error reply,
+// or "" on success.
 func (c *conn) login(user, password string) (fault string) {
 	if c.s.cfg.Login == nil {
 		if user == "default" {
@@ -69,7 +72,7 @@ func (c *conn) login(user, password string) (fault string) {
 	case err == nil:
 		return ""
 	case status.CodeOf(err) == status.Unavailable:
-		return errLoading // clients come again
+		return errLoading // clients retry after LOADING
 	case status.CodeOf(err) == status.Quota:
 		return "ERR max number of clients reached: " + err.Error()
 	}
@@ -91,7 +94,7 @@ func (c *conn) identify(claim transport.Claim) error {
 	c.meter = l.Meter
 	c.in.stranger = false
 	c.known.Store(true)
-	stop := context.AfterFunc(l.Over, func() { _ = transport.Cut(c.nc) }) // the client comes again, with its rights of then
+	stop := context.AfterFunc(l.Over, func() { _ = transport.Cut(c.nc) }) // the client reconnects and gets its new permissions
 	c.may, c.leave = l.May, func() {
 		stop()
 		l.Done()
@@ -99,10 +102,10 @@ func (c *conn) identify(claim transport.Claim) error {
 	return nil
 }
 
-// logout forgets who the client is.
+// logout ends the client's session and drops its permissions.
 func (c *conn) logout() {
 	if c.late != nil && (c.known.Load() || c.open.Err() != nil) {
-		c.late.Stop() // somebody is known, or has left
+		c.late.Stop() // the client has authenticated or disconnected
 	}
 	if c.leave != nil {
 		c.leave()
@@ -111,7 +114,7 @@ func (c *conn) logout() {
 	c.in.stranger = c.s.cfg.Login != nil
 }
 
-// early says whether the command may come before a login.
+// allowedBeforeAuth reports whether an unauthenticated client may run the command.
 func (c *command) early() bool {
 	switch c.name {
 	case "auth", "hello", "quit", "reset":
@@ -120,7 +123,7 @@ func (c *command) early() bool {
 	return false
 }
 
-// stranger says whether the client has yet to say who it is.
+// unauthenticated reports whether authentication is required and the client has not completed it.
 func (c *conn) stranger() bool { return c.s.cfg.Login != nil && c.may == nil }
 
 // permitCall returns an error unless the client has every permission on topic that the command needs.
@@ -133,7 +136,8 @@ func (c *conn) permitCall(k *call, topic string) error {
 	return c.permit(k.command.does, topic)
 }
 
-// permit is where each command says what it does to which topic.
+// permit returns an error unless the client is authorized to perform the action on topic. Every command that
+// accesses a topic calls it. On success it also creates the tenant's topics if necessary.
 func (c *conn) permit(does action, topic string) error {
 	switch {
 	case c.s.cfg.Login == nil:
@@ -142,7 +146,7 @@ func (c *conn) permit(does action, topic string) error {
 		return status.New(status.LoginNeeded, "AUTH comes first")
 	}
 	err := c.may(does == writes, topic)
-	if status.CodeOf(err) == status.TopicNotFound { // which is said whether it is there or not
+	if status.CodeOf(err) == status.TopicNotFound { // a client without permission gets this code even if the topic exists
 		err = status.New(status.NotPermitted, "no right to %s this key", does)
 	}
 	if err != nil {

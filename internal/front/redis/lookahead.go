@@ -5,19 +5,23 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// lookahead has the commands that are read and not run yet. All but the last read a string, and none of those waits for input.
+// lookahead holds pipelined commands that have been parsed but not started, so that their keys can be looked up
+// together. All but the last read the value of a single string key. These never refill the read buffer, so the
+// arguments of the later commands stay valid.
 type lookahead struct {
-	// Those from next to end are left. fault is what came behind them.
+	// args and commands hold the unstarted commands in [next, end). fault is the parse error that followed
+	// them, if any.
 	args      [keytable.PrefetchKeys][][]byte
 	commands  [keytable.PrefetchKeys]*command
 	next, end int
 	fault     error
-	// values are what the keys of the first commands had.
+	// values are the prefetched values for the first len(values) commands.
 	values []keys.Peeked
 }
 
-// readAhead says whether there is a command to run. It reads the keys of a pipeline together: a third of a read is waiting for
-// memory, and several can wait at once.
+// readAhead reports whether a command is ready to run. If the lookahead is empty, it parses more commands and
+// prefetches their keys together: about a third of a lookup is spent on CPU cache misses, and these can
+// overlap.
 func (c *conn) readAhead() bool {
 	a := &c.ahead
 	if a.next < a.end {
@@ -38,14 +42,16 @@ func (c *conn) readAhead() bool {
 			break
 		}
 	}
-	// A client reads what it has written. A write is safe with an old value, since it has that as its condition.
+	// Prefetch for reads only if no command is in flight, because a client must see its own writes. A write can
+	// start from a stale value, since it is conditional on that value's version.
 	if a.end > 1 && (a.commands[0].does == writes || c.left.Load() == 1) {
 		c.prefetch()
 	}
 	return a.end > 0
 }
 
-// readsString says whether a command reads one string, and writes only if the first one does.
+// readsString reports whether command i depends on the value of a single string key and has the same action
+// (read or write) as the first command.
 func (a *lookahead) readsString(i int) bool {
 	cmd := a.commands[i]
 	return cmd != nil && cmd.apply != nil && cmd.blind == nil && cmd.join == nil && len(a.args[i]) > 1 && cmd.does == a.commands[0].does
@@ -64,14 +70,14 @@ func (c *conn) prefetch() {
 	c.s.broker.Peek(topic, a.values)
 }
 
-// pop moves the next command into a call.
+// pop moves the next command into k.
 func (a *lookahead) pop(k *call) {
 	k.args, a.args[a.next], k.command = a.args[a.next], k.args, a.commands[a.next]
-	clear(a.args[a.next]) // nothing here keeps a large buffer alive
+	clear(a.args[a.next]) // do not keep a large read buffer alive
 	a.next++
 }
 
-// value is what the key of the command had that was popped last, nil if that is not known.
+// value returns the prefetched value for the command popped last, or nil if there is none.
 func (a *lookahead) value() *keys.Peeked {
 	if a.next > len(a.values) || !a.values[a.next-1].Known {
 		return nil

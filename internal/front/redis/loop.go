@@ -6,8 +6,8 @@ import (
 	"github.com/quirelog/quire/internal/transport"
 )
 
-// loopsFor are those that may run a command. There are none for one that may wait. Reads have their own, where they wait for
-// no sync.
+// loopsFor returns the event loops that can run cmd, or nil if cmd may block. Reads have separate loops so that
+// they never wait for a disk sync.
 func (s *Server) loopsFor(cmd *command) *transport.Loops {
 	switch {
 	case cmd == nil || cmd.run != nil:
@@ -19,7 +19,8 @@ func (s *Server) loopsFor(cmd *command) *transport.Loops {
 	return nil
 }
 
-// wantsLoop is false for a client that may have to wait for its quota, its topics or its messages.
+// wantsLoop reports whether the connection should join an event loop. It must have sent a long run of suitable
+// commands, and must be authenticated and unable to block on a quota, on topic creation or on pub/sub.
 func (c *conn) wantsLoop() bool {
 	return c.streak.Long() && c.meter == nil && c.prepared && c.sub == nil && !c.stranger()
 }
@@ -33,8 +34,15 @@ func (c *conn) serveInLoop() {
 	c.member.Store(nil)
 }
 
-// commit begins the commands of a loop's turn, and writes what they change together. What has waited for these writes goes with
-// the next turn.
+// commit runs one iteration of a write loop as a group commit.
+//
+// It calls begin, which starts the commands of the loop's connections. Meanwhile key queues, writers and
+// streams add their work to s.commitBatch instead of doing it. commit then reads all needed keys together and
+// submits the resulting writes together, so that they share a sync. A single stream with no other writes runs
+// inline, which saves starting a goroutine.
+//
+// Commands that were queued behind these writes go into the next iteration. The result reports whether any such
+// work is pending.
 func (s *Server) commit(begin func()) (more bool) {
 	s.gathered.open()
 	begin()
@@ -56,7 +64,8 @@ func (s *Server) commit(begin func()) (more bool) {
 	return s.gathered.close()
 }
 
-// gathered are the lanes, writers and streams that got something to do during the commit of a loop.
+// commitBatch collects the key queues, writers and streams that become runnable while an event loop is in
+// commit.
 type gathered struct {
 	mu      sync.Mutex
 	loops   int
@@ -78,17 +87,18 @@ func (g *gathered) close() (more bool) {
 	return len(g.looks)+len(g.writers)+len(g.streams) > 0
 }
 
-// take empties a list of g.
+// drainBatchList removes and returns the contents of list, which is a field of g.
 func take[T any](g *gathered, list *[]T) (all []T) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(*list) > 0 {
-		all, *list = *list, make([]T, 0, len(*list)) // the next turn is about as large
+		all, *list = *list, make([]T, 0, len(*list)) // the next iteration is likely to be of similar size
 	}
 	return all
 }
 
-// gather adds to a list of g, and says false if no loop is there to take that.
+// addToBatch appends one to list, which is a field of g. It returns false if no loop is in commit, in which
+// case the caller must do the work itself.
 func gather[T any](g *gathered, list *[]T, one T) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -12,31 +12,33 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// numbers number the writes of this server, so that a broker recognizes one that it is sent again after the leader
-// of its range was lost.
+// sequencer assigns producer IDs and sequence numbers to the server's writes, so that the broker can
+// deduplicate a write that is retried after a leader failover.
 type numbers struct {
 	mu  sync.Mutex
 	now *producer
 }
 
-// producer is an identity of the server. Open are the first numbers of the writes without an outcome; they rise.
+// producer is one idempotent producer of the server. last is the last sequence number assigned, and open holds
+// the first sequence number of each write in flight, in ascending order.
 type producer struct {
 	id   batch.ProducerID
 	last uint64
 	open []uint64
 }
 
-// maxAhead is how many writes may follow one that has no outcome, before those that come next have another
-// identity: a range remembers all that come after an open one.
+// maxSequenceWindow limits how far the sequence numbers may advance past the oldest write in flight before the
+// sequencer switches to a new producer ID. A range must remember every write accepted after an unfinished one.
 const maxAhead = 4096
 
-// next gives a write of so many records its numbers.
+// next reserves sequence numbers for a write with the given number of records. The caller must call complete
+// when the write has finished.
 func (n *numbers) next(records uint64) (by *producer, as *batch.Producer) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if by = n.now; by == nil || len(by.open) > 0 && by.last-by.open[0] >= maxAhead {
 		var random [16]byte
-		_, _ = rand.Read(random[:]) // it never fails
+		_, _ = rand.Read(random[:]) // rand.Read never fails
 		by = &producer{id: producers.DrawnID(random)}
 		n.now = by
 	}
@@ -46,7 +48,7 @@ func (n *numbers) next(records uint64) (by *producer, as *batch.Producer) {
 	return by, leader.NumberOf(by.id, 1, first, by.open[0]-1)
 }
 
-// settle says that a write has its outcome.
+// complete marks the write that starts at sequence as finished.
 func (n *numbers) settle(by *producer, sequence uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -55,14 +57,14 @@ func (n *numbers) settle(by *producer, sequence uint64) {
 	}
 }
 
-// write changes a key once, whatever becomes of its leader.
+// write writes one key idempotently, so that a failover does not apply it twice.
 func (n *numbers) write(b Broker, w leader.KeyWrite, done func(keys.KeyResult, error)) {
 	by, as := n.next(1)
 	w.Number = as
 	b.WriteKey(w, func(res keys.KeyResult, err error) {
 		n.settle(by, as.First)
 		if status.CodeOf(err) == status.LimitReached {
-			// A range that knows too many producers takes only writes without a number.
+			// The range has reached its producer limit, so fall back to a write without deduplication.
 			w.Number = nil
 			b.WriteKey(w, done)
 			return

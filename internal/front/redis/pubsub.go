@@ -45,12 +45,13 @@ func publish(k *call) {
 	})
 }
 
-// subscriber is a connection that gets messages. They are written between answers.
+// subscriber is the pub/sub state of a connection. A separate goroutine writes its messages between command
+// replies.
 type subscriber struct {
-	// names are the channels and the patterns.
+	// channels and patterns are the connection's subscriptions.
 	channels, patterns map[string]struct{}
-	// writing is held by who writes to the connection. held: the client has subscribed in this round, and gets its answer
-	// before any message.
+	// writing serializes writes to the connection. held is set while the connection's goroutine holds writing
+	// for the rest of a round, so that the reply to SUBSCRIBE precedes any message.
 	writing sync.Mutex
 	held    bool
 
@@ -61,7 +62,8 @@ type subscriber struct {
 	meter  quota.Meter
 }
 
-// maxQueue bounds the messages that wait for a client. One that does not take them is cut off.
+// maxQueueBytes limits the undelivered messages of a subscriber. A client that falls further behind is
+// disconnected.
 const maxQueue = 32 << 20
 
 func (s *subscriber) names(pattern bool) map[string]struct{} {
@@ -73,7 +75,8 @@ func (s *subscriber) names(pattern bool) map[string]struct{} {
 
 func (s *subscriber) count() int { return len(s.channels) + len(s.patterns) }
 
-// subscribeAll begins or ends subscriptions, each with an answer of its own. Without names all end.
+// updateSubscriptions adds (if on is set) or removes the subscriptions that k names, and writes one reply for
+// each. Unsubscribing without names removes all channels, or all patterns.
 func (c *conn) subscribeAll(k *call, pattern, on bool) {
 	if !c.s.isReady() {
 		k.reply.fail(errLoading)
@@ -115,7 +118,8 @@ func (c *conn) subscribeAll(k *call, pattern, on bool) {
 	}
 }
 
-// beginMessages makes the connection one that gets messages, and holds them back until the round is answered.
+// enterPubSub starts message delivery for the connection if necessary, and holds messages back until the
+// round's replies have been sent.
 func (c *conn) beginMessages() {
 	if c.sub == nil {
 		c.sub = &subscriber{channels: map[string]struct{}{}, patterns: map[string]struct{}{}, queued: make(chan struct{}, 1)}
@@ -130,7 +134,7 @@ func (c *conn) beginMessages() {
 	c.sub.mu.Unlock()
 }
 
-// endMessages ends all subscriptions.
+// unsubscribeAll removes all channel and pattern subscriptions of the connection.
 func (c *conn) endMessages() {
 	if c.sub == nil {
 		return
@@ -170,7 +174,7 @@ func (c *conn) push(kind string, pattern, channel, message []byte) {
 	}
 }
 
-// pushAll writes the messages until the connection ends.
+// writeMessages sends queued messages to the client until the connection closes.
 func (c *conn) pushAll() {
 	for {
 		select {
@@ -194,7 +198,8 @@ func (c *conn) pushAll() {
 	}
 }
 
-// restricted says whether the connection takes only a few commands: with RESP2 messages and answers would look the same.
+// restricted reports whether cmd must be rejected because the connection is subscribed. RESP2 cannot
+// distinguish messages from replies, so it allows only a few commands in that state.
 func (c *conn) restricted(cmd *command) bool {
 	if c.sub == nil || c.resp3 || c.sub.count() == 0 {
 		return false
@@ -206,7 +211,7 @@ func (c *conn) restricted(cmd *command) bool {
 	return true
 }
 
-// pubsub tells of the subscriptions at this broker.
+// pubsub implements PUBSUB. It reports only the subscriptions on this broker.
 func pubsub(k *call) {
 	h, r := k.conn.db.hub, &k.reply
 	if err := k.conn.permit(reads, k.conn.db.hub.topic); err != nil {

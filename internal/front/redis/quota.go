@@ -2,7 +2,8 @@ package redis
 
 import "github.com/quirelog/quire/internal/quota"
 
-// checkQuota slows a command down or refuses it. A write counts as one record for each key, with the bytes of its arguments.
+// checkQuota throttles or rejects a command that exceeds the client's quota. A write is charged one record per
+// key and the total size of its arguments.
 func (c *conn) checkQuota(k *call) error {
 	cmd, use := k.command, k.command.use()
 	if c.meter.Behind(use) {
@@ -22,7 +23,7 @@ func (c *conn) checkQuota(k *call) error {
 	return nil
 }
 
-// use is what a command counts as.
+// use returns the quota that the command is charged to.
 func (c *command) use() quota.Use {
 	switch c.name {
 	case "del", "unlink", "getdel", "flushdb", "flushall", "xdel", "xtrim", "xack":

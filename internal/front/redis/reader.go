@@ -9,63 +9,70 @@ import (
 	"strconv"
 )
 
-// Limits of a command. What is beyond them ends the connection: nobody can say where the next command begins.
+// Limits on a command. Exceeding one closes the connection, because the parser can no longer find the start of
+// the next command.
 const (
-	// maxArguments bounds the arguments of a command, as Redis does.
+	// maxArguments limits the number of arguments of a command, as Redis does.
 	maxArguments = 1 << 20
-	// maxCommandBytes bounds a command, and so each of its arguments. It is far above the largest value of a
-	// topic, so that a value which is too large gets an answer that says so.
+	// maxCommandBytes limits the size of a command, and therefore of each argument. It is far above a topic's
+	// maximum value size, so that an oversized value normally gets an error reply instead of a closed
+	// connection.
 	maxCommandBytes = 64 << 20
-	// maxInline bounds a line, whether it is a command or has a length.
+	// maxInline limits the length of an inline command or of a RESP length line.
 	maxInline = 64 << 10
-	// Before a login a command is small.
+	// maxUnauthArguments and maxUnauthBytes limit the number and size of arguments before authentication.
 	strangerArguments = 10
 	strangerBytes     = 16 << 10
 )
 
-// protocolError ends a connection. Its text is that of Redis, on which clients and their tests rely.
+// protocolError is malformed input, which closes the connection. Its text matches Redis, because clients and
+// their tests depend on it.
 type protocolError string
 
 func (e protocolError) Error() string { return "Protocol error: " + string(e) }
 
-// errAttack is a request of HTTP: a page in a browser can have one sent here.
+// errHTTPRequest reports an HTTP request on the Redis port. A web page can make a browser send one to smuggle
+// in commands.
 var errAttack = errors.New("a request of HTTP, not of Redis")
 
-// span is where an argument stands, counted from the begin of its command.
+// span is the position of an argument, relative to the start of its command.
 type span struct{ from, to int }
 
-// reader takes commands from a connection. Arguments are slices of its buffer and valid until the next call
-// of fill. Memory grows with the bytes that have come, not with the lengths that they announce.
+// reader is an incremental RESP command parser. The arguments that it returns point into its buffer and are
+// valid until the next call to fill. The buffer grows with the bytes actually received, not with the lengths
+// that the client announces.
 type reader struct {
 	src io.Reader
 	buf []byte
-	// buf[start:end] has come and is not taken yet.
+	// buf[start:end] has been received but not consumed.
 	start, end int
 
-	// What is known of the command that begins at start, if a part of it has come: where to go on, how many
-	// arguments are missing, -1 for not known, the length of the next one, -1 for not known, and the spans of those before.
+	// at, missing, length and spans are the parser's state for a partially received command. at is the offset
+	// from start at which to resume, missing is the number of arguments still to parse, and length is the size
+	// of the next one; the last two are -1 until known. spans locates the arguments parsed so far.
 	at, missing, length int
 	spans               []span
-	// stranger: nobody has logged in yet.
+	// unauthenticated enables the smaller limits that apply before login.
 	stranger bool
-	// borrow takes memory for commands that are larger than most, or gives it back. It says whether there is any.
+	// reserve accounts for growing the buffer beyond idleBufferBytes, and reports whether the memory is
+	// available. A negative size releases memory.
 	borrow func(bytes int) bool
 }
 
-// idleBuffer is what a connection keeps between commands.
+// idleBufferBytes is the initial size of the read buffer, to which a large buffer shrinks between commands.
 const idleBuffer = 16 << 10
 
 func newReader(src io.Reader) *reader {
 	return &reader{src: src, buf: make([]byte, idleBuffer), missing: -1, length: -1, borrow: func(int) bool { return true }}
 }
 
-// release gives back the memory that is above that of an idle connection.
+// release drops the buffer and returns its reserved memory.
 func (r *reader) release() {
 	r.borrow(idleBuffer - len(r.buf))
 	r.buf = nil
 }
 
-// fill reads what has come, and waits for something to come. It makes all arguments before invalid.
+// fill reads more input, blocking until some arrives. It invalidates all arguments returned earlier.
 func (r *reader) fill() error {
 	switch {
 	case r.start == r.end && r.at == 0:
@@ -94,8 +101,8 @@ func (r *reader) fill() error {
 	return err
 }
 
-// next takes a command into args. It says false if no whole one has come yet. A command without arguments is
-// an empty line, which clients may send.
+// next parses the next command and appends its arguments to args. It returns false if the command is
+// incomplete. An empty line, which clients may send, yields a command without arguments.
 func (r *reader) next(args [][]byte) ([][]byte, bool, error) {
 	if r.start == r.end {
 		return args, false, nil
@@ -114,7 +121,7 @@ func (r *reader) next(args [][]byte) ([][]byte, bool, error) {
 	return args, true, nil
 }
 
-// taken goes behind the command.
+// consume advances past the parsed command and resets the parser's state.
 func (r *reader) taken() {
 	r.start += r.at
 	r.at, r.missing, r.length = 0, -1, -1
@@ -123,7 +130,7 @@ func (r *reader) taken() {
 	}
 }
 
-// array goes on with a command that is an array of strings, and says whether all of it has come.
+// array resumes parsing a command in RESP array form and reports whether it is complete.
 func (r *reader) array() (whole bool, err error) {
 	if r.missing < 0 {
 		n, ok, err := r.number("mbulk count string", "multibulk length")
@@ -146,7 +153,7 @@ func (r *reader) array() (whole bool, err error) {
 	return true, nil
 }
 
-// argument goes on with the next argument.
+// argument resumes parsing the next bulk string and reports whether it is complete.
 func (r *reader) argument() (whole bool, err error) {
 	if r.length < 0 {
 		if r.start+r.at == r.end {
@@ -183,10 +190,11 @@ func printable(c byte) string {
 	return string(c)
 }
 
-// number reads the number of a line that begins with its type.
+// number parses a length line such as "*3" or "$5". ok is false if the line is incomplete. The parameters name
+// the line in error messages.
 func (r *reader) number(line, what string) (n int, ok bool, err error) {
 	rest := r.buf[r.start+r.at : r.end]
-	for i := 1; i < min(len(rest)-1, 6); i++ { // as nearly all are
+	for i := 1; i < min(len(rest)-1, 6); i++ { // fast path for up to four digits
 		if c := rest[i]; c == '\r' && i > 1 {
 			r.at += i + 2
 			return n, true, nil
@@ -209,7 +217,7 @@ func (r *reader) number(line, what string) (n int, ok bool, err error) {
 	return n, true, nil
 }
 
-// inline takes a command that is a line of words, as people type it.
+// inline parses an inline command: a line of space-separated words, as typed in telnet.
 func (r *reader) inline(args [][]byte) ([][]byte, bool, error) {
 	rest := r.buf[r.start:r.end]
 	i := bytes.IndexByte(rest[min(r.at, len(rest)):], '\n')
@@ -232,8 +240,8 @@ func (r *reader) inline(args [][]byte) ([][]byte, bool, error) {
 	return append(args, words...), true, nil
 }
 
-// split gives the words of a line. Words may be in quotes: in double ones \n, \x41 and the like have their
-// meaning, in single ones only \'.
+// split splits an inline command into words, which may be quoted. Double quotes support escapes such as \n and
+// \x41; single quotes support only \'.
 func split(line []byte) (words [][]byte, ok bool) {
 	for {
 		line = bytes.TrimLeft(line, " \t\r\n\v\f\x00")
@@ -277,7 +285,8 @@ func word(line []byte) (word, rest []byte, ok bool) {
 	return word, nil, quote == 0
 }
 
-// escaped is the byte that stands behind a backslash, and how many bytes say so.
+// unescape decodes the escape sequence that follows a backslash, and returns the byte and the length of the
+// sequence.
 func escaped(s []byte) (c byte, n int) {
 	if s[0] == 'x' && len(s) > 2 {
 		if b, err := strconv.ParseUint(string(s[1:3]), 16, 8); err == nil {

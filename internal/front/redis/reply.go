@@ -7,8 +7,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// reply is an answer in the protocol that its connection speaks: RESP2, or RESP3 with types of its own for maps,
-// pushes and nothing.
+// reply encodes a response in RESP2 or in RESP3, which has distinct types for maps, push messages and null.
 type reply struct {
 	buf   []byte
 	resp3 bool
@@ -26,12 +25,13 @@ func (r *reply) head(kind byte, n int) {
 	r.buf = append(r.buf, '\r', '\n')
 }
 
-// simple is a short text that is no data of users.
+// simple writes a simple string. It is not binary-safe and must not be used for user data.
 func (r *reply) simple(text string) { r.line('+', text) }
 
 func (r *reply) ok() { r.simple("OK") }
 
-// fail answers with an error. Its first word is a code that clients look at. Line ends would end it.
+// fail writes an error reply. Clients interpret its first word as an error code. Line breaks would terminate
+// the reply, so they are replaced with spaces.
 func (r *reply) fail(text string) {
 	r.line('-', strings.NewReplacer("\r", " ", "\n", " ").Replace(text))
 }
@@ -62,7 +62,7 @@ func (r *reply) text(s string) {
 	r.buf = append(r.buf, '\r', '\n')
 }
 
-// null is the answer for a string that is not there, nullArray for a list.
+// null writes the reply for a missing string.
 func (r *reply) null() { r.none("$-1\r\n") }
 
 func (r *reply) nullArray() { r.none("*-1\r\n") }
@@ -76,7 +76,7 @@ func (r *reply) none(resp2 string) {
 
 func (r *reply) array(n int) { r.head('*', n) }
 
-// pairs begins a map, whose keys and values follow each other. In RESP2 it is an array of both.
+// mapHeader starts a map of n key-value pairs. RESP2 encodes it as a flat array of 2n elements.
 func (r *reply) pairs(n int) {
 	if r.resp3 {
 		r.head('%', n)
@@ -85,13 +85,13 @@ func (r *reply) pairs(n int) {
 	r.head('*', 2*n)
 }
 
-// count is a pair whose value is a number.
+// intField writes a map entry with an integer value.
 func (r *reply) count(name string, n int64) {
 	r.text(name)
 	r.int(n)
 }
 
-// push begins a message that no command has asked for.
+// push starts an out-of-band message of n elements.
 func (r *reply) push(n int) {
 	if r.resp3 {
 		r.head('>', n)
@@ -100,8 +100,8 @@ func (r *reply) push(n int) {
 	r.head('*', n)
 }
 
-// fault answers with an error of the broker. Clients try again by themselves what begins with TRYAGAIN, which is only
-// what had no effect.
+// brokerError translates a broker error into a Redis error reply. Clients automatically retry after TRYAGAIN,
+// so that code is used only if the command had no effect.
 func (r *reply) fault(err error) {
 	code := status.CodeOf(err)
 	row := status.Lookup(code)

@@ -7,15 +7,16 @@ import (
 	"github.com/quirelog/quire/internal/redisstream"
 )
 
-// restateInterval is how often a stream that changes is restated if retention does not require it sooner.
+// checkpointInterval is how often a changing stream is checkpointed if retention does not require it sooner.
 const restateInterval = 10 * time.Minute
 
-// restatesPerRetention is how often a stream with groups is restated within the topic's retention.
+// checkpointsPerRetention is how many times a stream with groups is checkpointed within the topic's retention
+// limit.
 const restatesPerRetention = 4
 
-// restate appends the stream's last ID, groups and pending entries again if that is due, so that they
-// survive when retention removes the records that created them. wrote reports whether the stream has just
-// changed. A failure is not reported to the client, whose command has succeeded; the next restate repeats it.
+// checkpoint appends the stream's last ID, groups and pending entries again if that is due, so that they
+// survive when retention removes the records that created them. wrote is set if the stream has just changed. A
+// failure is not reported to the client, whose command has succeeded; the next checkpoint covers it.
 func (k *streamKey) restate(wrote bool) {
 	now := time.Now()
 	if k.intervalStart.IsZero() && wrote {

@@ -15,22 +15,23 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Keys are listed in their order, first the strings and then the streams. A cursor of Redis is a number, so it is the
-// hash of the last key that was listed, with a bit for its type.
+// SCAN lists keys in sorted order, strings first and then streams. A Redis cursor must be a number, so the
+// cursor is the hash of the last key listed, with the lowest bit set for streams.
 
-// cursors remember keys by their hashes. One that is forgotten, or that another broker has given, is looked for.
+// cursors is a two-generation cache that maps SCAN cursors back to keys. A cursor that was evicted, or issued
+// by another broker, is resolved by scanning for the key with that hash.
 type cursors struct {
 	mu         sync.Mutex
 	young, old map[scanCursor][]byte
 }
 
-// scanCursor is a cursor with the tenant that it was given to.
+// scanCursor is a SCAN cursor qualified by its tenant.
 type scanCursor struct {
 	tenant string
 	number uint64
 }
 
-// keptCursors bounds half of them.
+// maxCursorsPerGeneration is the capacity of each of the cache's two maps.
 const keptCursors = 10_000
 
 func cursorOf(key []byte, streams bool) uint64 {
@@ -60,7 +61,8 @@ func (c *cursors) get(cursor scanCursor) ([]byte, bool) {
 	return key, ok
 }
 
-// walk lists keys of a topic behind one, in pages of at most limit, until f says false.
+// walk calls f with each page of keys in topic that have the prefix and sort after the key after, until f
+// returns false. A page holds at most limit keys.
 func (s *database) walk(ctx context.Context, topic string, prefix, after []byte, limit int, f func(page []keys.KeyValue, next []byte) bool) error {
 	for {
 		page, err := s.broker.ScanKeys(ctx, keys.KeyScan{Topic: topic, Prefix: prefix, After: after, Limit: limit, KeysOnly: true})
@@ -80,7 +82,8 @@ func (s *database) walk(ctx context.Context, topic string, prefix, after []byte,
 	}
 }
 
-// find gives the key of a cursor. If there is none any more, the listing begins again: each key comes at least once.
+// resolveCursor returns the key that a cursor stands for. If it finds none, it returns nil and the scan
+// restarts, so every key is still returned at least once.
 func (s *database) find(ctx context.Context, topic string, cursor uint64) (key []byte, err error) {
 	if key, ok := s.cursors.get(scanCursor{s.tenant, cursor}); ok {
 		return key, nil
@@ -96,7 +99,7 @@ func (s *database) find(ctx context.Context, topic string, cursor uint64) (key [
 	return key, err
 }
 
-// topicsOf are the topics that have keys of a type; empty is any.
+// topicsOf returns the topics that hold keys of the given Redis type, or of all types if typ is empty.
 func (s *database) topicsOf(typ string) []string {
 	switch typ {
 	case "":
@@ -109,7 +112,8 @@ func (s *database) topicsOf(typ string) []string {
 	return nil
 }
 
-// waits is a command that may take long: those before it are answered first, and it ends when the client leaves.
+// longRunning wraps the handler of a slow command that covers the whole key space. The wrapper checks
+// permissions, sends the replies to earlier commands, and cancels f if the client disconnects.
 func waits(f func(context.Context, *call) error) func(*call) {
 	return func(k *call) {
 		c := k.conn
@@ -124,7 +128,7 @@ func waits(f func(context.Context, *call) error) func(*call) {
 			}
 		}
 		for i := range k.args {
-			k.args[i] = bytes.Clone(k.args[i]) // the buffer is read into meanwhile
+			k.args[i] = bytes.Clone(k.args[i]) // the read buffer is reused while f runs
 		}
 		c.finishBefore(k)
 		c.whileConnected(0, func(ctx context.Context) {
@@ -183,7 +187,7 @@ func scan(k *call) {
 	})(k)
 }
 
-// scan answers with a page of keys, and the cursor of the next one.
+// scan writes the reply to SCAN: the next cursor and one page of keys.
 func (s *database) scan(ctx context.Context, cursor uint64, pattern []byte, topics []string, count int, out *reply) (err error) {
 	var after []byte
 	if cursor&1 == 1 && len(topics) == 2 {
@@ -216,7 +220,7 @@ func (s *database) scan(ctx context.Context, cursor uint64, pattern []byte, topi
 			break
 		}
 		if i+1 < len(topics) && len(found) > 0 {
-			next = cursorOf(nil, true) // the streams follow, from their begin
+			next = cursorOf(nil, true) // continue with the first stream
 			s.cursors.put(scanCursor{s.tenant, next}, nil)
 			break
 		}
@@ -230,7 +234,8 @@ func (s *database) scan(ctx context.Context, cursor uint64, pattern []byte, topi
 	return nil
 }
 
-// every calls f for all keys of both types, in pages.
+// forEachPage calls f with each page of the string and stream keys that have the prefix. It stops at the first
+// error.
 func (s *database) every(ctx context.Context, prefix []byte, f func(topic string, page []keys.KeyValue) error) (err error) {
 	for _, topic := range s.topicsOf("") {
 		e := s.walk(ctx, topic, prefix, nil, 0, func(page []keys.KeyValue, _ []byte) bool {
@@ -244,7 +249,7 @@ func (s *database) every(ctx context.Context, prefix []byte, f func(topic string
 	return nil
 }
 
-// maxKeysBytes bounds the answer of KEYS.
+// maxKeysBytes limits the size of the reply to KEYS.
 const maxKeysBytes = 64 << 20
 
 func keysCommand(ctx context.Context, k *call) error {
@@ -276,7 +281,8 @@ func dbSize(ctx context.Context, k *call) error {
 	return err
 }
 
-// randomKey gives one of the first thousand of a type, by the microsecond at which it is asked.
+// randomKey implements RANDOMKEY. It picks among the first 1000 keys of each type, using the clock as the
+// source of randomness.
 func randomKey(ctx context.Context, k *call) error {
 	var found []keys.KeyValue
 	for _, topic := range k.conn.db.topicsOf("") {
@@ -306,7 +312,7 @@ func flushCommand(k *call) {
 	waits(flush)(k)
 }
 
-// flush deletes all keys, one after the other: those that are written meanwhile may stay.
+// flush deletes all keys individually. It is not atomic: keys written concurrently may survive.
 func flush(ctx context.Context, k *call) error {
 	s := k.conn.db
 	var all outcome

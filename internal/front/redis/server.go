@@ -1,12 +1,14 @@
-// Package redis is the server for clients of Redis: one standalone server on every broker of a cluster, which speaks
-// RESP2 and RESP3. It has strings and numbers, whose keys are those of caches, and streams, whose keys are those of
-// logs.
+// Package redis implements a Redis-compatible server that speaks RESP2 and RESP3. Every broker of a cluster
+// appears to clients as a standalone Redis server. Strings, including numbers, are stored as keys of a cache
+// topic, streams as keys of a log topic, and pub/sub messages as records of a short-lived log.
 //
-// A connection takes all commands that have come, hands them on at once, and answers them in their order when the
-// last one is done. So a pipeline costs one sync, and what a connection can make grow is what it has sent. Commands
-// for the same key are applied in the order in which they came (lane.go); those for different keys run side by side.
+// A connection works in rounds (conn.go). It starts all commands that it has received without waiting for each,
+// and sends the replies in order once the last has completed. A pipeline therefore shares one sync, and a
+// connection's memory grows only with what the client has sent. Commands on the same key are applied in arrival
+// order (keyqueue.go, streams.go); commands on different keys run concurrently. Busy connections share event
+// loops, which commit their writes together (loop.go).
 //
-// The daemon composes it beside the native server.
+// The daemon runs this server alongside the native one.
 package redis
 
 import (
@@ -30,64 +32,70 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The topics that keys belong to unless the configuration says otherwise.
+// StringTopic and StreamTopic hold the strings and streams whose keys match no configured prefix.
 const (
 	StringTopic = "redis"
 	StreamTopic = "redis.streams"
-	// MessageTopic has what is published, for as long as subscribers need to read it.
+	// MessageTopic holds published messages long enough for subscribers to read them.
 	MessageTopic = "redis.messages"
 )
 
-// maxString is the most bytes of a value.
+// maxStringBytes is the maximum size of a string value.
 const maxString = 8128 << 10
 
-// Broker is what this server asks of a broker, a node.Broker. Errors with a code are *status.Error.
+// Broker is the subset of node.Broker that the server uses. Errors with a code are of type *status.Error.
 type Broker interface {
-	// Now is the time of day, by which keys expire.
+	// Now returns the wall-clock time against which keys expire.
 	Now() ident.Timestamp
-	// Lookup finds a topic.
+	// Lookup returns the named topic.
 	Lookup(name string) (*topics.Topic, error)
 	CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error)
-	// WriteKey never blocks. done is called once, from any goroutine, and is quick.
+	// WriteKey writes one key without blocking. done is called exactly once, from any goroutine, and must
+	// return quickly.
 	WriteKey(w leader.KeyWrite, done func(keys.KeyResult, error))
-	// WriteGroup makes changes of different keys together. Those that end with unavailable had no effect, and are for
-	// WriteKey. landed is called when all have ended.
+	// WriteGroup writes distinct keys as one batch. A write that fails with status.Unavailable had no effect
+	// and should be retried with WriteKey. The callback runs once all writes have completed.
 	WriteGroup(topic string, writes []*leader.GroupWrite, landed func())
-	// LeadAlone calls f, which hands in writes, and on a single node runs their commit round unless one is running.
+	// BatchWrites calls f and batches the writes that it submits. On a single node it then runs their group
+	// commit inline, unless a commit is already running.
 	LeadAlone(f func())
-	// Peek reads a few keys, as far as that has to wait for nothing.
+	// Peek reads the listed keys without blocking. A key that cannot be read that way is not marked Known.
 	Peek(topic string, list []keys.Peeked)
 	ReadKey(ctx context.Context, q keys.KeyRead) (keys.KeyValue, error)
-	// VersionNow is the version of a key's newest record, if that has to wait for nothing.
+	// VersionNow returns the version of a key's newest record, or "" if there is none. ok is false if finding
+	// out would block.
 	VersionNow(topic string, key []byte) (version string, ok bool)
 	ScanKeys(ctx context.Context, q keys.KeyScan) (keys.KeyPage, error)
-	// Produce never blocks, as WriteKey. The batch belongs to the broker.
+	// Produce appends a batch without blocking and calls done as WriteKey does. The broker takes ownership of
+	// the batch.
 	Produce(req topics.ProduceRequest, done func(leader.Result, error))
-	// Fetch waits up to req.Wait for a first record. The bytes of the delivery are shared and are not changed.
+	// Fetch reads records, waiting up to req.Wait for the first. The returned bytes are shared and must not be
+	// modified.
 	Fetch(ctx context.Context, req stream.FetchRequest) (stream.Delivery, error)
 }
 
-// Config is what a server is told. Broker must be set.
+// Config configures a Server. Broker is required.
 type Config struct {
 	Broker Broker
-	// Name is that of the program with its version.
+	// Name is the program's name and version, as reported by INFO.
 	Name string
-	// Log gets what an operator should know. Default: dropped.
+	// Log receives messages for operators. If it is nil, they are discarded.
 	Log *slog.Logger
-	// Registerer gets the metrics. Default: they are not registered.
+	// Registerer registers the server's metrics. If it is nil, they are not registered.
 	Registerer prometheus.Registerer
-	// Prefixes give keys to other topics than those of this server. The first one that fits counts, of those whose
-	// topic is in the client's tenant.
+	// Prefixes map keys to topics other than the default ones. The first matching prefix whose topic belongs to
+	// the client's tenant wins.
 	Prefixes []Prefix
-	// Login says what a client may do. Default: everybody may do everything.
+	// Login authenticates a client. If it is nil, authentication is disabled and every client has full access.
 	Login func(transport.Claim) (Login, error)
-	// MaxConnections bounds the open connections. Default 10,000.
+	// MaxConnections limits the number of open connections. The default is 10,000.
 	MaxConnections int
-	// Stall is how long a client may take for an answer, or for the rest of a command. Default 30 s.
+	// Stall is how long a client may stall while reading a reply or sending the rest of a command. It is
+	// disconnected after at most twice this time. The default is 30 seconds.
 	Stall time.Duration
 }
 
-// Server serves one listener.
+// Server serves Redis clients on one listener.
 type Server struct {
 	cfg    Config
 	broker Broker
@@ -95,17 +103,17 @@ type Server struct {
 	main    *database
 	streams *streams
 	cursors cursors
-	// writers and readers have loops for the connections that do nothing else.
+	// writers and readers are the event loops for connections that only write or only read.
 	writers, readers transport.Loops
 	gathered         gathered
-	// table has the commands in their order, and commands finds them.
+	// table lists the commands in the order that COMMAND reports, and commands indexes them by name.
 	table    []command
 	commands map[string]*command
 	metrics  *metrics
 	started  time.Time
 	ids      atomic.Int64
-	borrowed atomic.Int64 // bytes of large commands
-	// serving ends when the server stops.
+	borrowed atomic.Int64 // read buffer memory counted against maxCommandMemory
+	// serving is canceled when the server shuts down.
 	serving context.Context
 	stop    context.CancelFunc
 	tasks   sync.WaitGroup
@@ -114,13 +122,13 @@ type Server struct {
 	closing  bool
 	listener net.Listener
 	conns    map[*conn]struct{}
-	// tenants are the databases of the other tenants.
+	// tenants holds the databases of all tenants except the default one.
 	tenants map[string]*database
-	// ready is closed when the topics are there.
+	// ready is closed once the default tenant's topics exist.
 	ready chan struct{}
 }
 
-// New makes a server. It fails if its metrics are registered already.
+// New returns a server. It fails if the server's metrics are already registered.
 func New(cfg Config) (*Server, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -147,7 +155,8 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// Serve accepts connections of ln until Shutdown, and then returns nil, or until ln fails for good. It closes ln.
+// Serve accepts connections on ln until Shutdown is called, in which case it returns nil, or until ln fails
+// permanently. It closes ln.
 func (s *Server) Serve(ln net.Listener) error {
 	s.mu.Lock()
 	s.listener = ln
@@ -160,7 +169,8 @@ func (s *Server) Serve(ln net.Listener) error {
 	return transport.Accept(s.serving, ln, s.cfg.Log, s.admit)
 }
 
-// prepare makes the topics that are not there yet. Until then commands that need them are told to wait.
+// prepare creates the default tenant's topics, retrying with backoff. Until it succeeds, commands that need
+// them fail with LOADING.
 func (s *Server) prepare() {
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 5*time.Second) {
 		err := s.main.createTopics()
@@ -182,7 +192,7 @@ func (s *Server) create(name string, typ catalog.TopicType, settings map[string]
 		return err
 	}
 	if _, err = s.broker.CreateTopic(s.serving, name, typ, settings); status.CodeOf(err) == status.TopicExists {
-		return nil // another broker was faster
+		return nil // another broker created it first
 	}
 	return err
 }
@@ -196,10 +206,11 @@ func (s *Server) isReady() bool {
 	}
 }
 
-// commandMemory bounds the commands of all connections that are larger than most.
+// maxCommandMemory limits the total bytes by which all connections may grow their read buffers for large
+// commands.
 const commandMemory = 1 << 30
 
-// borrow takes some bytes of that, or gives them back if there are fewer than none.
+// reserve counts bytes against maxCommandMemory and reports whether they fit. A negative value releases memory.
 func (s *Server) borrow(bytes int) bool {
 	if s.borrowed.Add(int64(bytes)) <= commandMemory || bytes < 0 {
 		return true
@@ -208,7 +219,7 @@ func (s *Server) borrow(bytes int) bool {
 	return false
 }
 
-// admit begins a connection, or refuses it.
+// admit starts serving a connection, or rejects it if the server is shutting down or at its connection limit.
 func (s *Server) admit(nc net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -220,7 +231,7 @@ func (s *Server) admit(nc net.Conn) {
 		s.metrics.refused.Inc()
 		s.tasks.Go(func() {
 			_ = nc.SetDeadline(time.Now().Add(time.Second))
-			_, _ = nc.Write([]byte("-ERR max number of clients reached\r\n")) // whoever has gone need not know
+			_, _ = nc.Write([]byte("-ERR max number of clients reached\r\n")) // best effort
 			_ = nc.Close()
 		})
 		return
@@ -237,8 +248,8 @@ func (s *Server) admit(nc net.Conn) {
 	})
 }
 
-// Shutdown takes no more commands, and lets those under way be answered until ctx ends; then it closes their
-// connections.
+// Shutdown stops accepting connections and commands, and waits for the commands in flight to be answered. If
+// ctx is done first, it closes the remaining connections and returns the context's cause.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	s.closing = true

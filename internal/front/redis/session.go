@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// redisVersion is the version whose commands and answers these are. Some clients look at it.
+// redisVersion is the Redis version whose commands and replies the server emulates. Some clients check it.
 const redisVersion = "7.2.4"
 
-// sessionCommands are about the connection or the server, and about no key.
+// sessionCommands returns the commands that concern the connection or the server and have no keys.
 func sessionCommands() []command {
 	plain := func(name string, arity int, run func(*call)) command {
 		return command{name: name, arity: arity, run: run}
@@ -53,7 +53,8 @@ func ping(k *call) {
 	}
 }
 
-// hello chooses the protocol, and tells what this is. It may have a login and a name for the connection.
+// hello implements HELLO. It selects the protocol version, optionally authenticates and names the connection,
+// and replies with the server's properties.
 func hello(k *call) {
 	c, resp3 := k.conn, k.conn.resp3
 	args := k.args[1:]
@@ -124,7 +125,7 @@ func hello(k *call) {
 	r.array(0)
 }
 
-// auth is a login. A password alone is that of the user whom everybody is without a login.
+// auth implements AUTH. The one-argument form authenticates as the user "default".
 func auth(k *call) {
 	switch len(k.args) {
 	case 2:
@@ -241,7 +242,7 @@ func (c *conn) describe() string {
 		c.id, c.nc.RemoteAddr(), c.nc.LocalAddr(), c.name, protocol, c.libName, c.libVersion)
 }
 
-// commandCommand tells what commands there are.
+// commandCommand implements COMMAND, which describes the supported commands.
 func commandCommand(k *call) {
 	r, all := &k.reply, k.conn.s.table
 	if len(k.args) == 1 {
@@ -255,7 +256,7 @@ func commandCommand(k *call) {
 	case "count":
 		r.int(int64(len(all)))
 	case "docs":
-		r.pairs(0) // a shell then completes without explanations
+		r.pairs(0) // an interactive client then offers completion without help text
 	case "info":
 		r.array(len(k.args) - 2)
 		for _, name := range k.args[2:] {
@@ -289,7 +290,7 @@ func (r *reply) command(c *command) {
 	r.int(int64(c.step))
 }
 
-// info tells about the server in the form that clients and monitoring read.
+// info implements INFO, with the fields that clients and monitoring tools read.
 func info(k *call) {
 	s := k.conn.db
 	loading := 1

@@ -6,15 +6,16 @@ import (
 	"sync"
 )
 
-// shard has some of the lanes.
+// shard is one lock stripe of the table of active key queues.
 type shard struct {
 	mu sync.Mutex
-	// buckets are a hash table of so many lanes. A map would need a copy of each key.
+	// buckets is a chained hash table that holds count queues. A Go map would require copying each key.
 	buckets []*lane
 	count   int
 }
 
-// find gives the lane of a key, by whichever prefix it is named, if it has one. The caller has the lock.
+// find returns the queue of a key, or nil. It compares locations, so prefixes that map to the same topic share
+// a queue. The caller must hold s.mu.
 func (s *shard) find(hash uint64, of *home) *lane {
 	at := *s.bucket(hash)
 	for at != nil && (at.hash != hash || at.running[0].strings != of.strings || !bytes.Equal(at.running[0].key, of.key)) {

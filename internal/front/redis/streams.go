@@ -18,9 +18,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// streams have the state of the streams that are in use. Each is made of the records of its key, and any broker makes
-// the same one. What one broker appends has the condition that nobody else has appended to the stream since: else the
-// state is brought up to date, and the commands are applied again.
+// streams caches the state of the Redis streams that are in use.
+//
+// The log is the source of truth: a stream's state is built by replaying the records of its key, so every
+// broker arrives at the same state. Brokers coordinate by optimistic concurrency control. A broker runs
+// commands against its cached state and appends the resulting events on the condition that the key's version
+// has not changed. If it has, the broker rolls the events back, catches up with the log and runs the commands
+// again.
 type streams struct {
 	broker  Broker
 	writer  *writer
@@ -28,22 +32,22 @@ type streams struct {
 
 	mu   sync.Mutex
 	keys map[string]*streamKey
-	// bytes is about what the states take.
+	// bytes estimates the memory used by all cached states.
 	bytes atomic.Int64
 	// logBytes estimates the bytes that commands have appended to all streams.
 	logBytes atomic.Uint64
 }
 
-// streamMemory is about what streams may take: beyond it those that nobody uses are let go of, and made again of the log
-// when they are needed. manyBytes and fewBytes are what each keeps of its newest entries, as long as there is room for
-// all and from then on.
+// maxStreamMemory is the approximate memory budget of all streams. Above it, idle streams are evicted and later
+// rebuilt from the log on demand. largeEntryCacheBytes limits the newest entries that each stream keeps in
+// memory while at most half of the budget is used, and smallEntryCacheBytes applies above that.
 const (
 	streamMemory = 256 << 20
 	manyBytes    = 64 << 20
 	fewBytes     = 1 << 20
 )
 
-// room is what a stream may keep of its entries in memory.
+// entryCacheLimit returns how many bytes of entries one stream may currently keep in memory.
 func (s *streams) room() int {
 	if s.bytes.Load() > streamMemory/2 {
 		return fewBytes
@@ -51,43 +55,44 @@ func (s *streams) room() int {
 	return manyBytes
 }
 
-// streamOp is what a command does to a stream. Without a call nobody waits for it.
+// streamOp is a command's operation on one stream. call is nil for an internal operation.
 type streamOp struct {
 	call *call
 	run  func(*turn)
 	out  *reply
-	// done, if there is no call, is told that it was applied, or the error.
+	// done, if set, receives the result of an operation that has no call.
 	done func(error)
 	err  error
 	// changed reports whether the command changed the stream. It is meaningful only if err is nil.
 	changed bool
 	// anyType makes a key that holds a string count as a missing stream instead of a type error.
 	anyType bool
-	// none: the command found nothing, and may wait for more.
+	// none is set if a read found no entries, so that the command may block.
 	none bool
-	// n is a part of an answer.
+	// n is this key's contribution to the result of a multi-key command.
 	n int64
 }
 
-// turn is a stream while a command is applied to it.
+// streamTxn is the context in which a command handler runs: the stream's state, the operation, and the events
+// to append.
 type turn struct {
 	*redisstream.Stream
 	*streamOp
 	key *streamKey
-	// now is the time in milliseconds.
+	// now is the current Unix time in milliseconds.
 	now    int64
 	events []redisstream.Event
 	fault  error
 }
 
-// do changes the stream.
+// emit applies an event to the in-memory state and queues it to be appended to the log.
 func (t *turn) do(e redisstream.Event) {
 	t.Apply(&e, keytable.Version{})
 	t.events = append(t.events, e)
 }
 
-// streamKey is the queue of a stream. As with the lanes of strings, what comes while a write is on its way is applied
-// together and written as one batch.
+// streamKey is the command queue and cached state of one stream. As with a keyQueue, commands that arrive while
+// a write is in flight are applied together and written as one batch.
 type streamKey struct {
 	all   *streams
 	topic string
@@ -97,24 +102,26 @@ type streamKey struct {
 	waiting []*streamOp
 	running bool
 	used    time.Time
-	// news is closed when there are new entries; watchers wait for it.
+	// notify is closed and replaced to wake blocked readers, and is nil once the stream has been evicted.
+	// watchers counts those readers, and unwatch stops the goroutine that tails the log for them.
 	news     chan struct{}
 	watchers int
 	unwatch  context.CancelFunc
 
-	// Only who runs the queue touches these. version is that of the last record in state, cursor where to read on.
+	// The following fields belong to the goroutine that runs the queue. version identifies the last record
+	// applied to state, and cursor is where the next replay starts.
 	state  redisstream.Stream
 	of     ident.TopicID
 	loaded bool
-	// outdated: retention has removed records since, and the state is made anew.
+	// outdated is set when retention has removed records that state refers to, so that it must be rebuilt.
 	outdated bool
 	version  keytable.Version
 	cursor   string
 	size     int64
-	// restated and restatedAtBytes are the time and streams.logBytes at the last restate.
+	// lastCheckpoint and checkpointLogBytes are the time and streams.logBytes at the last checkpoint.
 	restated        time.Time
 	restatedAtBytes uint64
-	// intervalStart is when the current restateInterval began.
+	// intervalStart is when the current checkpointInterval began.
 	intervalStart time.Time
 }
 
@@ -122,7 +129,7 @@ func newStreams(b Broker, w *writer, serving context.Context) *streams {
 	return &streams{broker: b, writer: w, serving: serving, keys: map[string]*streamKey{}}
 }
 
-// at gives the queue of a stream.
+// getOrCreate returns the queue of a stream, creating it if necessary.
 func (s *streams) at(topic string, key []byte) *streamKey {
 	var room [128]byte
 	name := append(append(append(room[:0], topic...), 0), key...)
@@ -136,13 +143,14 @@ func (s *streams) at(topic string, key []byte) *streamKey {
 	return k
 }
 
-// submit has a command applied behind all that came before it for its stream.
+// submit queues o after all earlier operations on its stream.
 func (s *streams) submit(topic string, key []byte, o *streamOp) {
 	for !s.at(topic, key).take(o) {
 	}
 }
 
-// take says false if the state was let go of meanwhile.
+// enqueue adds o to the queue and starts the queue if it is idle. It returns false if the stream has been
+// evicted.
 func (k *streamKey) take(o *streamOp) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -164,14 +172,14 @@ func (k *streamKey) run() {
 	}
 }
 
-// runOnce is run for a caller that has more to do.
+// runOnce runs the waiting operations on the calling goroutine and leaves later ones to a new goroutine.
 func (k *streamKey) runOnce() {
 	if k.runWaiting() {
 		go k.run()
 	}
 }
 
-// runWaiting applies the commands that wait, and says whether more have come.
+// runWaiting runs the waiting operations and reports whether more have arrived since.
 func (k *streamKey) runWaiting() (more bool) {
 	now := time.Now()
 	k.mu.Lock()
@@ -199,13 +207,14 @@ func (k *streamKey) runWaiting() (more bool) {
 	return more
 }
 
-// weigh notes what a state takes, and lets go of others if all take too much.
+// accountAndEvict updates the memory accounting for k, and evicts k if it is unused and its stream does not
+// exist. If the total exceeds maxStreamMemory, it evicts idle streams until half of the budget is free.
 func (s *streams) weigh(k *streamKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k.mu.Lock()
 	if !k.running && k.watchers == 0 && !k.state.Exists && k.news != nil {
-		k.news = nil // whoever asks for it next begins anew
+		k.news = nil // marks k as evicted, so the next command creates a new entry
 		delete(s.keys, k.topic+"\x00"+string(k.key))
 		s.bytes.Add(-k.size)
 		k.size = 0
@@ -232,7 +241,7 @@ func (s *streams) weigh(k *streamKey) {
 	}
 }
 
-// Bounds of a round, which is one batch.
+// maxEvents and maxEventBytes limit the batch that one round appends.
 const (
 	maxEvents     = 4096
 	maxEventBytes = 4 << 20
@@ -252,7 +261,7 @@ func (k *streamKey) round(ops []*streamOp, until time.Time) int {
 	for retried := false; ; retried = true {
 		err := k.load(ctx, retried)
 		if err != nil {
-			k.tell() // blocked readers may have missed an entry, and must read for themselves
+			k.tell() // blocked readers may have missed an entry, so make them read again
 			return k.fail(ops, err)
 		}
 		n, events := k.apply(ops)
@@ -292,7 +301,7 @@ func (k *streamKey) round(ops []*streamOp, until time.Time) int {
 	}
 }
 
-// errContended has no effect and is retryable, so clients see it as TRYAGAIN.
+// errContended reports that a command was not applied. It is retryable, so clients see it as TRYAGAIN.
 var errContended = status.New(status.Overloaded, "other brokers kept changing the stream, and the command was not applied")
 
 func (k *streamKey) fail(ops []*streamOp, err error) int {
@@ -308,7 +317,8 @@ func (o *streamOp) fail(err error) {
 	o.out.fault(err)
 }
 
-// apply runs commands until they make a batch.
+// apply runs operations against the in-memory state until their events fill a batch. It returns the number of
+// operations run and their events.
 func (k *streamKey) apply(ops []*streamOp) (n int, events []redisstream.Event) {
 	now, size := int64(k.all.broker.Now())/1_000, 0
 	var typeErr error
@@ -336,7 +346,7 @@ func (k *streamKey) apply(ops []*streamOp) (n int, events []redisstream.Event) {
 	return n, events
 }
 
-// isString is an error if the key has a string.
+// checkNotString returns a status.WrongTopicType error if the key holds a string.
 func (k *streamKey) isString() error {
 	stringTopic, ok := stringsBeside(k.topic)
 	if !ok {
@@ -365,7 +375,7 @@ func (k *streamKey) current(ctx context.Context) (newest keytable.Version, curre
 			return newest, false, err
 		}
 		if !v.Found {
-			return newest, !k.state.Exists, nil // there is none, or it was deleted
+			return newest, !k.state.Exists, nil // the stream never existed or was deleted
 		}
 		version = v.Version
 	}
@@ -375,7 +385,9 @@ func (k *streamKey) current(ctx context.Context) (newest keytable.Version, curre
 	return versionOf(version), false, nil
 }
 
-// append writes events, if nobody else has changed the stream.
+// append writes events to the log on the condition that the stream has not changed, and waits for the result.
+// On success it commits them in the state and wakes blocked readers if necessary. On failure the caller must
+// roll the state back.
 func (k *streamKey) append(events []redisstream.Event) error {
 	by, as := k.all.writer.numbers.next(uint64(len(events)))
 	b := batch.Borrow(batch.Options{Producer: as})
@@ -422,7 +434,7 @@ func (k *streamKey) append(events []redisstream.Event) error {
 	return nil
 }
 
-// tell wakes those who wait for entries, or whose stream or group is gone.
+// wakeReaders wakes all readers that are blocked on the stream.
 func (k *streamKey) tell() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -435,7 +447,8 @@ func (k *streamKey) reset() {
 	k.state, k.version, k.cursor, k.loaded, k.outdated = redisstream.Stream{}, keytable.Version{}, "", false, false
 }
 
-// load brings the state up to date unless it is loaded. stale reports that the log has just contradicted it.
+// load brings the state up to date unless it is already loaded. stale is set if the state has just been found
+// to differ from the log.
 func (k *streamKey) load(ctx context.Context, stale bool) error {
 	if k.loaded {
 		return nil
@@ -445,11 +458,11 @@ func (k *streamKey) load(ctx context.Context, stale bool) error {
 		return err
 	}
 	before := k.version
-	if k.of != t.ID() { // a deleted topic leaves nothing to the next one of its name
+	if k.of != t.ID() { // a recreated topic must not inherit the state of the deleted one
 		k.of = t.ID()
 		k.reset()
 	}
-	// A new stream needs no replay. A deleted one looks the same from another broker than the leader, but an
+	// A new stream needs no replay. On a broker other than the leader a deleted stream looks the same, but an
 	// append must name the version of its last record, which only a replay finds.
 	if k.cursor == "" && !stale {
 		if _, k.loaded, err = k.current(ctx); k.loaded || err != nil {
@@ -499,7 +512,7 @@ func (k *streamKey) readLog(ctx context.Context) error {
 	}
 }
 
-// replay takes the records of a delivery that are not in the state yet.
+// replay applies the fetched records that are newer than the state.
 func (k *streamKey) replay(d *stream.Delivery) error {
 	var r batch.Reader
 	err := d.Each(&r, func(v *batch.View, _ int) error {
@@ -516,7 +529,8 @@ func (k *streamKey) replay(d *stream.Delivery) error {
 
 var errOutdated = status.New(status.Unavailable, "retention has removed entries of the stream")
 
-// fields are those of an entry, which may have to be read.
+// fields returns the encoded fields of an entry, reading them from the log if they were evicted. On failure it
+// sets t.fault and returns nil.
 func (t *turn) fields(e *redisstream.Entry) []byte {
 	if e.Fields != nil {
 		return e.Fields

@@ -5,8 +5,9 @@ import (
 	"math"
 )
 
-// What commands do to a string. Each sees the value as the one before has left it, and may be called again with
-// another value if the key was changed meanwhile: it keeps nothing but its answer.
+// This file has the handlers of the string commands. A handler sees the value as the previous command left it.
+// It runs again with a newer value if the key was changed concurrently, so it must have no effects other than
+// on the value and its own result.
 
 func get(o *op, v *value) {
 	if !v.found {
@@ -16,11 +17,11 @@ func get(o *op, v *value) {
 	o.out.bulk(v.bytes)
 }
 
-// setOptions are those of SET.
+// setOptions holds the parsed options of SET.
 type setOptions struct {
 	nx, xx, get, keep bool
 	unit              timeUnit
-	expiry            []byte // nil for none
+	expiry            []byte // nil if no expiry was given
 }
 
 func parseSet(options [][]byte) (s setOptions, ok bool) {
@@ -46,7 +47,7 @@ func parseSet(options [][]byte) (s setOptions, ok bool) {
 	return s, true
 }
 
-// setBlind says whether a SET does not have to know what the key has.
+// setBlind reports whether a SET is independent of the key's current value.
 func setBlind(args [][]byte) bool {
 	if len(args) == 3 {
 		return true
@@ -200,7 +201,8 @@ func incrBy(sign int64) func(*op, *value) {
 
 func incrByFloat(o *op, v *value) { v.addFloat(o.args[2], o.out) }
 
-// What follows is of commands for several keys, whose answer joins those of all.
+// The following handlers belong to multi-key commands. They store their result in o.n, and the command's join
+// function writes the reply.
 
 func remove(o *op, v *value) {
 	exists(o, v)

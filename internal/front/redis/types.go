@@ -8,9 +8,9 @@ import (
 	"github.com/quirelog/quire/internal/redisstream"
 )
 
-// A key is a string or a stream. Commands such as DEL do not care which.
+// A key holds either a string or a stream. This file supports commands such as DEL that accept both.
 
-// both is a command for keys of any type.
+// anyTypeCommand returns a multi-key command that runs apply on strings and stream on streams.
 func both(name string, arity int, does action, apply func(*op, *value), stream func(*turn), join func(*call)) command {
 	c := all(name, arity, does, 1, apply, join)
 	c.any, c.stream = true, stream
@@ -46,7 +46,8 @@ func hasStream(t *turn) {
 	}
 }
 
-// alsoStreams applies a command to those of its keys that may be streams. Its parts are not begun yet.
+// submitStreamOps submits the command's stream handler for each key that may hold a stream. It must be called
+// before the string operations are submitted, so that the call cannot complete early.
 func (c *conn) alsoStreams(k *call) {
 	n := len(k.ops)
 	k.streamOps = slices.Grow(k.streamOps[:0], n)[:n]
@@ -60,7 +61,7 @@ func (c *conn) alsoStreams(k *call) {
 	}
 }
 
-// surelyNone says that a key is no stream, if that can be said without waiting.
+// knownAbsent reports whether a non-blocking check proves that the key holds no stream.
 func (s *streams) surelyNone(at *home) bool {
 	if at.streams == "" {
 		return true
@@ -69,7 +70,8 @@ func (s *streams) surelyNone(at *home) bool {
 	return ok && version == ""
 }
 
-// mayHave says whether a key is a stream as far as this broker knows. It is asked for each string that is written.
+// mayExist reports whether the key may hold a stream, judging only by this broker's local state. It is on the
+// path of string writes and does not block.
 func (s *streams) mayHave(at *home) bool {
 	if at.streams == "" {
 		return false
@@ -83,7 +85,7 @@ func (s *streams) mayHave(at *home) bool {
 	return s.keys[at.streams+"\x00"+string(at.key)] != nil
 }
 
-// exists says whether a key is a stream. The last record of one that was deleted says that there is none.
+// exists reports whether the key holds a stream. A deleted stream ends with a tombstone, so it is not found.
 func (s *streams) exists(ctx context.Context, at *home) (bool, error) {
 	if at.streams == "" {
 		return false, nil

@@ -9,19 +9,19 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// value is what a key has while commands are applied to it, one after the other.
+// value is the working copy of a string key to which a batch of commands is applied in order.
 type value struct {
 	found bool
-	// bytes are never changed in place.
+	// bytes may be shared and must not be modified in place.
 	bytes []byte
-	// expiry is 0 for never.
+	// expiry is zero if the key does not expire.
 	expiry ident.Timestamp
-	// stream: the key has no string, but is a stream.
+	// stream is set if the key holds a stream instead of a string.
 	stream bool
-	// at is the time of the commands, once one has asked the clock.
+	// at caches the time from clock, so that all commands of a batch see the same time.
 	clock Broker
 	at    ident.Timestamp
-	// changed: there is something to write.
+	// changed is set if the value must be written back.
 	changed bool
 }
 
@@ -32,10 +32,10 @@ func (v *value) now() ident.Timestamp {
 	return v.at
 }
 
-// set gives the key a value, and leaves its expiry.
+// set replaces the value and keeps the expiry.
 func (v *value) set(b []byte) { v.found, v.bytes, v.changed = true, b, true }
 
-// expire has the key end at a time, which may have passed already.
+// expire sets the expiry. Zero clears it, and a time that has passed deletes the key.
 func (v *value) expire(at ident.Timestamp) {
 	if at != 0 && at <= v.now() {
 		v.remove()
@@ -50,7 +50,7 @@ func (v *value) remove() {
 	}
 }
 
-// Errors of Redis, which clients and their tests know by their text.
+// Error replies. Their text follows Redis, because clients and their tests match on it.
 const (
 	errSyntax      = "ERR syntax error"
 	errInteger     = "ERR value is not an integer or out of range"
@@ -66,7 +66,7 @@ const (
 	errGTandLT     = "ERR GT and LT options at the same time are not compatible"
 )
 
-// integer reads a number as Redis does: with no sign but a minus, no blanks and no zeros in front.
+// integer parses a decimal integer as strictly as Redis does: no plus sign, spaces or leading zeros.
 func integer(b []byte) (int64, bool) {
 	if len(b) == 0 || len(b) > 20 {
 		return 0, false
@@ -78,7 +78,7 @@ func integer(b []byte) (int64, bool) {
 	return n, true
 }
 
-// add is INCR and its kind.
+// add implements INCR, DECR, INCRBY and DECRBY.
 func (v *value) add(delta int64, out *reply) {
 	n := int64(0)
 	if v.found {
@@ -97,7 +97,8 @@ func (v *value) add(delta int64, out *reply) {
 	out.int(n)
 }
 
-// Numbers with a fraction have 64 bits, and 17 digits behind the point: what Redis has where it runs most.
+// Floats have a 64-bit mantissa and are printed with up to 17 decimal places, matching the long double that
+// Redis uses on x86-64.
 const (
 	floatBits   = 64
 	floatDigits = 17
@@ -114,7 +115,7 @@ func float(b []byte) (*big.Float, bool) {
 
 func finite(f *big.Float) bool { return !f.IsInf() && f.MantExp(nil) <= maxExponent }
 
-// addFloat is INCRBYFLOAT.
+// addFloat implements INCRBYFLOAT.
 func (v *value) addFloat(by []byte, out *reply) {
 	sum := new(big.Float).SetPrec(floatBits)
 	if v.found {
@@ -144,7 +145,8 @@ func (v *value) addFloat(by []byte, out *reply) {
 	out.text(text)
 }
 
-// setRange writes over a part of the value, with zeros before it if the value is shorter.
+// setRange overwrites the value at offset with part, padding with zero bytes if the value is shorter than
+// offset.
 func (v *value) setRange(offset int64, part []byte, most int, out *reply) {
 	switch {
 	case offset < 0:
@@ -164,7 +166,8 @@ func (v *value) setRange(offset int64, part []byte, most int, out *reply) {
 	out.int(int64(len(b)))
 }
 
-// slice is the part of a value from one place to another, both included and counted from the end if negative.
+// slice returns the bytes of b between two inclusive indexes, as GETRANGE does. Negative indexes count from the
+// end.
 func slice(b []byte, from, to int64) []byte {
 	n := int64(len(b))
 	if from < 0 && to < 0 && from > to {

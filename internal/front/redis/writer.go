@@ -8,52 +8,55 @@ import (
 	"github.com/quirelog/quire/internal/tasks"
 )
 
-// writer makes the changes of all lanes. Those that become ready while others are on their way to the disk go
-// together, as one batch: so all connections share the cost of a write.
+// writer batches the writes of all key queues of a database. Writes that become ready while a batch is in
+// flight form the next batch, so all connections share the cost of a sync.
 type writer struct {
 	broker   Broker
 	numbers  numbers
 	gathered *gathered
 
 	mu sync.Mutex
-	// ready are changes of different keys, flying the groups on their way.
+	// ready holds the unsent writes, each for a different key. inFlight counts the batches sent but not
+	// completed.
 	ready  []*leader.GroupWrite
 	flying int
 }
 
 const (
-	// maxFlying is how many groups are on their way at a time: with more of them each would be smaller, and take a sync of
-	// its own.
+	// maxInFlight limits the number of concurrent batches. With more, each would be smaller and need its own
+	// sync.
 	maxFlying = 1
-	// groupBytes bounds the changes of a group, so that it fits into one batch with what each takes beside its bytes.
+	// groupBytes limits the size of a group so that it fits into one batch. groupOverhead is the estimated
+	// encoding overhead of each write.
 	groupBytes    = leader.GroupBytes * 3 / 4
 	groupOverhead = 32
 )
 
-// write changes a key together with others. What ends with unavailable had no effect, and is to go alone.
+// write queues a change for the next batch. If the change fails with status.Unavailable, it had no effect and
+// must be retried with writeUnbatched.
 func (w *writer) write(change *leader.GroupWrite) {
 	w.mu.Lock()
 	w.ready = append(w.ready, change)
-	first := len(w.ready) == 1 // else somebody is to send those before it
+	first := len(w.ready) == 1 // otherwise a flush is already due for the earlier writes
 	w.mu.Unlock()
 	if first {
 		w.flySoon()
 	}
 }
 
-// flySoon leaves fly to a loop, if one is about to commit.
+// scheduleFlush defers the flush to an event loop that is in commit, or flushes immediately if there is none.
 func (w *writer) flySoon() {
 	if !gather(w.gathered, &w.gathered.writers, w) {
 		w.fly()
 	}
 }
 
-// alone changes a key by itself.
+// writeUnbatched writes a single key idempotently, bypassing the batch.
 func (w *writer) alone(change leader.KeyWrite, done func(keys.KeyResult, error)) {
 	w.numbers.write(w.broker, change, done)
 }
 
-// fly sends what is ready, as long as not enough is on its way.
+// flush sends the ready writes in batches until none remain or maxInFlight is reached.
 func (w *writer) fly() {
 	for {
 		group := w.next()
@@ -77,7 +80,8 @@ func (w *writer) fly() {
 	}
 }
 
-// next takes a group for a topic from what is ready, nil if there is none to send.
+// next dequeues a batch of writes to one topic and counts it as in flight. It returns nil if nothing is ready
+// or maxInFlight is reached.
 func (w *writer) next() (group []*leader.GroupWrite) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -94,7 +98,7 @@ func (w *writer) next() (group []*leader.GroupWrite) {
 	}
 	group = w.ready[:n:n]
 	if w.ready = w.ready[n:]; len(w.ready) == 0 {
-		w.ready = make([]*leader.GroupWrite, 0, min(n, 1024)) // the next group is about as large
+		w.ready = make([]*leader.GroupWrite, 0, min(n, 1024)) // the next batch is likely to be of similar size
 	}
 	w.flying++
 	return group

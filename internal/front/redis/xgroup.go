@@ -77,7 +77,7 @@ func xgroup(t *turn) {
 	}
 }
 
-// groupOptions are where a group begins, with what else may be said.
+// groupOptions parses the start ID and the options of XGROUP CREATE or XGROUP SETID.
 func (t *turn) groupOptions(args [][]byte, create bool) (last redisstream.ID, read int64, mkstream bool, fault string) {
 	read, ok := -1, true
 	switch string(args[0]) {
@@ -220,17 +220,19 @@ func (t *turn) pendingSummary(group string) {
 	}
 }
 
-// claiming is what XCLAIM and XAUTOCLAIM say.
+// claimArgs holds the parsed arguments of XCLAIM or XAUTOCLAIM.
 type claiming struct {
 	group, consumer string
 	idle            int64
 	force, justID   bool
-	// delivered and retries are what the entries get.
+	// delivered and retries are the delivery time and count to set on claimed entries. retries is -1 without
+	// RETRYCOUNT.
 	delivered, retries int64
 	last               redisstream.ID
 }
 
-// take gives an entry to the consumer if it may have it, and answers with it.
+// tryClaim reports whether the consumer can claim an entry. If so, it adds the entry to claims and writes it to
+// out.
 func (c *claiming) take(t *turn, g *redisstream.Group, id redisstream.ID, claims *[]redisstream.Claim, out *reply) bool {
 	e, p := t.Entry(id), g.Pending(id)
 	switch {
@@ -301,7 +303,8 @@ func xclaim(t *turn) {
 	t.out.buf = append(t.out.buf, out.buf...)
 }
 
-// claimed makes the changes of a claim. What has left the stream is not pending any more.
+// applyClaims emits the events of a claim command. gone lists the pending entries that are no longer in the
+// stream, which are removed from the pending list.
 func (t *turn) claimed(g *redisstream.Group, c *claiming, gone []redisstream.ID, claims []redisstream.Claim) {
 	if t.fault != nil {
 		return

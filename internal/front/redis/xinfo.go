@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/redisstream"
 )
 
-// streamCommands are about streams.
+// streamCommands returns the commands that operate on streams.
 func streamCommands() []command {
 	one := func(name string, arity int, does action, run func(*turn)) command {
 		return command{name: name, arity: arity, does: does, first: 1, last: 1, step: 1, stream: run}
@@ -66,8 +66,8 @@ func xinfo(t *turn) {
 	}
 }
 
-// head writes seven pairs. Redis keeps a stream in a radix tree, with 100 entries in a node: clients look at how large
-// that would be.
+// writeSummary writes the first seven fields of XINFO STREAM. Clients expect the size of the radix tree in
+// which Redis stores a stream, so it is simulated with 100 entries per node.
 func (t *turn) head() {
 	r := t.out
 	r.count("length", int64(t.Len()))
@@ -83,7 +83,7 @@ func (t *turn) head() {
 	r.id(t.First())
 }
 
-// end writes the first entry of an order.
+// writeFirstEntry writes the first entry that the iterator yields, or null if the stream is empty.
 func (t *turn) end(each func(from, to redisstream.ID, f func(redisstream.ID, *redisstream.Entry) bool)) {
 	found := false
 	each(redisstream.ID{}, redisstream.MaxID, func(id redisstream.ID, e *redisstream.Entry) bool {
@@ -104,7 +104,7 @@ func (t *turn) known(n int64) {
 	t.out.int(n)
 }
 
-// progress writes three pairs: how far a group is.
+// writeProgress writes the three fields that describe a group's position in the stream.
 func (t *turn) progress(g *redisstream.Group) {
 	t.out.text("last-delivered-id")
 	t.out.id(g.Last)
@@ -152,8 +152,8 @@ func (t *turn) consumers(group string) {
 	}
 }
 
-// full is XINFO STREAM key FULL: all there is, with up to count entries in each list, 10 unless it says otherwise and 0
-// for all.
+// writeFullInfo implements XINFO STREAM key FULL. COUNT limits the length of each list of entries; it defaults
+// to 10, and 0 means no limit.
 func (t *turn) full(args [][]byte) {
 	count, ok := int64(10), strings.EqualFold(string(args[0]), "full")
 	if ok && len(args) > 1 {
@@ -201,7 +201,7 @@ func (t *turn) full(args [][]byte) {
 	}
 }
 
-// pendingOf lists what a consumer has not acknowledged, or all of them if it has no name.
+// writePending writes up to count pending entries of a consumer, or of the whole group if consumer is empty.
 func (t *turn) pendingOf(g *redisstream.Group, consumer string, count int64) {
 	list, n := reply{resp3: t.out.resp3}, int64(0)
 	g.EachPending(redisstream.ID{}, redisstream.MaxID, func(id redisstream.ID, p *redisstream.Pending) bool {

@@ -21,15 +21,16 @@ func (t *turn) entry(id redisstream.ID, e *redisstream.Entry) {
 	t.out.buf = append(t.out.buf, t.fields(e)...)
 }
 
-// maxAnswer bounds the entries of an answer.
+// maxReplyBytes limits the total size of the entries in one reply.
 const maxAnswer = 64 << 20
 
-// entries writes up to count entries in a range, and says how many. A count of 0 is all.
+// entries writes up to count entries of an inclusive ID range and returns how many it wrote. A count of 0 means
+// no limit.
 func (t *turn) entries(from, to redisstream.ID, count int64, back bool) (n int64) {
 	if count <= 0 {
 		count = math.MaxInt64
 	}
-	// How many there are stands before them.
+	// The array length precedes the entries, so collect them in a separate buffer.
 	list := reply{resp3: t.out.resp3}
 	out := t.out
 	t.out = &list
@@ -54,7 +55,8 @@ func (t *turn) entries(from, to redisstream.ID, count int64, back bool) (n int64
 
 func xlen(t *turn) { t.out.int(int64(t.Len())) }
 
-// bound reads an end of an interval: - and + are the outermost, and ( leaves the id out.
+// parseBound parses the start (if from is set) or end of an ID range. "-" and "+" are the lowest and highest
+// ID, and the prefix "(" makes the bound exclusive.
 func bound(b []byte, from bool) (id redisstream.ID, fault string) {
 	switch string(b) {
 	case "-":
@@ -117,15 +119,16 @@ func xrange(back bool) func(*turn) {
 	}
 }
 
-// reading is what XREAD or XREADGROUP asks for.
+// xreadArgs holds the parsed arguments and the progress of XREAD or XREADGROUP.
 type reading struct {
 	group, consumer string
 	grouped, noack  bool
 	count           int64
-	block           int64 // milliseconds, 0 for ever, negative for not at all
-	waited          bool  // it has found its group once
+	block           int64 // timeout in milliseconds; 0 blocks forever, negative does not block
+	waited          bool  // the first read found no entries and the command has blocked
 	keys, ids       [][]byte
-	// from is where each stream is read on, as soon as it is known.
+	// from holds, for each stream, the ID after which to read. It is nil for ">", and for "$" until that is
+	// resolved.
 	from []*redisstream.ID
 	// fromEnd marks the streams whose ID is $.
 	fromEnd []bool
@@ -180,7 +183,7 @@ func parseReading(args [][]byte, grouped bool) (r *reading, fault string) {
 	return nil, errSyntax
 }
 
-// check reads the ids that can be read without their streams.
+// parseIDs validates the ID arguments and parses those that do not depend on the stream's state.
 func (r *reading) check() (fault string) {
 	for i, id := range r.ids {
 		switch string(id) {
@@ -205,7 +208,8 @@ func (r *reading) check() (fault string) {
 	return ""
 }
 
-// stream reads the stream of a number. Nothing is written if it has nothing.
+// readStream returns the operation that reads the i-th stream. If there are no new entries, it sets none and
+// writes no reply.
 func (r *reading) stream(i int) func(*turn) {
 	return func(t *turn) {
 		if r.grouped {
@@ -245,7 +249,8 @@ func (r *reading) checkGroup(i int) func(*turn) {
 	return func(t *turn) { t.none = r.findGroup(t, i) != nil }
 }
 
-// shared reads for a consumer of a group: new entries, or from an id on those that it has not acknowledged.
+// readGroup implements XREADGROUP for the i-th stream. With the ID ">" it delivers new entries; with any other
+// ID it redelivers the consumer's pending entries after that ID.
 func (r *reading) shared(t *turn, i int) {
 	g := r.findGroup(t, i)
 	if g == nil {
@@ -277,11 +282,11 @@ func (r *reading) shared(t *turn, i int) {
 	}
 }
 
-// maxDelivered is how many entries a consumer gets at most at a time, so that the record of it has room for their ids. Of
-// large ones it gets fewer.
+// maxDelivered limits the entries delivered to a consumer at once, so that their IDs fit into one record. Fewer
+// are delivered if the entries are large.
 const maxDelivered = 10_000
 
-// heard notes that a consumer is there.
+// touchConsumer updates a consumer's last-seen time in memory, or creates the consumer if it does not exist.
 func (t *turn) heard(g *redisstream.Group, group, consumer string) {
 	if c := g.Consumer(consumer); c != nil {
 		c.Seen = t.now
@@ -290,8 +295,8 @@ func (t *turn) heard(g *redisstream.Group, group, consumer string) {
 	t.do(redisstream.AddConsumer(group, consumer, t.now))
 }
 
-// again gives a consumer what it has not acknowledged, also what has left the stream. As in Redis, this counts as
-// another delivery of each entry that still exists.
+// readPending writes the consumer's unacknowledged entries after an ID, including those deleted from the
+// stream. As in Redis, this counts as another delivery of each entry that still exists.
 func (r *reading) again(t *turn, g *redisstream.Group, after redisstream.ID) {
 	var list []redisstream.ID
 	if from, more := after.Next(); more {

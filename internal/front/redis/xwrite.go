@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/redisstream"
 )
 
-// Errors of streams, as Redis has them.
+// Error replies of stream commands, with the same text as in Redis.
 const (
 	errStreamID     = "ERR Invalid stream ID specified as stream command argument"
 	errIDZero       = "ERR The ID specified in XADD must be greater than 0-0"
@@ -25,18 +25,18 @@ const (
 	errSetIDAdded   = "ERR The entries_added specified in XSETID is smaller than the target stream length"
 )
 
-// trimming is what XADD and XTRIM say of the entries that are to stay.
+// trimOptions holds the parsed options of XADD or XTRIM.
 type trimming struct {
 	byLength, byID bool
 	length         int64
 	first          redisstream.ID
-	limit          int64 // 0 for none
-	make           bool  // XADD makes a stream that is not there
-	// rest is behind the options.
+	limit          int64 // maximum number of entries to remove; 0 means no limit
+	make           bool  // create a missing stream; cleared by NOMKSTREAM
+	// rest holds the arguments after the options.
 	rest [][]byte
 }
 
-// parseTrimming reads the options of XADD, which end before the id, or of XTRIM.
+// parseTrimOptions parses the options of XTRIM or, if add is set, those of XADD, which precede the ID.
 func parseTrimming(args [][]byte, add bool) (t trimming, fault string) {
 	t.make = true
 	limited, about := false, false
@@ -95,7 +95,7 @@ func parseTrimming(args [][]byte, add bool) (t trimming, fault string) {
 	return t, ""
 }
 
-// trim removes what is not to stay, and says how many entries that were.
+// trim removes the oldest entries as the options require and returns how many it removed.
 func (t *turn) trim(how *trimming) int64 {
 	if !how.byLength && !how.byID {
 		return 0
@@ -146,7 +146,8 @@ func xadd(t *turn) {
 	t.out.id(id)
 }
 
-// nextID is the id of a new entry: * for one of the time, or with a time and * for the next of that.
+// nextID resolves and validates the ID argument of XADD. "*" generates an ID from the current time, and
+// "<ms>-*" generates only the sequence number.
 func (t *turn) nextID(said []byte) (id redisstream.ID, fault string) {
 	ms, auto := bytes.CutSuffix(said, []byte("-*"))
 	switch {
@@ -289,7 +290,7 @@ func xsetid(t *turn) {
 	t.out.ok()
 }
 
-// id writes an id.
+// id writes a stream ID as a bulk string.
 func (r *reply) id(id redisstream.ID) {
 	var room [48]byte
 	r.bulk(id.Append(room[:0]))
