@@ -6,8 +6,8 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Apply makes a change that stands at a place of the log. What does not fit the state, since somebody else has written
-// it, changes nothing.
+// Apply applies an event whose record has version at. The change can be rolled back until the next Commit. The
+// log may contain records from other writers, so an event that does not fit the state is ignored.
 func (s *Stream) Apply(e *Event, at keytable.Version) {
 	if e.Name == "" {
 		_, value := plain(e.Fields)
@@ -41,7 +41,7 @@ func (s *Stream) Apply(e *Event, at keytable.Version) {
 	}
 }
 
-// arguments are those of an event. Those that are missing or wrong are zero.
+// arguments decodes an event's arguments in order. A missing or malformed argument clears ok.
 type arguments struct {
 	list [][]byte
 	ok   bool
@@ -72,7 +72,7 @@ func (a *arguments) int() int64 {
 	return n
 }
 
-// head remembers how the stream is, apart from its entries and groups.
+// saveMetadata adds an undo step that restores the stream's fields other than its entries and groups.
 func (s *Stream) head() {
 	exists, last, deleted, added := s.Exists, s.Last, s.Deleted, s.Added
 	s.undo = append(s.undo, func() { s.Exists, s.Last, s.Deleted, s.Added = exists, last, deleted, added })
@@ -89,7 +89,7 @@ func (s *Stream) add(id ID, e Entry) {
 	if id.Compare(s.Last) <= 0 {
 		return
 	}
-	// Entries that are added one after the other are taken back together.
+	// Consecutive additions share one undo step.
 	if s.adding == 0 || s.adding != len(s.undo) {
 		s.head()
 		s.undo = append(s.undo, func() { s.entries.cut(id, func(e *Entry) { s.bytes -= len(e.Fields) }) })
@@ -101,7 +101,8 @@ func (s *Stream) add(id ID, e Entry) {
 	s.entries.put(id, e)
 }
 
-// remove takes an entry away. Marked: the entries around it may stay, and nobody can count over it.
+// remove deletes an entry. marked is set for a deletion that may leave a hole, unlike a trim. It advances
+// s.Deleted, because entries can no longer be counted across the hole.
 func (s *Stream) remove(id ID, marked bool) {
 	e, had := s.entries.remove(id)
 	if !had {
@@ -194,7 +195,7 @@ func (s *Stream) groupHead(g *Group) {
 	s.undo = append(s.undo, func() { g.Last, g.Read = last, read })
 }
 
-// progress notes that a group has got an entry.
+// advanceGroup moves the group's last delivered ID forward to id and updates its read counter.
 func (s *Stream) progress(g *Group, id ID) {
 	if id.Compare(g.Last) > 0 {
 		s.groupHead(g)
@@ -203,7 +204,7 @@ func (s *Stream) progress(g *Group, id ID) {
 	}
 }
 
-// consumer gives a consumer, which it makes if there is none.
+// consumer returns the named consumer, creating it if necessary, and updates its last-seen time.
 func (s *Stream) consumer(g *Group, name string, now int64) *Consumer {
 	c := g.consumers[name]
 	if c == nil {
@@ -235,7 +236,7 @@ func (s *Stream) dropConsumer(g *Group, name string) {
 	delete(g.consumers, name)
 }
 
-// assign gives an entry to a consumer, whoever had it.
+// assign makes an entry pending for p.Consumer, taking it from any previous owner.
 func (s *Stream) assign(g *Group, id ID, p Pending) {
 	s.acknowledge(g, id)
 	g.pending.put(id, p)

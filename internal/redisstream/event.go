@@ -11,44 +11,45 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Header marks the records of streams. Its value is the id of an entry, or the name of another event, whose arguments
-// are the value of the record. A record without it is an entry that a client of another protocol has written.
+// Header is the record header that marks a stream event. Its value is either an entry ID or the name of another
+// event, whose arguments are then the record's value. A record without this header is an entry written through
+// another protocol.
 const Header = "redis-stream"
 
-// TimeHeader holds the original append time, in Unix milliseconds, of a record of another protocol that was restored
-// from a backup. The ID of such an entry derives from its append time, and must not change: groups refer to it, and
-// later entries with lower IDs would be dropped.
+// TimeHeader holds the original append time, in Unix milliseconds, of a record that was written through another
+// protocol and restored from a backup. The ID of such an entry derives from its append time and must not
+// change: groups refer to it, and later entries with lower IDs would be dropped.
 const TimeHeader = "redis-stream-time"
 
-// Event is a change of a stream. It is encoded as an array of strings, as the protocol of Redis writes them.
+// Event is one change to a stream. Its fields or arguments are encoded as a RESP array of strings.
 type Event struct {
-	// Name is empty for an entry.
+	// Name is the kind of event. It is empty for a new entry.
 	Name string
-	// ID is that of an entry, and Fields what it has.
+	// ID and Fields are the ID and the encoded fields of a new entry.
 	ID     ID
 	Fields []byte
-	// foreign: a client of another protocol has written it.
+	// foreign is set for an entry written through another protocol.
 	foreign bool
 	Args    [][]byte
 }
 
-// The names of events, with their arguments.
+// Event names, each with its arguments.
 const (
-	drop        = "drop"          // there is none
-	trim        = "trim"          // id: entries before it go
-	remove      = "remove"        // ids
-	setLast     = "set"           // last id, highest removed id, number of entries
-	setGroup    = "group"         // group, last id, entries read
+	drop        = "drop"          // no arguments
+	trim        = "trim"          // lowest ID to keep
+	remove      = "remove"        // IDs
+	setLast     = "set"           // last ID, highest deleted ID, number of entries ever added
+	setGroup    = "group"         // group, last delivered ID, entries read
 	dropGroup   = "drop-group"    // group
 	addConsumer = "consumer"      // group, consumer, time
 	dropMember  = "drop-consumer" // group, consumer
-	deliver     = "deliver"       // group, consumer, time, ids
-	pass        = "pass"          // group, consumer, time, ids: delivered, and not to be acknowledged
-	assign      = "assign"        // group, consumer, time, ids with how often each was delivered
-	acknowledge = "ack"           // group, ids
+	deliver     = "deliver"       // group, consumer, time, IDs
+	pass        = "pass"          // group, consumer, time, IDs; delivered with NOACK
+	assign      = "assign"        // group, consumer, time, pairs of ID and delivery count
+	acknowledge = "ack"           // group, IDs
 )
 
-// Wakes says whether readers that wait have to look at the stream again.
+// Wakes reports whether the event must wake blocked readers.
 func (e *Event) Wakes() bool {
 	return e.Name == "" || e.Name == drop || e.Name == setGroup || e.Name == dropGroup
 }
@@ -64,42 +65,43 @@ func ids(args [][]byte, list []ID) [][]byte {
 	return args
 }
 
-// Add is the event of a new entry.
+// Add returns an event that appends an entry.
 func Add(id ID, fields []byte) Event { return Event{ID: id, Fields: fields} }
 
-// Drop ends a stream.
+// Drop returns an event that deletes the stream.
 func Drop() Event { return Event{Name: drop} }
 
-// Trim removes all entries before an id.
+// Trim returns an event that removes all entries before id.
 func Trim(id ID) Event { return Event{Name: trim, Args: [][]byte{id.Append(nil)}} }
 
-// Remove removes entries.
+// Remove returns an event that deletes the listed entries.
 func Remove(list []ID) Event { return Event{Name: remove, Args: ids(nil, list)} }
 
-// SetLast says where the ids are.
+// SetLast returns an event that sets the stream's last ID, highest deleted ID and number of entries ever added.
 func SetLast(last, deleted ID, added uint64) Event {
 	return Event{Name: setLast, Args: [][]byte{last.Append(nil), deleted.Append(nil), strconv.AppendUint(nil, added, 10)}}
 }
 
-// SetGroup makes a group, or sets how far it is.
+// SetGroup returns an event that creates a group or sets its position.
 func SetGroup(group string, last ID, read int64) Event {
 	return Event{Name: setGroup, Args: [][]byte{text(group), last.Append(nil), number(read)}}
 }
 
-// DropGroup removes a group.
+// DropGroup returns an event that deletes a group.
 func DropGroup(group string) Event { return Event{Name: dropGroup, Args: [][]byte{text(group)}} }
 
-// AddConsumer makes a consumer.
+// AddConsumer returns an event that creates a consumer.
 func AddConsumer(group, consumer string, now int64) Event {
 	return Event{Name: addConsumer, Args: [][]byte{text(group), text(consumer), number(now)}}
 }
 
-// DropConsumer removes one with all that it has.
+// DropConsumer returns an event that deletes a consumer and its pending entries.
 func DropConsumer(group, consumer string) Event {
 	return Event{Name: dropMember, Args: [][]byte{text(group), text(consumer)}}
 }
 
-// Deliver gives a consumer entries for the first time. Those that are not Pending are done with that.
+// Deliver returns an event that records the first delivery of entries to a consumer. If pending is false, the
+// entries need no acknowledgement.
 func Deliver(group, consumer string, now int64, list []ID, pending bool) Event {
 	name := deliver
 	if !pending {
@@ -108,13 +110,13 @@ func Deliver(group, consumer string, now int64, list []ID, pending bool) Event {
 	return Event{Name: name, Args: ids([][]byte{text(group), text(consumer), number(now)}, list)}
 }
 
-// Claim is an entry that gets another consumer, and how often it has been delivered then.
+// Claim identifies an entry that is assigned to a consumer, with its new delivery count.
 type Claim struct {
 	ID    ID
 	Count int64
 }
 
-// Assign gives a consumer entries that others have, or had.
+// Assign returns an event that makes the listed entries pending for a consumer, replacing any previous owner.
 func Assign(group, consumer string, delivered int64, list []Claim) Event {
 	args := [][]byte{text(group), text(consumer), number(delivered)}
 	for _, c := range list {
@@ -123,15 +125,16 @@ func Assign(group, consumer string, delivered int64, list []Claim) Event {
 	return Event{Name: assign, Args: args}
 }
 
-// Acknowledge ends the delivery of entries.
+// Acknowledge returns an event that removes entries from a group's pending list.
 func Acknowledge(group string, list []ID) Event {
 	return Event{Name: acknowledge, Args: ids([][]byte{text(group)}, list)}
 }
 
-// maxClaims bounds the entries of an event.
+// maxClaims limits the number of claims in one checkpoint event.
 const maxClaims = 10_000
 
-// Restate gives events that make the stream without its entries, and change nothing where all records are there.
+// Checkpoint returns events that recreate the stream's metadata, groups, consumers and pending lists, but not
+// its entries. Applying them to a state built from the complete log changes nothing.
 func (s *Stream) Restate() (events []Event) {
 	if !s.Exists {
 		return nil
@@ -164,7 +167,7 @@ func (s *Stream) Restate() (events []Event) {
 	return events
 }
 
-// Record is the event as it is appended.
+// Record encodes the event as a log record with the given key.
 func (e *Event) Record(key []byte, now time.Time) record.Record {
 	r := record.Record{Key: key, Time: now, Value: e.Fields}
 	name := []byte(e.Name)
@@ -182,10 +185,11 @@ func (e *Event) Record(key []byte, now time.Time) record.Record {
 	return r
 }
 
-// valueField is the name of the field that is the value of a record as other protocols see it.
+// valueField is the entry field that corresponds to a record's value in other protocols.
 const valueField = "value"
 
-// plain gives the value of an entry that has one field, which is the value.
+// plainValue returns the value of an entry whose only field is valueField, and reports whether the entry has
+// that form.
 func plain(fields []byte) ([]byte, bool) {
 	rest, ok := bytes.CutPrefix(fields, plainBegin)
 	if !ok {
@@ -197,7 +201,7 @@ func plain(fields []byte) ([]byte, bool) {
 
 var plainBegin = []byte("*2\r\n$5\r\n" + valueField + "\r\n")
 
-// AppendStrings writes strings as an array of the protocol of Redis.
+// AppendStrings appends list to b as a RESP array of bulk strings.
 func AppendStrings(b []byte, list ...[]byte) []byte {
 	size := len("*10\r\n")
 	for _, s := range list {
@@ -212,7 +216,7 @@ func AppendStrings(b []byte, list ...[]byte) []byte {
 	return b
 }
 
-// ParseStrings reads what AppendStrings wrote.
+// ParseStrings decodes the output of AppendStrings. The results point into b.
 func ParseStrings(b []byte) (list [][]byte, ok bool) {
 	n, b, ok := length(b, '*')
 	if !ok || n > len(b)/5+1 {
@@ -238,7 +242,7 @@ func length(b []byte, kind byte) (n int, rest []byte, ok bool) {
 	return n, rest, err == nil && n >= 0
 }
 
-// Replay takes a record of the key, which was appended at a time. It is final.
+// Replay applies and commits one record of the stream's key, given its version and append time.
 func (s *Stream) Replay(r *record.Record, at keytable.Version, appended time.Time) {
 	defer s.Keep()
 	name, marked := []byte(nil), false
@@ -265,7 +269,8 @@ func (s *Stream) Replay(r *record.Record, at keytable.Version, appended time.Tim
 	}
 }
 
-// FieldsOf are the fields of an entry whose record has a value, which is the only field if it is plain.
+// FieldsOf returns the encoded fields of an entry from its record's value. If plain is set, the value becomes
+// the only field; otherwise it already is the encoding.
 func FieldsOf(value []byte, plain bool) []byte {
 	if plain {
 		return AppendStrings(nil, []byte(valueField), value)
@@ -273,7 +278,8 @@ func FieldsOf(value []byte, plain bool) []byte {
 	return value
 }
 
-// foreign takes a record of another protocol: its value and its headers are the fields.
+// addForeign adds a record written through another protocol as an entry. Its value and headers become the
+// fields, and its append time determines the ID.
 func (s *Stream) foreign(r *record.Record, at keytable.Version, appended time.Time) {
 	id := ID{Ms: uint64(max(appended.UnixMilli(), 0))}
 	fields := [][]byte{[]byte(valueField), r.Value}

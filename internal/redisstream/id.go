@@ -7,16 +7,16 @@ import (
 	"strconv"
 )
 
-// ID names an entry of a stream: a time in milliseconds, and a number within it.
+// ID identifies a stream entry by a Unix time in milliseconds and a sequence number within that millisecond.
 type ID struct{ Ms, Seq uint64 }
 
-// MaxID is the last one that there can be.
+// MaxID is the highest possible ID.
 var MaxID = ID{math.MaxUint64, math.MaxUint64}
 
-// Compare orders ids.
+// Compare returns -1, 0 or +1 if a is less than, equal to or greater than b.
 func (a ID) Compare(b ID) int { return cmp.Or(cmp.Compare(a.Ms, b.Ms), cmp.Compare(a.Seq, b.Seq)) }
 
-// Next is the id after a, and false behind the last one.
+// Next returns the ID that follows a, or false if a is MaxID.
 func (a ID) Next() (ID, bool) {
 	switch {
 	case a.Seq < math.MaxUint64:
@@ -27,7 +27,7 @@ func (a ID) Next() (ID, bool) {
 	return a, false
 }
 
-// Before is the id before a, and false for the first one.
+// Before returns the ID that precedes a, or false if a is the zero ID.
 func (a ID) Before() (ID, bool) {
 	switch {
 	case a.Seq > 0:
@@ -38,7 +38,7 @@ func (a ID) Before() (ID, bool) {
 	return a, false
 }
 
-// Append writes the id as clients see it.
+// Append appends the ID to b in the form "ms-seq".
 func (a ID) Append(b []byte) []byte {
 	b = strconv.AppendUint(b, a.Ms, 10)
 	return strconv.AppendUint(append(b, '-'), a.Seq, 10)
@@ -46,7 +46,7 @@ func (a ID) Append(b []byte) []byte {
 
 func (a ID) String() string { return string(a.Append(nil)) }
 
-// ParseID reads an id. One that has only a time gets the number seq.
+// ParseID parses an ID of the form "ms-seq" or "ms". In the second form the sequence number is seq.
 func ParseID(b []byte, seq uint64) (id ID, ok bool) {
 	ms, rest, both := bytes.Cut(b, []byte{'-'})
 	if id.Ms, ok = unsigned(ms); !ok || !both {

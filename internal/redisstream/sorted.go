@@ -5,9 +5,10 @@ import (
 	"sort"
 )
 
-// sorted has values by their ids. They stand in short chunks, so that no change moves many.
+// sorted is an ordered map from ID to T. It stores its values in small chunks, so that an insertion or deletion
+// moves few of them.
 type sorted[T any] struct {
-	chunks [][]slot[T] // none is empty
+	chunks [][]slot[T] // no chunk is empty
 	count  int
 }
 
@@ -16,17 +17,18 @@ type slot[T any] struct {
 	value T
 }
 
-// chunkSlots bounds a chunk.
+// chunkSlots is the maximum length of a chunk.
 const chunkSlots = 128
 
 func (s *sorted[T]) len() int { return s.count }
 
-// find gives the place of an id, or that which it would get: that may be behind the last of a chunk.
+// find returns the position of id, or the position at which to insert it. In that case i may equal the chunk's
+// length.
 func (s *sorted[T]) find(id ID) (chunk, i int, found bool) {
 	if len(s.chunks) == 0 {
 		return 0, 0, false
 	}
-	if chunk = len(s.chunks) - 1; s.chunks[chunk][0].id.Compare(id) > 0 { // most are near the end
+	if chunk = len(s.chunks) - 1; s.chunks[chunk][0].id.Compare(id) > 0 { // most lookups hit the last chunk
 		chunk = max(sort.Search(chunk, func(c int) bool { return s.chunks[c][0].id.Compare(id) > 0 })-1, 0)
 	}
 	slots := s.chunks[chunk]
@@ -37,7 +39,7 @@ func (s *sorted[T]) find(id ID) (chunk, i int, found bool) {
 	return chunk, i, slots[i].id == id
 }
 
-// get finds the value of an id. It is valid until the next change.
+// get returns a pointer to the value of id, or nil. The pointer is valid until the map is modified.
 func (s *sorted[T]) get(id ID) *T {
 	if c, i, found := s.find(id); found {
 		return &s.chunks[c][i].value
@@ -45,7 +47,7 @@ func (s *sorted[T]) get(id ID) *T {
 	return nil
 }
 
-// put gives an id a value.
+// put inserts or replaces the value of id.
 func (s *sorted[T]) put(id ID, v T) {
 	c, i, found := s.find(id)
 	if found {
@@ -69,7 +71,7 @@ func (s *sorted[T]) put(id ID, v T) {
 	s.count++
 }
 
-// remove says whether the id had a value.
+// remove deletes id, returning its value and whether it was present.
 func (s *sorted[T]) remove(id ID) (v T, had bool) {
 	c, i, found := s.find(id)
 	if !found {
@@ -80,7 +82,7 @@ func (s *sorted[T]) remove(id ID) (v T, had bool) {
 	return v, true
 }
 
-// delete removes some slots of a chunk, and the memory that is not needed then.
+// delete removes the slots [from, to) of chunk c. It shrinks a sparse chunk and drops an empty one.
 func (s *sorted[T]) delete(c, from, to int) {
 	s.count -= to - from
 	switch slots := slices.Delete(s.chunks[c], from, to); {
@@ -95,7 +97,7 @@ func (s *sorted[T]) delete(c, from, to int) {
 	}
 }
 
-// cut removes the values from an id on, and calls f for each.
+// truncate removes all values with an ID of at least from, and calls f for each.
 func (s *sorted[T]) cut(from ID, f func(*T)) {
 	first, i, _ := s.find(from)
 	for c := len(s.chunks) - 1; c >= first; c-- {
@@ -110,7 +112,7 @@ func (s *sorted[T]) cut(from ID, f func(*T)) {
 	}
 }
 
-// each calls f for the values from one id to another, both included, until it says false.
+// each calls f in ascending order for the values with IDs in [from, to], until f returns false.
 func (s *sorted[T]) each(from, to ID, f func(ID, *T) bool) {
 	for c, i, _ := s.find(from); c < len(s.chunks); c, i = c+1, 0 {
 		for slots := s.chunks[c]; i < len(slots); i++ {
@@ -121,7 +123,7 @@ func (s *sorted[T]) each(from, to ID, f func(ID, *T) bool) {
 	}
 }
 
-// back is each from the last to the first.
+// eachReverse is like each, in descending order.
 func (s *sorted[T]) back(from, to ID, f func(ID, *T) bool) {
 	last, end, found := s.find(to)
 	if found {

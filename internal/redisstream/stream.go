@@ -1,45 +1,51 @@
-// Package redisstream says what the records of a key mean that is a stream of Redis: its entries, and the groups that
-// share them. It is pure.
+// Package redisstream is the state machine of a Redis stream: its entries and consumer groups. It is
+// deterministic and does no I/O.
 //
-// All that changes a stream is an event, and each event is a record of its key: so any broker makes the same stream of
-// the same log. Whoever changes a stream decides by its present state, appends the events under the condition that
-// nobody else has appended any, and takes them back if that fails.
+// Every change is an [Event], and every event is stored as a log record with the stream's key, so all brokers
+// derive the same state from the same log. A writer chooses events based on the current state and applies them
+// tentatively. It then appends them on the condition that the key has no newer records, and commits them if the
+// append succeeds or rolls them back if it fails.
 package redisstream
 
 import "github.com/quirelog/quire/internal/reading/keytable"
 
-// Stream is the state of a key after all its events. The zero value is a key that is no stream.
+// Stream is the state that results from applying a key's events. The zero value is a stream that does not
+// exist.
 type Stream struct {
-	// Exists: there is a stream, which may have no entries.
+	// Exists is set if the stream exists, even if it has no entries.
 	Exists bool
-	// Last is the id that was given last, Deleted the highest one that was removed, and Added counts all there were.
+	// Last is the most recently assigned ID, Deleted is the highest explicitly deleted ID, and Added counts all
+	// entries ever added.
 	Last, Deleted ID
 	Added         uint64
 
 	entries sorted[Entry]
 	groups  map[string]*Group
-	// undo takes the events since the last Keep back, the last one first.
+	// undo holds the steps that roll back the events applied since the last Commit. They run in reverse order.
 	undo []func()
-	// adding is how long undo was when it last got a step that takes entries back.
+	// addUndoLen is len(undo) after the last step that rolls back added entries. While the two are equal,
+	// further additions share that step.
 	adding int
-	// bytes are those of the entries in memory, forgotten is before which none are.
+	// bytes is the size of the entry fields held in memory. evictedTo is the ID at which EvictFields resumes.
 	bytes     int
 	forgotten ID
 }
 
-// Entry is what a stream has under an id.
+// Entry is one entry of a stream.
 type Entry struct {
-	// At is the version of its record.
+	// At is the version of the entry's record.
 	At keytable.Version
-	// Fields are the names and values, as AppendStrings writes them; nil if they have to be read from the log.
+	// Fields holds the field names and values as encoded by AppendStrings. It is nil if they were evicted and
+	// must be read from the log.
 	Fields []byte
-	// Plain: the value of the record is that of the only field.
+	// Plain is set if the entry's only field is "value", whose content is stored unencoded as the record's
+	// value.
 	Plain bool
-	// foreign: the record has no other fields than these.
+	// foreign is set if the record was written through another protocol, so that its headers are fields too.
 	foreign bool
 }
 
-// Size is about what the state takes in memory.
+// Size estimates the stream's memory use in bytes.
 func (s *Stream) Size() int64 {
 	const entry, pending, group = 72, 80, 1000
 	n := s.bytes + s.entries.len()*entry
@@ -49,9 +55,10 @@ func (s *Stream) Size() int64 {
 	return int64(n)
 }
 
-// Group is a group of consumers.
+// Group is a consumer group of a stream.
 type Group struct {
-	// Last is the id that was delivered last. Read counts the entries up to there, and is negative if nobody knows.
+	// Last is the last delivered ID. Read is the number of entries up to and including it, or negative if
+	// unknown.
 	Last ID
 	Read int64
 
@@ -59,26 +66,27 @@ type Group struct {
 	consumers map[string]*Consumer
 }
 
-// Consumer is one of a group.
+// Consumer is a member of a group.
 type Consumer struct {
-	// Seen is when it was heard of last, Active when it got something, in milliseconds; 0 is never.
+	// Seen is the time of the consumer's last request, and Active the time of its last delivery. Both are in
+	// Unix milliseconds, and 0 means never.
 	Seen, Active int64
-	// Pending counts the entries that it has not acknowledged.
+	// Pending is the number of entries that the consumer has not acknowledged.
 	Pending int
 }
 
-// Pending is an entry that a consumer has and has not acknowledged.
+// Pending describes an entry that was delivered to a consumer and not yet acknowledged.
 type Pending struct {
 	Consumer string
-	// Delivered is when it was handed out last, in milliseconds, and Count how often.
+	// Delivered is the time of the last delivery in Unix milliseconds, and Count is the number of deliveries.
 	Delivered int64
 	Count     int64
 }
 
-// Len counts the entries.
+// Len returns the number of entries.
 func (s *Stream) Len() int { return s.entries.len() }
 
-// First is the id of the first entry, zero if there is none.
+// First returns the ID of the first entry, or the zero ID if the stream is empty.
 func (s *Stream) First() (first ID) {
 	s.Each(ID{}, MaxID, func(id ID, _ *Entry) bool {
 		first = id
@@ -87,43 +95,43 @@ func (s *Stream) First() (first ID) {
 	return first
 }
 
-// Entry finds one.
+// Entry returns the entry with the given ID, or nil.
 func (s *Stream) Entry(id ID) *Entry { return s.entries.get(id) }
 
-// Each calls f for the entries from one id to another, both included, until it says false. Back does so from the end.
+// Each calls f in ascending order for the entries with IDs in [from, to], until f returns false.
 func (s *Stream) Each(from, to ID, f func(ID, *Entry) bool) { s.entries.each(from, to, f) }
 
-// Back is Each from the last entry to the first.
+// EachReverse is like Each, in descending order.
 func (s *Stream) Back(from, to ID, f func(ID, *Entry) bool) { s.entries.back(from, to, f) }
 
-// Group finds a group, nil if there is none.
+// Group returns the named group, or nil.
 func (s *Stream) Group(name string) *Group { return s.groups[name] }
 
-// Groups are all groups by their names.
+// Groups returns all groups by name. The caller must not modify the map.
 func (s *Stream) Groups() map[string]*Group { return s.groups }
 
-// Pending finds an entry that is not acknowledged.
+// Pending returns the pending entry with the given ID, or nil.
 func (g *Group) Pending(id ID) *Pending { return g.pending.get(id) }
 
-// PendingLen counts them.
+// PendingLen returns the number of pending entries.
 func (g *Group) PendingLen() int { return g.pending.len() }
 
-// EachPending calls f for them from one id to another, both included, until it says false.
+// EachPending calls f in ascending order for the pending entries with IDs in [from, to], until f returns false.
 func (g *Group) EachPending(from, to ID, f func(ID, *Pending) bool) { g.pending.each(from, to, f) }
 
-// Consumer finds one, nil if there is none.
+// Consumer returns the named consumer, or nil.
 func (g *Group) Consumer(name string) *Consumer { return g.consumers[name] }
 
-// Consumers are all of them by their names.
+// Consumers returns all consumers by name. The caller must not modify the map.
 func (g *Group) Consumers() map[string]*Consumer { return g.consumers }
 
-// Keep makes the events since the last one final.
+// Commit makes all applied events final.
 func (s *Stream) Keep() {
 	clear(s.undo)
 	s.undo, s.adding = s.undo[:0], 0
 }
 
-// Undo takes them back.
+// Rollback reverts the events applied since the last Commit.
 func (s *Stream) Undo() {
 	for i := len(s.undo) - 1; i >= 0; i-- {
 		s.undo[i]()
@@ -131,15 +139,16 @@ func (s *Stream) Undo() {
 	s.Keep()
 }
 
-// Forget lets go of the fields of the oldest entries if those in memory take more than some bytes. They are read from the
-// log then. It comes after Keep.
+// EvictFields frees memory if the entries' fields take more than limit bytes. It drops the fields of the oldest
+// entries until at most half of limit is used; they must then be read from the log. There must be no
+// uncommitted events.
 func (s *Stream) Forget(most int) {
 	if s.bytes <= most {
 		return
 	}
 	s.Each(s.forgotten, MaxID, func(id ID, e *Entry) bool {
 		if e.foreign && !e.Plain {
-			return true // its headers have fields as well
+			return true // fields from headers cannot be rebuilt from the record's value
 		}
 		s.bytes -= len(e.Fields)
 		e.Fields, s.forgotten = nil, id
@@ -147,12 +156,13 @@ func (s *Stream) Forget(most int) {
 	})
 }
 
-// removedAfter says whether an entry behind an id was removed, though others before it are there: then nobody can count.
+// removedAfter reports whether a non-empty stream has a deleted entry at or after id, which makes read counters
+// unreliable.
 func (s *Stream) removedAfter(id ID) bool {
 	return s.Len() > 0 && s.Deleted != ID{} && id.Compare(s.Deleted) <= 0
 }
 
-// CountTo is how many entries there have ever been up to an id, or negative if nobody knows.
+// CountTo returns the number of entries ever added up to and including id, or -1 if that cannot be determined.
 func (s *Stream) CountTo(id ID) int64 {
 	added, first := int64(s.Added), s.First()
 	switch order := id.Compare(s.Last); {
@@ -172,7 +182,7 @@ func (s *Stream) CountTo(id ID) int64 {
 	return -1
 }
 
-// Lag is how many entries a group has not had yet, or negative if nobody knows.
+// Lag returns the number of entries not yet delivered to g, or -1 if that cannot be determined.
 func (s *Stream) Lag(g *Group) int64 {
 	if s.Added == 0 {
 		return 0
@@ -186,7 +196,8 @@ func (s *Stream) Lag(g *Group) int64 {
 	return int64(s.Added) - read
 }
 
-// CountWith is how many entries a group has had when it gets the one with an id next.
+// CountWith returns the value of g.Read after id is delivered as the group's next entry, or -1 if it is
+// unknown.
 func (s *Stream) CountWith(g *Group, id ID) int64 {
 	if g.Read >= 0 && !s.removedAfter(id) {
 		return g.Read + 1
