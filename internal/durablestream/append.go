@@ -8,40 +8,41 @@ import (
 
 // Append is a request to append data, to close the stream, or both.
 type Append struct {
-	// Data counts the records that the data make.
+	// Data is the number of data records to append.
 	Data        int
 	ContentType string
 	Close       bool
-	// Sequence, if not empty, has to be greater than the last one, byte by byte.
+	// Sequence is the optional Stream-Seq. It must sort bytewise after the previous one.
 	Sequence string
-	// Producer, if not nil, recognizes a request that is sent again.
+	// Producer, if not nil, identifies the request so that retries are deduplicated.
 	Producer *Producer
 }
 
-// Reason says why a request is refused.
+// Reason is the cause of a Rejection.
 type Reason uint8
 
-// The reasons.
+// Reasons for rejecting a request.
 const (
-	// OtherConfig: the stream is there, and not as it was asked for.
+	// ConfigMismatch means that the stream exists with a different configuration.
 	OtherConfig Reason = iota + 1
-	// Closed: nothing is appended any more.
+	// Closed means that the stream accepts no more appends.
 	Closed
-	// OtherType: the stream has data of another type.
+	// TypeMismatch means that the stream has a different content type.
 	OtherType
-	// OldSequence: Stream-Seq is not greater than the last one.
+	// OldSequence means that Stream-Seq is not greater than the previous one.
 	OldSequence
-	// Fenced: the producer has begun a newer epoch, which is that of Known.
+	// Fenced means that the producer has started a newer epoch, which Rejection.Known holds.
 	Fenced
-	// EpochStart: a new epoch begins with 0.
+	// EpochStart means that the first request of a new epoch does not have sequence number 0.
 	EpochStart
-	// Missing: requests of the producer are missing before this one. Known has the last one.
+	// SequenceGap means that earlier requests of the producer are missing. Rejection.Known holds the last
+	// accepted one.
 	Missing
-	// TooManyParts: the fork would consist of more than MaxParts streams.
+	// TooManyParts means that the fork would inherit data from more than MaxParts streams.
 	TooManyParts
 )
 
-// Refusal is the error of a request that the state of the stream does not allow.
+// Rejection is the error for a request that the stream's state does not allow.
 type Refusal struct {
 	Reason Reason
 	Known  Producer
@@ -61,7 +62,8 @@ func (r *Refusal) Error() string {
 	}[r.Reason]
 }
 
-// Append gives the state after an append. It says repeated of a request that was taken before.
+// Append returns the state after an append, or a *Rejection. duplicate is set if the request was already
+// applied, in which case nothing needs to be written.
 func (s *Stream) Append(a *Append, now time.Time) (next State, repeated bool, err error) {
 	var refused *Refusal
 	if a.Producer != nil {
@@ -99,7 +101,8 @@ func (s *Stream) Append(a *Append, now time.Time) (next State, repeated bool, er
 	return next, false, nil
 }
 
-// Known is what the stream remembers of a producer.
+// LookupProducer returns the last accepted request of a producer. For an unknown producer it returns sequence
+// number -1 and false.
 func (s *State) Known(id string) (p Producer, known bool) {
 	i := slices.IndexFunc(s.Producers, func(p Producer) bool { return p.ID == id })
 	if i < 0 {
@@ -108,7 +111,8 @@ func (s *State) Known(id string) (p Producer, known bool) {
 	return s.Producers[i], true
 }
 
-// judge says whether a request of a producer is the next one, or one that was taken before.
+// checkProducer compares a request's epoch and sequence number with the producer's last accepted request. It
+// reports a duplicate or a rejection, or neither if the request is the next in sequence.
 func (s *Stream) judge(p *Producer) (repeated bool, refused *Refusal) {
 	last, known := s.Known(p.ID)
 	switch {
@@ -126,14 +130,14 @@ func (s *Stream) judge(p *Producer) (repeated bool, refused *Refusal) {
 	return false, nil
 }
 
-// sameType compares types of content without their parameters.
+// sameType reports whether two content types are equal, ignoring case and parameters.
 func sameType(a, b string) bool { return MediaType(a) == MediaType(b) }
 
-// MediaType is a type of content without its parameters, in lower case.
+// MediaType returns a content type in lower case and without its parameters.
 func MediaType(contentType string) string {
 	kind, _, _ := strings.Cut(contentType, ";")
 	return strings.ToLower(strings.TrimSpace(kind))
 }
 
-// IsJSON says whether the data of a stream are messages of JSON.
+// IsJSON reports whether a stream with this content type holds JSON messages.
 func IsJSON(contentType string) bool { return MediaType(contentType) == "application/json" }

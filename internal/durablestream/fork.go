@@ -7,21 +7,23 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Fork is what a stream has of the one that it forks. Nothing is copied: the fork reads the log of the other one, which
-// stays also when that stream is deleted.
+// Fork describes the data that a stream inherits from its source. No data is copied: the fork reads the
+// source's records, which remain in the log even if the source is deleted.
 type Fork struct {
-	// Parts are what the fork has from other streams, in their order.
+	// Parts are the spans inherited from other streams, in stream order.
 	Parts []Part `json:"parts,omitempty"`
-	// Shift is added to the epochs of the fork's own offsets, so that they come after those of Parts.
+	// Shift is added to the epochs of the fork's own offsets, so that they sort after the offsets in Parts.
 	Shift ident.Epoch `json:"shift,omitempty"`
-	// Origin is the place of the first record of the stream that was forked, which tells it from others of its name.
+	// Origin is the log position of the source's first record. It distinguishes the source from other streams
+	// that have had the same name.
 	Origin Offset `json:"origin,omitzero"`
 }
 
-// MaxParts is of how many streams a fork may consist.
+// MaxParts is the maximum number of streams from which a fork can inherit data.
 const MaxParts = 64
 
-// Part is a stretch of a stream: from a place in the log up to an offset.
+// Part is a span of the stream Name. It starts at the log position Begin and ends at the client-visible offset
+// End, inclusive.
 type Part struct {
 	Name  string      `json:"name"`
 	Begin Offset      `json:"begin"`
@@ -29,13 +31,13 @@ type Part struct {
 	Shift ident.Epoch `json:"shift,omitempty"`
 }
 
-// Offset is what clients are told of the version of a record.
+// Offset converts a record's version to the offset that clients see.
 func (p *Part) Offset(version Offset) Offset {
 	version.Epoch += p.Shift
 	return version
 }
 
-// After is the place of the first record of the part that comes after an offset.
+// After returns the log position from which to read the part's records that follow the client-visible offset o.
 func (p *Part) After(o Offset) Offset {
 	if o.Compare(p.Offset(p.Begin)) < 0 {
 		return p.Begin
@@ -45,18 +47,18 @@ func (p *Part) After(o Offset) Offset {
 
 func (s *Stream) shifted(version Offset) Offset { return (&Part{Shift: s.Shift}).Offset(version) }
 
-// After gives the parts of the stream that have data after an offset.
+// After returns the parts of the stream, including its own data, that end after o.
 func (s *Stream) After(o Offset) []Part {
 	all := append(slices.Clone(s.Parts), Part{Name: s.Name, Begin: s.begin(), End: s.End(), Shift: s.Shift})
 	return slices.DeleteFunc(all, func(p Part) bool { return p.End.Compare(o) <= 0 })
 }
 
-// until gives the parts of the stream that have its data up to an offset.
+// until returns the parts that hold the stream's data up to and including o.
 func (s *Stream) until(o Offset) (parts []Part) {
 	end := Offset{}
 	for _, p := range s.After(Offset{}) {
 		if p.End.Compare(end) <= 0 || end.Compare(o) >= 0 {
-			continue // a fork without data of its own ends where the last part does
+			continue // a fork without data of its own ends where its last inherited part ends
 		}
 		if p.End.Compare(o) > 0 {
 			p.End = o
@@ -66,8 +68,9 @@ func (s *Stream) until(o Offset) (parts []Part) {
 	return parts
 }
 
-// Fork gives the state of a new stream that begins with the data of another one up to an offset, and so many records of
-// data of its own.
+// Fork returns the state of a new stream that inherits the data of source up to the offset at. data is the
+// number of records of its own. The content type and expiry default to those of source. exists has the same
+// meaning as for Create.
 func (s *Stream) Fork(source *Stream, at Offset, c Config, data int, now time.Time) (next State, exists bool, err error) {
 	if next, exists, err = s.Create(c, data, now); exists || err != nil {
 		return next, exists, err
@@ -94,7 +97,7 @@ func (s *Stream) Fork(source *Stream, at Offset, c Config, data int, now time.Ti
 	return next, false, nil
 }
 
-// Forks says whether this is a fork of a stream, and not of another one that had its name.
+// IsForkOf reports whether s was forked from source itself, and not from another stream that had the same name.
 func (s *Stream) Forks(source *Stream) bool {
 	return s.Asked != nil && s.Asked.From == source.Name && s.Origin == source.begin()
 }

@@ -9,19 +9,19 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Offset says how far a stream was read: up to the record of its key that has this version. The zero Offset is
-// the start. Its text sorts as the records do.
+// Offset is a read position in a stream, given as the version of the last record read. The zero Offset is the
+// start of the stream. The text form sorts in record order.
 type Offset keytable.Version
 
-// digits is the width of a number in the text of an Offset.
+// digits is the width of each of the two numbers in an Offset's text form.
 const digits = 16
 
-// MaxNumber is above the numbers that the text of an Offset has room for.
+// MaxNumber is the exclusive upper limit of the numbers that fit into an Offset's text form.
 const MaxNumber = 1e16
 
 func (o Offset) String() string { return fmt.Sprintf("%0*d_%0*d", digits, o.Epoch, digits, o.Offset) }
 
-// ParseOffset reads what String wrote, and nothing else.
+// ParseOffset parses the output of String. It rejects every other spelling.
 func ParseOffset(s string) (o Offset, ok bool) {
 	if len(s) != 2*digits+1 || s[digits] != '_' {
 		return o, false
@@ -35,15 +35,15 @@ func ParseOffset(s string) (o Offset, ok bool) {
 	return o, err == nil && o.String() == s
 }
 
-// Compare orders offsets as the records of the stream stand.
+// Compare returns -1, 0 or +1 if o is before, equal to or after p.
 func (o Offset) Compare(p Offset) int {
 	return cmp.Or(cmp.Compare(o.Epoch, p.Epoch), cmp.Compare(o.Offset, p.Offset))
 }
 
-// MarshalText is of encoding.TextMarshaler.
+// MarshalText implements encoding.TextMarshaler.
 func (o Offset) MarshalText() ([]byte, error) { return []byte(o.String()), nil }
 
-// UnmarshalText is of encoding.TextUnmarshaler.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (o *Offset) UnmarshalText(text []byte) error {
 	read, ok := ParseOffset(string(text))
 	if !ok {

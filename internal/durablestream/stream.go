@@ -1,9 +1,9 @@
-// Package durablestream decides what becomes of the requests of Durable Streams, an open protocol over HTTP
-// (https://github.com/durable-streams/durable-streams).
+// Package durablestream implements the state transitions of Durable Streams, an open protocol over HTTP
+// (https://github.com/durable-streams/durable-streams). It is deterministic and does no I/O.
 //
-// A stream is a key of a log. What a request appends ends with a record that has the State of the stream from then
-// on: data and state are written together, and the newest record of the key has all that the next request needs. The
-// package is pure.
+// Each stream is one key of a log. Every write is a batch of data records followed by a record that holds the
+// new [State]. Data and state are therefore written atomically, and the key's newest record is all that is
+// needed to evaluate the next request.
 package durablestream
 
 import (
@@ -20,42 +20,47 @@ const Topic = "streams"
 // StateHeader is the only header of a record that holds a State or a list of forks. Data records have no headers.
 const StateHeader = "quire-stream"
 
-// State is what a stream remembers.
+// State is the metadata of a stream, stored as JSON in the last record of each write.
 type State struct {
 	Config
-	// Asked is what the client has said of a fork. The rest is as it was with the stream that it forks.
+	// Asked is the configuration that the client requested for a fork, before defaults were inherited from the
+	// source. It is nil for other streams.
 	Asked *Config `json:"asked,omitempty"`
-	// Ends is when the stream is gone unless somebody uses it before, in milliseconds of Unix time; 0 is never.
+	// Ends is the expiry time in Unix milliseconds, or 0 for none. If the stream has a TTL, using it extends
+	// this time.
 	Ends    int64 `json:"ends,omitempty"`
 	Deleted bool  `json:"deleted,omitempty"`
 	// Sequence is the last Stream-Seq.
 	Sequence string `json:"sequence,omitempty"`
-	// Producers are those that were heard of last, in that order.
+	// Producers holds the last request of each recent producer, least recent first.
 	Producers []Producer `json:"producers,omitempty"`
-	// Data counts the records with data that stand before this one and were appended with it.
+	// Data is the number of data records that precede this record in the same batch.
 	Data int `json:"data,omitempty"`
-	// Begin is the place of the first record of the stream, and Tail the offset of its newest data. Where they are
-	// zero, they follow from the place of this record.
+	// Begin is the log position of the stream's first record, and Tail is the offset of its newest data. If
+	// either is zero, it is derived from the position of this record, which is not known when the record is
+	// written.
 	Begin Offset `json:"begin,omitzero"`
 	Tail  Offset `json:"tail,omitzero"`
 	Fork
 }
 
-// Config is what a client says of a stream when it creates it.
+// Config holds the settings with which a client creates a stream.
 type Config struct {
 	ContentType string `json:"content_type,omitempty"`
-	// TTL is for how many seconds the stream is there after its last use, and ExpiresAt until when, whatever happens.
+	// TTL is the number of seconds for which the stream is kept after its last use. ExpiresAt is a fixed expiry
+	// time in RFC 3339 format.
 	TTL       int64  `json:"ttl,omitempty"`
 	ExpiresAt string `json:"expires_at,omitempty"`
 	Closed    bool   `json:"closed,omitempty"`
-	// From is the name of the stream that a fork continues, from an offset of that on, and so many bytes or messages
-	// of what comes next there.
+	// From is the source stream of a fork. The fork inherits its data up to FromOffset, plus the next FromNext
+	// bytes or messages.
 	From       string `json:"from,omitempty"`
 	FromOffset string `json:"from_offset,omitempty"`
 	FromNext   int64  `json:"from_next,omitempty"`
 }
 
-// same says whether the stream is as it is asked for.
+// matchesConfig reports whether c is the configuration with which the stream was created. c.Closed is compared
+// with the stream's current state.
 func (s *State) same(c *Config) bool {
 	asked := s.Config
 	if s.Asked != nil {
@@ -68,30 +73,31 @@ func (s *State) same(c *Config) bool {
 	return asked == *c
 }
 
-// Producer is the last request of a producer that was taken.
+// Producer identifies one request of an idempotent producer.
 type Producer struct {
 	ID       string `json:"id"`
 	Epoch    int64  `json:"epoch"`
 	Sequence int64  `json:"sequence"`
 }
 
-// MaxProducers is how many producers a stream remembers. Whoever was silent for longest is forgotten.
+// MaxProducers is the number of producers that a stream tracks. Beyond it, the least recently active one is
+// evicted.
 const MaxProducers = 100
 
-// Stream is a key as its newest record has it.
+// Stream is the current state of a stream, as read from the newest record of its key.
 type Stream struct {
 	State
 	Name string
-	// At is the version of that record, zero if there is none.
+	// At is the version of the newest record, or zero if the key has none.
 	At Offset
 }
 
-// Live says whether the stream is there.
+// Live reports whether the stream exists and is neither deleted nor expired.
 func (s *Stream) Live(now time.Time) bool {
 	return s.At != Offset{} && !s.Deleted && (s.Ends == 0 || now.UnixMilli() < s.Ends)
 }
 
-// End is the offset behind the newest data.
+// End returns the offset that a reader has after reading all data.
 func (s *Stream) End() Offset {
 	if s.Tail != (Offset{}) {
 		return s.Tail
@@ -99,7 +105,7 @@ func (s *Stream) End() Offset {
 	return s.shifted(s.At)
 }
 
-// begin is the place of the first record.
+// begin returns the log position of the stream's first record.
 func (s *Stream) begin() Offset {
 	if s.Begin != (Offset{}) {
 		return s.Begin
@@ -107,8 +113,8 @@ func (s *Stream) begin() Offset {
 	return Offset{Epoch: s.At.Epoch, Offset: s.At.Offset - ident.Offset(s.Data)}
 }
 
-// Create gives the state of a new stream, with so many records of data. It says exists if the stream is there as it
-// is asked for.
+// Create returns the state of a new stream with the given number of data records. If the stream already exists
+// with the same configuration, it sets exists; with a different one, it returns a *Rejection.
 func (s *Stream) Create(c Config, data int, now time.Time) (next State, exists bool, err error) {
 	if s.Live(now) {
 		if !s.same(&c) {
@@ -121,8 +127,8 @@ func (s *Stream) Create(c Config, data int, now time.Time) (next State, exists b
 	return next, false, nil
 }
 
-// use has a stream with a TTL stay. It stays a quarter longer than that says, so that not every reading has to write
-// down that there was one.
+// renewExpiry sets Ends from the TTL or ExpiresAt. It adds 25% to a TTL, so that most reads do not have to
+// write a renewal.
 func (s *State) use(now time.Time) {
 	if s.TTL > 0 {
 		s.Ends = now.UnixMilli() + s.lifetime()*1250
@@ -137,7 +143,8 @@ const maxLifetimeSeconds = 1 << 40
 // lifetime returns the TTL to compute with, in seconds.
 func (s *State) lifetime() int64 { return min(s.TTL, maxLifetimeSeconds) }
 
-// Read gives the state that has to be written since the stream is read, if any has.
+// Read returns the state after a read. changes is set if less than one TTL remains, in which case the caller
+// must write next to renew the expiry.
 func (s *Stream) Read(now time.Time) (next State, changes bool) {
 	if s.TTL == 0 || s.Ends-now.UnixMilli() >= s.lifetime()*1000 {
 		return s.State, false
@@ -147,12 +154,12 @@ func (s *Stream) Read(now time.Time) (next State, changes bool) {
 	return next, true
 }
 
-// Delete gives the state of the stream when it is gone.
+// Delete returns the state that marks the stream as deleted.
 func (s *Stream) Delete() State {
 	return State{Deleted: true, Begin: s.begin(), Asked: s.Asked, Fork: Fork{Origin: s.Origin}}
 }
 
-// next is the state after an append of so many records of data.
+// next returns a copy of the state, updated for a write with the given number of data records.
 func (s *Stream) next(data int) State {
 	next := s.State
 	next.Producers = slices.Clone(s.Producers)
