@@ -1,6 +1,6 @@
 package jsonl
 
-// Node is a node of a cluster.
+// Node is the JSON form of a cluster node's status.
 type Node struct {
 	Node       string            `json:"node"`
 	Alive      bool              `json:"alive"`
@@ -21,7 +21,7 @@ type Node struct {
 	Written      uint64 `json:"written"`
 }
 
-// TopicHealth is what a topic lacks.
+// TopicHealth is the JSON form of a topic's availability and replication status.
 type TopicHealth struct {
 	Topic         string `json:"topic"`
 	Ranges        int    `json:"ranges"`
@@ -36,7 +36,7 @@ type TopicHealth struct {
 	ZonesWanted   int    `json:"zones_wanted"`
 }
 
-// Vnode is a shard of the catalog.
+// Vnode is the JSON form of one shard of the catalog.
 type Vnode struct {
 	Number    int      `json:"vnode"`
 	Parts     int      `json:"parts"`

@@ -1,6 +1,7 @@
-// Package jsonl has records as lines of JSON: `quire consume --json` and the HTTP server write them, and
-// `quire produce --format jsonl` and the HTTP server read them. A key, a value or a header is a string if
-// it is UTF-8, and {"base64":"…"} otherwise, so that what is read is what was written.
+// Package jsonl encodes and decodes records as JSON Lines. `quire consume --json` and the HTTP server write
+// this format, and `quire produce --format jsonl` and the HTTP server read it. Keys, values and header values
+// are JSON strings if they are valid UTF-8 and {"base64":"…"} otherwise, so arbitrary bytes survive a round
+// trip.
 package jsonl
 
 import (
@@ -13,7 +14,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// AppendRecord appends the object of a record, and its version if that is not empty.
+// AppendRecord appends rec as a JSON object. The field "version" is omitted if version is empty.
 func AppendRecord(dst []byte, rec *record.Record, version string) []byte {
 	dst = AppendBytes(append(dst, `{"type":"record","key":`...), rec.Key)
 	dst = AppendValue(append(dst, `,"value":`...), rec.Value)
@@ -35,7 +36,8 @@ func AppendRecord(dst []byte, rec *record.Record, version string) []byte {
 	return append(dst, '}')
 }
 
-// AppendGap appends the object that stands where records are missing. How many is null if that is not known.
+// AppendGap appends the JSON object that marks missing records. Its field "records" is null unless known is
+// set.
 func AppendGap(dst []byte, reason string, records uint64, known bool) []byte {
 	dst = append(AppendString(append(dst, `{"type":"gap","reason":`...), reason), `,"records":`...)
 	if known {
@@ -59,7 +61,7 @@ func AppendBytes(dst, b []byte) []byte {
 	return append(dst, `"}`...)
 }
 
-// AppendValue is AppendBytes for a value, of which nil is an empty one.
+// AppendValue is like AppendBytes, but encodes nil as an empty string.
 func AppendValue(dst, b []byte) []byte {
 	if b == nil {
 		return append(dst, `""`...)
@@ -67,10 +69,10 @@ func AppendValue(dst, b []byte) []byte {
 	return AppendBytes(dst, b)
 }
 
-// timeLayout has microseconds, which is what records keep.
+// timeLayout is RFC 3339 with microseconds, the precision of record timestamps.
 const timeLayout = "2006-01-02T15:04:05.000000Z07:00"
 
-// Time is how times appear in JSON.
+// Time formats t as in JSON output: RFC 3339 in UTC, with microseconds.
 func Time(t time.Time) string { return t.UTC().Format(timeLayout) }
 
 // AppendTime appends a time as a JSON string.
@@ -92,10 +94,10 @@ func AppendTime(dst []byte, t time.Time) []byte {
 	return append(dst, 'Z', '"')
 }
 
-// two appends the two digits of n.
+// appendTwoDigits appends n, which must be between 0 and 99, as two decimal digits.
 func two(dst []byte, n int) []byte { return append(dst, byte('0'+n/10), byte('0'+n%10)) }
 
-// appendHeaders appends headers as one object. A name that repeats has an array of its values.
+// appendHeaders appends headers as one JSON object. The values of a repeated name form an array.
 func appendHeaders(dst []byte, headers []record.Header) []byte {
 	dst = append(dst, '{')
 	first := true
@@ -123,7 +125,8 @@ func seenBefore(headers []record.Header, i int) bool {
 	return false
 }
 
-// appendHeaderValues appends the values of all headers named as the first is.
+// appendHeaderValues appends the values of all headers with the same name as headers[0], as an array if there
+// are several.
 func appendHeaderValues(dst []byte, headers []record.Header) []byte {
 	at, n := len(dst), 0
 	dst = append(dst, '[')

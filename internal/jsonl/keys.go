@@ -7,14 +7,15 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Item is a key of a cache with its value. Expires is zero for never.
+// Item is a cache entry. Expires is zero if it does not expire.
 type Item struct {
 	Key, Value       []byte
 	Version          string
 	Expires, Written time.Time
 }
 
-// AppendItem appends the object of a key with its value. Kind, if not empty, says what a watch tells of it.
+// AppendItem appends a cache entry as a JSON object. kind, if not empty, is the type of a watch event and is
+// written as the field "type".
 func AppendItem(dst []byte, kind string, i *Item) []byte {
 	dst = append(dst, '{')
 	if kind != "" {
@@ -31,7 +32,7 @@ func AppendItem(dst []byte, kind string, i *Item) []byte {
 	return append(AppendTime(append(dst, `,"written":`...), i.Written), '}')
 }
 
-// Sum is a counter with its sum. A nil Key is left out: whoever asks for one counter has it.
+// Sum is the value of a counter. A nil Key is omitted from the JSON, as in the response for a single counter.
 type Sum struct {
 	Key     []byte
 	Sum     int64
@@ -39,7 +40,7 @@ type Sum struct {
 	Expires time.Time
 }
 
-// AppendSum appends the object of a counter.
+// AppendSum appends a counter as a JSON object.
 func AppendSum(dst []byte, s *Sum) []byte {
 	dst = append(dst, '{')
 	if s.Key != nil {
@@ -55,7 +56,7 @@ func AppendSum(dst []byte, s *Sum) []byte {
 	return append(dst, '}')
 }
 
-// Job is a record that a queue has handed out.
+// Job is a record delivered by a queue.
 type Job struct {
 	Receipt string
 	Attempt int
@@ -63,7 +64,7 @@ type Job struct {
 	ID      string
 }
 
-// AppendJob appends the object of a record of a queue, which is one of a record as well.
+// AppendJob appends a job as a JSON object, which includes all fields of its record.
 func AppendJob(dst []byte, j *Job) []byte {
 	dst = AppendString(append(dst, `{"receipt":`...), j.Receipt)
 	dst = strconv.AppendInt(append(dst, `,"attempt":`...), int64(j.Attempt), 10)
@@ -71,7 +72,7 @@ func AppendJob(dst []byte, j *Job) []byte {
 	return append(AppendString(append(dst, `,"id":`...), j.ID), '}')
 }
 
-// Letter is a record that a queue has given up.
+// Letter is a dead letter: a record that a queue has stopped delivering.
 type Letter struct {
 	ID       string
 	Attempts int
@@ -81,7 +82,7 @@ type Letter struct {
 	RecordID string
 }
 
-// AppendLetter appends the object of a dead letter, which is one of a record as well.
+// AppendLetter appends a dead letter as a JSON object, which includes all fields of its record.
 func AppendLetter(dst []byte, l *Letter) []byte {
 	dst = AppendString(append(dst, `{"id":`...), l.ID)
 	dst = strconv.AppendInt(append(dst, `,"attempts":`...), int64(l.Attempts), 10)
@@ -91,7 +92,7 @@ func AppendLetter(dst []byte, l *Letter) []byte {
 	return append(AppendString(append(dst, `,"record_id":`...), l.RecordID), '}')
 }
 
-// appendMembers appends the members of a record's object behind others.
+// appendMembers appends the fields of a record to an open JSON object that already has at least one field.
 func appendMembers(dst []byte, rec *record.Record) []byte {
 	at := len(dst)
 	dst = AppendRecord(dst, rec, "")

@@ -15,28 +15,29 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// The faults of a line for which a caller may know what to do.
+// Parse errors that callers may want to handle specially.
 var (
-	// ErrText: a value is neither a string nor {"base64":"…"}.
+	// ErrText reports a key or value that is neither a string nor {"base64":"…"}.
 	ErrText = errors.New(`keys and values are strings or {"base64": "…"}`)
-	// ErrField: the object has a field that records do not have.
+	// ErrField reports an unknown field.
 	ErrField = errors.New("json: unknown field")
-	// ErrUTF8: the line is no text.
+	// ErrUTF8 reports a line that is not valid UTF-8.
 	ErrUTF8 = errors.New(`it is not UTF-8: write other bytes as {"base64": "…"}`)
-	// ErrOther: the object is one of those that stand between records, a gap or a cursor.
+	// ErrNotRecord reports a gap or cursor object, which can appear between records in the output of a read.
 	ErrOther = errors.New("it is no record")
-	// ErrCut: the object is not whole.
+	// ErrTruncated reports an incomplete JSON object.
 	ErrCut = fmt.Errorf("unexpected end of JSON: %w", io.ErrUnexpectedEOF)
 )
 
-// fields are those of a record. What is not set from a line is there because it is printed.
+// fields lists the accepted field names. Some are ignored on input, and are accepted only so that printed
+// records can be read back.
 var fields = []string{
 	"type", "key", "value", "headers", "time", "append_time", "deleted", "expires", "not_before", "version", "written", "record_id",
 	"delta", "sum",
 }
 
-// Parse reads the object of a record over rec, whose fields stay as they are where the object has none. The
-// record shares the bytes of the line. When reads a time, which is the text of a string or of a number.
+// Parse decodes a JSON object into rec. Fields that are absent or null leave rec unchanged. The record may
+// point into line. parseTime converts the text of a JSON string or number to a time.
 func Parse(line []byte, rec *record.Record, when func(string) (time.Time, error)) error {
 	if !utf8.Valid(line) {
 		return ErrUTF8
@@ -103,7 +104,7 @@ var (
 	appendTimeField = 1 << slices.Index(fields, "append_time")
 )
 
-// fieldOf finds a field by its name, in whatever case.
+// fieldOf returns the index of name in fields, ignoring case, or -1.
 func fieldOf(name []byte) int {
 	for i, f := range fields {
 		if string(name) == f {
@@ -118,7 +119,7 @@ func fieldOf(name []byte) int {
 	return -1
 }
 
-// set takes one field.
+// set decodes one JSON field into rec.
 func set(rec *record.Record, field string, raw []byte, when func(string) (time.Time, error)) (err error) {
 	if string(raw) == "null" {
 		return nil
@@ -152,7 +153,7 @@ func set(rec *record.Record, field string, raw []byte, when func(string) (time.T
 	return err
 }
 
-// moment reads a time: a string, or a number since 1970. That of an empty text is none.
+// parseTimeField decodes a time from a JSON string or a Unix timestamp. An empty string yields the zero time.
 func moment(raw []byte, when func(string) (time.Time, error)) (time.Time, error) {
 	text := raw
 	if raw[0] == '"' {
@@ -167,8 +168,8 @@ func moment(raw []byte, when func(string) (time.Time, error)) (time.Time, error)
 	return when(string(text))
 }
 
-// Text gives the bytes that a JSON value stands for: a string, or {"base64":"…"}. They are those of raw where
-// that has no escapes.
+// Text decodes a JSON string or a {"base64":"…"} object. For a string without escapes, the result points into
+// raw.
 func Text(raw []byte) ([]byte, error) {
 	if raw[0] == '"' {
 		if bytes.IndexByte(raw, '\\') < 0 {
@@ -194,15 +195,16 @@ func Text(raw []byte) ([]byte, error) {
 	return *o.Base64, nil
 }
 
-// replaced says whether s has replacement characters that b, the JSON that it was read from,
-// has not: where b escapes half of a surrogate pair, encoding/json puts one in silently.
+// hasLoneSurrogate reports whether s has more U+FFFD characters than b, the JSON that it was decoded from.
+// encoding/json silently substitutes that character for an unpaired surrogate escape.
 func replaced(s string, b []byte) bool {
 	const mark = "\ufffd"
 	n := strings.Count(s, mark)
 	return n > 0 && n > bytes.Count(b, []byte(mark))+bytes.Count(bytes.ToLower(b), []byte(`\ufffd`))
 }
 
-// parseHeaders reads an object of values, in its order. An array stands for several headers of one name.
+// parseHeaders decodes a JSON object into headers, preserving their order. An array yields several headers with
+// the same name.
 func parseHeaders(raw []byte) (headers []record.Header, err error) {
 	s := scanner{rest: raw}
 	if raw[0] != '{' {
@@ -238,7 +240,7 @@ func parseHeaders(raw []byte) (headers []record.Header, err error) {
 	return headers, nil
 }
 
-// isOther says whether a line is one of the other objects that stand between records: a gap or a cursor.
+// isGapOrCursor reports whether line is a gap or cursor object.
 func isOther(line []byte) bool {
 	var kind struct {
 		Type string `json:"type"`

@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// Range is a range of a topic as an operator sees it. Positions are hexadecimal text, since JSON's numbers cannot hold
-// them everywhere.
+// Range is the JSON form of a topic's range in operator views. Key positions are hexadecimal strings, because
+// not all JSON parsers support 64-bit integers.
 type Range struct {
 	ID      uint64 `json:"id"`
 	First   string `json:"first_position"`
@@ -16,21 +16,21 @@ type Range struct {
 	End     uint64 `json:"end_offset"`
 	Records uint64 `json:"records"`
 	Bytes   uint64 `json:"bytes"`
-	// ByLoad: the broker has split the topic where the range begins, since much was written there.
+	// ByLoad is set if the range's lower boundary comes from an automatic split under write load.
 	ByLoad bool `json:"by_load"`
-	// Rate is what is written to it each second. If one key has so much of that that a split would not help, HotKey is
-	// that and HotPercent its part.
+	// Rate is the write throughput in bytes per second. If one key accounts for so much of it that a split
+	// would not help, HotKey is that key and HotPercent is its share.
 	Rate       uint64          `json:"bytes_per_second"`
 	HotKey     json.RawMessage `json:"hot_key,omitempty"`
 	HotPercent int             `json:"hot_percent,omitempty"`
 	Segments   []Segment       `json:"segments"`
-	// Parents are the ranges that this one continues; one that has Children
-	// takes no more records.
+	// Parents are the ranges that were split or merged to create this one. A range with Children accepts no
+	// more records.
 	Parents  []uint64 `json:"parents"`
 	Children []uint64 `json:"children"`
 }
 
-// Segment is a segment of a range.
+// Segment is the JSON form of a segment of a range.
 type Segment struct {
 	ID     uint64 `json:"id"`
 	Epoch  uint64 `json:"epoch"`
@@ -38,14 +38,14 @@ type Segment struct {
 	End    uint64 `json:"end_offset"`
 	Sealed bool   `json:"sealed"`
 	Bytes  uint64 `json:"bytes"`
-	// Nodes have all of it. A broker that is alone has none.
+	// Nodes lists the nodes that hold a complete replica. It is empty on a single-node broker.
 	Nodes []string `json:"nodes"`
 }
 
-// Position is a position of the keyspace.
+// Position formats a keyspace position as 16 hexadecimal digits.
 func Position(p uint64) string { return fmt.Sprintf("%016x", p) }
 
-// Key is a key that may be missing.
+// Key encodes an optional key as JSON. It returns nil for a nil key, so that omitempty drops the field.
 func Key(b []byte) json.RawMessage {
 	if b == nil {
 		return nil

@@ -5,10 +5,11 @@ import (
 	"fmt"
 )
 
-// scanner cuts an object into its members. It finds where a value ends; whoever takes the value checks it.
+// scanner splits a JSON object into its members. It only finds the end of each value; the caller must validate
+// it.
 type scanner struct{ rest []byte }
 
-// trim takes white space off.
+// trim skips leading white space and returns the remaining input.
 func (s *scanner) trim() []byte {
 	for len(s.rest) > 0 && (s.rest[0] == ' ' || s.rest[0] == '\t' || s.rest[0] == '\n' || s.rest[0] == '\r') {
 		s.rest = s.rest[1:]
@@ -16,7 +17,7 @@ func (s *scanner) trim() []byte {
 	return s.rest
 }
 
-// skip passes c, if that is next.
+// skip consumes c if it is the next byte after any white space, and reports whether it did.
 func (s *scanner) skip(c byte) bool {
 	if rest := s.trim(); len(rest) == 0 || rest[0] != c {
 		return false
@@ -35,7 +36,7 @@ func (s *scanner) expect(c byte) error {
 	return fmt.Errorf("%q stands where %q is to be", s.rest[0], c)
 }
 
-// member gives the name and the value of the next member.
+// member returns the decoded name and the raw value of the next member.
 func (s *scanner) member() (name, value []byte, err error) {
 	if rest := s.trim(); len(rest) > 0 && rest[0] != '"' {
 		return nil, nil, fmt.Errorf("%q stands where the name of a field is to be", rest[0])
@@ -52,7 +53,7 @@ func (s *scanner) member() (name, value []byte, err error) {
 	return name, value, err
 }
 
-// value gives the bytes of the next value, which are never none.
+// value returns the raw bytes of the next value. They are not empty unless there is an error.
 func (s *scanner) value() (value []byte, err error) {
 	rest, n := s.trim(), 0
 	if len(rest) == 0 {
@@ -72,7 +73,7 @@ func (s *scanner) value() (value []byte, err error) {
 	return rest[:n:n], err
 }
 
-// nestedEnd is how long the object or array is with which b begins.
+// nestedEnd returns the length of the object or array at the start of b.
 func nestedEnd(b []byte) (int, error) {
 	for i, depth := 0, 0; i < len(b); i++ {
 		switch b[i] {
@@ -93,7 +94,7 @@ func nestedEnd(b []byte) (int, error) {
 	return 0, ErrCut
 }
 
-// stringEnd is how long the string is with which b begins.
+// stringEnd returns the length of the string at the start of b, including its quotes.
 func stringEnd(b []byte) (int, error) {
 	for i := 1; i < len(b); i++ {
 		if i += special(b[i:]); i >= len(b) {
@@ -111,7 +112,7 @@ func stringEnd(b []byte) (int, error) {
 	return 0, ErrCut
 }
 
-// wordEnd is how long the number, or the word, is with which b begins.
+// wordEnd returns the length of the number or literal at the start of b.
 func wordEnd(b []byte) int {
 	for i, c := range b {
 		if !(c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '.' || c == '-' || c == '+' || c == 'E') {

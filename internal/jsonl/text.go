@@ -5,8 +5,9 @@ import (
 	"math/bits"
 )
 
-// special is where the first byte of b stands that a JSON string has escaped: a quote, a backslash or a control
-// character. It is len(b) without any. Values are long and seldom have one, so eight bytes are looked at at once.
+// indexSpecial returns the index of the first byte that must be escaped in a JSON string (a quote, backslash or
+// control character), or len(b) if there is none. Values are long and rarely contain one, so it tests eight
+// bytes at a time.
 func special(b []byte) int {
 	const (
 		ones  = 0x0101010101010101
@@ -16,7 +17,7 @@ func special(b []byte) int {
 	for ; i+8 <= len(b); i += 8 {
 		x := binary.LittleEndian.Uint64(b[i:])
 		quote, slash := x^(ones*'"'), x^(ones*'\\')
-		// The lowest bit that is set is that of the first such byte; those above it may be wrong.
+		// The lowest set bit marks the first match. Higher bits may be false positives.
 		if found := ((x-ones*' ')&^x | (quote-ones)&^quote | (slash-ones)&^slash) & highs; found != 0 {
 			return i + bits.TrailingZeros64(found)/8
 		}
@@ -55,7 +56,7 @@ func AppendString(dst []byte, s string) []byte {
 	return append(dst, '"')
 }
 
-// escape appends a character in its escaped form.
+// escape appends the JSON escape sequence for c.
 func escape(dst []byte, c byte) []byte {
 	const hex = "0123456789abcdef"
 	switch c {

@@ -95,8 +95,8 @@ func yearFirst(date string, order DateOrder) (string, error) {
 	return "", ErrDateOrder
 }
 
-// sinceEpoch reads seconds, milliseconds, microseconds or nanoseconds since 1970. Their digits tell
-// which, from the year 2001 to 2286; other numbers could be several of them.
+// sinceEpoch parses a Unix timestamp in seconds, milliseconds, microseconds or nanoseconds. It infers the unit
+// from the number of digits, which works for the years 2001 to 2286, and rejects other lengths as ambiguous.
 func sinceEpoch(text string) (time.Time, bool) {
 	whole, fraction, _ := strings.Cut(text, ".")
 	n, err := strconv.ParseInt(whole, 10, 64)
