@@ -18,10 +18,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// builders keeps the working memory of encoding.
+// builders pools batch builders so that their buffers are reused.
 var builders = sync.Pool{New: func() any { return batch.NewBuilder(batch.Options{}) }}
 
-// append writes the body: one value, or many records.
+// append handles a POST of records. The body is either a single value or JSON Lines with one record per line.
 func (q *request) append() error {
 	t, err := q.broker.Lookup(q.topic)
 	if err != nil {
@@ -37,13 +37,14 @@ func (q *request) append() error {
 	return q.appendValue(int(info.Settings.MaxValueBytes), info.Settings.KeyIndex)
 }
 
-// isLines says whether a body has many records. Any other type is that of a value, which is nobody's business.
+// isLines reports whether a content type denotes JSON Lines. A body of any other type is an opaque value.
 func isLines(contentType string) bool {
 	kind, _, _ := mime.ParseMediaType(contentType)
 	return kind == linesType || kind == "application/ndjson" || kind == "application/jsonl"
 }
 
-// appendValue writes the body as one record.
+// appendValue appends the body as the value of one record. indexed is set if the topic has a key index, in
+// which case the response includes the record's version.
 func (q *request) appendValue(most int, indexed bool) error {
 	rec := record.Record{Time: time.Now()}
 	err := q.describe(&rec)
@@ -91,7 +92,8 @@ func (q *request) appendValue(most int, indexed bool) error {
 	return q.json(append(appendWindowWarning(line, res.ShortWindow), '}', '\n'))
 }
 
-// one is the batch of a single record, with its producer's number if that is not nil.
+// singleRecordBatch encodes rec as a batch. If by is not nil, the batch carries its producer ID and sequence
+// number.
 func one(rec *record.Record, by *batch.Producer) ([]byte, error) {
 	b := builders.Get().(*batch.Builder)
 	defer builders.Put(b)
@@ -106,7 +108,7 @@ func one(rec *record.Record, by *batch.Producer) ([]byte, error) {
 	return b.Finish(), nil
 }
 
-// describe takes what the query says of a record.
+// parseRecordParams sets the key, headers, time and delay of rec from the query.
 func (q *request) describe(rec *record.Record) (err error) {
 	if rec.Key, err = q.key(); err != nil {
 		return err
@@ -130,7 +132,8 @@ func (q *request) describe(rec *record.Record) (err error) {
 	return err
 }
 
-// value reads the body whole, of at most so many bytes. The memory is given back with release.
+// readBody reads the whole request body, which must not exceed maxBytes. The body counts against the server's
+// memory budget until the caller calls release.
 func (q *request) value(most int) (value []byte, release func(), err error) {
 	if err := q.plain(); err != nil {
 		return nil, nil, err
@@ -151,7 +154,7 @@ func (q *request) value(most int) (value []byte, release func(), err error) {
 		value = make([]byte, q.ContentLength)
 		_, err = io.ReadFull(q.Body, value)
 		if err == nil {
-			_, err = q.Body.Read(make([]byte, 1)) // the end, so that the connection is watched from here on
+			_, err = q.Body.Read(make([]byte, 1)) // read to EOF so that net/http starts watching for a disconnect
 		}
 		if errors.Is(err, io.EOF) {
 			err = nil
@@ -167,7 +170,7 @@ func (q *request) value(most int) (value []byte, release func(), err error) {
 	return value, release, nil
 }
 
-// plain refuses a body that is compressed: what it unpacks to may be any size.
+// rejectCompressed returns an error for a compressed body, because its decompressed size would be unbounded.
 func (q *request) plain() error {
 	if coding := q.Header.Get("Content-Encoding"); coding != "" && coding != "identity" {
 		return &refusal{
@@ -178,7 +181,8 @@ func (q *request) plain() error {
 	return nil
 }
 
-// cutOff is the error of a body that does not come to its end.
+// bodyReadError converts an error from reading the body into a client error, unless it already has a status
+// code.
 func cutOff(err error) error {
 	if coded := (*status.Error)(nil); errors.As(err, &coded) {
 		return err
@@ -186,7 +190,7 @@ func cutOff(err error) error {
 	return &refusal{err: invalid("the body was cut off: %w", err), hint: "send it again"}
 }
 
-// produce hands a batch to the broker and waits for its answer.
+// produce submits a batch and waits for the result or for the request to be canceled.
 func (q *request) produce(req topics.ProduceRequest) (leader.Result, error) {
 	type answer struct {
 		res leader.Result
@@ -202,7 +206,7 @@ func (q *request) produce(req topics.ProduceRequest) (leader.Result, error) {
 	}
 }
 
-// refusedRecord is why a record has no encoding.
+// encodingError converts an error from encoding a record into a status error.
 func refusedRecord(err error) error {
 	if errors.Is(err, batch.ErrTooLarge) {
 		return status.New(status.RecordTooLarge, "%w", err)
@@ -210,9 +214,9 @@ func refusedRecord(err error) error {
 	return invalid("%w", err)
 }
 
-// json answers with JSON.
+// writeJSONBytes sends body, which is already encoded, as a JSON response.
 func (q *request) json(body []byte) error {
 	q.w.Header().Set("Content-Type", "application/json")
-	_, _ = q.w.Write(body) // a client that is gone needs no answer
+	_, _ = q.w.Write(body) // fails only if the client has disconnected
 	return nil
 }

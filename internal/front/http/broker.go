@@ -12,34 +12,36 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// Broker is what this server asks of a broker, a [node.Broker]. Errors with a code are *status.Error.
+// Broker is the subset of [node.Broker] that the server uses. Errors with a code are of type *status.Error.
 type Broker interface {
-	// Ready is nil when the broker serves, and else says why it does not.
+	// Ready returns nil if the broker is serving, and otherwise the reason why it is not.
 	Ready() error
-	// Needs refuses what nodes of an older version do not know.
+	// RequireFeatureLevel returns an error if the cluster has not reached a feature level. what names the
+	// feature in the error.
 	Needs(level int, what string) error
 	records
 	administration
 }
 
-// records are those of topics, and the keys that are made of them.
+// records is the part of Broker that reads and writes records and keys.
 type records interface {
-	// Lookup finds a topic, whose type and settings a request may need before its body is read.
+	// Lookup returns the named topic. A handler may need its type and settings before reading the body.
 	Lookup(name string) (*topics.Topic, error)
-	// Produce never blocks. The batch of req belongs to the broker. done is called exactly once, from any
-	// goroutine, and is quick.
+	// Produce appends a batch without blocking, and takes ownership of it. done is called exactly once, from
+	// any goroutine, and must return quickly.
 	Produce(req topics.ProduceRequest, done func(leader.Result, error))
-	// Fetch waits up to req.Wait for a first record. The bytes of the delivery are shared and are not changed.
+	// Fetch reads records, waiting up to req.Wait for the first. The returned bytes are shared and must not be
+	// modified.
 	Fetch(ctx context.Context, req stream.FetchRequest) (stream.Delivery, error)
-	// Subscribe is closed by this server.
+	// Subscribe starts a subscription, which the caller must close.
 	Subscribe(ctx context.Context, req stream.SubscribeRequest) (*stream.Subscription, error)
-	// WriteKey never blocks, as Produce does.
+	// WriteKey writes one key without blocking, and calls done as Produce does.
 	WriteKey(w leader.KeyWrite, done func(keys.KeyResult, error))
 	ReadKey(ctx context.Context, q keys.KeyRead) (keys.KeyValue, error)
 	ScanKeys(ctx context.Context, q keys.KeyScan) (keys.KeyPage, error)
 }
 
-// administration is about topics and nodes.
+// administration is the part of Broker that manages topics and nodes.
 type administration interface {
 	CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error)
 	ListTopics(ctx context.Context, internal bool, after string, limit int) (list []topics.TopicInfo, more bool, err error)
@@ -58,7 +60,8 @@ type administration interface {
 	SplitVnode(ctx context.Context, number int) error
 }
 
-// Coordinator answers what is about groups and queues, each request by the message of the next type.
+// Coordinator serves requests for consumer groups and queues. It answers a request of wire type t with the
+// matching response message.
 type Coordinator interface {
 	Ask(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
 }

@@ -11,20 +11,20 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// browsers keeps web pages out that somebody else wrote. A broker listens on this host without a login, and
-// any page that is open here can send it requests:
+// browserGuard protects the broker from third-party web pages. A local broker may run without authentication,
+// and any page open in a browser on the same host can send it requests. The guard therefore rejects:
 //
-//   - requests that change something are refused if they come from a page of another origin,
-//   - so are reads, which a page could otherwise make many of, though it cannot see the answers,
-//   - and a request for clients has to name this host by a name that is known: a page whose own host name
-//     leads to 127.0.0.1 could read the answers otherwise.
+//   - cross-origin requests that change state (CSRF),
+//   - cross-origin reads, which a page could use to create load even though it cannot see the responses,
+//   - API requests with an unknown Host header, since a page whose own host name resolves to 127.0.0.1
+//     could otherwise read the responses (DNS rebinding).
 //
-// The origins of the setting may do all of that.
+// The origins in Config.Origins are exempt from the cross-origin checks.
 type browsers struct {
 	cross   *http.CrossOriginProtection
 	origins []string
 	hosts   []string
-	// strangers: clients have to say who they are, which no page of somebody else can. The broker has any name then.
+	// authRequired disables the Host check, because a third-party page cannot authenticate.
 	strangers bool
 }
 
@@ -57,12 +57,12 @@ var (
 	}
 )
 
-// guard lets through what no page of somebody else can have sent.
+// guard wraps next with the cross-origin and Host checks, and answers CORS preflight requests.
 func (b *browsers) guard(next http.Handler) http.Handler {
 	checked := b.cross.Handler(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(r.URL.Path, "/v1/") {
-			checked.ServeHTTP(w, r) // health and metrics are asked for under any name
+			checked.ServeHTTP(w, r) // health checks and metrics accept any host name
 			return
 		}
 		origin := r.Header.Get("Origin")
@@ -86,7 +86,7 @@ func (b *browsers) guard(next http.Handler) http.Handler {
 	})
 }
 
-// allow tells a browser that a page may send all requests and read all answers.
+// setCORSHeaders allows pages from origin to send any API request and read the response.
 func allow(h http.Header, origin string) {
 	h.Set("Access-Control-Allow-Origin", origin)
 	h.Set("Access-Control-Allow-Methods", "GET, HEAD, POST, PUT, PATCH, DELETE")
@@ -100,14 +100,15 @@ func allow(h http.Header, origin string) {
 	h.Set("Access-Control-Max-Age", "600")
 }
 
-// foreign says whether a page of another origin sends a request in the background. A link may lead here.
+// isCrossOriginFetch reports whether a page of another origin sent the request in the background. Navigation,
+// such as following a link, does not count.
 func foreign(r *http.Request) bool {
 	site := r.Header.Get("Sec-Fetch-Site")
 	return (site == "cross-site" || site == "same-site") && r.Header.Get("Sec-Fetch-Mode") != "navigate"
 }
 
-// own says whether a Host header names this host. A name of the setting that begins with a dot stands for all below
-// it. Nobody can make an address lead elsewhere, as a name can.
+// isOwnHost reports whether a Host header names this broker. A configured name that starts with a dot matches
+// all subdomains. IP addresses are always accepted, because DNS rebinding does not apply to them.
 func (b *browsers) own(host string) bool {
 	host = strings.ToLower(strings.TrimSuffix(hostOf(host), "."))
 	known := func(name string) bool { return host == name || name[0] == '.' && strings.HasSuffix(host, name) }
@@ -118,7 +119,7 @@ func (b *browsers) own(host string) bool {
 	return err == nil
 }
 
-// hostOf is an address without its port.
+// hostOf returns addr without its port.
 func hostOf(addr string) string {
 	if host, _, err := net.SplitHostPort(addr); err == nil {
 		return host

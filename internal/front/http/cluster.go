@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// clusterInfo is how the cluster is. Its members have the names that `quire cluster status --json` gives them.
+// clusterInfo is the cluster status response. Its fields match `quire cluster status --json`.
 type clusterInfo struct {
 	Cluster         string              `json:"cluster"`
 	Led             bool                `json:"led"`

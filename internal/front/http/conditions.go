@@ -14,11 +14,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Conditional requests follow RFC 9110, section 13, with one deviation: If-Match accepts weak tags. Proxies that
-// compress a response weaken its ETag, and the tag still names exactly one version here.
+// Conditional requests follow RFC 9110, section 13, with one deviation: If-Match accepts weak tags. Proxies
+// that compress a response weaken its ETag, and the tag still names exactly one version here.
 //
-// Reads are evaluated in one place, against the ETag of the response that is about to be sent (answer.admit). Writes
-// must be evaluated atomically with the change, so their handlers do it. Writes whose handlers cannot are rejected.
+// Reads are evaluated in one place, against the ETag of the response that is about to be sent
+// (responseWriter.admit). Writes must be evaluated atomically with the change, so their handlers do it. A
+// conditional write whose handler cannot do so is rejected.
 
 // tagList is the value of If-Match or If-None-Match.
 type tagList struct {
@@ -95,7 +96,7 @@ func (l *tagList) matches(exists bool, tag string) bool {
 
 func (p *preconditions) present() bool { return p.match.present || p.noneMatch.present }
 
-// hold reports whether a write may change a resource.
+// hold reports whether the preconditions allow a write to a resource in the given state.
 func (p *preconditions) hold(exists bool, tag string) bool {
 	return (!p.match.present || p.match.matches(exists, tag)) && !p.noneMatch.matches(exists, tag)
 }
@@ -113,7 +114,7 @@ func (p *preconditions) readStatus(etag string) int {
 
 func isRead(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
 
-// checkPreconditions parses the conditions and decides them for routes whose handlers do not.
+// checkPreconditions parses the conditional headers, and evaluates them for write routes whose handlers do not.
 func (q *request) checkPreconditions() (err error) {
 	if q.conditions, err = parsePreconditions(q.Header); err != nil || !q.conditions.present() {
 		return err
@@ -191,7 +192,7 @@ func (q *request) currentVersion(key []byte) (string, error) {
 	}
 	v, err := q.s.broker.ReadKey(q.Context(), keys.KeyRead{Topic: t.Info().Name.Short(), Key: key})
 	if status.CodeOf(err) == status.WrongTopicType || status.CodeOf(err) == status.NoKeyIndex {
-		return "", nil // the write reports that the topic has no conditions
+		return "", nil // the write itself reports that the topic does not support conditions
 	}
 	if err != nil || !v.Found {
 		return "", err
@@ -199,7 +200,7 @@ func (q *request) currentVersion(key []byte) (string, error) {
 	return v.Version, nil
 }
 
-// asPrecondition gives a failed condition the status 412.
+// asPrecondition maps a status.ConditionFailed error to HTTP status 412.
 func asPrecondition(err error) error {
 	if coded, ok := errors.AsType[*status.Error](err); ok && coded.Code == status.ConditionFailed {
 		return &refusal{status: http.StatusPreconditionFailed, err: coded}

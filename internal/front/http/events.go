@@ -18,29 +18,31 @@ import (
 )
 
 const (
-	// eventPause is after how much silence a comment is sent: proxies cut a connection after a minute.
+	// keepAliveInterval is how often a comment is sent on an idle event stream. Proxies typically close a
+	// connection after a minute of silence.
 	eventPause = 15 * time.Second
-	// eventBytes is about how much of a topic one write sends, and so what a slow reader holds.
+	// eventBytes is the subscription's flow-control window in bytes. It limits the memory that a slow client
+	// holds.
 	eventBytes = 64 << 10
-	// eventRecords is the same in records.
+	// eventRecords is the flow-control window in records.
 	eventRecords = 1000
-	// maxEventID is the longest id that each event has. Longer ones, of topics with many ranges, stand with the last
-	// event of a delivery only.
+	// maxEventID is the longest cursor that is sent as the ID of every event. Topics with many ranges have
+	// longer cursors, which are sent only with the last event of each delivery.
 	maxEventID = 1 << 10
 )
 
-// source gives what is followed, as a [stream.Subscription] does.
+// source yields deliveries with flow control. [stream.Subscription] implements it.
 type source interface {
 	Next(ctx context.Context) (stream.Delivery, error)
 	Grant(records, bytes uint64)
 	Close()
 }
 
-// feed is a topic that is followed.
+// feed is a source together with its starting position.
 type feed struct {
 	source
-	// cursor is where it began, empty if that was the start. Whoever comes back before there was an event goes on
-	// from there, and not from what is the end by then.
+	// cursor is the starting position, or empty for the beginning of the topic. A client that reconnects before
+	// its first record resumes here, instead of at the topic's new end.
 	cursor string
 }
 
@@ -50,7 +52,7 @@ func (q *request) lastEventID() string {
 	return cmp.Or(q.Header.Get("Last-Event-ID"), q.query.Get("last-event-id"))
 }
 
-// resumed is where a stream begins: behind the last event that the client has seen, if it says which.
+// resumeStart returns the position after the client's last event ID if it sent one, and start otherwise.
 func (q *request) resumed(start stream.Start) stream.Start {
 	if id := q.lastEventID(); id != "" {
 		return stream.Start{Kind: stream.StartCursor, Cursor: id}
@@ -58,7 +60,8 @@ func (q *request) resumed(start stream.Start) stream.Start {
 	return start
 }
 
-// subscribe begins to follow a topic.
+// subscribe opens a feed on a topic. A start at the end or at a time is first resolved to a cursor, so that the
+// client can resume from it.
 func (q *request) subscribe(ctx context.Context, topic string, start stream.Start, filter stream.Filter) (f feed, err error) {
 	if start.Kind == stream.StartEnd || start.Kind == stream.StartTime {
 		d, err := q.broker.Fetch(ctx, stream.FetchRequest{Topic: topic, Start: start, MaxRecords: 1, MaxBytes: 1})
@@ -78,8 +81,8 @@ func (q *request) subscribe(ctx context.Context, topic string, start stream.Star
 	return f, nil
 }
 
-// follow sends records as server-sent events, until the client leaves. The id of an event is the cursor behind
-// its record, with which a browser comes back by itself.
+// follow streams records as server-sent events (SSE) until the client disconnects. Each event's ID is the
+// cursor after its record, so a browser resumes correctly when it reconnects.
 func (q *request) follow(req stream.FetchRequest) error {
 	raw, err := q.flag("raw")
 	if err != nil {
@@ -98,11 +101,11 @@ func (q *request) follow(req stream.FetchRequest) error {
 	})
 }
 
-// beginEvents says that events follow, which nobody on the way may keep back.
+// setEventHeaders sets the headers of an SSE response, and disables caching and buffering in proxies.
 func beginEvents(h http.Header) {
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-cache, no-transform")
-	h.Set("X-Accel-Buffering", "no") // of nginx
+	h.Set("X-Accel-Buffering", "no") // for nginx
 }
 
 // appendData writes a value as the data of an event, a field for each of its lines. Events cannot carry a carriage
@@ -119,10 +122,11 @@ func appendData(dst []byte, field string, value []byte) []byte {
 	return dst
 }
 
-// sender has a function write events, and sends them.
+// sender calls write to encode events, and flushes them to the client.
 type sender func(write func(*events) error) error
 
-// events sends what tell writes of each delivery of a feed. Before that it calls begin, if that is not nil.
+// streamEvents runs an SSE response. It calls begin, if not nil, and then calls encode for each delivery of f.
+// While the feed is idle it sends keep-alive comments.
 func (q *request) events(
 	ctx context.Context, f *feed, begin func(sender) error, tell func(*events, *stream.Delivery) error,
 ) error {
@@ -139,7 +143,7 @@ func (q *request) events(
 		}
 		return err
 	}
-	// The comment has the browser say that the stream is open, through whatever buffers lie between.
+	// Send something at once, so that the browser reports the stream as open even through buffering proxies.
 	if err := send(func(e *events) error { e.text("retry: 2000\n: quire\n\n"); return nil }); err != nil {
 		return err
 	}
@@ -167,7 +171,8 @@ func (q *request) events(
 	}
 }
 
-// last tells why a stream ends, unless the client has left or the broker stops: then it comes back by itself.
+// endEvents ends an SSE response with an error event. It sends none if the client has disconnected, or if the
+// broker is stopping and the client should simply reconnect.
 func (q *request) last(ctx context.Context, send sender, err error) error {
 	switch {
 	case errors.Is(context.Cause(ctx), errRights): // the client reconnects and logs in again
@@ -182,7 +187,7 @@ func (q *request) last(ctx context.Context, send sender, err error) error {
 
 var errGone = status.New(status.Canceled, "the client takes nothing more")
 
-// pass passes deliveries on until silence ends.
+// forwardDeliveries sends the feed's deliveries to the client until the context is done or an error occurs.
 func (q *request) pass(
 	silence context.Context, f *feed, send sender, tell func(*events, *stream.Delivery) error,
 ) error {
@@ -204,16 +209,18 @@ func (q *request) pass(
 	}
 }
 
-// events writes server-sent events.
+// eventWriter encodes server-sent events.
 type events struct {
 	*lines
-	// raw: the data are values, and not objects.
+	// raw makes each event's data the bare record value instead of a JSON object.
 	raw bool
-	// topic is told in each event, and place makes its id of a cursor, where a stream follows several.
+	// topic and cursorToID are set if the stream covers several topics. topic is added to each event, and
+	// cursorToID converts the topic's cursor into the combined event ID.
 	topic string
 	place func(cursor string) string
 	at    lineage.Tracker
-	// left are the records of the delivery that are still to come, behind is the cursor behind the last one.
+	// remaining counts the unwritten records of the current delivery, and endCursor is the cursor after its
+	// last record.
 	left   int
 	behind string
 	long   bool
@@ -221,8 +228,9 @@ type events struct {
 
 func (e *events) text(s string) { e.buf = append(e.buf, s...) }
 
-// position writes the ID at which a stream begins. The browser keeps an ID without data to itself. A page that must
-// open a new EventSource when its token expires needs to see the ID, so for that page it is an event.
+// position writes the ID at which the stream starts. Browsers do not expose an ID that has no data to the page.
+// A page that must open a new EventSource when its token expires needs that ID, so visible sends it as a
+// "cursor" event.
 func (e *events) position(id string, visible bool) {
 	if !visible {
 		e.text("id: " + id + "\n\n")
@@ -233,7 +241,7 @@ func (e *events) position(id string, visible bool) {
 	e.done()
 }
 
-// delivery writes the gap and the records of a delivery.
+// delivery writes the gap, if any, and the records of d as events.
 func (e *events) delivery(d *stream.Delivery) error {
 	if d.Gap != nil {
 		e.gapEvent(d)
@@ -253,13 +261,14 @@ func (e *events) gapEvent(d *stream.Delivery) {
 	e.done()
 }
 
-// begin begins to count the records of a delivery.
+// begin starts tracking the cursor through the records of d.
 func (e *events) begin(d *stream.Delivery) {
 	e.at.Jump(d.Start)
 	e.left, e.behind, e.long = d.Records(), d.Cursor, len(d.Start) > maxEventID
 }
 
-// passed gives the id of the event of the record that was read, which is empty if it has none.
+// advance moves the cursor past record v and returns the record's event ID, or "" if it gets none (see
+// maxEventID).
 func (e *events) passed(v *batch.View, entry int) string {
 	h := e.reader.Header()
 	e.at.Move(entry, lineage.Step{Epoch: h.Epoch, Next: v.Offset + 1, Hidden: h.Hidden(v.Offset + 1)})
@@ -272,7 +281,7 @@ func (e *events) passed(v *batch.View, entry int) string {
 	return e.at.Token()
 }
 
-// event begins one. The client keeps the id of the event before if this has none.
+// event starts an event. If id is empty, the client keeps the previous event's ID.
 func (e *events) event(id, kind string) {
 	if id != "" && e.place != nil {
 		id = e.place(id)
@@ -283,7 +292,7 @@ func (e *events) event(id, kind string) {
 	e.buf = append(append(append(e.buf, "event: "...), kind...), '\n')
 }
 
-// data writes a record.
+// data writes a record as the data of the current event.
 func (e *events) data(v *batch.View) {
 	if !e.raw {
 		e.text("data: ")
@@ -298,19 +307,19 @@ func (e *events) data(v *batch.View) {
 	e.buf = e.buf[:len(e.buf)-1]
 }
 
-// done ends an event.
+// done ends the current event.
 func (e *events) done() {
-	if e.topic != "" { // its data are an object
+	if e.topic != "" { // the data is a JSON object, so add the field before its closing brace
 		e.buf = append(jsonl.AppendString(append(e.buf[:len(e.buf)-1], `,"topic":`...), e.topic), '}')
 	}
 	e.buf = append(e.buf, '\n')
 	e.next()
 }
 
-// problem writes why the stream ends.
+// problem writes err as an "error" event.
 func (e *events) problem(err error) {
 	_, body := problem(err, &refusal{})
-	text, _ := json.Marshal(body) // it has strings and numbers only
+	text, _ := json.Marshal(body) // cannot fail for these value types
 	e.event("", "error")
 	e.buf = append(append(e.buf, "data: "...), text...)
 	e.done()

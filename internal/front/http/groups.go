@@ -11,27 +11,30 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-// turn is what a member of a group says each time that it asks for records.
+// nextRequest is the body with which a consumer group member requests its next batch of records.
 type turn struct {
-	// Member is what people see of it.
+	// Member is the member's display name.
 	Member string `json:"member,omitempty"`
-	// Done is the cursor of the last answer: all that was in it is done. Without it the program joins the group.
+	// Done is the cursor of the previous response, whose records it commits. If it is empty, the client joins
+	// the group.
 	Done string `json:"done,omitempty"`
 	Wait string `json:"wait,omitempty"`
 	Max  int    `json:"max,omitempty"`
-	// From is where the group begins if there is none, and Session for how long the program may work on an answer.
+	// From is the start position if the group does not exist yet. Session is the session timeout, which limits
+	// how long the client may take to process a batch.
 	From    string `json:"from,omitempty"`
 	Session string `json:"session,omitempty"`
 }
 
 const (
-	// defaultSession is for how long a program may work on an answer unless it says otherwise.
+	// defaultSessionTimeout applies if the request sets no session.
 	defaultSession = 30 * time.Second
-	// defaultTurn is how many records a member gets unless it says otherwise. Their keys are its own until it is done.
+	// defaultGroupBatch is the default maximum number of records per response. Their keys stay assigned to the
+	// member until it commits.
 	defaultTurn = 100
 )
 
-// next commits what a member of a group is done with, and gives it more records.
+// next joins the group or commits the member's previous batch, and responds with the next batch.
 func (q *request) next() error {
 	t := turn{Max: defaultTurn, Wait: "0"}
 	if err := q.object(&t); err != nil {
@@ -90,7 +93,7 @@ func (q *request) interrupted(m *member, err error) error {
 	return fenced(err)
 }
 
-// given answers with the records of a member, and the token for its next request.
+// respondBatch sends a member's records, followed by the token for its next request.
 func (q *request) given(m *member, d *stream.Delivery) error {
 	token := m.token()
 	q.w.Header().Set("Content-Type", linesType)
@@ -105,7 +108,7 @@ func (q *request) given(m *member, d *stream.Delivery) error {
 	return out.flush()
 }
 
-// beginning is a place as a group is told it.
+// parseGroupStart parses a start position for a group. It returns nil for an empty string.
 func beginning(text string) (*quirev1.Start, error) {
 	if text == "" {
 		return nil, nil
@@ -124,14 +127,15 @@ func beginning(text string) (*quirev1.Start, error) {
 	return &quirev1.Start{At: &quirev1.Start_Beginning{Beginning: true}}, nil
 }
 
-// farewell is what a member says when it leaves.
+// leaveRequest is the body of a request to leave a group.
 type farewell struct {
 	Done string `json:"done"`
-	// Commit, if false, leaves the records of the last answer uncommitted.
+	// Commit, if false, leaves the records of the previous response uncommitted.
 	Commit *bool `json:"commit,omitempty"`
 }
 
-// leave commits what a member is done with, and takes it out of its group, so that others get the rest at once.
+// leave commits the member's last batch and removes it from the group, so that its keys are reassigned
+// immediately.
 func (q *request) leave() error {
 	var f farewell
 	if err := q.object(&f); err != nil {
@@ -153,7 +157,7 @@ func (q *request) leave() error {
 
 // heartbeat is the body of a heartbeat request.
 type heartbeat struct {
-	// Done is the cursor of the last answer.
+	// Done is the cursor of the previous response.
 	Done string `json:"done"`
 }
 
@@ -180,7 +184,7 @@ func (q *request) deleteGroup() error {
 	return q.forget(&quirev1.DeleteReaderRequest{Topic: q.topic, Group: q.part("group")})
 }
 
-// lag is how far a reader is behind.
+// lag is the consumer lag of a group or member.
 type lag struct {
 	Records uint64  `json:"lag_records"`
 	Seconds float64 `json:"lag_seconds"`
@@ -218,7 +222,7 @@ func (q *request) describeGroup() error {
 	return q.tell(out)
 }
 
-// place is where a group is to go on.
+// resetRequest is the body of a request that moves a group to a new position.
 type place struct {
 	To string `json:"to"`
 }

@@ -20,7 +20,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// keysOf answers about the keys of a cache or a counter: one, if the query names it, or all.
+// getKeys handles a GET on the keys of a cache or counter topic. It gets one key if the query names it, and
+// otherwise watches or lists the keys.
 func (q *request) keysOf() error {
 	if q.query.Has("key") || q.query.Has("key64") {
 		return q.get()
@@ -31,7 +32,7 @@ func (q *request) keysOf() error {
 	return q.scan()
 }
 
-// get answers with the value of a key as it is, or with the sum of a counter.
+// get responds with the raw value of a key, or with the sum of a counter.
 func (q *request) get() error {
 	if q.accepts("text/event-stream") {
 		return q.watch()
@@ -60,7 +61,7 @@ func (q *request) get() error {
 		return err
 	}
 	h := q.w.Header()
-	h.Set("Cache-Control", "no-cache") // a cache asks again, with the ETag
+	h.Set("Cache-Control", "no-cache") // HTTP caches must revalidate with the ETag
 	if v.Version != "" && v.Found {
 		h.Set("ETag", tagOf(v.Version))
 	}
@@ -78,17 +79,17 @@ func (q *request) get() error {
 	return q.raw(v.Value)
 }
 
-// raw answers with a value as it is. Whatever it is, no browser runs it as a page of this host.
+// writeRaw sends value unchanged, with headers that stop a browser from running it as a page of this origin.
 func (q *request) raw(value []byte) error {
 	h := q.w.Header()
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("Content-Security-Policy", "default-src 'none'; sandbox")
 	h.Set("Content-Length", strconv.Itoa(len(value)))
-	_, _ = q.w.Write(value) // a client that is gone needs no answer
+	_, _ = q.w.Write(value) // fails only if the client has disconnected
 	return nil
 }
 
-// valueObject is a key with its value or its sum in JSON.
+// valueObject appends a key and its value, or its sum if sum is set, as a JSON object.
 func valueObject(dst []byte, kind string, v *keys.KeyValue, sum bool) []byte {
 	if sum {
 		return jsonl.AppendSum(dst, &jsonl.Sum{Key: v.Key, Sum: v.Sum, Expires: v.Expiry.Time()})
@@ -98,7 +99,7 @@ func valueObject(dst []byte, kind string, v *keys.KeyValue, sum bool) []byte {
 	})
 }
 
-// freshness is what the answer to a read rests on.
+// freshness returns the read consistency that the parameter "read" selects.
 func (q *request) freshness() (topics.Freshness, error) {
 	switch by := q.query.Get("read"); by {
 	case "", "lease":
@@ -112,7 +113,7 @@ func (q *request) freshness() (topics.Freshness, error) {
 	}
 }
 
-// put gives a key the body as its value.
+// put stores the body as the value of a key.
 func (q *request) put() error {
 	t, err := q.broker.Lookup(q.topic)
 	if err != nil {
@@ -138,13 +139,13 @@ func (q *request) put() error {
 	return q.version(res.Version)
 }
 
-// version answers with the version of a key.
+// writeVersion sends a key's version as the body and as the ETag.
 func (q *request) version(version string) error {
 	q.w.Header().Set("ETag", tagOf(version))
 	return q.json(fmt.Appendf(nil, "{\"version\":%q}\n", version))
 }
 
-// remove takes the value of a key away, or a counter.
+// remove deletes a cache entry or a counter.
 func (q *request) remove() error {
 	if _, err := q.write(leader.KeyWrite{Change: leader.KeyDelete}); err != nil {
 		return err
@@ -153,7 +154,7 @@ func (q *request) remove() error {
 	return nil
 }
 
-// touch has a key expire at another time.
+// touch sets a new TTL on a key.
 func (q *request) touch() error {
 	ttl, err := q.duration("ttl", -1)
 	if ttl < 0 && err == nil {
@@ -169,7 +170,7 @@ func (q *request) touch() error {
 	return q.version(res.Version)
 }
 
-// add adds to a counter and answers with its sum.
+// add increments a counter and responds with its new sum.
 func (q *request) add() error {
 	w := leader.KeyWrite{Change: leader.KeyAdd, Delta: 1}
 	var err error
@@ -191,7 +192,8 @@ func (q *request) add() error {
 	return q.json(append(strconv.AppendInt(nil, res.Sum, 10), '\n'))
 }
 
-// write has the broker change the key of the request, and waits for its answer.
+// write applies w to the key that the request names, with the request's deduplication and conditional headers,
+// and waits for the result.
 func (q *request) write(w leader.KeyWrite) (res keys.KeyResult, err error) {
 	w.Topic = q.topic
 	if w.Key, err = q.someKey(); err != nil {
@@ -230,7 +232,7 @@ func (q *request) submitKeyWrite(w leader.KeyWrite) (res keys.KeyResult, err err
 	}
 }
 
-// scan lists keys in their order.
+// scan responds with one page of keys in sorted order.
 func (q *request) scan() error {
 	t, err := q.broker.Lookup(q.topic)
 	if err != nil {
@@ -273,7 +275,7 @@ func (q *request) scan() error {
 	}
 	for i := range page.Items {
 		v := &page.Items[i]
-		v.Key = append([]byte{}, v.Key...) // an empty key is one
+		v.Key = append([]byte{}, v.Key...) // non-nil, so that an empty key is not encoded as a missing one
 		out.buf = valueObject(out.buf, "", v, ask.Sums)
 		out.next()
 	}
@@ -283,13 +285,14 @@ func (q *request) scan() error {
 	return out.flush()
 }
 
-// scanCursor is the text of where a page begins, with a check of what it belongs to. The Go client writes the same.
+// scanCursor encodes the position after a key, with a checksum that binds it to the scan's topic and prefix.
+// The Go client uses the same format.
 func scanCursor(s *keys.KeyScan, after []byte) string {
 	scan := slices.Concat([]byte(s.Topic), []byte{0}, s.Prefix, []byte{0}, after)
 	return "s" + base64.RawURLEncoding.EncodeToString(binary.LittleEndian.AppendUint32(slices.Clone(after), uint32(xxh3.Hash(scan))))
 }
 
-// afterOf reads what scanCursor wrote.
+// parseScanCursor verifies a cursor from scanCursor and returns its key.
 func afterOf(s *keys.KeyScan, cursor string) ([]byte, error) {
 	b, err := base64.RawURLEncoding.DecodeString(cursor[1:])
 	if err == nil && len(b) >= 4 && scanCursor(s, b[:len(b)-4]) == cursor {

@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/transport"
 )
 
-// limit makes l accept a connection only while fewer than n are open.
+// limit wraps l so that Accept blocks while n connections are open.
 func limit(l net.Listener, n int) net.Listener {
 	return &limited{Listener: l, slots: make(chan struct{}, n), closed: make(chan struct{})}
 }
@@ -48,7 +48,8 @@ func (c *limitedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// CloseWrite lets a client read an answer that came before its body was read.
+// CloseWrite half-closes the connection, so that the client can read a response that was sent before its
+// request body was consumed.
 func (c *limitedConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()

@@ -13,30 +13,30 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// linesType is the type of a body that has an object in each line.
+// linesType is the content type of JSON Lines.
 const linesType = "application/x-ndjson"
 
 const (
-	// writeBytes is how much of an answer is written at a time.
+	// writeBytes is the buffer size at which a response is flushed.
 	writeBytes = 32 << 10
-	// keepBytes is the largest buffer that is kept for the next answer.
+	// maxPooledBytes is the capacity of the largest buffer that is returned to the pool.
 	keepBytes = 128 << 10
 )
 
-// lines writes records and other objects as lines of JSON, through a buffer. A client that does not take them
-// makes the writer wait, and is cut off after Config.Stall.
+// lineWriter is a buffered writer of records and other objects as JSON Lines. It blocks if the client does not
+// read, and fails after Config.Stall.
 type lines struct {
 	w io.Writer
-	// versions: the records are of one key, and have their versions.
+	// versions adds each record's version. It is set when reading a single key.
 	versions bool
-	// ids: each record has the name by which those who have read it before know it.
+	// ids adds each record's stable ID, by which a consumer can recognize a redelivery.
 	ids    bool
 	reader batch.Reader
 	buf    []byte
 	err    error
 }
 
-// linesPool keeps the buffers of answers.
+// linesPool pools lineWriters so that their buffers are reused.
 var linesPool = sync.Pool{New: func() any { return &lines{buf: make([]byte, 0, writeBytes+8<<10)} }}
 
 func newLines(w io.Writer) *lines {
@@ -45,7 +45,7 @@ func newLines(w io.Writer) *lines {
 	return l
 }
 
-// end gives the buffer back.
+// release returns l to the pool without flushing it. l must not be used afterwards.
 func (l *lines) end() {
 	if cap(l.buf) <= keepBytes {
 		*l = lines{buf: l.buf[:0]}
@@ -53,7 +53,7 @@ func (l *lines) end() {
 	}
 }
 
-// delivery writes a stretch of a topic: its gap, then its records.
+// delivery writes the gap, if any, and the records of d.
 func (l *lines) delivery(d *stream.Delivery) error {
 	if d.Gap != nil {
 		l.gap(d.Gap)
@@ -77,7 +77,7 @@ func (l *lines) delivery(d *stream.Delivery) error {
 	})
 }
 
-// record appends the record that the reader is at as a JSON object.
+// record appends v, the current record of l.reader, as a JSON object.
 func (l *lines) record(v *batch.View) {
 	rec, version := v.Shared(), ""
 	if l.versions {
@@ -98,7 +98,7 @@ func (l *lines) gap(g *stream.Gap) {
 	l.next()
 }
 
-// cursor writes where to go on. AtEnd says that nothing stood behind it.
+// cursor writes the line with the cursor to resume from. atEnd is set if no records followed it.
 func (l *lines) cursor(cursor string, atEnd bool) {
 	l.buf = jsonl.AppendString(append(l.buf, `{"type":"cursor","cursor":`...), cursor)
 	if atEnd {
@@ -108,14 +108,14 @@ func (l *lines) cursor(cursor string, atEnd bool) {
 	l.next()
 }
 
-// next ends a line, and writes what there is if that is enough.
+// endLine terminates the current line and flushes the buffer if it is full.
 func (l *lines) next() {
 	if l.buf = append(l.buf, '\n'); len(l.buf) >= writeBytes {
-		_ = l.flush() // the error stays
+		_ = l.flush() // the error is kept in l.err
 	}
 }
 
-// flush writes what is in the buffer.
+// flush writes out the buffer and returns the first write error so far.
 func (l *lines) flush() error {
 	if l.err == nil && len(l.buf) > 0 {
 		if _, err := l.w.Write(l.buf); err != nil {

@@ -14,21 +14,22 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Login is what a client may use.
+// Login is the session of an authenticated client for one request.
 type Login struct {
-	// Broker and Coordinator do for the client what that has a right to.
+	// Broker and Coordinator are restricted to the client's permissions.
 	Broker      Broker
 	Coordinator Coordinator
-	// Tenant is the one in which its short names are. Meter holds it to its quotas.
+	// Tenant is the tenant in which the client's short topic names are resolved. Meter enforces the client's
+	// quotas.
 	Tenant string
 	Meter  quota.Meter
-	// Monitor: the client may see the metrics. Admin: it may do everything.
+	// Monitor allows reading the metrics. Admin allows everything.
 	Monitor, Admin bool
 	// ReadScope is set if the client logged in with a read token.
 	ReadScope *readtoken.Scope
-	// NewReadToken returns a read token of the client and its expiry.
+	// NewReadToken issues a read token on behalf of the client, and returns it with its expiry.
 	NewReadToken func(readtoken.Scope, time.Duration) (string, time.Time, error)
-	// Over ends when the client has other rights than it had, or none any more.
+	// Over is done when the client's permissions change or are revoked.
 	Over context.Context
 	// Done is called when the request has ended.
 	Done func()
@@ -43,7 +44,8 @@ var (
 	errOperator = status.New(status.NotPermitted, "this is for those who have the role monitor or admin")
 )
 
-// login finds out what the client may use. The function ends that.
+// login authenticates the request and restricts q to the client's permissions. The request's context is
+// canceled if they change. The caller must call the returned function when the request ends.
 func (q *request) login() (leave func(), err error) {
 	if q.s.logins == nil {
 		return func() {}, nil
@@ -82,7 +84,8 @@ func (b sessionBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// identify asks who sends a request.
+// authenticate verifies the request's credentials: a read token, an Authorization header or a TLS client
+// certificate.
 func (s *Server) identify(r *http.Request) (Login, error) {
 	if s.tls != nil && r.TLS == nil {
 		return Login{}, errPlain
@@ -102,10 +105,11 @@ func (s *Server) identify(r *http.Request) (Login, error) {
 	return l, err
 }
 
-// connKey finds the connection in the context of a request.
+// connKey is the context key of a request's net.Conn.
 type connKey struct{}
 
-// loginOf is what a client says of itself: NAME.TOKEN as a bearer token, or the two as a user with a password.
+// loginOf returns the credentials in the Authorization header as NAME.TOKEN. It accepts a bearer token, or
+// basic authentication with the name as the user and the token as the password.
 func loginOf(h http.Header) string {
 	said := h.Get("Authorization")
 	if scheme, login, ok := strings.Cut(said, " "); ok && strings.EqualFold(scheme, "Bearer") {
@@ -117,7 +121,8 @@ func loginOf(h http.Header) string {
 	return said
 }
 
-// admit lets those through who may look after the broker. Whether it is alive and ready is no secret.
+// authorizeOperator checks access to the operator routes. Health checks are public, profiles require the admin
+// role, and the rest requires the monitor or admin role.
 func (s *Server) admit(r *http.Request) error {
 	if s.logins == nil || r.URL.Path == "/healthz" || r.URL.Path == "/readyz" {
 		return nil

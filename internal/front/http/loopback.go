@@ -6,9 +6,8 @@ import (
 	"net/netip"
 )
 
-// loopbackOnly lets a request through that came from this host, to a loopback
-// address, under a name of this host. The name matters too: a web page whose
-// own host name resolves to 127.0.0.1 would make a browser ask us otherwise.
+// loopbackOnly rejects a request unless its remote address, local address and Host header are all loopback. The
+// Host check prevents DNS rebinding, in which a web page's own host name resolves to 127.0.0.1.
 func loopbackOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
@@ -20,8 +19,7 @@ func loopbackOnly(next http.Handler) http.Handler {
 	})
 }
 
-// isLoopback says whether addr, with or without a port, is this host's
-// loopback interface.
+// isLoopback reports whether addr, with or without a port, is localhost or a loopback address.
 func isLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {

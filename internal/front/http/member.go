@@ -18,25 +18,26 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// member is one of a group, between two requests of its program. All that there is to know of it is in a token that
-// the program has: any broker takes the next request.
+// member is the state of a consumer group member that uses HTTP. The server stores none of it between requests.
+// It is encoded in a token that the client sends back, so any broker can serve the next request.
 type member struct {
 	q *request
-	// id and generation are as the group knows them. Session is for how long nothing may be heard of the member.
+	// id identifies the member to the coordinator, and generation identifies its current assignment. session is
+	// its session timeout.
 	id, generation uint64
 	session        time.Duration
-	// cursor is behind what it was given last, and empty if there is nothing for it to read yet. Unsaid: the group
-	// does not know that it is done.
+	// cursor is the position after the last records delivered, or empty if the member has no assignment yet.
+	// uncommitted is set until that position has been committed.
 	cursor string
 	unsaid bool
 
 	heard time.Time
 }
 
-// generationCheck is how often a member that waits for records asks whether it is to read others.
+// generationCheckInterval is how often a member that is waiting for records checks for a new assignment.
 const generationCheck = 2 * time.Second
 
-// token is the text of the member.
+// token encodes the member's state for the client.
 func (m *member) token() string {
 	b := binary.LittleEndian.AppendUint64(nil, m.id)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, m.generation), millis(m.session))
@@ -51,7 +52,7 @@ var errToken = &refusal{
 	hint: "give it back exactly as it was, or leave it out to join the group",
 }
 
-// memberOf reads a token.
+// parseMember decodes the output of token.
 func memberOf(q *request, token string) (*member, error) {
 	head, cursor, ok := strings.Cut(token, ".")
 	b, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(head, "m"))
@@ -68,7 +69,7 @@ func memberOf(q *request, token string) (*member, error) {
 	return m, nil
 }
 
-// sync tells the group something of the member.
+// sync sends req to the group's coordinator on behalf of the member, and records the time of the contact.
 func (m *member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
 	req.Topic, req.Group, req.Member = m.q.topic, m.q.part("group"), m.id
 	began := time.Now()
@@ -84,7 +85,8 @@ func (m *member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quir
 // keys that it would give up.
 var errLate = errors.New("the member has already moved past this request")
 
-// checkLate returns errLate, and moves the member to its committed position, if res answers a late duplicate.
+// checkLate returns errLate if res shows that the request is a late duplicate, and then moves the member to its
+// committed position.
 func (m *member) checkLate(res *quirev1.SyncGroupResponse) error {
 	if res.Cursor == "" || res.Turn != m.generation {
 		return nil
@@ -93,10 +95,11 @@ func (m *member) checkLate(res *quirev1.SyncGroupResponse) error {
 	return errLate
 }
 
-// join makes it a new member. Requests with the same non-empty idempotency key join as the same member.
+// join adds the member to the group and fetches its assignment. Requests with the same non-empty idempotency
+// key join as the same member.
 func (m *member) join(ctx context.Context, name, idempotencyKey string, from *quirev1.Start) error {
 	var drawn [8]byte
-	_, _ = rand.Read(drawn[:]) // it never fails
+	_, _ = rand.Read(drawn[:]) // rand.Read never fails
 	m.id = binary.LittleEndian.Uint64(drawn[:]) | 1
 	if idempotencyKey != "" {
 		m.id = xxh3.HashString(idempotencyKey) | 1
@@ -111,13 +114,15 @@ func (m *member) join(ctx context.Context, name, idempotencyKey string, from *qu
 	return err
 }
 
-// alive says that the member lives, and whether it is to read something else than before.
+// keepAlive renews the member's session and reports whether its assignment has changed, waiting up to wait for
+// a change.
 func (m *member) alive(ctx context.Context, wait time.Duration) (changed bool, err error) {
 	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Turn: m.generation, HeardTurn: m.generation, WaitMs: uint32(millis(wait))})
 	return err == nil && res.Cursor != "" && res.Turn != m.generation, err
 }
 
-// commit says that all is done that the member was given.
+// commit commits all records delivered to the member, and leaves the group if leave is set. It reports whether
+// the assignment has changed.
 func (m *member) commit(ctx context.Context, leave bool) (changed bool, err error) {
 	req := &quirev1.SyncGroupRequest{Turn: m.generation, HeardTurn: m.generation, Leave: leave}
 	if m.unsaid {
@@ -131,8 +136,8 @@ func (m *member) commit(ctx context.Context, leave bool) (changed bool, err erro
 	return res.Cursor != "" && res.Turn != m.generation, m.checkLate(res)
 }
 
-// followUnlessLate is follow for a member that may have a cursor. It commits the cursor first, even if the group
-// already has it, to find out whether another request has moved the member further in the meantime.
+// adoptUnlessLate is adoptAssignment for a member that may have a cursor. It first commits the cursor, even if
+// that was already done, to detect whether another request has advanced the member in the meantime.
 func (m *member) followUnlessLate(ctx context.Context) error {
 	if m.unsaid = m.cursor != ""; m.unsaid {
 		if _, err := m.commit(ctx, false); err != nil {
@@ -142,7 +147,8 @@ func (m *member) followUnlessLate(ctx context.Context) error {
 	return m.follow(ctx)
 }
 
-// follow finds out what the member is to read from now on, and says that it does: others get the rest.
+// adoptAssignment fetches the member's current assignment and acknowledges it, which releases the member's
+// other keys to the rest of the group. It repeats until the assignment is stable.
 func (m *member) follow(ctx context.Context) error {
 	for {
 		res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Turn: m.generation})
@@ -156,7 +162,8 @@ func (m *member) follow(ctx context.Context) error {
 	}
 }
 
-// read waits for records that are the member's to read.
+// read waits for records in the member's assignment until the given time, keeping the session alive and
+// following rebalances. On success the caller must call release.
 func (m *member) read(ctx context.Context, most int, until time.Time) (d stream.Delivery, release func(), err error) {
 	release = func() {}
 	for {
@@ -168,7 +175,7 @@ func (m *member) read(ctx context.Context, most int, until time.Time) (d stream.
 		}
 		wait := min(max(time.Until(until), 0), generationCheck, m.session/3)
 		changed := false
-		if len(at.KeyRanges()) == 0 { // others read all that there is
+		if len(at.KeyRanges()) == 0 { // the assignment is empty
 			changed, err = m.alive(ctx, wait)
 		} else {
 			start := stream.Start{Kind: stream.StartCursor, Cursor: m.cursor}
@@ -183,9 +190,10 @@ func (m *member) read(ctx context.Context, most int, until time.Time) (d stream.
 			release()
 			release = func() {}
 			if len(d.Slices) == 0 && d.Gap == nil && d.Cursor != m.cursor {
-				m.cursor, m.unsaid = d.Cursor, true // where a range has ended, others wait for it to be left
+				m.cursor, m.unsaid = d.Cursor, true // commit the empty progress too: other members may be waiting for the end of this range
 			}
-			// If it was silent for so long that others may have the records, this says so.
+			// This fails if the session has expired, in which case the records may belong to another member
+			// now.
 			changed, err = m.commit(ctx, false)
 		}
 		if err == nil && changed {
@@ -197,7 +205,7 @@ func (m *member) read(ctx context.Context, most int, until time.Time) (d stream.
 	}
 }
 
-// fenced adds to an error of a member what its program is to do.
+// fenced adds a recovery hint to a status.MemberFenced error. It returns other errors unchanged.
 func fenced(err error) error {
 	var coded *status.Error
 	if errors.As(err, &coded) && coded.Code == status.MemberFenced {

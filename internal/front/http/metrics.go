@@ -12,7 +12,7 @@ func newMetrics() *prometheus.CounterVec {
 	}, []string{"method", "route", "code"})
 }
 
-// count counts a request with its outcome.
+// count records a finished request in the metrics, by route and error code.
 func (q *request) count(err error) {
 	switch {
 	case q.route == nil:

@@ -15,11 +15,11 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// maxObject bounds a body that says what to do.
+// maxObjectBytes limits the size of a JSON request body.
 const maxObject = 1 << 20
 
-// object reads the body as one object of JSON, whatever type it says to be: curl says that it is a form. An empty
-// one is an object without members. Fields that are unknown or there twice are refused.
+// decodeJSON decodes the body as one JSON object. It ignores Content-Type, because curl labels bodies as forms
+// by default. An empty body counts as an empty object. Unknown and duplicate fields are rejected.
 func (q *request) object(into any) error {
 	body, release, err := q.value(maxObject)
 	if err != nil {
@@ -60,7 +60,8 @@ func kindOf(t reflect.Type) string {
 	return "a number"
 }
 
-// twice finds a field that an object has twice, of which encoding/json would take the last.
+// checkDuplicateFields returns an error if any object in the next JSON value repeats a field, ignoring case.
+// encoding/json would silently keep the last one.
 func twice(dec *json.Decoder) error {
 	t, err := dec.Token()
 	if err != nil {
@@ -90,7 +91,7 @@ func twice(dec *json.Decoder) error {
 	return err
 }
 
-// tell answers with an object.
+// writeJSON marshals a value and sends it as the response.
 func (q *request) tell(answer any) error {
 	body, err := json.Marshal(answer)
 	if err != nil {
@@ -99,7 +100,7 @@ func (q *request) tell(answer any) error {
 	return q.json(append(body, '\n'))
 }
 
-// list answers with a line of JSON for each item.
+// list sends items as JSON Lines.
 func list[T any](q *request, items []T) error {
 	q.w.Header().Set("Content-Type", linesType)
 	q.w.Header().Set("Cache-Control", "no-store")
@@ -116,7 +117,7 @@ func list[T any](q *request, items []T) error {
 	return out.flush()
 }
 
-// ask has a request about a group or a queue answered.
+// callCoordinator sends a group or queue request to the coordinator and returns its response.
 func ask[T wire.Message](ctx context.Context, q *request, t wire.Type, m wire.Message) (answer T, err error) {
 	a, err := q.coordinator.Ask(ctx, t, m)
 	if err != nil {
@@ -125,7 +126,7 @@ func ask[T wire.Message](ctx context.Context, q *request, t wire.Type, m wire.Me
 	return a.(T), nil
 }
 
-// since is how many seconds ago something was, in microseconds since 1970; 0 if it never was.
+// since returns the seconds elapsed since a Unix time in microseconds, or 0 if that time is zero.
 func since(us int64) float64 {
 	if us == 0 {
 		return 0
@@ -133,7 +134,7 @@ func since(us int64) float64 {
 	return max(time.Since(time.UnixMicro(us)).Seconds(), 0)
 }
 
-// named are settings as JSON has them, and plain as the broker does.
+// toJSONNames converts setting names from the broker's kebab-case to the snake_case used in JSON.
 func named(values map[string]string) map[string]string {
 	return renamed(values, "-", "_")
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// medium is a body that is no object of JSON.
+// mediaType describes a request or response body that is not a JSON object.
 type medium struct{ contentType, what string }
 
 var (
@@ -20,7 +20,7 @@ var (
 	eventOf  = medium{"text/event-stream", "Server-sent events, whose data are the same objects."}
 )
 
-// Answers that are written by hand.
+// These types only provide OpenAPI schemas for responses that are encoded by hand.
 type (
 	appended struct {
 		Records    int    `json:"records"`
@@ -39,10 +39,10 @@ type (
 
 type object = map[string]any
 
-// describeAll answers with the OpenAPI document.
+// serveOpenAPI responds with the OpenAPI document.
 func (q *request) describeAll() error { return q.json(document(q.s.routes)) }
 
-// document is the OpenAPI document of the table of routes.
+// document generates the OpenAPI document from the route table.
 func document(routes []route) []byte {
 	paths := object{}
 	for i := range routes {
@@ -86,7 +86,7 @@ func security(schemes ...string) (alternatives []object) {
 	return alternatives
 }
 
-// operation is a route in the document.
+// operation returns the route's OpenAPI operation object.
 func (r *route) operation() object {
 	code := r.status
 	if code == 0 {
@@ -120,7 +120,7 @@ func (r *route) operation() object {
 	return op
 }
 
-// name is unique: the method and the path in one word.
+// name returns the route's unique operation ID, made of its method and path.
 func (r *route) name() string {
 	words := []string{strings.ToLower(r.method)}
 	for _, p := range r.parts[1:] {
@@ -169,7 +169,7 @@ func stringField(description string) object {
 	return object{"description": description, "schema": object{"type": "string"}}
 }
 
-// content has the bodies by their types.
+// content returns the OpenAPI content map, keyed by content type, for the given bodies.
 func content(bodies []any) object {
 	out := object{}
 	for _, b := range bodies {
@@ -182,7 +182,7 @@ func content(bodies []any) object {
 	return out
 }
 
-// schemaOf describes a type as encoding/json writes it.
+// schemaOf returns the JSON Schema of a type as encoding/json encodes it.
 func schemaOf(t reflect.Type) object {
 	if t == reflect.TypeFor[settingValues]() {
 		return object{"type": "object", "additionalProperties": object{"type": []string{"string", "number", "boolean"}}}

@@ -13,10 +13,11 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// handler gives clients their routes, and everybody else those of operators.
+// handler routes paths under /v1/ to the client API and all others to the operator routes.
 func (s *Server) handler(metrics prometheus.Gatherer) http.Handler {
 	operators := s.operators(metrics)
-	// Clients' paths go around http.ServeMux, which answers one with .. or // in it by a redirect to another key.
+	// The API bypasses http.ServeMux, which cleans paths that contain .. or // and would redirect to a
+	// different key.
 	return s.browsers.guard(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/v1/") {
 			s.serve(w, r)
@@ -47,7 +48,7 @@ func serveIf(h http.Handler, w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// operators are the routes for those who look after the broker.
+// operators returns the handler for health checks, metrics and profiles.
 func (s *Server) operators(metrics prometheus.Gatherer) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", s.healthz)
@@ -65,12 +66,12 @@ func (s *Server) operators(metrics prometheus.Gatherer) http.Handler {
 	return mux
 }
 
-// healthz says that the process answers; a supervisor restarts it if not.
+// healthz is the liveness probe. It succeeds whenever the process can respond.
 func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprintln(w, "ok")
 }
 
-// readyz says whether to send work here.
+// readyz is the readiness probe. It fails if the broker is not serving or is draining.
 func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 	ready := s.ready
 	if ready == nil {
@@ -83,7 +84,7 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 	if err != nil {
 		text := err.Error()
 		if s.logins != nil {
-			text = string(status.CodeOf(err)) // whoever asks has not said who he is
+			text = string(status.CodeOf(err)) // the caller is unauthenticated, so omit the details
 		}
 		http.Error(w, text, http.StatusServiceUnavailable)
 		return

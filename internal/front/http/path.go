@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// A path is cut before its escapes are read, so that a key may have any bytes: %2F is one of them, / is not.
-// Literal dots and empty parts are refused, since browsers and proxies take them out: a request about the key
-// ".." would become one about its topic on the way.
+// A path is split before it is unescaped, so a key can contain any byte, including a slash written as %2F.
+// Empty segments and the literal segments "." and ".." are rejected because browsers and proxies normalize them
+// away: a request for the key ".." would turn into a request for its topic.
 
-// split gives the parts of an escaped path.
+// split splits an escaped path into unescaped segments.
 func split(escaped string) ([]string, error) {
 	parts := strings.Split(strings.TrimPrefix(escaped, "/"), "/")
 	for i, part := range parts {
@@ -39,7 +39,8 @@ func joinStreamName(parts []string) []string {
 	return []string{parts[0], parts[1], strings.Join(parts[2:], "/")}
 }
 
-// scoped takes the tenant and the namespace off a path: /v1/tenants/T/namespaces/N/topics/… is /v1/topics/… there.
+// cutScope rewrites /v1/tenants/T/namespaces/N/topics/… to /v1/topics/… and returns the scope "T/N/". Other
+// paths have an empty scope.
 func scoped(parts []string) (scope string, rest []string) {
 	if len(parts) < 6 || parts[1] != "tenants" || parts[3] != "namespaces" || parts[5] != "topics" {
 		return "", parts
@@ -47,12 +48,13 @@ func scoped(parts []string) (scope string, rest []string) {
 	return parts[2] + "/" + parts[4] + "/", append([]string{parts[0]}, parts[5:]...)
 }
 
-// matches says whether a path is one of the route, whose variables stand in braces.
+// matches reports whether the path segments match the route's pattern, in which a segment in braces matches
+// anything.
 func (r *route) matches(parts []string) bool {
 	return slices.EqualFunc(r.parts, parts, func(own, part string) bool { return own[0] == '{' || own == part })
 }
 
-// find gives the route of a request.
+// find returns the route for a method and path, or an error with status 404 or 405. HEAD uses the GET route.
 func (s *Server) find(method string, parts []string) (*route, error) {
 	if method == http.MethodHead {
 		method = http.MethodGet

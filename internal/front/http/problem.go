@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// statuses are the codes whose HTTP status is not 400.
+// statuses maps error codes to HTTP statuses. Codes that are not listed map to 400.
 var statuses = map[status.Code]int{
 	status.Internal:           http.StatusInternalServerError,
 	status.StoreFailed:        http.StatusInternalServerError,
@@ -53,28 +53,30 @@ var statuses = map[status.Code]int{
 	status.DiskFull:           http.StatusInsufficientStorage,
 }
 
-// refusal is an error with what only this server knows of it. Fields that are zero are those of the code.
+// httpError adds HTTP-specific details to a status error. A zero status or hint defaults to the one for the
+// error's code.
 type refusal struct {
 	status int
 	err    *status.Error
 	hint   string
-	// allow are the methods that the path has.
+	// allow is the Allow header of a 405 response.
 	allow string
-	// headers are further ones of the answer.
+	// headers are additional response headers.
 	headers map[string]string
-	// more are further members of the problem, such as the line of a body that is refused.
+	// extra holds additional fields of the problem document, such as the number of a rejected line.
 	more map[string]any
 }
 
 func (e *refusal) Error() string { return e.err.Error() }
 func (e *refusal) Unwrap() error { return e.err }
 
-// invalid is an error of the client, with a formatted message.
+// invalid returns a status.InvalidArgument error with a formatted message.
 func invalid(format string, args ...any) *status.Error {
 	return status.New(status.InvalidArgument, format, args...)
 }
 
-// problem is what a client is told of an error: RFC 9457, with the columns of the table of codes.
+// problem returns the HTTP status and the RFC 9457 problem document for err. The fields come from the table of
+// error codes unless own overrides them.
 func problem(err error, own *refusal) (code int, body map[string]any) {
 	var known *status.Error
 	if !errors.As(err, &known) {
@@ -87,7 +89,7 @@ func problem(err error, own *refusal) (code int, body map[string]any) {
 	if code == 0 {
 		code = http.StatusBadRequest
 	}
-	if known.Code == status.Quota && known.RetryAfter == 0 { // waiting does not help
+	if known.Code == status.Quota && known.RetryAfter == 0 { // a quota that waiting does not replenish, such as storage
 		code, again = http.StatusInsufficientStorage, false
 	}
 	hint := own.hint
@@ -108,7 +110,7 @@ func problem(err error, own *refusal) (code int, body map[string]any) {
 	return code, body
 }
 
-// tell answers a request with an error.
+// writeError sends err as a problem document.
 func tell(w http.ResponseWriter, r *http.Request, err error) {
 	own := &refusal{}
 	_ = errors.As(err, &own)
@@ -131,10 +133,10 @@ func tell(w http.ResponseWriter, r *http.Request, err error) {
 	if (code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable) && !status.IsPermanent(err) {
 		h.Set("Retry-After", strconv.Itoa(max(int(math.Ceil(status.RetryAfterOf(err).Seconds())), 1)))
 	}
-	text, _ := json.Marshal(body) // it has strings and numbers only
+	text, _ := json.Marshal(body) // cannot fail for these value types
 	h.Set("Content-Length", strconv.Itoa(len(text)+1))
 	w.WriteHeader(code)
 	if r.Method != http.MethodHead {
-		_, _ = w.Write(append(text, '\n')) // a client that is gone needs no answer
+		_, _ = w.Write(append(text, '\n')) // fails only if the client has disconnected
 	}
 }

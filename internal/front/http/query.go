@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// check refuses parameters that the route does not have, so that a typing error is no silent default.
+// check rejects unknown and repeated query parameters, so that a typo does not silently select a default.
 func (r *route) check(query url.Values) error {
 	for name, values := range query {
 		i := slices.IndexFunc(r.query, func(p param) bool { return p.name == name })
@@ -40,7 +40,7 @@ func (r *route) check(query url.Values) error {
 	return nil
 }
 
-// duration is a parameter such as 90s or 7d, and fallback without it.
+// duration parses a duration parameter such as 90s or 7d. It returns fallback if the parameter is absent.
 func (q *request) duration(name string, fallback time.Duration) (time.Duration, error) {
 	text := q.query.Get(name)
 	if text == "" {
@@ -57,7 +57,7 @@ func durationOf(name, text string) (time.Duration, error) {
 	return d, nil
 }
 
-// number is a whole number from 1 to most, and fallback without it.
+// number parses an integer parameter between 1 and maxValue. It returns fallback if the parameter is absent.
 func (q *request) number(name string, fallback, most int) (int, error) {
 	text := q.query.Get(name)
 	if text == "" {
@@ -70,7 +70,7 @@ func (q *request) number(name string, fallback, most int) (int, error) {
 	return n, nil
 }
 
-// flag is a parameter that is true or false; it is true if it stands there alone.
+// flag parses a boolean parameter. A parameter without a value is true.
 func (q *request) flag(name string) (bool, error) {
 	if !q.query.Has(name) {
 		return false, nil
@@ -85,8 +85,8 @@ func (q *request) flag(name string) (bool, error) {
 	}
 }
 
-// key is the key that a request names: in its path, with ?key= or, for any bytes, with ?key64=. It is nil for
-// none; an empty one is a key.
+// key returns the key in the request's path, in ?key=, or base64-encoded in ?key64=. It returns nil if there is
+// none; an empty key is valid and is not nil.
 func (q *request) key() ([]byte, error) {
 	plain, coded, inPath := q.query.Has("key"), q.query.Has("key64"), q.part("key")
 	switch {
@@ -114,7 +114,7 @@ func keyOf(key []byte) ([]byte, error) {
 	return key, nil
 }
 
-// someKey is a key that has to be there.
+// requiredKey is like key, but returns an error if the request names no key.
 func (q *request) someKey() ([]byte, error) {
 	key, err := q.key()
 	if key == nil && err == nil {
@@ -123,7 +123,7 @@ func (q *request) someKey() ([]byte, error) {
 	return key, err
 }
 
-// filter picks records by key.
+// filter returns the record filter for the request's key or key-prefix parameter.
 func (q *request) filter() (stream.Filter, error) {
 	key, err := q.key()
 	if err != nil || !q.query.Has("key-prefix") {
@@ -146,7 +146,7 @@ func parseQueryTime(text string) (time.Time, error) {
 	return t, err
 }
 
-// startOf reads where a reading begins: start, end, a cursor, a time, or how long ago.
+// parseStart parses a start position: "start", "end", a cursor, a time, or a duration before now.
 func startOf(text string) (stream.Start, error) {
 	text = strings.TrimSpace(text)
 	switch strings.ToLower(text) {
@@ -155,7 +155,7 @@ func startOf(text string) (stream.Start, error) {
 	case "end":
 		return stream.Start{Kind: stream.StartEnd}, nil
 	}
-	// Every cursor begins so, and is longer than any word.
+	// Every cursor starts with "c" and is longer than any keyword.
 	if strings.HasPrefix(text, "c") && len(text) > 24 {
 		return stream.Start{Kind: stream.StartCursor, Cursor: text}, nil
 	}

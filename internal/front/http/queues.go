@@ -14,10 +14,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// maxClaim is how many records a claim gives at most, and how many a request settles in one way.
+// maxClaim is the maximum number of records in one claim or in one page of dead letters.
 const maxClaim = 1000
 
-// claim hands out records of a queue, one in each line.
+// claim leases records from a queue and responds with one job per line.
 func (q *request) claim() error {
 	most, err := q.number("max", 1, maxClaim)
 	if err != nil {
@@ -64,25 +64,26 @@ func recordOf(r *quirev1.QueueRecord) record.Record {
 	return out
 }
 
-// settlement says what became of records that were claimed, by their receipts.
+// settleRequest is the body of a settle request. It lists receipts by the action to apply to them.
 type settlement struct {
 	Ack    []string `json:"ack,omitempty"`
 	Nack   []string `json:"nack,omitempty"`
 	Reject []string `json:"reject,omitempty"`
 	Extend []string `json:"extend,omitempty"`
-	// Delay is before when those of nack are not handed out again, Lease for how long those of extend are kept, and
-	// Reason why some are given back or rejected.
+	// Delay postpones the redelivery of the records in Nack. Lease is the new lease duration of those in
+	// Extend. Reason is recorded for Nack and Reject.
 	Delay  string `json:"delay,omitempty"`
 	Lease  string `json:"lease,omitempty"`
 	Reason string `json:"reason,omitempty"`
 }
 
-// settled is the answer to a settlement.
+// settleResponse reports how many receipts or dead letters were processed.
 type settled struct {
 	Settled int `json:"settled"`
 }
 
-// settle takes several verdicts at once. Receipts that are refused are named; the others are settled all the same.
+// settle acks, nacks, rejects or extends claimed records. Stale receipts are listed in the error, and the
+// others are still applied.
 func (q *request) settle() error {
 	var s settlement
 	err := q.object(&s)
@@ -143,7 +144,7 @@ func (q *request) settle() error {
 	return q.tell(settled{n})
 }
 
-// settledSoFar is an error of a request that had done a part of its work.
+// settledSoFar adds the number of receipts already applied, if any, to err.
 func settledSoFar(err error, n int) error {
 	var coded *status.Error
 	if n == 0 || !errors.As(err, &coded) {
@@ -152,7 +153,7 @@ func settledSoFar(err error, n int) error {
 	return &refusal{err: coded, more: map[string]any{"settled": n}}
 }
 
-// queueInfo is how a queue is doing.
+// queueInfo is the response that describes a queue.
 type queueInfo struct {
 	Depth    uint64            `json:"depth"`
 	InFlight uint64            `json:"in_flight"`
@@ -174,7 +175,7 @@ func (q *request) describeQueue() error {
 	return q.tell(queueInfo{d.Depth, d.InFlight, d.Delayed, d.Dead, d.Missed, since(d.OldestUs), named(d.GetSettings().GetValues()), d.Brokers})
 }
 
-// changes are settings that are to be changed.
+// settingsResponse holds a queue's settings after a change.
 type changes struct {
 	Settings map[string]string `json:"settings"`
 }
@@ -197,7 +198,7 @@ func (q *request) deleteQueue() error {
 	return q.forget(&quirev1.DeleteReaderRequest{Topic: q.topic, Queue: q.part("queue")})
 }
 
-// forget deletes a group or a queue.
+// deleteReader deletes a group or a queue.
 func (q *request) forget(m *quirev1.DeleteReaderRequest) error {
 	if _, err := ask[*quirev1.DeleteReaderResponse](q.Context(), q, wire.TypeDeleteReaderRequest, m); err != nil {
 		return err
@@ -208,7 +209,7 @@ func (q *request) forget(m *quirev1.DeleteReaderRequest) error {
 
 func (q *request) queues() error { return q.readers(true) }
 
-// name is one of a list.
+// nameEntry is one line in a listing of groups or queues.
 type name struct {
 	Name string `json:"name"`
 }
@@ -231,7 +232,7 @@ func (q *request) readers(queues bool) error {
 	return list(q, names)
 }
 
-// deadLetters lists the records that a queue has given up.
+// deadLetters responds with one page of a queue's dead letters.
 func (q *request) deadLetters() error {
 	most, err := q.number("max", 100, maxClaim)
 	if err != nil {
@@ -267,7 +268,7 @@ func (q *request) deadLetters() error {
 	return out.flush()
 }
 
-// letters are dead letters by their ids.
+// deadLetterIDs is the body of a redrive or discard request.
 type letters struct {
 	IDs []string `json:"ids"`
 }
@@ -275,7 +276,8 @@ type letters struct {
 func (q *request) redrive() error { return q.settleLetters(true) }
 func (q *request) discard() error { return q.settleLetters(false) }
 
-// settleLetters appends dead letters to their topic again, or throws them away.
+// settleLetters appends the listed dead letters to their topic again if redrive is set, and discards them
+// otherwise.
 func (q *request) settleLetters(redrive bool) error {
 	var l letters
 	if err := q.object(&l); err != nil {

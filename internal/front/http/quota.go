@@ -7,7 +7,8 @@ import (
 	"github.com/quirelog/quire/internal/quota"
 )
 
-// checkQuota slows a request down or refuses it, before it takes memory or a turn that others need.
+// checkQuota throttles or rejects a request that exceeds the client's quota. It runs before the request takes
+// memory or locks that other clients need.
 func (q *request) checkQuota() error {
 	use, counts := q.route.use()
 	if !counts {
@@ -25,7 +26,7 @@ func (q *request) checkQuota() error {
 	return nil
 }
 
-// slowDown waits in the middle of a body or an answer, where it is too late to refuse.
+// slowDown throttles a request in the middle of its body or response, when it is too late to reject it.
 func (q *request) slowDown(use quota.Use) {
 	if q.meter.Behind(use) {
 		ctx, cancel := q.waiting()
@@ -34,7 +35,8 @@ func (q *request) slowDown(use quota.Use) {
 	}
 }
 
-// use is what a route counts as. To look after topics and to settle what was read is always admitted.
+// use returns the quota that a route is charged to, if any. Topic administration, acknowledgements and
+// heartbeats are never limited.
 func (r *route) use() (use quota.Use, counts bool) {
 	switch r.path {
 	case "/v1/topics", aTopic, aQueue + "/settle", aGroup + "/leave", aGroup + "/heartbeat":

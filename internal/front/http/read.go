@@ -12,19 +12,20 @@ import (
 )
 
 const (
-	// maxWait bounds a long poll. Proxies cut what is silent for longer.
+	// maxWait limits a long poll, because proxies close connections that are idle for longer.
 	maxWait = time.Minute
-	// maxRead is how many records an answer has at most.
+	// maxRead is the maximum number of records in a response.
 	maxRead = 10_000
-	// readBytes is about how much an answer has at most, but for its first record.
+	// readBytes is the approximate size limit of a response. The first record may exceed it.
 	readBytes = 1 << 20
-	// pollBytes is what a long poll has read when it gets its first record.
+	// pollBytes limits the fetch that waits in a long poll, which holds no memory reservation.
 	pollBytes = 64 << 10
-	// searchTime is how long a reading goes on that has found nothing by its filter yet, whatever its wait.
+	// searchTimeout limits how long a filtered read scans without finding a match, regardless of its wait
+	// parameter.
 	searchTime = 5 * time.Second
 )
 
-// read answers with records, or follows them.
+// read responds with records as JSON Lines, or streams them as server-sent events if the client accepts those.
 func (q *request) read() error {
 	req, err := q.reading()
 	if err != nil {
@@ -68,7 +69,7 @@ func (q *request) read() error {
 	return out.flush()
 }
 
-// reading is what the query says of where to read.
+// parseFetchRequest builds a fetch request from the topic, filter and start position of the request.
 func (q *request) reading() (req stream.FetchRequest, err error) {
 	req.Topic = q.topic
 	if req.Filter, err = q.filter(); err != nil {
@@ -84,7 +85,7 @@ func (q *request) reading() (req stream.FetchRequest, err error) {
 	return req, err
 }
 
-// behind is where the records of a key begin that came after one with a version.
+// startAfterVersion returns the start position for the records of key that follow the given version.
 func (q *request) behind(key []byte, version string) (stream.Start, error) {
 	if err := q.broker.Needs(2, "to read from a version on"); err != nil {
 		return stream.Start{}, err
@@ -97,13 +98,14 @@ func (q *request) behind(key []byte, version string) (stream.Start, error) {
 	return stream.StartAtVersion(key, v), nil
 }
 
-// recordsFrom asks for the records of a key, from the one with a version on.
+// recordsFrom returns a request for the records of key, starting at version v.
 func (q *request) recordsFrom(key []byte, v keytable.Version) stream.FetchRequest {
 	return stream.FetchRequest{Topic: q.topic, Filter: stream.Filter{Key: key}, Start: stream.StartAtVersion(key, v)}
 }
 
-// fetch reads a stretch, with memory borrowed for it. Where a filter has found nothing it goes on for a while,
-// so that an answer without records seldom has more behind it.
+// fetch reads one delivery, waiting up to wait for a record. It reserves memory for the read, and the caller
+// must call the returned function to release it. If a filter matches nothing, fetch keeps scanning for up to
+// searchTimeout, so that an empty response usually means the end of the topic.
 func (q *request) fetch(ctx context.Context, req stream.FetchRequest, wait time.Duration) (stream.Delivery, func(), error) {
 	until, search := time.Now().Add(wait), time.Now().Add(searchTime)
 	for {
@@ -120,7 +122,7 @@ func (q *request) fetch(ctx context.Context, req stream.FetchRequest, wait time.
 		if len(d.Slices) > 0 || d.Gap != nil || d.AtEnd && time.Until(until) <= 0 || !d.AtEnd && time.Now().After(search) {
 			return d, func() { d.Release(); release() }, nil
 		}
-		release() // who waits holds nothing
+		release() // hold no memory while waiting
 		req.Start = stream.Start{Kind: stream.StartCursor, Cursor: d.Cursor}
 		if !d.AtEnd {
 			continue
@@ -137,7 +139,7 @@ func (q *request) fetch(ctx context.Context, req stream.FetchRequest, wait time.
 	}
 }
 
-// reasons are those of gaps, by their names.
+// reasonOf returns the name of a gap reason in JSON output.
 func reasonOf(r stream.GapReason) string {
 	switch r {
 	case stream.GapRetention:

@@ -36,7 +36,8 @@ func readTokenOf(r *http.Request, login string) (string, error) {
 	return "", nil
 }
 
-// isReadToken tells a read token from the NAME.TOKEN of an identity whose name has the same prefix.
+// isReadToken reports whether text is a read token, and not the NAME.TOKEN of an identity whose name has the
+// same prefix.
 func isReadToken(text string) bool {
 	return strings.HasPrefix(text, readtoken.Prefix) && !strings.Contains(text, ".")
 }
@@ -58,7 +59,8 @@ func (q *request) checkReadScope(topic string) error {
 	}
 }
 
-// scopeName returns the one spelling that a scope uses for a topic: short in the default namespace of the client's tenant.
+// scopeName returns the canonical name of a topic in a read scope. Topics in the default namespace of the
+// client's tenant have their short name.
 func (q *request) scopeName(topic string) string {
 	return strings.TrimPrefix(topic, q.tenant+"/"+catalog.DefaultNamespace+"/")
 }

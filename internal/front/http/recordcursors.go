@@ -6,8 +6,8 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// recordCursorsParameter in the Accept header of a read asks for a cursor in each record. It is a parameter of the
-// media type because older brokers ignore those, while they reject an unknown query parameter.
+// recordCursorsParameter in the Accept header of a read requests a cursor in each record. It is a media type
+// parameter because older brokers ignore those, while they reject an unknown query parameter.
 const recordCursorsParameter = "cursors=each"
 
 // deliveryWithCursors writes a delivery and adds to each record the cursor that resumes after it. It follows the rule

@@ -19,14 +19,15 @@ import (
 //   - Idempotency-Key is the message ID of a single write. For an upload it names a short-lived producer.
 //   - Producer-Id, Producer-Epoch and Producer-Seq number the requests of one program.
 
-// producerWindow is how many requests of a producer may be under way. What is further behind the newest one is
-// taken for made.
+// producerWindow is the number of requests that a producer may have in flight. A sequence number further behind
+// the newest one is treated as already applied.
 const producerWindow = 1000
 
-// maxIdentity bounds the text of an identity.
+// maxIDBytes limits the length of Idempotency-Key and Producer-Id.
 const maxIdentity = producers.MaxMessageIDBytes
 
-// idempotencyKey is what the client has sent, empty for none. The draft of its standard has it in quotes.
+// idempotencyKey returns the Idempotency-Key header, or "" if there is none. It strips the quotes that the IETF
+// draft prescribes.
 func (q *request) idempotencyKey() (string, error) {
 	id := strings.Trim(q.Header.Get("Idempotency-Key"), `"`)
 	if len(id) > maxIdentity {
@@ -38,7 +39,8 @@ func (q *request) idempotencyKey() (string, error) {
 	return id, nil
 }
 
-// producer is the number that the client has given the request, nil for none.
+// producer parses the Producer-Id, Producer-Epoch and Producer-Seq headers. It returns nil if the request has
+// none of them.
 func (q *request) producer() (*batch.Producer, error) {
 	id, epoch, seq := q.Header.Get("Producer-Id"), q.Header.Get("Producer-Epoch"), q.Header.Get("Producer-Seq")
 	if id == "" && epoch == "" && seq == "" {
@@ -58,7 +60,8 @@ func (q *request) producer() (*batch.Producer, error) {
 	return numbered(producers.ChosenID(xxh3.HashString128("http\x00"+id).Bytes()), session, sequence), nil
 }
 
-// ordinal reads a number that begins with 0, where the broker's begin with 1.
+// ordinal parses a zero-based header value and converts it to the broker's one-based numbering. An empty value
+// counts as 0.
 func ordinal(name, text string) (uint64, error) {
 	if text == "" {
 		return 1, nil
@@ -75,7 +78,8 @@ func numbered(id batch.ProducerID, session, sequence uint64) *batch.Producer {
 	return &batch.Producer{ID: id, Session: session, First: sequence, Floor: floor, Prev: floor, KeyRange: keyspace.Full()}
 }
 
-// identify applies Idempotency-Key or the producer headers to a write whose key and kind of change are set.
+// setDeduplication applies Idempotency-Key or the producer headers to w. The key and the kind of change must
+// already be set.
 func (q *request) identify(w *leader.KeyWrite) error {
 	id, err := q.idempotencyKey()
 	if err != nil {
@@ -91,8 +95,8 @@ func (q *request) identify(w *leader.KeyWrite) error {
 	return w.Identify([]byte(id))
 }
 
-// reportDeduplication sets the response headers that tell a writer whether its request was a duplicate,
-// and whether the range had to drop message IDs early.
+// reportDeduplication sets the response headers that show whether the request was a duplicate, and whether the
+// range had to drop message IDs early.
 func (q *request) reportDeduplication(repeated bool, shortWindow time.Duration) {
 	if repeated {
 		q.w.Header().Set("Quire-Repeated", "true")

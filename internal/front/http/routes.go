@@ -8,37 +8,38 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// route is one row of the table of what clients may ask. The OpenAPI document is made of the same rows.
+// route describes one API endpoint. The same table drives routing and the OpenAPI document.
 type route struct {
 	method, path string
 	does         action
-	// what it does, as a sentence without its full stop.
+	// summary is the OpenAPI summary, without a final period.
 	what  string
 	query []param
 	serve func(*request) error
-	// several: the query names topics, and the handler asks for each whether the request may do that.
+	// multiTopic is set if the query names the topics, in which case the handler checks each of them.
 	several bool
-	// open: parameters that the route does not know are passed over, as a protocol of others wants it.
+	// ignoreUnknownParams accepts unknown query parameters, as the Durable Streams protocol requires.
 	open bool
 	// conditional is set for a write whose handler evaluates If-Match and If-None-Match.
 	conditional bool
-	// takes and gives are the bodies, of which each has a type of content: objects by an example, or a medium. None
-	// is no body. status is that of success, 200 or 204 if it is zero.
+	// requestBodies and responseBodies have one element per content type: an example value for JSON, or a
+	// mediaType. They are empty if there is no body. status is the success status; zero means 200, or 204
+	// without a body.
 	takes, gives []any
 	status       int
 
-	parts []string // of the path
-	// succeeded counts the requests that ended well.
+	parts []string // segments of path
+	// succeeded counts the successful requests.
 	succeeded prometheus.Counter
 }
 
-// param is a parameter of the query.
+// param describes a query parameter.
 type param struct {
 	name, what string
 	many       bool
 }
 
-// Parameters that several routes have.
+// Query parameters shared by several routes.
 var (
 	byKey = []param{
 		{name: "key", what: "the key, where it does not stand in the path"},
@@ -60,7 +61,7 @@ var (
 	waits   = param{name: "wait", what: "how long to wait for a first record, at most 60s"}
 )
 
-// Paths that several routes begin with.
+// Path prefixes shared by several routes.
 const (
 	aTopic   = "/v1/topics/{topic}"
 	aQueue   = aTopic + "/queues/{queue}"
@@ -70,7 +71,7 @@ const (
 	someKeys = aTopic + "/keys"
 )
 
-// table has all routes of clients.
+// table returns all routes of the client API.
 func table() []route {
 	all := slices.Concat(ofRecords(), ofKeys(), ofQueues(), ofGroups(), ofStreams(), ofTopics(), ofTheCluster())
 	for i := range all {

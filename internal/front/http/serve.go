@@ -15,39 +15,40 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// request is a client's request on its way to the handler of its route.
+// request holds the state of one API request. Route handlers are its methods.
 type request struct {
 	*http.Request
 	s     *Server
 	w     *answer
 	route *route
-	// broker and coordinator are what the client may use of them.
+	// broker and coordinator are restricted to the client's permissions.
 	broker      Broker
 	coordinator Coordinator
-	// tenant and meter are those of its Login.
+	// tenant and meter are copied from the client's Login.
 	tenant string
 	meter  quota.Meter
-	// readScope and newReadToken are copied from its Login.
+	// readScope and newReadToken are copied from the client's Login.
 	readScope    *readtoken.Scope
 	newReadToken func(readtoken.Scope, time.Duration) (string, time.Time, error)
-	// topic is the full name of the topic that it is about, scope what that begins with where it was said.
+	// topic is the name of the request's topic, including scope. scope is the "tenant/namespace/" given in the
+	// path, or empty.
 	topic, scope string
 	parts        []string
 	query        url.Values
 	conditions   preconditions
 }
 
-// action is what a request does.
+// action is the kind of access that a route needs.
 type action string
 
-// The actions.
 const (
 	reads       action = "read"
 	writes      action = "write"
 	administers action = "administer"
 )
 
-// serve answers a client.
+// serve handles an API request: it authenticates and routes the request, checks quotas and preconditions, and
+// runs the handler.
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	q := &request{
 		Request: r, s: s, w: &answer{ResponseWriter: w, control: http.NewResponseController(w), stall: s.stall},
@@ -55,7 +56,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if r.ContentLength == 0 {
-		// The header's deadline would end the request while it waits for records.
+		// Clear the header read deadline, which would otherwise cancel a request that waits for records.
 		_ = q.w.control.SetReadDeadline(time.Time{})
 	}
 	leave, err := q.login()
@@ -78,20 +79,20 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	if q.w.begun {
 		s.log.Debug("an answer was cut off", "path", r.URL.Path, "error", err)
-		panic(http.ErrAbortHandler) // so that the client does not take it for whole
+		panic(http.ErrAbortHandler) // abort, so that the client does not mistake the response for a complete one
 	}
 	tell(q.w, r, err)
 	q.drain()
 }
 
-// drain reads what is left of a body that was refused, if that is not too much. Many clients look for an answer
-// only when they have sent all, and a connection that is closed before takes the answer with it.
+// drain discards the rest of a rejected request's body, up to drainBytes and drainTimeout. Many clients read
+// the response only after sending the whole body, and would lose it if the connection were closed earlier.
 func (q *request) drain() {
 	if q.ContentLength == 0 || q.Header.Get("Expect") != "" || q.w.control.Flush() != nil {
 		return
 	}
 	_ = q.w.control.SetReadDeadline(time.Now().Add(drainTime))
-	_, _ = io.CopyN(io.Discard, q.Body, drainBytes) // whatever comes, the answer is given
+	_, _ = io.CopyN(io.Discard, q.Body, drainBytes) // the response has already been sent
 }
 
 const (
@@ -99,7 +100,7 @@ const (
 	drainBytes = 16 << 20
 )
 
-// begin finds out what the request is about.
+// resolve finds the request's route and topic, validates its query, and calls permit.
 func (q *request) begin() (err error) {
 	if q.parts, err = split(q.URL.EscapedPath()); err != nil {
 		return err
@@ -129,10 +130,11 @@ func (q *request) begin() (err error) {
 	return q.permit(q.route.does, q.topic)
 }
 
-// topicName checks the name of a topic. For a client of another tenant default/default/orders is not orders.
+// topicName validates a topic name. It shortens the name only for clients of the default tenant, because for
+// other clients default/default/orders and orders are different topics.
 func (q *request) topicName(name string) (string, error) {
 	if name == access.AuditTopic {
-		return name, nil // the broker says who may read it
+		return name, nil // the broker checks the permission to read it
 	}
 	parsed, err := catalog.ParseName(name)
 	if q.tenant == catalog.DefaultTenant {
@@ -141,8 +143,8 @@ func (q *request) topicName(name string) (string, error) {
 	return name, err
 }
 
-// permit is where each request says what it does to which topic, or to all if that is empty. A broker that
-// stops takes no more of them.
+// permit applies the server's own admission checks: draining, local-only access, the connection limit and the
+// scope of a read token. q.broker checks topic permissions. topic is empty for a request without one.
 func (q *request) permit(does action, topic string) error {
 	switch {
 	case q.s.draining.Load():
@@ -162,7 +164,7 @@ var errLocal = &refusal{
 	hint: "have --listen name an address that others reach as well, if the network is trusted",
 }
 
-// part is a variable of the path.
+// pathValue returns the value of a path variable, or "" if the route has no such variable.
 func (q *request) part(name string) string {
 	for i, p := range q.route.parts {
 		if p[0] == '{' && p[1:len(p)-1] == name {
@@ -172,14 +174,15 @@ func (q *request) part(name string) string {
 	return ""
 }
 
-// waiting is the context of what waits for something to happen: it ends also when the broker stops.
+// waitContext returns a context for long polls and streams. It is canceled with the request, and also when the
+// server drains.
 func (q *request) waiting() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(q.Context())
 	stop := context.AfterFunc(q.s.serving, func() { cancel(errDraining) })
 	return ctx, func() { stop(); cancel(nil) }
 }
 
-// told is err, or if ctx has ended the reason for that.
+// causeIfDone returns err, or the context's cause if err is not nil and ctx is done.
 func told(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -187,15 +190,16 @@ func told(ctx context.Context, err error) error {
 	return err
 }
 
-// left is the error of a request whose client has gone before its answer.
+// clientGoneError returns the error for a request whose client disconnected before the response.
 func (q *request) left() error {
 	return status.New(status.Canceled, "the client has left: %w", context.Cause(q.Context()))
 }
 
-// memoryWait is how long a request waits for its share of the memory.
+// memoryTimeout is how long a request waits for a memory reservation.
 const memoryWait = 10 * time.Second
 
-// borrow waits until the request may take n bytes, which it gives back with the function.
+// reserveMemory reserves n bytes of the server's memory budget and returns a function that releases them. It
+// fails with status.Overloaded after memoryTimeout.
 func (q *request) borrow(n int64) (func(), error) {
 	n = min(n, MemoryBytes)
 	if !q.s.memory.TryAcquire(n) {
@@ -208,28 +212,30 @@ func (q *request) borrow(n int64) (func(), error) {
 	return func() { q.s.memory.Release(n) }, nil
 }
 
-// maxCursorHeader is the longest cursor that an answer has in its header: proxies refuse long ones.
+// maxCursorHeader is the length of the longest cursor that is sent in a header. Proxies reject long headers.
 const maxCursorHeader = 2 << 10
 
-// cursor says in the header of the answer where to go on, as its last line does.
+// setCursorHeader repeats the cursor of the response's last line in the Quire-Cursor header, unless it is too
+// long.
 func (q *request) cursor(cursor string) {
 	if len(cursor) <= maxCursorHeader {
 		q.w.Header().Set("Quire-Cursor", cursor)
 	}
 }
 
-// accepts says whether the client has asked for a type of content by its name.
+// accepts reports whether the Accept header names contentType explicitly. Wildcards do not count.
 func (q *request) accepts(contentType string) bool {
 	return strings.Contains(strings.ToLower(q.Header.Get("Accept")), contentType)
 }
 
-// answer is where an answer goes. A client that takes nothing for too long is cut off.
+// responseWriter wraps an http.ResponseWriter with a deadline for each write, read throttling and the
+// evaluation of preconditions.
 type answer struct {
 	http.ResponseWriter
 	control *http.ResponseController
 	stall   time.Duration
 	begun   bool
-	// pace, if not nil, is called before so many bytes are written.
+	// pace, if not nil, is called before each write with its size, and may block.
 	pace func(n int)
 	// conditions are the preconditions of a read until they are evaluated. If they fail, replacedBy is the status that
 	// is sent instead of the handler's response.
@@ -273,12 +279,12 @@ func (a *answer) WriteHeader(code int) {
 
 func (a *answer) Write(b []byte) (int, error) {
 	if !a.admit(http.StatusOK) {
-		return 0, http.ErrBodyNotAllowed // it stops a handler that streams
+		return 0, http.ErrBodyNotAllowed // stops a streaming handler
 	}
 	a.begun = true
 	if a.pace != nil {
 		a.pace(len(b))
 	}
-	_ = a.control.SetWriteDeadline(time.Now().Add(a.stall)) // a writer of a test has none
+	_ = a.control.SetWriteDeadline(time.Now().Add(a.stall)) // test writers do not support deadlines
 	return a.ResponseWriter.Write(b)
 }

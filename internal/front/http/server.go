@@ -1,11 +1,11 @@
-// Package httpfront is the broker's HTTP server. Machines that look after the broker ask it for liveness,
-// readiness, metrics and profiles. Programs in any language do under /v1/ all that a client does: routes.go
-// has the table of what there is.
+// Package httpfront implements the broker's HTTP server. It serves liveness, readiness, metrics and profiles
+// for operators, and the full client API under /v1/. The API's routes are listed in routes.go.
 //
-// It has no rules of its own about topics and records, and keeps nothing between two requests that another
-// broker would lack. What a request can make grow has a bound, and no goroutine outlives its request.
+// The server only translates requests; the rules for topics and records are the broker's. It keeps no state
+// between requests, so any broker can serve a client's next request. The memory that a request can use is
+// bounded, and no goroutine outlives its request.
 //
-// The command line composes it beside the native server.
+// The daemon runs this server alongside the native one.
 package httpfront
 
 import (
@@ -28,55 +28,58 @@ import (
 
 // Limits of the server.
 const (
-	// DefaultConnections bounds the open connections if nobody says otherwise; more wait to be accepted.
+	// DefaultConnections is the default for Config.MaxConnections.
 	DefaultConnections = 2000
-	// MaxHeaderBytes bounds a request's header, in which a cursor may stand twice.
+	// MaxHeaderBytes limits a request's header, which may contain a cursor twice.
 	MaxHeaderBytes = 32 << 10
-	// ReadTimeout bounds the reading of a request's header, from its first byte.
+	// ReadTimeout limits the time to read a request's header, from its first byte.
 	ReadTimeout = 10 * time.Second
-	// BodyTimeout bounds the reading of a value, and the pause between two reads of a body of many records.
+	// BodyTimeout limits the time to read a single value, and the pause between two reads of an upload.
 	BodyTimeout = time.Minute
-	// WriteTimeout bounds an answer of the operators' routes; a profile may take this long.
+	// WriteTimeout limits the time to write a response on the operator routes. It is long enough for a profile.
 	WriteTimeout = 2 * time.Minute
-	// DefaultStall is how long a client may take for a part of an answer, of some 32 KiB.
+	// DefaultStall is the default for Config.Stall.
 	DefaultStall = 30 * time.Second
-	// IdleTimeout is how long a connection may wait for its next request.
+	// IdleTimeout is how long an idle connection is kept open.
 	IdleTimeout = time.Minute
-	// MemoryBytes bounds the bodies and answers of all requests together. More wait for their turn.
+	// MemoryBytes is the memory budget for the bodies and responses of all requests. Requests that would exceed
+	// it wait.
 	MemoryBytes = 512 << 20
 )
 
-// Config is what a server is told. Broker, Coordinator and Metrics must be set.
+// Config configures a Server. Broker, Coordinator and Metrics are required.
 type Config struct {
 	Broker      Broker
 	Coordinator Coordinator
 	// Ready is the check behind /readyz. Default: Broker.Ready.
 	Ready func() error
-	// Metrics are those that /metrics serves.
+	// Metrics is the source of /metrics.
 	Metrics prometheus.Gatherer
-	// Log gets what an operator should know. Default: dropped.
+	// Log receives messages for operators. If it is nil, they are discarded.
 	Log *slog.Logger
-	// MaxConnections bounds the open connections of clients. Default DefaultConnections.
+	// MaxConnections limits the open client connections. The default is DefaultConnections.
 	MaxConnections int
-	// Stall is how long a client may take for a part of an answer. Default DefaultStall.
+	// Stall is how long a client may take to read one chunk of a response, about 32 KiB, before it is
+	// disconnected. The default is DefaultStall.
 	Stall time.Duration
-	// Registerer gets the metrics of this server. Default: they are not registered.
+	// Registerer registers the server's own metrics. If it is nil, they are not registered.
 	Registerer prometheus.Registerer
-	// Local has only clients of this host use the broker. Those who look after it may be elsewhere.
+	// Local restricts the client API to loopback connections. It does not affect the operator routes.
 	Local bool
-	// TLS is that of the listener, nil for none. Login says what a client may use. Without it everybody may use the
-	// whole broker.
+	// TLS is the listener's TLS configuration, or nil for plain HTTP.
 	TLS *tls.Config
-	// Throttle slows down whoever is refused again and again.
+	// Throttle slows down clients that are rejected repeatedly. Login authenticates a client; if it is nil,
+	// every client has full access.
 	Throttle *transport.Throttle
 	Login    func(transport.Claim) (Login, error)
-	// Hosts are further names under which clients reach the broker, or .example.com for all names below that.
+	// Hosts are additional host names under which clients reach the broker. A name such as .example.com matches
+	// all subdomains.
 	Hosts []string
-	// Origins are the web pages that may use the broker, such as https://console.example.com.
+	// Origins are the web origins that may use the API (CORS), such as https://console.example.com.
 	Origins []string
 }
 
-// Server serves one listener.
+// Server serves HTTP on one listener.
 type Server struct {
 	broker      Broker
 	ready       func() error
@@ -86,7 +89,7 @@ type Server struct {
 	routes      []route
 	http        *http.Server
 	connections int
-	open        atomic.Int64 // connections
+	open        atomic.Int64 // number of open connections
 	local       bool
 	stall       time.Duration
 	tls         *tls.Config
@@ -94,17 +97,18 @@ type Server struct {
 	logins      func(transport.Claim) (Login, error)
 	metrics     *prometheus.CounterVec
 	memory      *semaphore.Weighted
-	// serving ends when the server drains, with what waits for something to happen.
+	// serving is canceled when the server drains, which ends long polls and event streams.
 	serving  context.Context
 	drain    context.CancelCauseFunc
 	draining atomic.Bool
-	// streams are turns of those who change streams, by the hash of the key.
+	// keyLocks are lock stripes, indexed by key hash, that serialize read-modify-write requests on streams and
+	// keys.
 	streams [256]*semaphore.Weighted
-	// silent are the connections on which no request has begun yet.
+	// unusedConns is the set of connections that have not sent a request yet.
 	silent sync.Map
 }
 
-// New makes a server. It is a usage error if the names or the origins are none.
+// New returns a server. It fails with status.UsageError if a host name or origin is malformed.
 func New(cfg Config) (*Server, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -149,17 +153,17 @@ func New(cfg Config) (*Server, error) {
 		ConnState:         s.follow,
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 	}
-	// Many clients open a connection more than they need. Package http would wait 5 s for a request on it.
+	// Many clients open a spare connection. On shutdown, net/http would wait 5 seconds for a request on it.
 	s.http.RegisterOnShutdown(func() {
 		s.silent.Range(func(c, _ any) bool {
-			_ = c.(net.Conn).Close() // nobody waits for anything there
+			_ = c.(net.Conn).Close() // no request is in flight on it
 			return true
 		})
 	})
 	return s, nil
 }
 
-// follow notes what becomes of a connection.
+// trackConn updates the connection count and unusedConns when a connection changes state.
 func (s *Server) follow(c net.Conn, now http.ConnState) {
 	switch now {
 	case http.StateNew:
@@ -172,12 +176,11 @@ func (s *Server) follow(c net.Conn, now http.ConnState) {
 	s.silent.Delete(c)
 }
 
-// reserved are connections beyond the limit, on which clients are refused: whoever asks how the broker is
-// gets an answer all the same.
+// reservedConnections is the number of connections accepted beyond the limit. API requests are rejected while
+// the limit is exceeded, but health checks and metrics still get through.
 const reserved = 64
 
-// Serve accepts connections of l until Shutdown or an error of l. It returns
-// nil after Shutdown.
+// Serve accepts connections on l until l fails or Shutdown is called. It returns nil after Shutdown.
 func (s *Server) Serve(l net.Listener) error {
 	l = limit(l, s.connections+reserved)
 	if s.tls != nil {
@@ -192,14 +195,14 @@ func (s *Server) Serve(l net.Listener) error {
 
 var errDraining = status.New(status.Unavailable, "the broker is stopping")
 
-// Drain makes readiness say no, so that nobody sends new work here, and ends what waits for records.
+// Drain fails the readiness probe, rejects new API requests, and ends long polls and event streams.
 func (s *Server) Drain() {
 	s.draining.Store(true)
 	s.drain(errDraining)
 }
 
-// Shutdown stops accepting and waits for the requests under way until ctx
-// ends; then it closes their connections.
+// Shutdown drains the server, stops accepting connections and waits for the requests in flight. If ctx is done
+// first, it closes their connections.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.Drain()
 	if err := s.http.Shutdown(ctx); err != nil {

@@ -9,16 +9,18 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// maxFollowed is how many topics one stream follows.
+// maxFollowed is the maximum number of topics in one event stream.
 const maxFollowed = 32
 
-// several are topics that one stream follows: a browser has 6 connections to a host. Its ids have the cursor of each
-// topic, as NAME=CURSOR with commas between; an empty one is the start.
+// multiFeed merges several topics into one event stream, because a browser opens only six connections per host.
+// Its event IDs hold the cursor of every topic as comma-separated NAME=CURSOR pairs. An empty cursor means the
+// topic's start position.
 type several struct {
 	names   []string
 	feeds   []feed
 	cursors []string
-	// arrived has the deliveries, one of each topic at a time, and at says whose the last one was.
+	// arrived receives the deliveries of all topics, each from its own goroutine. at is the index of the topic
+	// that Next returned last.
 	arrived chan arrival
 	at      int
 
@@ -84,7 +86,7 @@ func (q *request) followSeveral() error {
 	})
 }
 
-// seenOf are the cursors of an id.
+// parseMultiID returns the cursors in a multiFeed event ID, by topic name.
 func seenOf(id string) map[string]string {
 	cursors := map[string]string{}
 	for part := range strings.SplitSeq(id, ",") {
@@ -102,7 +104,7 @@ func (m *several) id() string {
 	return strings.Join(parts, ",")
 }
 
-// read reads one of the topics.
+// read forwards one topic's deliveries to m.arrived until ctx is done or the feed fails.
 func (m *several) read(ctx context.Context, topic int) {
 	for {
 		d, err := m.feeds[topic].Next(ctx)
@@ -117,7 +119,7 @@ func (m *several) read(ctx context.Context, topic int) {
 	}
 }
 
-// Next is of source.
+// Next implements source.
 func (m *several) Next(ctx context.Context) (stream.Delivery, error) {
 	select {
 	case a := <-m.arrived:
@@ -128,10 +130,10 @@ func (m *several) Next(ctx context.Context) (stream.Delivery, error) {
 	}
 }
 
-// Grant is of source. It is for the topic of the last delivery.
+// Grant implements source. The credit goes to the topic of the last delivery.
 func (m *several) Grant(records, bytes uint64) { m.feeds[m.at].Grant(records, bytes) }
 
-// Close is of source.
+// Close implements source.
 func (m *several) Close() {
 	m.stop()
 	m.reading.Wait()

@@ -14,23 +14,25 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Forks of Durable Streams. Which forks a stream has stands in a key beside it, and may be more than there are: only the
-// forks themselves say whether they are there. So nothing has to be written to two keys at once.
+// This file implements forks of Durable Streams. A stream's forks are listed under a separate key, which is
+// updated before a fork is created. The list may therefore name forks that do not exist, and each fork's own
+// state is authoritative. This avoids having to write two keys atomically.
 
-// forksOf is the key with the names of the forks of a stream, whose own name has no such byte.
+// forksOf returns the key of a stream's fork list. Stream names cannot contain a NUL byte, so it cannot collide
+// with one.
 func forksOf(name string) string { return name + "\x00forks" }
 
-// forkList is the value of such a key.
+// forkList is the value stored under the key that forksOf returns.
 type forkList struct {
 	Forks []string `json:"forks"`
 }
 
-// maxForks is how many forks a stream has at most.
+// maxForks is the maximum number of forks of one stream.
 const maxForks = 1000
 
 const streamPath = "/v1/stream/"
 
-// forkConfig reads the headers of a fork.
+// forkConfig parses the fork headers into c.
 func (q *request) forkConfig(c *durablestream.Config) error {
 	from, next := q.Header.Get("Stream-Forked-From"), q.Header.Get("Stream-Fork-Sub-Offset")
 	c.FromOffset = q.Header.Get("Stream-Fork-Offset")
@@ -51,7 +53,7 @@ func (q *request) forkConfig(c *durablestream.Config) error {
 	return nil
 }
 
-// fork makes a new stream of another one, in which it is noted first that there is a fork.
+// fork returns the change that creates s as a fork. Before returning, it registers s in the source's fork list.
 func (q *request) fork(s *storedStream, c *durablestream.Config, body []byte) (*change, error) {
 	source, err := q.streamOf(c.From)
 	if err != nil {
@@ -83,8 +85,8 @@ func (q *request) fork(s *storedStream, c *durablestream.Config, body []byte) (*
 	return &change{data, next}, q.noteFork(source)
 }
 
-// inherited reads the first bytes, or messages of JSON, of what was appended to a stream behind an offset. A fork has a
-// copy of them.
+// inherited reads the first n bytes, or JSON messages, of the append that follows the offset at in source. The
+// fork stores its own copy of this partial append.
 func (q *request) inherited(source *storedStream, at durablestream.Offset, most int64) ([][]byte, error) {
 	if most == 0 {
 		return nil, nil
@@ -105,7 +107,8 @@ func (q *request) inherited(source *storedStream, at durablestream.Offset, most 
 	return nil, invalid("Stream-Fork-Sub-Offset is %d, and less was appended to stream %q behind offset %s", most, source.Name, at)
 }
 
-// noteFork puts the stream of the request on the list of forks of another one.
+// registerFork adds the request's stream to the fork list of source. If the list is full, it first drops forks
+// that no longer exist.
 func (q *request) noteFork(source *storedStream) error {
 	name := q.part("stream")
 	for {
@@ -129,7 +132,7 @@ func (q *request) noteFork(source *storedStream) error {
 	}
 }
 
-// held says whether there are forks of a stream that is not there any more, or forks of those.
+// hasLiveForks reports whether s has a live fork, directly or through up to depth levels of deleted forks.
 func (q *request) held(s *storedStream, depth int) (bool, error) {
 	if s.version == "" || depth == 0 {
 		return false, nil
@@ -142,7 +145,7 @@ func (q *request) held(s *storedStream, depth int) (bool, error) {
 	return len(by) > 0, err
 }
 
-// heldBy gives those of the names that are forks of a stream.
+// liveForks returns those of names that are forks of s and are live or have live forks themselves.
 func (q *request) heldBy(s *storedStream, names []string, depth int) (by []string, err error) {
 	for _, name := range names {
 		f, err := q.streamOf(name)

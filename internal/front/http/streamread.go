@@ -20,24 +20,24 @@ import (
 )
 
 const (
-	// pollTime is how long a long poll of a stream waits. Some clients give up after 5 s.
+	// streamPollTimeout is how long a long poll on a stream waits. Some clients time out after 5 seconds.
 	pollTime = 4 * time.Second
-	// followTime is how long events are sent. Then the client comes again, and proxies may send it elsewhere.
+	// streamSSEDuration limits an SSE response. The client then reconnects, which lets proxies rebalance it.
 	followTime = time.Minute
 )
 
-// streamReader reads a stream from an offset on.
+// streamReader reads a Durable Stream, starting after the offset at.
 type streamReader struct {
 	q *request
 	*storedStream
 	at durablestream.Offset
-	// cursor is what the client says of its last answer.
+	// cursor is the Stream-Cursor of the client's previous response.
 	cursor string
-	// one ends the reading after one append.
+	// singleAppend stops the read after one append.
 	one bool
 }
 
-// readStream answers with data of a stream.
+// readStream handles GET and HEAD on a stream, as a catch-up read, a long poll or server-sent events.
 func (q *request) readStream() error {
 	r := &streamReader{q: q, cursor: q.query.Get("cursor")}
 	live, offsets := q.query.Get("live"), q.query["offset"]
@@ -76,7 +76,7 @@ func (q *request) readStream() error {
 		}
 	}
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
-	h.Set("Content-Security-Policy", "default-src 'none'; sandbox") // whatever it is, no browser runs it as a page of this host
+	h.Set("Content-Security-Policy", "default-src 'none'; sandbox") // stops a browser from running the data as a page of this origin
 	ctx, cancel := q.waiting()
 	defer cancel()
 	switch live {
@@ -88,7 +88,7 @@ func (q *request) readStream() error {
 	return r.catchUp(ctx, now)
 }
 
-// renew notes that a stream is read which would be gone otherwise.
+// renew extends the expiry of a stream with a TTL if that is due, since a read counts as use.
 func (r *streamReader) renew() error {
 	if _, changes := r.Read(time.Now()); !changes {
 		return nil
@@ -112,7 +112,7 @@ func (r *streamReader) renew() error {
 	return err
 }
 
-// catchUp answers with what is there.
+// catchUp responds with the data that is available, without waiting. now is set for offset=now.
 func (r *streamReader) catchUp(ctx context.Context, now bool) error {
 	from := r.at
 	data, release, err := r.next(ctx)
@@ -142,7 +142,7 @@ func streamEnd(at durablestream.Offset, closed bool) string {
 	return at.String()
 }
 
-// poll answers as soon as there is something.
+// poll waits up to streamPollTimeout for data and responds with it, or with 204 if there is none.
 func (r *streamReader) poll(ctx context.Context) error {
 	until := time.Now().Add(pollTime)
 	if err := r.wait(ctx, until); err != nil {
@@ -165,7 +165,7 @@ func (r *streamReader) poll(ctx context.Context) error {
 	return r.answer(data)
 }
 
-// tell says where the reader is.
+// setPositionHeaders sets the response headers that describe the reader's position.
 func (r *streamReader) tell(h http.Header) {
 	h.Set("Content-Type", r.ContentType)
 	h.Set("Stream-Next-Offset", r.at.String())
@@ -177,10 +177,10 @@ func (r *streamReader) tell(h http.Header) {
 	}
 }
 
-// ended says whether the reader has all that will ever be in the stream.
+// ended reports whether the reader has reached the end of a closed stream.
 func (r *streamReader) ended() bool { return r.Closed && r.at == r.End() }
 
-// body joins data as a client gets them.
+// body joins data records into a response body: an array for a JSON stream, and their concatenation otherwise.
 func (r *streamReader) body(data [][]byte) []byte {
 	if !durablestream.IsJSON(r.ContentType) {
 		return bytes.Join(data, nil)
@@ -191,11 +191,12 @@ func (r *streamReader) body(data [][]byte) []byte {
 func (r *streamReader) answer(data [][]byte) error {
 	body := r.body(data)
 	r.q.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-	_, _ = r.q.w.Write(body) // a client that is gone needs no answer
+	_, _ = r.q.w.Write(body) // fails only if the client has disconnected
 	return nil
 }
 
-// next reads on, up to about readBytes and always whole appends. The memory is given back with release.
+// next reads whole appends, up to about readBytes, and advances the reader. On success the caller must call
+// release to free the reserved memory.
 func (r *streamReader) next(ctx context.Context) (data [][]byte, release func(), err error) {
 	if r.at == r.End() {
 		return nil, func() {}, nil
@@ -209,7 +210,7 @@ func (r *streamReader) next(ctx context.Context) (data [][]byte, release func(),
 	return data, release, err
 }
 
-// errRead ends a reading that has what it needs.
+// errStopRead stops the iteration over a delivery once enough has been read.
 var errRead = errors.New("enough is read")
 
 func (r *streamReader) read(ctx context.Context) (data [][]byte, err error) {
@@ -229,12 +230,12 @@ func (r *streamReader) read(ctx context.Context) (data [][]byte, err error) {
 	return data, nil
 }
 
-// readPart reads whole appends of a part, up to about so many bytes.
+// readPart reads whole appends from p, up to about maxBytes.
 func (r *streamReader) readPart(ctx context.Context, p *durablestream.Part, most int) (data [][]byte, err error) {
 	req := r.q.recordsFrom([]byte(p.Name), keytable.Version(p.After(r.at)))
 	req.MaxBytes = readBytes
 	var reader batch.Reader
-	whole, size := 0, 0 // of data: what belongs to whole appends, and all bytes
+	whole, size := 0, 0 // records of data that belong to complete appends, and total bytes
 	for {
 		d, err := r.q.broker.Fetch(ctx, req)
 		if err != nil {
@@ -273,7 +274,7 @@ func (r *streamReader) readPart(ctx context.Context, p *durablestream.Part, most
 			return nil, err
 		}
 		req.Start = stream.Start{Kind: stream.StartCursor, Cursor: d.Cursor}
-		if d.AtEnd { // this broker has not heard of all that there is yet
+		if d.AtEnd { // this broker lags behind the stream's state, so wait for the remaining records
 			req.Wait = time.Second
 		}
 	}
@@ -284,7 +285,7 @@ func isState(v *batch.View) bool {
 	return len(rec.Headers) == 1 && rec.Headers[0].Key == stateHeader
 }
 
-// wait returns when there is more than the reader has, the stream has ended, or the time is over.
+// wait blocks until the stream has unread data, the stream is closed, or the deadline passes.
 func (r *streamReader) wait(ctx context.Context, until time.Time) error {
 	for r.at == r.End() && !r.Closed {
 		behind := keytable.Version(r.At)
@@ -306,7 +307,7 @@ func (r *streamReader) wait(ctx context.Context, until time.Time) error {
 	return nil
 }
 
-// follow sends what is there and what comes as server-sent events.
+// follow sends existing and new data as server-sent events, for up to streamSSEDuration.
 func (r *streamReader) follow(ctx context.Context) error {
 	plain := durablestream.IsJSON(r.ContentType) || strings.HasPrefix(durablestream.MediaType(r.ContentType), "text/")
 	plain = plain && r.q.query.Get("encoding") != "base64"
@@ -338,10 +339,10 @@ func (r *streamReader) follow(ctx context.Context) error {
 		err = r.wait(ctx, pause)
 		switch {
 		case ctx.Err() != nil:
-			return nil // the client has left, or comes again
+			return nil // the client has disconnected or will reconnect
 		case err != nil:
 			return err
-		case r.at == r.End() && !r.Closed: // proxies cut what is silent
+		case r.at == r.End() && !r.Closed: // keep-alive, because proxies close idle connections
 			if err := r.send([]byte(":\n\n")); err != nil {
 				return err
 			}
@@ -349,7 +350,7 @@ func (r *streamReader) follow(ctx context.Context) error {
 	}
 }
 
-// event sends data, and where the reader is then.
+// event sends a data event, if there is data, and a control event with the reader's position.
 func (r *streamReader) event(data [][]byte, plain bool) error {
 	var out []byte
 	if len(data) > 0 {
@@ -383,8 +384,9 @@ func (r *streamReader) send(text []byte) error {
 	return nil
 }
 
-// cursors of Durable Streams count intervals since a day in 2024, so that caches between here and the clients give many
-// of them the same answer, and none of them an old one twice.
+// cursorEpoch is the origin of Stream-Cursor values, which count cursorIntervals. Clients that poll in the same
+// interval use the same URL, so caches can collapse their requests. Each client's cursor always advances, so it
+// never gets the same cached response twice.
 var cursorsSince = time.Date(2024, 10, 9, 0, 0, 0, 0, time.UTC)
 
 const (
@@ -397,7 +399,7 @@ func (r *streamReader) nextCursor() string {
 	now := time.Now()
 	n := int64(now.Sub(cursorsSince) / cursorInterval)
 	if last, err := strconv.ParseInt(r.cursor, 10, 64); err == nil && last >= n && last < maxStreamCursor {
-		n = last + 1 + int64(now.Nanosecond())%int64(time.Hour/cursorInterval) // others have another one
+		n = last + 1 + int64(now.Nanosecond())%int64(time.Hour/cursorInterval) // with jitter, so that clients spread out
 	}
 	return strconv.FormatInt(n, 10)
 }

@@ -17,16 +17,18 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Requests that change a stream of Durable Streams. What they mean is decided by package durablestream.
+// This file handles the Durable Streams requests that change a stream. Package durablestream defines their
+// semantics.
 
 const (
-	// maxAppend is the most data of a request: they are one batch, which is appended whole or not at all.
+	// maxAppend limits the body of an append, which must fit into one batch to be atomic.
 	maxAppend = batch.MaxSize - 256<<10
-	// maxName bounds the names of producers and the like, which the state of a stream repeats.
+	// maxName limits the length of Producer-Id and Stream-Seq, which are stored in every state record.
 	maxName = 256
 )
 
-// refused is the answer to what the stream does not allow.
+// toHTTPError converts a durablestream.Rejection into the status and headers that the protocol requires. It
+// returns other errors unchanged.
 func (s *storedStream) refused(err error) error {
 	var r *durablestream.Refusal
 	if !errors.As(err, &r) {
@@ -49,7 +51,8 @@ func (s *storedStream) refused(err error) error {
 	return &refusal{status: code, err: invalid("%w", err), headers: headers}
 }
 
-// createStream makes a stream.
+// createStream creates a stream or a fork. It responds with 200 instead of 201 if the stream already exists
+// with the same configuration.
 func (q *request) createStream() error {
 	c, err := q.streamConfig()
 	if err != nil {
@@ -103,7 +106,7 @@ func (q *request) createStream() error {
 	return nil
 }
 
-// streamConfig is what the headers say of a new stream.
+// streamConfig parses the configuration of a new stream from the request headers.
 func (q *request) streamConfig() (c durablestream.Config, err error) {
 	c = durablestream.Config{ContentType: q.Header.Get("Content-Type"), ExpiresAt: q.Header.Get("Stream-Expires-At"), Closed: q.closes()}
 	ttl := q.Header.Get("Stream-TTL")
@@ -126,7 +129,7 @@ func (q *request) streamConfig() (c durablestream.Config, err error) {
 	return c, nil
 }
 
-// numberOf reads a whole number as it is written, without a sign or zeros in front; 0 for none.
+// numberOf parses a decimal integer below 2^53 without a sign or leading zeros. An empty string yields 0.
 func numberOf(text string) (int64, bool) {
 	if text == "" {
 		return 0, true
@@ -135,7 +138,7 @@ func numberOf(text string) (int64, bool) {
 	return int64(n), err == nil && strconv.FormatUint(n, 10) == text
 }
 
-// createStreamTopic makes the topic of the streams, if there is none.
+// createStreamTopic creates the topic that holds the streams if it does not exist.
 func (q *request) createStreamTopic() error {
 	_, err := q.broker.Lookup(q.topic)
 	if status.CodeOf(err) != status.TopicNotFound {
@@ -148,11 +151,11 @@ func (q *request) createStreamTopic() error {
 	return err
 }
 
-// closes says whether the request closes the stream.
+// closes reports whether the request closes the stream.
 func (q *request) closes() bool { return strings.EqualFold(q.Header.Get("Stream-Closed"), "true") }
 
-// recordsOf gives the records that a body becomes: each message of JSON is one, and other data are cut where a record
-// is full.
+// recordsOf splits a body into record values: one per message for JSON, and chunks of the maximum value size
+// otherwise.
 func recordsOf(contentType string, body []byte) (data [][]byte, err error) {
 	switch {
 	case len(body) == 0:
@@ -170,7 +173,7 @@ func recordsOf(contentType string, body []byte) (data [][]byte, err error) {
 	return data, nil
 }
 
-// messages are the elements of an array, or the one value that is there.
+// messages returns the elements of body if it is a JSON array, and otherwise its single JSON value.
 func messages(body []byte) ([][]byte, error) {
 	body = bytes.TrimSpace(body)
 	if !bytes.HasPrefix(body, []byte{'['}) {
@@ -248,7 +251,7 @@ func (q *request) appendToStream() error {
 	return nil
 }
 
-// streamProducer is who sends the request, and its number, nil if it has none.
+// streamProducer parses the producer headers of a stream append. It returns nil if there are none.
 func (q *request) streamProducer() (*durablestream.Producer, error) {
 	id, epoch, sequence := q.Header.Values("Producer-Id"), q.Header.Get("Producer-Epoch"), q.Header.Get("Producer-Seq")
 	if len(id) == 0 && epoch == "" && sequence == "" {
@@ -262,7 +265,7 @@ func (q *request) streamProducer() (*durablestream.Producer, error) {
 	return &durablestream.Producer{ID: id[0], Epoch: int64(n), Sequence: int64(m)}, nil
 }
 
-// deleteStream takes a stream away. Its records stay in the log as long as that keeps them.
+// deleteStream marks a stream as deleted. Its records remain in the log until retention removes them.
 func (q *request) deleteStream() error {
 	_, err := q.changeStream(q.liveStream, func(s *storedStream) (*change, error) {
 		return &change{next: s.Delete()}, q.checkStream(s, true)
@@ -273,7 +276,7 @@ func (q *request) deleteStream() error {
 	return err
 }
 
-// head tells what a stream is.
+// setHeaders sets the response headers that describe the stream.
 func (s *storedStream) head(h http.Header) {
 	h.Set("Content-Type", s.ContentType)
 	h.Set("Stream-Next-Offset", s.End().String())

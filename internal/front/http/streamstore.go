@@ -19,23 +19,24 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Where the streams of Durable Streams are: each is a key of a topic.
+// Each Durable Stream is stored as one key of a log topic.
 
 const (
-	// streamTopic has the streams. Whoever creates the first one creates it too.
+	// streamTopic holds the streams. It is created together with the first one.
 	streamTopic = durablestream.Topic
-	// stateHeader marks the records that have the state of a stream. All others have its data.
+	// stateHeader marks a record that holds a stream's state. All other records hold data.
 	stateHeader = durablestream.StateHeader
 )
 
-// storedStream is a stream with what is needed to change it.
+// storedStream is a stream's state together with the version needed for a conditional write.
 type storedStream struct {
 	durablestream.Stream
-	// version is that of its newest record, empty if there is none.
+	// version is the version of the stream's newest record, or empty if there is none.
 	version string
 }
 
-// newest reads the newest record of a key, which has the state of a stream, into state.
+// readState decodes the newest record of a key into state and returns its version, or "" if the key or topic
+// does not exist.
 func (q *request) newest(key string, state any) (version string, err error) {
 	if err := q.broker.Needs(2, "a stream"); err != nil {
 		return "", err
@@ -56,7 +57,7 @@ func (q *request) newest(key string, state any) (version string, err error) {
 	return v.Version, nil
 }
 
-// streamOf looks a stream up.
+// loadStream reads the named stream. A missing stream is not an error; its Live method returns false.
 func (q *request) streamOf(name string) (s *storedStream, err error) {
 	if !utf8.ValidString(name) || strings.Contains(name, "\x00") || len(name) > record.MaxKey/2 {
 		return nil, invalid("the name of a stream is text of up to %d bytes", record.MaxKey/2)
@@ -70,10 +71,10 @@ func (q *request) streamOf(name string) (s *storedStream, err error) {
 	return s, err
 }
 
-// anyStream looks the stream of the request up.
+// anyStream loads the request's stream, whether or not it exists.
 func (q *request) anyStream() (*storedStream, error) { return q.streamOf(q.part("stream")) }
 
-// liveStream looks the stream of the request up, which has to be there.
+// liveStream loads the request's stream and returns an error if it does not exist.
 func (q *request) liveStream() (*storedStream, error) {
 	s, err := q.anyStream()
 	if err != nil || s.Live(time.Now()) {
@@ -82,7 +83,8 @@ func (q *request) liveStream() (*storedStream, error) {
 	return nil, q.absent(s, http.StatusGone)
 }
 
-// absent is the error of a request for a stream that is not there. Taken is its status if there are forks of the stream.
+// missingStreamError returns the error for a stream that does not exist. Its HTTP status is 404, or
+// forkedStatus if the stream still has live forks.
 func (q *request) absent(s *storedStream, taken int) error {
 	if err := q.free(s, taken); err != nil {
 		return err
@@ -90,7 +92,8 @@ func (q *request) absent(s *storedStream, taken int) error {
 	return &refusal{status: http.StatusNotFound, err: status.New(status.KeyNotFound, "there is no stream %q", s.Name), hint: "create it with PUT"}
 }
 
-// free refuses, with a status, the name of a stream that is not there and has forks which are.
+// checkNameFree returns an error with the HTTP status forkedStatus if the deleted or expired stream s still has
+// live forks, which keep its name reserved.
 func (q *request) free(s *storedStream, taken int) error {
 	held, err := q.held(s, durablestream.MaxParts)
 	if held {
@@ -102,7 +105,8 @@ func (q *request) free(s *storedStream, taken int) error {
 	return err
 }
 
-// alone waits until no other request of this broker changes the stream: they would only be in each other's way.
+// lockKey serializes this broker's read-modify-write requests on a key, which would otherwise make each other's
+// conditional writes fail.
 func (q *request) alone(key string) (release func(), err error) {
 	turn := q.s.streams[xxh3.HashString(key)%uint64(len(q.s.streams))]
 	if err := turn.Acquire(q.Context(), 1); err != nil {
@@ -111,14 +115,14 @@ func (q *request) alone(key string) (release func(), err error) {
 	return func() { turn.Release(1) }, nil
 }
 
-// change is what a request writes: data, and the state of the stream that follows.
+// change is one write to a stream: data records and the resulting state.
 type change struct {
 	data [][]byte
 	next durablestream.State
 }
 
-// changeStream has decide say what becomes of the stream, and writes that, again if somebody else was faster. No change
-// is none.
+// changeStream performs an optimistic read-modify-write. It loads the stream with find and writes the change
+// that decide returns, starting over if the stream changed in between. A nil change writes nothing.
 func (q *request) changeStream(find func() (*storedStream, error), decide func(*storedStream) (*change, error)) (*storedStream, error) {
 	release, err := q.alone(q.part("stream"))
 	if err != nil {
@@ -140,7 +144,7 @@ func (q *request) changeStream(find func() (*storedStream, error), decide func(*
 	}
 }
 
-// writeStream makes a change.
+// writeStream writes c on the condition that the stream is unchanged, and updates s on success.
 func (q *request) writeStream(s *storedStream, c *change) error {
 	if end := s.End(); end.Epoch >= durablestream.MaxNumber || end.Offset >= durablestream.MaxNumber {
 		return status.NewPermanent(status.LimitReached, "the offsets of the stream have no more digits: begin another one")
@@ -152,7 +156,8 @@ func (q *request) writeStream(s *storedStream, c *change) error {
 	return err
 }
 
-// writeState appends data to a key that has a version still, with the state that follows.
+// writeState appends the data records and the state record to key as one batch, on the condition that the key
+// still has the given version.
 func (q *request) writeState(key, version string, data [][]byte, next any) (keytable.Version, error) {
 	state, err := json.Marshal(next)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// topicInfo is a topic in JSON, as `quire topic list --json` has it.
+// topicInfo is the JSON form of a topic, as in `quire topic list --json`.
 type topicInfo struct {
 	Name     string            `json:"name"`
 	Type     string            `json:"type"`
@@ -25,7 +25,7 @@ func infoOf(t *topics.TopicInfo) topicInfo {
 	return topicInfo{t.Name, t.Type.String(), t.ID.String(), jsonl.Time(t.Created.Time()), named(t.Settings.Values())}
 }
 
-// topicDetail is a topic as an operator sees it, as `quire topic describe --json` has it.
+// topicDetail is the operator's view of a topic, as in `quire topic describe --json`.
 type topicDetail struct {
 	topicInfo
 	Records uint64        `json:"records"`
@@ -76,7 +76,7 @@ func numbers(ids []ident.RangeID) []uint64 {
 	return out
 }
 
-// listTopics lists the topics of a namespace, or all.
+// listTopics lists the topics of the namespace in the path, or all topics if the path names none.
 func (q *request) listTopics() error {
 	var out []topicInfo
 	for after, more := "", true; more; {
@@ -95,9 +95,9 @@ func (q *request) listTopics() error {
 	return list(q, out)
 }
 
-// creation is what a new topic is to be.
+// createTopicRequest is the body of a request that creates a topic.
 type creation struct {
-	// Type is log, cache or counter; log without it.
+	// Type is log, cache or counter. The default is log.
 	Type     string        `json:"type,omitempty"`
 	Settings settingValues `json:"settings,omitempty"`
 }
@@ -149,7 +149,8 @@ func (q *request) confirmTopic(typ catalog.TopicType, settings map[string]string
 	return q.tell(infoOf(&d.TopicInfo))
 }
 
-// agrees says whether the topic that is there is as it was asked for: a request that is sent again is no error.
+// topicMatches reports whether the existing topic has the requested type and settings, in which case a retried
+// create succeeds.
 func (q *request) agrees(typ catalog.TopicType, settings map[string]string) bool {
 	t, err := q.broker.Lookup(q.topic)
 	if err != nil || t.Info().Type != typ {
@@ -174,8 +175,8 @@ func (q *request) alterTopic() error {
 	return q.tell(infoOf(&t))
 }
 
-// deleteTopic wants the name twice: browsers and proxies make a request about the topic out of one about a key that
-// is a pair of dots.
+// deleteTopic deletes a topic, whose name must be repeated in ?confirm. Browsers and proxies normalize paths,
+// which can turn a request for the key ".." into a request for its topic.
 func (q *request) deleteTopic() error {
 	if confirmed := q.query.Get("confirm"); confirmed != q.part("topic") && confirmed != q.topic {
 		return &refusal{
@@ -186,7 +187,7 @@ func (q *request) deleteTopic() error {
 	return q.done(q.broker.DeleteTopic(q.Context(), q.topic))
 }
 
-// done answers with nothing, or with the error.
+// noContent responds with 204 if err is nil, and returns err.
 func (q *request) done(err error) error {
 	if err == nil {
 		q.w.WriteHeader(http.StatusNoContent)
@@ -209,7 +210,7 @@ func (q *request) reassignTopic() error {
 
 func (q *request) compactTopic() error { return q.done(q.broker.CompactTopic(q.Context(), q.topic)) }
 
-// describeError is the row of a code, to which the type of a problem leads.
+// describeError explains an error code. The "type" URI of a problem document points to this route.
 func (q *request) describeError() error {
 	code := status.Code(q.part("code"))
 	row := status.Lookup(code)

@@ -22,11 +22,12 @@ import (
 )
 
 const (
-	// uploadBuffer is how much of a body is read at a time.
+	// uploadBuffer is the size of an upload's read buffer.
 	uploadBuffer = 256 << 10
 	// uploadBytes is the approximate memory of an upload: the batch that is filling, and the copies of the one in flight.
 	uploadBytes = 4*uploadBatchBytes + 2*uploadBuffer
-	// maxLine bounds a line, as the command line does: the largest value, with room for its escapes and the rest.
+	// maxLine limits the length of a line, as the command line does. It fits the largest value with escapes and
+	// the other fields.
 	maxLine = 2*record.MaxValueBound + 1<<20
 )
 
@@ -37,24 +38,24 @@ type upload struct {
 	q     *request
 	queue *uploadQueue
 
-	// The fields of the parsing goroutine.
+	// These fields belong to the parsing goroutine.
 	maxValue int
-	line     int // the last one that was read
+	line     int // number of the last line read
 	// firstSequence is the producer sequence of line 1.
 	firstSequence uint64
 	// lineKey, if set, gives each line a message ID. It replaces sequences below producers.Level.
 	lineKey string
-	// long is where a line is put together that is longer than the buffer, release gives its memory back.
+	// long assembles a line that exceeds the read buffer. release frees the memory reserved for it.
 	long    []byte
 	release func()
 
-	// The fields of the appending goroutine. producer is nil if the lines have no sequences.
+	// These fields belong to the appending goroutine. producer is nil if the lines have no sequence numbers.
 	sender   topics.Upload
 	producer *batch.Producer
 	appended int
 }
 
-// appendLines writes each line of the body as a record.
+// appendLines appends each line of the body as a record.
 func (q *request) appendLines(topic *catalog.Topic) error {
 	u, err := q.newUpload(topic)
 	if err != nil {
@@ -75,7 +76,7 @@ func (q *request) appendLines(topic *catalog.Topic) error {
 	go func() { sent <- u.sendAll() }()
 	err = u.run()
 	_ = u.queue.flush(true)
-	err = cmp.Or(<-sent, err) // a failed batch comes before the line at which parsing stopped
+	err = cmp.Or(<-sent, err) // prefer the send error: its batch precedes the line at which parsing stopped
 	stop()
 	if u.release != nil {
 		u.release()
@@ -120,7 +121,7 @@ func (q *request) newUpload(topic *catalog.Topic) (*upload, error) {
 	return u, q.plain()
 }
 
-// lineError is the error of a line.
+// lineError is an error together with the number of the line that caused it.
 type lineError struct {
 	line int
 	error
@@ -128,7 +129,7 @@ type lineError struct {
 
 func (e *lineError) Unwrap() error { return e.error }
 
-// refused tells which line is refused, and how many records are there all the same.
+// toHTTPError adds to err the number of the rejected line and the count of records appended before the failure.
 func (u *upload) refused(err error) error {
 	var at *lineError
 	if !errors.As(err, &at) {
@@ -166,7 +167,8 @@ func (u *upload) run() error {
 	}
 }
 
-// next gives the next line. It ends with io.EOF at the end of the body.
+// next returns the next line, which is valid until the next call. At the end of the body it returns the
+// remaining bytes and io.EOF.
 func (u *upload) next(in *bufio.Reader) ([]byte, error) {
 	line, err := in.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) && u.release == nil {
@@ -195,7 +197,8 @@ func (u *upload) next(in *bufio.Reader) ([]byte, error) {
 	return line, err
 }
 
-// Read reads the body for run.
+// Read implements io.Reader on the request body. It first flushes the queued records, because the read may
+// block.
 func (u *upload) Read(p []byte) (int, error) {
 	// The deadline is set first, so that it cannot undo an interruptRead that the checks below miss.
 	_ = u.q.w.control.SetReadDeadline(time.Now().Add(BodyTimeout))
@@ -208,7 +211,7 @@ func (u *upload) Read(p []byte) (int, error) {
 // interruptRead makes a blocked Read return.
 func (u *upload) interruptRead() { _ = u.q.w.control.SetReadDeadline(time.Now()) }
 
-// canceled returns an error if the client has left or its identity was revoked.
+// canceled returns an error if the client has disconnected or its permissions have changed.
 func (u *upload) canceled() error {
 	switch cause := context.Cause(u.q.Context()); {
 	case cause == nil:
@@ -219,7 +222,7 @@ func (u *upload) canceled() error {
 	return u.q.left()
 }
 
-// add puts a line into the batch that is being made.
+// add parses a line and queues its record. It skips empty lines.
 func (u *upload) add(line []byte) error {
 	if len(line) == 0 {
 		return nil
@@ -227,7 +230,7 @@ func (u *upload) add(line []byte) error {
 	rec := record.Record{}
 	switch err := jsonl.Parse(line, &rec, jsonl.ParseTime); {
 	case errors.Is(err, jsonl.ErrOther):
-		return nil // of records that were read, and are copied
+		return nil // a gap or cursor line, from piping the output of a read into an upload
 	case err != nil:
 		return invalid("%w", err)
 	}
@@ -267,8 +270,9 @@ func (u *upload) sendAll() error {
 	}
 }
 
-// finish encodes the next batch. All earlier lines of an upload are in the log by now. A named producer
-// may have other requests in flight, so its floor trails as it does for single requests.
+// finish encodes the next batch and sets its producer floor. All earlier lines of the upload are in the log by
+// now, so the floor can be just below the batch. A client-named producer may have other requests in flight, so
+// its floor trails by producerWindow, as for single writes.
 func (u *upload) finish(b *batch.Builder, lines lineSpan) []byte {
 	if p := u.producer; p != nil && lines.records > 0 {
 		first := u.sequenceOf(lines.first)

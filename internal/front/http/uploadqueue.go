@@ -11,7 +11,8 @@ import (
 const (
 	// uploadBatchBytes is the size at which the batch of an upload is full.
 	uploadBatchBytes = 1 << 20
-	// uploadBatchRecords keeps the sequences of two batches below producers.MaxWindow, which a retry needs.
+	// uploadBatchRecords keeps the sequence numbers of two batches within producers.MaxWindow, so that a retry
+	// can be deduplicated.
 	uploadBatchRecords = 8192
 )
 
@@ -21,14 +22,14 @@ type uploadQueue struct {
 	mu      sync.Mutex
 	changed sync.Cond
 	builder *batch.Builder
-	lines   lineSpan // of the records in builder
+	lines   lineSpan // lines of the records in builder
 	// ready is set when the batch should be sent without waiting for more records.
 	ready, closed bool
 	// err is set when the consumer has stopped.
 	err error
 }
 
-// lineSpan describes the records of a batch.
+// lineSpan is the first line number and the record count of a batch.
 type lineSpan struct{ first, records int }
 
 func newUploadQueue(b *batch.Builder) *uploadQueue {
@@ -74,8 +75,8 @@ func (q *uploadQueue) awaitEmpty() {
 	}
 }
 
-// flush lets the consumer take the batch as it is; with last, no records follow. It returns the
-// consumer's error.
+// flush lets the consumer take the current batch even if it is not full. last signals that no records follow.
+// flush returns the consumer's error, if any.
 func (q *uploadQueue) flush(last bool) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()

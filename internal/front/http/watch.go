@@ -12,19 +12,20 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// watch follows the changes of a cache, or the sums of counters, as server-sent events. With retained it begins
-// with what is there, between two events that say so, and misses nothing between that and what comes later.
+// watch streams the changes of a cache, or the sums of a counter topic, as server-sent events. With ?retained
+// it first sends a snapshot between "resync-begin" and "resync-end" events. No change is lost between the
+// snapshot and the live events.
 type watch struct {
 	q      *request
 	ctx    context.Context
 	filter stream.Filter
 	sums   bool
-	// behind: what the subscription gives may be older than the values that were told first. Then only what is
-	// still so is told.
+	// catchingUp is set while the subscription may still deliver changes older than the snapshot. A change is
+	// then skipped if the key already has a different version.
 	behind bool
 }
 
-// watch answers with changes until the client leaves.
+// watch streams key changes until the client disconnects.
 func (q *request) watch() error {
 	t, err := q.broker.Lookup(q.topic)
 	if err != nil {
@@ -47,7 +48,7 @@ func (q *request) watch() error {
 	ctx, cancel := q.waiting()
 	defer cancel()
 	w.ctx = ctx
-	// From before the values are listed, so that nothing is missed between.
+	// Subscribe before taking the snapshot, so that no change falls between the two.
 	f, err := q.subscribe(ctx, q.topic, q.resumed(stream.Start{Kind: stream.StartEnd}), w.filter)
 	if err != nil {
 		return err
@@ -56,7 +57,7 @@ func (q *request) watch() error {
 	return q.events(ctx, &f, w.begin, w.delivery)
 }
 
-// begin tells the values that are there.
+// sendSnapshot sends the current values if the client requested them.
 func (w *watch) begin(send sender) error {
 	if !w.behind {
 		return nil
@@ -90,7 +91,7 @@ func (w *watch) begin(send sender) error {
 	}
 }
 
-// page is a part of the values, or the one of the key.
+// page returns the next page of the snapshot. For a watch on a single key it holds at most that key.
 func (w *watch) page(ask *keys.KeyScan) (keys.KeyPage, error) {
 	if w.filter.Key == nil {
 		return w.q.broker.ScanKeys(w.ctx, *ask)
@@ -102,14 +103,14 @@ func (w *watch) page(ask *keys.KeyScan) (keys.KeyPage, error) {
 	return keys.KeyPage{Items: []keys.KeyValue{v}}, nil
 }
 
-// now is what a key has.
+// currentValue reads the current value or sum of a key.
 func (w *watch) now(key []byte) (keys.KeyValue, error) {
 	v, err := w.q.broker.ReadKey(w.ctx, keys.KeyRead{Topic: w.q.topic, Key: key, Sum: w.sums})
 	v.Key = key
 	return v, err
 }
 
-// delivery tells the changes of a delivery.
+// delivery writes the changes in d as events.
 func (w *watch) delivery(e *events, d *stream.Delivery) error {
 	if d.Gap != nil {
 		e.gapEvent(d)
@@ -122,7 +123,7 @@ func (w *watch) delivery(e *events, d *stream.Delivery) error {
 			return nil
 		}
 		if w.sums && told[string(v.Key)] {
-			return nil // the sum that was told has it
+			return nil // the sum already sent includes this change
 		}
 		key := append([]byte{}, v.Key...)
 		version := keytable.VersionOf(e.reader.Header(), v).String()
@@ -133,7 +134,7 @@ func (w *watch) delivery(e *events, d *stream.Delivery) error {
 				return err
 			}
 			if !w.sums && now.Found && now.Version != version {
-				return nil // a later change has been told, or comes
+				return nil // superseded by a change that was or will be sent
 			}
 			if w.sums {
 				item, told[string(key)] = now, true
@@ -146,7 +147,7 @@ func (w *watch) delivery(e *events, d *stream.Delivery) error {
 	return err
 }
 
-// value writes the event of a key with its value or its sum, or of one that was deleted.
+// value writes a change event with a key's value, sum or deletion.
 func (e *events) value(id string, v *keys.KeyValue, sum bool) {
 	e.change(id, func(dst []byte) []byte {
 		switch {
