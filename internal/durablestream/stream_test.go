@@ -13,7 +13,7 @@ import (
 
 var noon = time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 
-// written gives a stream as it is after its next append, whose last record has this place.
+// written returns s as it would be loaded after next was stored at the given epoch and offset.
 func written(s *Stream, next State, epoch ident.Epoch, offset ident.Offset) *Stream {
 	return &Stream{State: next, Name: s.Name, At: Offset{epoch, offset}}
 }
@@ -77,7 +77,7 @@ func TestAClosedStreamTakesNothingMore(t *testing.T) {
 	}
 }
 
-// A stream with a TTL is there for that long after each use, and not much longer.
+// A stream with a TTL lives for at least that long after each use, and at most 25% longer.
 func TestAStreamStaysWhileItIsRead(t *testing.T) {
 	s := create(t, "chat", Config{ContentType: "text/plain", TTL: 100}, 1)
 	now := noon
@@ -109,7 +109,7 @@ func TestAForkGoesOnWhereAnotherStreamWas(t *testing.T) {
 	if next, _, err = s.Fork(source, first, Config{From: "chat"}, 0, noon); err != nil {
 		t.Fatal(err)
 	}
-	s = written(s, next, 3, 5) // its own range may have older epochs
+	s = written(s, next, 3, 5) // the fork's range may have a lower epoch than the source's
 	if s.End() != first || s.ContentType != "text/plain" || !s.Forks(source) {
 		t.Errorf("the fork ends at %v, of which it has data up to %v: %+v", s.End(), first, s.State)
 	}

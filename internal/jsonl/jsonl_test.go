@@ -17,7 +17,7 @@ import (
 
 func rfc3339(text string) (time.Time, error) { return time.Parse(time.RFC3339, text) }
 
-// Whatever a record has comes back from its line, but for the append time, which the broker sets.
+// All fields of a record survive a round trip, except the append time, which the broker sets.
 func TestARecordIsReadAsItWasWritten(t *testing.T) {
 	text := rapid.OneOf(rapid.SliceOfN(rapid.Byte(), 0, 9), rapid.Map(rapid.String(), func(s string) []byte { return []byte(s) }))
 	moment := rapid.Map(rapid.Int64Range(-1e15, 1e17), func(us int64) time.Time { return time.UnixMicro(us).UTC() })
@@ -95,7 +95,7 @@ func TestFieldsThatAreNullOrLeftOutStayAsTheyWere(t *testing.T) {
 	}
 }
 
-// What has to be escaped is found wherever it stands, also behind bytes that are no ASCII.
+// A byte that needs escaping is found at every position, even after non-ASCII bytes.
 func TestEachSpecialByteIsFoundWhereItIs(t *testing.T) {
 	for c := range 256 {
 		for at := range 20 {

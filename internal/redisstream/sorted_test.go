@@ -23,7 +23,7 @@ func TestSortedHasWhatAMapHas(t *testing.T) {
 					t.Fatalf("seed %d: a cut told of %d values, want %d", seed, cut, before-len(model))
 				}
 			case n < 100 || shrinks:
-				if shrinks && n%2 == 0 { // the next that is there
+				if shrinks && n%2 == 0 { // pick the next ID that exists
 					s.each(ID{Ms: at * (seed % 2)}, MaxID, func(id ID, _ *uint64) bool { at = id.Ms; return false })
 				}
 				want, there := model[at]

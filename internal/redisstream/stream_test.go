@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// show writes all that a stream has.
+// show renders a stream's state for comparison.
 func show(s *Stream) string {
 	var b strings.Builder
 	fmt.Fprintln(&b, s.Exists, s.Last, s.Deleted, s.Added, s.Len(), s.bytes)
@@ -35,7 +35,7 @@ func show(s *Stream) string {
 	return b.String()
 }
 
-// event is one that a stream may get next, of few ids and names, so that they meet.
+// event draws a random event for s. It uses few IDs and names, so that events often interact.
 func event(t *rapid.T, s *Stream) Event {
 	some := func() (list []ID) {
 		for range rapid.IntRange(1, 3).Draw(t, "ids") {
@@ -75,7 +75,7 @@ func event(t *rapid.T, s *Stream) Event {
 	return Add(next, AppendStrings(nil, []byte(name), []byte("x")))
 }
 
-// What could not be appended is taken back as if it had never been, and what was is the same stream when it is read again.
+// A rollback restores the previous state, and replaying the committed events rebuilds the same state.
 func TestEventsAreTakenBackAndReadAgain(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var s, again Stream
@@ -107,7 +107,7 @@ func TestEventsAreTakenBackAndReadAgain(t *testing.T) {
 	})
 }
 
-// Retention takes the oldest records. What is left makes the same groups if they were written again.
+// Retention removes the oldest records, so a checkpoint alone must be enough to rebuild the groups.
 func TestGroupsOutliveTheirFirstRecords(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var s, late Stream

@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A web page that somebody else wrote can neither read nor change a broker on this host.
+// A third-party web page can neither read from nor write to a broker on the same host.
 func TestAPageOfAnotherOriginIsRefused(t *testing.T) {
 	const records = "/v1/topics/log/records"
 	s := open(t, func(c *Config) {
@@ -42,7 +42,7 @@ func TestAPageOfAnotherOriginIsRefused(t *testing.T) {
 			t.Errorf("%s: the page %q may read the answer", tt.what, got)
 		}
 	}
-	// Those who look after a broker ask under any name.
+	// Operator routes accept any host name.
 	if r := s.ask("GET", "/healthz", "", "Host", "probe.internal"); r.StatusCode != http.StatusOK {
 		t.Errorf("health: %d %s", r.StatusCode, r.text)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/node"
 )
 
-// site is a broker with its data in memory, and the address of its HTTP server.
+// site is a test fixture: an in-memory broker and its HTTP server.
 type site struct {
 	t      *testing.T
 	url    string
@@ -24,7 +24,8 @@ type site struct {
 	server *Server
 }
 
-// open starts a broker with a topic of each type: log, cache, counter, and accounts, a log that finds its keys.
+// open starts a site with four topics: "log", "cache", "counter", and "accounts", which is a log with a key
+// index.
 func open(t *testing.T, set ...func(*Config)) *site {
 	t.Helper()
 	registry := prometheus.NewRegistry()
@@ -62,13 +63,13 @@ func (s *site) create(name string, typ catalog.TopicType, settings map[string]st
 	}
 }
 
-// reply is an answer that was read whole.
+// reply is a response whose body has been read completely.
 type reply struct {
 	*http.Response
 	text string
 }
 
-// ask sends a request; the headers are names and values by turns.
+// do sends a request. headers alternates between names and values.
 func (s *site) ask(method, path, body string, headers ...string) reply {
 	s.t.Helper()
 	req, err := http.NewRequestWithContext(s.t.Context(), method, s.url+path, strings.NewReader(body))
@@ -93,7 +94,7 @@ func (s *site) ask(method, path, body string, headers ...string) reply {
 	return reply{resp, string(text)}
 }
 
-// must is ask for a request that succeeds.
+// must is like do, but fails the test unless the request succeeds.
 func (s *site) must(method, path, body string, headers ...string) reply {
 	s.t.Helper()
 	r := s.ask(method, path, body, headers...)
@@ -103,7 +104,8 @@ func (s *site) must(method, path, body string, headers ...string) reply {
 	return r
 }
 
-// refused is ask for one that is refused with a status and a code. It gives the problem.
+// expectProblem sends a request, checks that it fails with the given status and code, and returns the problem
+// document.
 func (s *site) refused(status int, code, method, path, body string, headers ...string) map[string]any {
 	s.t.Helper()
 	r := s.ask(method, path, body, headers...)
@@ -117,7 +119,7 @@ func (s *site) refused(status int, code, method, path, body string, headers ...s
 	return p
 }
 
-// objects are the lines of an answer.
+// objects decodes the body as JSON Lines.
 func (r reply) objects(t *testing.T) (list []map[string]any) {
 	t.Helper()
 	for line := range strings.Lines(r.text) {
@@ -130,7 +132,7 @@ func (r reply) objects(t *testing.T) (list []map[string]any) {
 	return list
 }
 
-// values are those of the records in an answer, and its cursor.
+// values returns the record values in the body, and its cursor.
 func (r reply) values(t *testing.T) (values []string, cursor string) {
 	t.Helper()
 	for _, o := range r.objects(t) {

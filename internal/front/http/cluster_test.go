@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/node"
 )
 
-// brokers are those of a cluster in this process, each with its HTTP server.
+// brokers is an in-process cluster in which each broker has an HTTP server.
 type brokers struct {
 	t    *testing.T
 	urls []string
@@ -28,7 +28,7 @@ func startCluster(t *testing.T, n int) *brokers {
 	c := &brokers{t: t}
 	var first string
 	for i := range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0") // a port that is free
+		l, err := net.Listen("tcp", "127.0.0.1:0") // find a free port
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -52,7 +52,7 @@ func startCluster(t *testing.T, n int) *brokers {
 			if !stopped {
 				stopped = true
 				cancel()
-				<-ended // the last of them cannot say goodbye to anybody
+				<-ended // ignore the error: the last node has no peers left for a clean shutdown
 			}
 		}
 		t.Cleanup(stop)
@@ -66,7 +66,8 @@ func startCluster(t *testing.T, n int) *brokers {
 	return c
 }
 
-// ask sends a request to a broker until it is neither refused for a while nor broken off.
+// do sends a request to a broker and returns the body. It retries network errors and retryable problems for up
+// to a minute.
 func (c *brokers) ask(node int, method, path, body string, headers ...string) string {
 	c.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; {
@@ -92,13 +93,13 @@ func (c *brokers) ask(node int, method, path, body string, headers ...string) st
 	}
 }
 
-// Nothing that a client needs is known to one broker only: each request of a client goes to another one, also
-// after the one before it is gone.
+// No client state is local to one broker, so each request can go to a different one, even after the previous
+// broker has stopped.
 func TestAnyBrokerTakesTheNextRequest(t *testing.T) {
 	c := startCluster(t, 3)
 	c.ask(0, "PUT", "/v1/topics/orders", `{"settings":{"replicas":"3"}}`)
 	for i := range 9 {
-		for node := range 2 { // the answer of the first was lost
+		for node := range 2 { // retry on another node, as if the first response were lost
 			c.ask((i+node)%3, "POST", "/v1/topics/orders/records", fmt.Sprint(i), "Idempotency-Key", fmt.Sprint("order-", i))
 		}
 	}

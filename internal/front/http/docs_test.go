@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/catalog"
 )
 
-// page reads a document.
+// page returns the text of a file in docs/.
 func page(t *testing.T, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("../../../docs", name))
@@ -26,7 +26,7 @@ func page(t *testing.T, name string) string {
 	return string(text)
 }
 
-// found says whether a program is on this machine.
+// found reports whether a program is installed, and logs a message if it is not.
 func found(t *testing.T, program string) bool {
 	t.Helper()
 	_, err := exec.LookPath(program)
@@ -36,7 +36,8 @@ func found(t *testing.T, program string) bool {
 	return err == nil
 }
 
-// commands are the indented lines of a page, each with what it prints according to its comment.
+// commands returns the indented shell commands of a page, and for each the expected output given in its
+// trailing comment.
 func commands(page string) (lines []string, prints []string) {
 	for line := range strings.Lines(page) {
 		command, indented := strings.CutPrefix(line, "    ")
@@ -49,7 +50,7 @@ func commands(page string) (lines []string, prints []string) {
 	return lines, prints
 }
 
-// The commands of the page run as they stand, in one shell. A refusal ends it.
+// The commands in docs/http.md run verbatim in one shell, which exits at the first failed request.
 func TestTheCommandsOfThePageWork(t *testing.T) {
 	if !found(t, "curl") {
 		return
@@ -75,7 +76,7 @@ func TestTheCommandsOfThePageWork(t *testing.T) {
 	}
 }
 
-// Each program of the page writes a record and prints it. They run until they are ended.
+// Each program in docs/languages.md writes a record and prints it, and then runs until it is killed.
 func TestTheProgramsOfThePageWork(t *testing.T) {
 	programs := map[string]string{}
 	text := page(t, "languages.md")
@@ -119,8 +120,8 @@ func TestTheProgramsOfThePageWork(t *testing.T) {
 			}
 			line, _ := bufio.NewReader(out).ReadString('\n')
 			stop()
-			s.server.Drain() // so that what the shell has started ends as well
-			_ = cmd.Wait()   // it was killed
+			s.server.Drain() // ends the requests of the shell's child processes too
+			_ = cmd.Wait()   // the error only reports the kill
 			if strings.ReplaceAll(line, ": ", ":") != "ada {\"id\":7}\n" {
 				t.Errorf("printed %q %s", line, &trouble)
 			}

@@ -13,10 +13,10 @@ import (
 	"github.com/quirelog/quire/internal/catalog"
 )
 
-// event is one as a browser would see it.
+// event is a server-sent event as a browser would parse it.
 type event struct{ id, kind, data string }
 
-// listener reads events as they come.
+// listener is a minimal SSE client.
 type listener struct {
 	t     *testing.T
 	in    *bufio.Scanner
@@ -47,7 +47,7 @@ func (s *site) listen(path string, headers ...string) *listener {
 	return &listener{s.t, bufio.NewScanner(resp.Body), resp.Header, leave}
 }
 
-// next is the next event; it is false at the end of the stream.
+// next returns the next event, or false at the end of the stream.
 func (l *listener) next() (e event, ok bool) {
 	l.t.Helper()
 	var data []string
@@ -69,7 +69,7 @@ func (l *listener) next() (e event, ok bool) {
 	return e, false
 }
 
-// place is the id that a stream has before its first event.
+// initialID returns the ID that the server sends before the first event.
 func (l *listener) place() string {
 	l.t.Helper()
 	for l.in.Scan() {
@@ -94,7 +94,7 @@ func (l *listener) value() (value, id string) {
 	return o.Value, e.id
 }
 
-// A browser sends the id that it had last when it comes back, and misses no record and gets none twice.
+// A browser that reconnects with its last event ID gets every record exactly once.
 func TestAStreamGoesOnBehindTheLastEventThatWasSeen(t *testing.T) {
 	s := open(t)
 	var lines strings.Builder
@@ -126,7 +126,7 @@ func TestAStreamGoesOnBehindTheLastEventThatWasSeen(t *testing.T) {
 	}
 }
 
-// A browser that lost the connection before there was an event missed nothing of what came meanwhile.
+// A browser that disconnects before its first event still gets the records appended in the meantime.
 func TestAStreamFromTheEndGoesOnWhereThatWas(t *testing.T) {
 	s := open(t)
 	s.must("POST", "/v1/topics/log/records", "old")
@@ -148,7 +148,7 @@ func TestOneStreamFollowsSeveralTopicsAndGoesOnInEach(t *testing.T) {
 	}
 	var got []string
 	id := ""
-	for range 6 { // each time another one of them is first, or the same again
+	for range 6 { // either topic may deliver first after each reconnect
 		l := s.listen(both, "Last-Event-ID", id)
 		e, ok := l.next()
 		var o struct{ Topic, Value string }
@@ -180,11 +180,11 @@ func TestAStreamEndsWithItsTopicAndSaysSo(t *testing.T) {
 	if e, ok := l.next(); ok {
 		t.Errorf("%+v comes behind it", e)
 	}
-	// A browser that comes back is told to stay away.
+	// A browser that reconnects gets an error status, which stops it from retrying.
 	s.refused(410, "cursor_topic_gone", "GET", "/v1/topics/log/records?from="+s.gone(), "", "Accept", "text/event-stream")
 }
 
-// gone is a cursor of a topic that was deleted.
+// deletedTopicCursor returns a cursor into a topic that has been deleted.
 func (s *site) gone() string {
 	s.create("short", catalog.Log, nil)
 	cursor := s.must("GET", "/v1/topics/short/records", "").Header.Get("Quire-Cursor")

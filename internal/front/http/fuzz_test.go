@@ -13,12 +13,12 @@ import (
 	"github.com/quirelog/quire/internal/transport"
 )
 
-// onlyReady is a broker that panics at any other question.
+// onlyReady is a broker that panics on every method except Ready.
 type onlyReady struct{ Broker }
 
 func (onlyReady) Ready() error { return nil }
 
-// FuzzStranger sends any request without a valid login. None reaches the broker.
+// FuzzStranger sends arbitrary requests without valid credentials, and checks that none reaches the broker.
 func FuzzStranger(f *testing.F) {
 	s, err := New(Config{
 		Broker: onlyReady{}, Metrics: prometheus.NewRegistry(), Origins: []string{"https://example.com"},

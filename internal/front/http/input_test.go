@@ -68,7 +68,7 @@ func TestARequestThatIsNotRightIsToldWhy(t *testing.T) {
 	}
 }
 
-// wire sends bytes as they are, ends its side, and reads the answer.
+// wire sends raw bytes, half-closes the connection, and reads the response.
 func (s *site) wire(text string) reply {
 	s.t.Helper()
 	c, err := net.Dial("tcp", strings.TrimPrefix(s.url, "http://"))
@@ -100,7 +100,7 @@ func TestABodyThatIsCutOffIsNotTakenForWhole(t *testing.T) {
 	if r := s.wire(head + "Content-Length: 10\r\n\r\nhalf"); r.StatusCode != http.StatusBadRequest || !strings.Contains(r.text, "cut off") {
 		t.Errorf("a value: %d %s", r.StatusCode, r.text)
 	}
-	// Of many records those are there whose lines are whole.
+	// Of a truncated upload, only the complete lines are appended.
 	lines := "{\"value\":\"a\"}\n{\"value\":\"b\"}\n{\"value\":\"c\"}"
 	for what, body := range map[string]string{
 		"with a length": fmt.Sprintf("Content-Length: 1000\r\n\r\n%s", lines),
@@ -117,7 +117,7 @@ func TestABodyThatIsCutOffIsNotTakenForWhole(t *testing.T) {
 	}
 }
 
-// Whatever is asked, there is an answer that says what is wrong, and never that the broker failed.
+// Arbitrary requests always get a response, and never status 500.
 func TestAnyRequestHasAnAnswer(t *testing.T) {
 	s := open(t)
 	odd := []string{"", "0", "1", "-1", "a", "..", "%", "é", "\x00", "\"", "9999999999999999999", "7d", "1ms", "end", "true", "m.", "c" + strings.Repeat("A", 40), "{}", "[1]", `{"done":"m."}`}

@@ -41,7 +41,7 @@ func TestAKeyOfACacheHasItsValueAndItsVersionAsETag(t *testing.T) {
 	s.refused(409, "wrong_topic_type", "GET", "/v1/topics/log/keys/a", "")
 }
 
-// Any bytes are a key, and none of them has a request be about another one, or about the topic.
+// Any byte string can be a key, and no key makes a request address another key or the topic.
 func TestAnyKeyCanBeNamed(t *testing.T) {
 	s := open(t)
 	keys := []string{"a/b", "a b+c", "%2F", "é", "\xff\x00", "..", ".", "", "add", "a?b#c", strings.Repeat("k", 4096)}
@@ -136,7 +136,7 @@ func TestARecordThatIsSentAgainIsThereOnce(t *testing.T) {
 	s.refused(400, "invalid_argument", "POST", log, "x", "Idempotency-Key", strings.Repeat("k", 256))
 }
 
-// A log with a key index appends under a condition, so that two writers do not write over each other.
+// A log with a key index supports conditional appends, so that concurrent writers detect conflicts.
 func TestAppendsToALogThatFindsItsKeysHaveConditions(t *testing.T) {
 	s := open(t)
 	const ada = "/v1/topics/accounts/records?key=ada"

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// dial opens a connection, sends a request and reads the header of its answer.
+// dial opens a connection, sends a raw request, and checks that the response's status line is 200.
 func (s *site) dial(request string) (net.Conn, *bufio.Reader) {
 	s.t.Helper()
 	c, err := net.Dial("tcp", strings.TrimPrefix(s.url, "http://"))
@@ -33,10 +33,10 @@ func (s *site) dial(request string) (net.Conn, *bufio.Reader) {
 
 const followLog = "GET /v1/topics/log/records?from=end HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n"
 
-// memory is what the process has in use.
+// memory returns the heap and stack bytes in use after garbage collection.
 func memory() uint64 {
 	runtime.GC()
-	runtime.GC() // what pools keep goes with the second one
+	runtime.GC() // sync.Pool contents survive the first collection
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return m.HeapInuse + m.StackInuse
@@ -79,7 +79,7 @@ func TestAStreamTakesLittleMemoryAndNothingWhenItHasEnded(t *testing.T) {
 	}
 }
 
-// Whoever takes nothing of an answer is cut off, and what was held for it is free again.
+// A client that does not read its response is disconnected, which frees the memory held for it.
 func TestAClientThatReadsNothingIsCutOff(t *testing.T) {
 	s := open(t, func(c *Config) { c.Stall = 200 * time.Millisecond })
 	for range 30 {

@@ -42,7 +42,7 @@ func TestLateNextTakesNothingFromMember(t *testing.T) {
 				t.Fatalf("member holds %q", got)
 			}
 			other := &work{s: s}
-			other.next("") // the member must now give up keys, but only with its own next request
+			other.next("") // the first member must now release keys, but only at its own next request
 
 			if name == "join" {
 				s.must("POST", auditGroup+"/next", "{}", "Idempotency-Key", "j")
@@ -68,7 +68,7 @@ func TestRetriedNextSurvivesRebalance(t *testing.T) {
 	member.next(`,"max":2`)
 	other.next("")
 	retry := &work{s: s, done: member.done}
-	lost := member.next("") // this request gives up half of the keys
+	lost := member.next("") // this request releases half of the keys
 	rest := other.next("")
 	other.next("")
 	if got := retry.next(""); !slices.Equal(got, lost) || len(got)+len(rest) != 28 {

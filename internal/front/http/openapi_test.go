@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The document says what the server does: it has each route, and each route that it has answers.
+// The OpenAPI document matches the server: it lists every route, and every listed route responds.
 func TestEveryRouteIsInTheDocumentAndAnswers(t *testing.T) {
 	s := open(t)
 	var doc struct {
@@ -50,7 +50,7 @@ func TestEveryRouteIsInTheDocumentAndAnswers(t *testing.T) {
 		if strings.Contains(got.text, "there is no route") || got.StatusCode == 405 || got.StatusCode == 500 {
 			t.Errorf("%s %s: %d %s", r.method, r.path, got.StatusCode, got.text)
 		}
-		// A parameter that the document has is one that the route takes.
+		// The route must accept every documented parameter.
 		for _, p := range r.query {
 			got := s.ask(r.method, fill.Replace(r.path)+"?"+p.name+"=", "")
 			if strings.Contains(got.text, "this route knows") {

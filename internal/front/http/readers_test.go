@@ -56,7 +56,7 @@ func TestAQueueHandsOutRecordsAndTakesAllVerdictsAtOnce(t *testing.T) {
 		t.Errorf("a lease that has ended: %v", p)
 	}
 	var letters []map[string]any
-	for len(letters) == 0 { // they are written in the background
+	for len(letters) == 0 { // dead letters are written asynchronously
 		letters = s.must("GET", mail+"/dead", "").objects(t)
 	}
 	if len(letters) != 1 || letters[0]["value"] != jobs[2]["value"] || letters[0]["reason"] != "no such address" {
@@ -93,7 +93,7 @@ func TestABodyThatSaysWhatToDoIsReadStrictly(t *testing.T) {
 	s.refused(413, "record_too_large", "POST", settle, `{"ack":["`+strings.Repeat("a", maxObject)+`"]}`)
 }
 
-// work is a program that reads as a member of a group.
+// testMember is a client that reads as a member of the group "audit".
 type work struct {
 	s    *site
 	done string
@@ -106,8 +106,8 @@ func (w *work) next(extra string) (values []string) {
 	return values
 }
 
-// Each record goes to one member. What one had and did not finish comes again, also at another broker: there is
-// nothing but the token.
+// Each record goes to one member, and uncommitted records are redelivered. The token is the member's only
+// state.
 func TestMembersOfAGroupShareATopicAndCommitWhatTheyHaveDone(t *testing.T) {
 	s := open(t)
 	const group = "/v1/topics/log/groups/audit"
@@ -122,7 +122,7 @@ func TestMembersOfAGroupShareATopicAndCommitWhatTheyHaveDone(t *testing.T) {
 	if got := a.next(`,"max":2`); !slices.Equal(got, []string{"2", "3"}) {
 		t.Fatalf("the next two are %q", got)
 	}
-	a.done = lost // the answer did not arrive
+	a.done = lost // pretend that the response was lost
 	if got := a.next(`,"max":2`); !slices.Equal(got, []string{"2", "3"}) {
 		t.Fatalf("once more they are %q", got)
 	}
@@ -156,7 +156,7 @@ func TestMembersOfAGroupShareATopicAndCommitWhatTheyHaveDone(t *testing.T) {
 	s.must("DELETE", group, "")
 }
 
-// Of a topic with two ranges a second member gets one, and all records are read once.
+// Two members share a topic with two ranges, and every record is read exactly once.
 func TestASecondMemberGetsAPartOfTheTopic(t *testing.T) {
 	s := open(t)
 	s.must("POST", "/v1/topics/log/split", "")

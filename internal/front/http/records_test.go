@@ -73,7 +73,7 @@ func TestACursorGoesOnExactlyThereAndALongPollWaitsForARecord(t *testing.T) {
 	if want := []string{"0", "1", "2", "3", "4"}; !slices.Equal(all, want) {
 		t.Errorf("read %q, want %q", all, want)
 	}
-	// Without records there is a cursor all the same.
+	// An empty response still has a cursor.
 	if values, next := s.must("GET", "/v1/topics/log/records?wait=1ms&from="+cursor, "").values(t); len(values) > 0 || next == "" {
 		t.Errorf("at the end: %q, %q", values, next)
 	}
@@ -111,7 +111,7 @@ func TestManyRecordsAreReadLineByLineAndTheirOrderStays(t *testing.T) {
 	}
 }
 
-// A line that is refused is named, and those before it are there.
+// The error names the rejected line, and the lines before it are appended.
 func TestABadLineIsNamedWithWhatStandsBeforeIt(t *testing.T) {
 	s := open(t)
 	for body, code := range map[string]string{

@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// broker is a broker of which only the readiness is asked.
+// broker is a fake that implements only Ready.
 type broker struct {
 	Broker
 	err error
@@ -35,7 +35,7 @@ func start(t *testing.T, b *broker, metrics prometheus.Gatherer) (*Server, strin
 	return s, "http://" + l.Addr().String()
 }
 
-// serve serves a listener until the test ends.
+// serve runs a server on l until the test ends.
 func serve(t *testing.T, l net.Listener, cfg Config) *Server {
 	t.Helper()
 	s, err := New(cfg)
@@ -139,7 +139,7 @@ func TestProfilesAreServedToThisHostOnly(t *testing.T) {
 	}
 }
 
-// endless is a listener to which somebody always connects.
+// endless is a listener whose Accept always returns a new connection immediately.
 type endless struct {
 	net.Listener
 	accepted int
@@ -173,7 +173,7 @@ func TestTheListenerHoldsBackWhatIsOverTheLimit(t *testing.T) {
 		}
 		c := <-conns
 		c.Close()
-		c.Close() // gives its place back once
+		c.Close() // a second Close must not free another slot
 		synctest.Wait()
 		if inner.accepted != 3 {
 			t.Errorf("%d connections accepted after one was closed, want 3", inner.accepted)
@@ -201,7 +201,7 @@ func TestClosingAListenerAtItsLimitEndsAccept(t *testing.T) {
 
 func TestAConnectionWithoutARequestHoldsNoShutdownUp(t *testing.T) {
 	s, url := start(t, &broker{}, prometheus.NewRegistry())
-	get(t, url+"/healthz") // the server accepts in order, so that this one comes first
+	get(t, url+"/healthz") // connections are accepted in order, so this one precedes the idle one
 	c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 	if err != nil {
 		t.Fatal(err)
@@ -235,7 +235,7 @@ func TestClientsAreThoseOfThisHostWhereTheNativePortIsForNobodyElse(t *testing.T
 	}
 }
 
-// Clients cannot take so many connections that nobody hears how the broker is.
+// Health checks must work even when clients have used up the connection limit.
 func TestHealthAnswersWhenClientsHaveAllConnections(t *testing.T) {
 	s := open(t, func(c *Config) { c.MaxConnections = 3 })
 	for range 3 {

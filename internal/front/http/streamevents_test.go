@@ -61,7 +61,7 @@ func TestStreamNameMayContainSlashes(t *testing.T) {
 	s.expectStatus(404, "PUT", "/v1/stream/__ds/subscriptions/s", "")
 }
 
-// The client reuses the connection, so a HEAD that does not end blocks the request after it.
+// The client reuses the connection, so a HEAD that never finished would block the next request.
 func TestHeadOfWaitingRequestEnds(t *testing.T) {
 	s := open(t)
 	s.must("PUT", "/v1/stream/chat", "")

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Each offset that a client was given leads on to all that came after it, whatever became of the topic meanwhile.
+// Every offset returned to a client resumes with all later data, even across splits and merges of the topic.
 func TestAStreamIsReadOnFromEachOffset(t *testing.T) {
 	s := open(t)
 	text := []string{"Content-Type", "text/plain"}
@@ -67,7 +67,7 @@ func TestWritersOfAStreamDoNotLoseAnything(t *testing.T) {
 	}
 }
 
-// A record that no stream has written stands in the way of none.
+// A key that was not written as a stream is neither overwritten nor read as one.
 func TestAKeyThatIsNoStreamIsLeftAlone(t *testing.T) {
 	s := open(t)
 	s.must("PUT", "/v1/stream/first", "", "Content-Type", "text/plain")
@@ -79,7 +79,7 @@ func TestAKeyThatIsNoStreamIsLeftAlone(t *testing.T) {
 	}
 }
 
-// Who has the state of a key as of a version reads on from there.
+// A client that knows a key's state at some version can read the records that follow it.
 func TestAKeyIsReadOnFromAVersion(t *testing.T) {
 	s := open(t)
 	var versions []string

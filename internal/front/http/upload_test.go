@@ -116,7 +116,8 @@ func TestUploadStopsAtFailedBatch(t *testing.T) {
 	s.wantEachLineOnce("log", 20_000)
 }
 
-// A forwarded batch that finds no leader is queued again, behind any batch that was sent after it.
+// A forwarded batch that finds no leader is requeued after any later batch, so two batches in flight could be
+// reordered.
 func TestUploadHasOneBatchInFlight(t *testing.T) {
 	var inFlight atomic.Int32
 	held := make(chan func(), 1)
@@ -136,7 +137,7 @@ func TestUploadHasOneBatchInFlight(t *testing.T) {
 	go func() {
 		head, rest, _ := strings.Cut(numberedLines(5000), "\n")
 		_, _ = io.WriteString(w, head+"\n")
-		release := <-held // the first line is sent although the body goes on
+		release := <-held // the first line is sent before the body is complete
 		_, _ = io.WriteString(w, rest)
 		release()
 		_ = w.Close()

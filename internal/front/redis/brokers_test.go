@@ -76,7 +76,8 @@ func TestReadSucceedsWhileAnotherBrokerWrites(t *testing.T) {
 	})
 }
 
-// Retention may keep as little as the newest retention-bytes of the log, so these must describe the group.
+// Retention may keep only the newest retention-bytes of the log, so those records must be enough to rebuild the
+// group.
 func TestGroupIsRestatedWithinRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)

@@ -17,10 +17,10 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// patience bounds what a test waits for.
+// This is how long a test waits for a condition before it fails.
 const patience = time.Minute
 
-// start runs a broker on a disk in memory, and gives the address of its server for Redis clients.
+// start runs a broker on an in-memory disk and returns its Redis address.
 func start(t *testing.T) (redis string) {
 	t.Helper()
 	redis, _ = startBoth(t)
@@ -58,7 +58,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// client speaks to a server, and shows answers as short texts.
+// client is a minimal Redis client that renders replies as short strings.
 type client struct {
 	t  *testing.T
 	nc net.Conn
@@ -94,7 +94,7 @@ func (c *client) send(raw string) {
 	}
 }
 
-// do sends a command and gives its answer.
+// do sends a command and returns its reply.
 func (c *client) do(args ...string) string {
 	c.t.Helper()
 	c.send(encode(args...))
@@ -110,7 +110,8 @@ func (c *client) answer() string {
 	return text
 }
 
-// answer reads one answer: strings are in quotes, arrays in brackets, maps in braces, errors begin with a minus.
+// readReply reads one reply and renders it: strings in quotes, arrays in brackets, maps in braces, and errors
+// with a leading minus.
 func answer(in *bufio.Reader) (string, error) {
 	line, err := in.ReadString('\n')
 	if err != nil {

@@ -10,9 +10,10 @@ import (
 
 var against = flag.String("against", "", "address of a Redis that answers the conversations; the files get its answers")
 
-// The conversations in testdata were recorded from a Redis: each line that begins with a blank is its answer to the
-// line before. `go test ./internal/front/redis -run Conversations -against 127.0.0.1:6379` records them again, from an
-// empty Redis.
+// The transcripts in testdata were recorded from a real Redis. A line that starts with a space is the reply to
+// the previous line. To record them again, run this against an empty Redis:
+//
+//	go test ./internal/front/redis -run Conversations -against 127.0.0.1:6379
 func TestConversationsAreThoseOfRedis(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -43,7 +44,7 @@ func converse(t *testing.T, addr, file string) {
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		c.send(line + "\r\n") // as people type it
+		c.send(line + "\r\n") // as an inline command
 		got := c.answer()
 		heard.WriteString("  " + got + "\n")
 		if *against != "" {

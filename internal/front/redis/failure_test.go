@@ -92,7 +92,7 @@ func (b *faultyBroker) Fetch(ctx context.Context, req stream.FetchRequest) (stre
 	return b.Broker.Fetch(ctx, req)
 }
 
-// openBroker opens a broker on a disk in memory.
+// openBroker opens a broker on an in-memory disk.
 func openBroker(t *testing.T) *node.Broker {
 	t.Helper()
 	b, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: segment.Config{JournalFileBytes: 1 << 20}})
@@ -242,7 +242,7 @@ var dataCommands = []string{
 }
 
 func TestDataCommandsCoverCommandTable(t *testing.T) {
-	covered := map[string]bool{"pubsub": true} // which does not call the broker
+	covered := map[string]bool{"pubsub": true} // PUBSUB does not call the broker
 	for _, command := range dataCommands {
 		covered[strings.Fields(command)[0]] = true
 	}

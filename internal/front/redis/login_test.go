@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/transport"
 )
 
-// A broker that other hosts can reach has Redis clients speak TLS and log in, and each does only what its rights allow.
+// On a secure broker, Redis clients must use TLS and authenticate, and are limited to their permissions.
 func TestRedisClientsLogIn(t *testing.T) {
 	var first string
 	ready, ended := make(chan string, 1), make(chan error, 1)
@@ -35,7 +35,7 @@ func TestRedisClientsLogIn(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer admin.Close()
-	// token gives NAME.TOKEN of somebody new.
+	// token creates an identity and returns its NAME.TOKEN.
 	token := func(name string, allow ...string) string {
 		t.Helper()
 		text, _, err := admin.Grant(t.Context(), quire.Access{Name: name, Allow: allow}, 0)
@@ -92,7 +92,7 @@ func TestRedisClientsLogIn(t *testing.T) {
 		}
 	}
 	other := connect()
-	if got := other.do("auth", reader); got != "OK" { // a client that knows passwords only
+	if got := other.do("auth", reader); got != "OK" { // a client that supports only a password, without a user name
 		t.Fatal(got)
 	}
 	if got := other.do("get", "k"); got != `"1"` {

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/transport"
 )
 
-// busy has written so much that a loop serves it.
+// busy returns a client that has sent enough writes to be served by an event loop.
 func busy(t *testing.T, addr string) *client {
 	t.Helper()
 	c := dial(t, addr)
@@ -19,7 +19,7 @@ func busy(t *testing.T, addr string) *client {
 	return c
 }
 
-// reading has read so much that a loop serves it.
+// This helper is like busy, but the client sends reads and so joins a read loop.
 func reading(t *testing.T, addr string) *client {
 	t.Helper()
 	c := dial(t, addr)
@@ -75,7 +75,7 @@ func TestAWriterThatBlocksHoldsUpNoOther(t *testing.T) {
 	}
 }
 
-// What was read ahead for a pipeline may be old when its commands run.
+// The values prefetched for a pipeline may be stale by the time its commands run.
 func TestPipelinesCountEachIncrementOnce(t *testing.T) {
 	const clients, keys, rounds = 6, 100, 20
 	addr, pipeline := start(t), ""
@@ -100,7 +100,7 @@ func TestPipelinesCountEachIncrementOnce(t *testing.T) {
 				seen[[2]int{k, n}] = true
 			}
 			if i%2 == 0 {
-				c.do("ping") // these stay outside the loop
+				c.do("ping") // keeps these clients out of the event loop
 			}
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"testing/iotest"
 )
 
-// commandsOf reads all commands of an input, each as its arguments in quotes.
+// commandsOf parses all commands in src and returns each as its arguments joined by "|".
 func commandsOf(src io.Reader) (commands []string, err error) {
 	r := newReader(src)
 	for {
@@ -124,7 +124,7 @@ func TestStrangersSendSmallCommands(t *testing.T) {
 	}
 }
 
-// However an input is cut, it means the same.
+// The result of parsing must not depend on how the input is split into reads.
 func FuzzReader(f *testing.F) {
 	f.Add([]byte("*2\r\n$3\r\nGET\r\n$1\r\na\r\nping \"x\\x41\"\r\n"), 3)
 	f.Add([]byte("*1\r\n$-1\r\n"), 1)

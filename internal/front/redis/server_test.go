@@ -52,7 +52,7 @@ func TestAPipelineIsAnsweredInItsOrderAndReadsWhatItWrote(t *testing.T) {
 		all.WriteString(encode("set", k, strconv.Itoa(i)) + encode("get", k) + encode("del", k, "none") + encode("exists", k))
 		fmt.Fprintf(&want, "OK %q 1 0 ", strconv.Itoa(i))
 	}
-	go func() { _, _ = io.WriteString(c.nc, all.String()) }() // the answers say whether it came
+	go func() { _, _ = io.WriteString(c.nc, all.String()) }() // a failed write shows up in the replies
 	var got strings.Builder
 	for range 4 * 3000 {
 		got.WriteString(c.answer() + " ")
@@ -177,13 +177,14 @@ func TestAShortValueExpiresWhenItWasTold(t *testing.T) {
 	c := dial(t, start(t))
 	const at = 4_000_000_000_001
 	c.do("set", "k", "1", "pxat", strconv.Itoa(at))
-	// The leader counts the time that is left from its own look at the clock. The index would round it up to 100 ms.
+	// The leader applies the remaining TTL to its own clock reading, so the expiry may be slightly later. The
+	// index must not round it up to 100 ms.
 	if got, err := strconv.Atoi(c.do("pexpiretime", "k")); err != nil || got < at || got == at+99 {
 		t.Errorf("it expires at %d, %v", got, err)
 	}
 }
 
-// A program in a browser can have a request of HTTP sent to any port of its host.
+// A web page can make a browser send an HTTP request to any local port.
 func TestRequestsOfHTTPAreCutOff(t *testing.T) {
 	addr := start(t)
 	c := dial(t, addr)

@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/transport"
 )
 
-// Whoever does not log in has ten seconds and little memory.
+// An unauthenticated client is disconnected after loginTimeout and cannot send large commands.
 func TestStrangersGetLittle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := New(Config{Login: func(transport.Claim) (Login, error) { return Login{}, errors.New("nobody") }})
@@ -49,7 +49,7 @@ func TestStrangersGetLittle(t *testing.T) {
 	})
 }
 
-// FuzzStranger sends any bytes without a valid login. None reaches the broker, which is nil.
+// FuzzStranger sends arbitrary bytes without valid credentials. The broker is nil, so reaching it would panic.
 func FuzzStranger(f *testing.F) {
 	s, err := New(Config{Login: func(transport.Claim) (Login, error) { return Login{}, errors.New("nobody") }})
 	if err != nil {

@@ -77,7 +77,7 @@ func TestAReaderWaitsForEntriesOfAnyClient(t *testing.T) {
 	}
 }
 
-// waits says whether a client waits for entries.
+// This helper reports whether exactly one client is blocked in a read.
 func waits(c *client) bool { return strings.Contains(c.do("info", "clients"), "blocked_clients:1") }
 
 func TestAWaitEndsWithItsTimeOrItsClient(t *testing.T) {
