@@ -155,7 +155,7 @@ type accessOut struct {
 	Roles  []string   `json:"roles,omitempty"`
 	Allow  []string   `json:"allow,omitempty"`
 	Tokens []tokenOut `json:"tokens,omitempty"`
-	// External: a certificate says who it is.
+	// External is set if the identity authenticates with a client certificate or through an identity provider.
 	External bool         `json:"external,omitempty"`
 	Tenant   string       `json:"tenant,omitempty"`
 	Quota    client.Quota `json:"quota,omitempty"`

@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// append writes the whole input as one batch, if the condition holds: the records are
-// acknowledged all or none, and have one key.
+// append writes the whole input as one conditional batch. The records must share one key, and either all of
+// them are stored or none.
 func (a *app) append(ctx context.Context, topic string, in *input, with *extras, condition client.PutOption) error {
 	var recs []record.Record
 	var bytes uint64

@@ -30,7 +30,7 @@ func (a *app) backupCommand() *cobra.Command {
 	return cmd
 }
 
-// backupRate is how fast a cluster is read by default: producers hardly notice.
+// backupRate is the default limit on bytes per second, low enough that producers are barely affected.
 const backupRate = "32MiB"
 
 func (a *app) backupCreateCommand() *cobra.Command {
@@ -68,7 +68,7 @@ func (a *app) backupCreateCommand() *cobra.Command {
 	return cmd
 }
 
-// backupOut is a backup in JSON. The keys are stable.
+// backupOut is the JSON form of a backup. The keys are stable.
 type backupOut struct {
 	Backup   string    `json:"backup"`
 	Began    time.Time `json:"began"`
@@ -114,7 +114,8 @@ func (a *app) backupCreate(ctx context.Context, dir string, cfg backup.Config) e
 	return err
 }
 
-// explainBackup gives hints that fit a directory with backups: the table's are for that of a broker.
+// explainBackup adds a hint suited to a backup directory. The default hints in package status assume a broker's
+// data directory.
 func explainBackup(dir string, err error) error {
 	switch status.CodeOf(err) {
 	case status.DataCorrupt:
@@ -129,13 +130,14 @@ func explainBackup(dir string, err error) error {
 	return err
 }
 
-// byteMeter shows how many bytes are done. It begins when somebody says how many there are.
+// byteMeter is a progress bar that counts bytes. It appears once the total is known.
 type byteMeter struct {
 	*meter
 	all uint64
 }
 
-// meterOf has a function that is told of progress show it.
+// newByteMeter returns a byteMeter and stores the callback that updates it in *progress. The bar restarts when
+// the total changes.
 func (a *app) meterOf(name string, progress *func(done, all uint64)) *byteMeter {
 	m := &byteMeter{meter: &meter{}}
 	*progress = func(done, all uint64) {
@@ -297,7 +299,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 	return cmd
 }
 
-// rateOf reads a number of bytes a second.
+// parseRate parses the value of --rate as bytes per second.
 func rateOf(text string) (int64, error) {
 	n, err := catalog.ParseSize(text)
 	if err != nil {
@@ -328,7 +330,7 @@ func (a *app) backupRestore(ctx context.Context, dir string, to backup.Target) e
 	return err
 }
 
-// sayLater names the settings that have to be set again.
+// printDeferredSettings prints the commands that reapply topic settings which the restore left out.
 func (a *app) sayLater(list []backup.Setting) {
 	for _, s := range list {
 		when := "when there are enough nodes"

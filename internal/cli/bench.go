@@ -75,7 +75,8 @@ func (a *app) benchCommand() *cobra.Command {
 	return cmd
 }
 
-// benchRefuser is what bench secure starts beside a broker.
+// benchRefuser returns a hidden command that runs a server which only rejects logins. `bench secure` uses it as
+// a baseline.
 func (a *app) benchRefuser() *cobra.Command {
 	cmd := &cobra.Command{Use: "refuser", Short: "Refuse logins, and do nothing else", Hidden: true, Args: cobra.NoArgs}
 	listen := cmd.Flags().String("listen", "127.0.0.1:0", "where to listen")
@@ -83,7 +84,7 @@ func (a *app) benchRefuser() *cobra.Command {
 	return cmd
 }
 
-// benchFlags are the flags that do not go straight into the settings.
+// benchFlags holds the flags that do not map directly to a field of bench.Settings.
 type benchFlags struct {
 	unbatched, noVerify bool
 	metrics, dir        string
@@ -110,7 +111,7 @@ func (a *app) benchShape(shape, short, example string) *cobra.Command {
 		s.Verify = !f.noVerify
 		if !flags.Changed("seed") {
 			var b [8]byte
-			_, _ = crand.Read(b[:]) // it does not fail
+			_, _ = crand.Read(b[:]) // never fails
 			s.Seed = binary.LittleEndian.Uint64(b[:])
 		}
 		opts := bench.Options{Metrics: f.metrics, Dir: f.dir, Timeout: a.timeout, FloorTime: f.floor, Tell: a.tellBench}
@@ -126,7 +127,7 @@ func (a *app) benchShape(shape, short, example string) *cobra.Command {
 	return cmd
 }
 
-// addBenchFlags adds the flags that make sense for a shape.
+// addBenchFlags registers the flags that apply to the named workload.
 func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *benchFlags) {
 	is := func(shapes ...string) bool { return slices.Contains(shapes, shape) }
 	flags.Var(sizeOf(&s.Payload), "payload", "size of each value")
@@ -221,7 +222,7 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 	}
 }
 
-// addProducerFlags adds those that say how records are written.
+// addProducerFlags registers the flags that control batching and compression.
 func addProducerFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *benchFlags) {
 	if shape != bench.Failover {
 		flags.BoolVar(&f.unbatched, "unbatched", false, "write one record a request")
@@ -236,8 +237,8 @@ func addProducerFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *
 
 func (a *app) tellBench(what string) { fmt.Fprintf(a.stderr, "quire bench: %s\n", what) }
 
-// bench runs a shape and prints its result, also that of a run that failed
-// after it was measured.
+// bench runs a workload and prints its result. If the run fails after the measurement, the result is printed
+// before the error is returned.
 func (a *app) bench(ctx context.Context, shape string, s bench.Settings, opts bench.Options) error {
 	if opts.Addr == "" {
 		program, err := os.Executable()
@@ -264,8 +265,7 @@ func (a *app) bench(ctx context.Context, shape string, s bench.Settings, opts be
 	return failed(status.New(coded.Code, "%s", cmp.Or(err.Error(), string(coded.Code))))
 }
 
-// printBench prints the result: all of it in JSON, what one looks at first
-// otherwise.
+// printBench prints the full result as JSON, or a table of the main figures.
 func (a *app) printBench(r *bench.Result) error {
 	if a.json {
 		return a.printJSON(r)
@@ -388,7 +388,7 @@ func (a *app) printBench(r *bench.Result) error {
 	return a.table("BENCH "+r.Shape, rows)
 }
 
-// size is a flag for a number of bytes, with or without a unit.
+// size is a flag value for a byte count with an optional unit.
 type size[T int | int64] struct{ to *T }
 
 func sizeOf[T int | int64](to *T) *size[T] { return &size[T]{to} }

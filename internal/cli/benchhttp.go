@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// addBenchHTTP adds the command http to bench, which does it with --http as well.
+// addBenchHTTP adds the subcommand `bench http` and its alias `bench --http`.
 func (a *app) addBenchHTTP(bench *cobra.Command) {
 	cmd := a.benchHTTPCommand()
 	bench.AddCommand(cmd)

@@ -6,23 +6,24 @@ import (
 	"io"
 )
 
-// chunk is a few records on their way from the reading goroutine to the
-// sending one, and the error that ended the reading, if it did.
+// chunk is a group of records passed from the reading goroutine to the sending goroutine. err is set if reading
+// failed after these records.
 type chunk struct {
 	items []item
 	bytes int
 	err   error
 }
 
-// Bounds of a chunk. It goes out earlier when reading on might wait.
+// chunkItems and chunkBytes limit the size of a chunk. A smaller chunk is sent before any read that might
+// block.
 const (
 	chunkItems = 256
 	chunkBytes = 256 << 10
 )
 
-// read reads in in a goroutine of its own and sends chunks until the input or
-// ctx ends. Reading cannot be interrupted, so nobody waits for the goroutine:
-// when ctx ends while it waits for stdin, it stays until the process ends.
+// readChunks reads the input in a new goroutine and sends chunks until the input ends or ctx is canceled. A
+// blocked read cannot be interrupted, so the goroutine is never waited for: if ctx is canceled during a read of
+// stdin, it may live until the process exits.
 func read(ctx context.Context, in *input) <-chan chunk {
 	chunks := make(chan chunk)
 	go func() {
@@ -40,7 +41,7 @@ func read(ctx context.Context, in *input) <-chan chunk {
 				return context.Cause(ctx)
 			}
 		}
-		// Whole records do not wait for the rest of one that is still being written.
+		// Send complete records before each read, so that they are not held up by slow input.
 		in.beforeRead = deliver
 		for {
 			it, err := in.next()

@@ -1,9 +1,11 @@
-// Package cli is the command line: each command parses its flags, asks one of
-// the packages below it to do the work, and prints. stdout is the answer,
-// stderr the story; the exit status comes from the status table. Scripts rely
-// on the names, the JSON keys and the exit statuses of this package.
+// Package cli implements the quire command line. Each command parses its flags, calls a lower-level package to
+// do the work, and prints the result.
 //
-// Only cmd/quire and tests call it.
+// Results go to stdout; progress, warnings and errors go to stderr. The exit status is derived from the error
+// code (see package status). Command names, JSON keys and exit statuses are stable, because scripts depend on
+// them.
+//
+// Only cmd/quire and tests import this package.
 package cli
 
 import (
@@ -19,8 +21,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// app is what all commands share: the streams, the environment and the global
-// flags.
+// app holds the state shared by all commands: the standard streams, the environment and the global flags.
 type app struct {
 	stdin   io.Reader
 	stdout  io.Writer
@@ -30,20 +31,18 @@ type app struct {
 	terminal bool
 
 	addr string
-	// fromEnvironment is what QUIRE_ADDR has.
+	// fromEnvironment is the value of QUIRE_ADDR.
 	fromEnvironment string
 	json            bool
 	timeout         time.Duration
 }
 
-// Main runs one command line and returns its exit status. args are without the
-// program's name; environ has the form of os.Environ. Canceling ctx is like an
-// interrupt from the keyboard.
+// Main runs one command line and returns its exit status. args excludes the program name, and environ has the
+// format of os.Environ. Canceling ctx has the same effect as Ctrl-C.
 func Main(
 	ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, environ []string,
 ) int {
-	// A reader of stdout that goes away (head, less) must reach us as an
-	// error of the write, so that the command can end in its own way.
+	// Ignore SIGPIPE so that a closed pipe (head, less) shows up as a write error and the command can clean up.
 	signal.Ignore(syscall.SIGPIPE)
 
 	a := &app{stdin: stdin, stdout: &answer{escapeIfTerminal(stdout)}, stderr: stderr, environ: environ, terminal: isTerminal(stdout)}
@@ -56,7 +55,7 @@ func Main(
 	return a.exit(cmd, err)
 }
 
-// root builds the tree of commands.
+// root builds the command tree.
 func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "quire",
@@ -76,7 +75,7 @@ func (a *app) root() *cobra.Command {
 	flags.StringVar(&a.addr, "addr", defaultAddr,
 		"address of the broker, HOST:PORT, or @FILE with its URL; also from QUIRE_ADDR")
 	if addr := a.getenv("QUIRE_ADDR", ""); addr != "" {
-		a.addr, a.fromEnvironment = addr, addr // which is not shown as the default: it may have a token
+		a.addr, a.fromEnvironment = addr, addr // not the flag's default, which help would print: it may contain a token
 	}
 	flags.BoolVar(&a.json, "json", false, "print one JSON object a line")
 	flags.DurationVar(&a.timeout, "timeout", 30*time.Second,
@@ -85,7 +84,6 @@ func (a *app) root() *cobra.Command {
 		&cobra.Group{ID: groupBroker, Title: "The broker:"},
 		&cobra.Group{ID: groupData, Title: "Topics and records:"},
 	)
-	// One line a command: what another package brings is attached here.
 	root.AddCommand(
 		a.serveCommand(),
 		a.clusterCommand(),
@@ -121,9 +119,8 @@ const (
 	groupData   = "data"
 )
 
-// run makes a command's function out of f: the interrupt and termination
-// signals cancel its context, and a second one ends the process as if nobody
-// had asked for the first.
+// run adapts f to cobra's RunE. The first SIGINT or SIGTERM cancels the context passed to f, and a second one
+// kills the process.
 func (a *app) run(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		if a.timeout <= 0 {
@@ -135,15 +132,15 @@ func (a *app) run(f func(ctx context.Context, args []string) error) func(*cobra.
 	}
 }
 
-// usage is the error of a command line that is not well formed.
+// usage returns an error for an invalid command line.
 func usage(format string, args ...any) error {
 	return status.New(status.UsageError, format, args...)
 }
 
-// Command is one that a user can run.
+// Command describes a runnable command by its usage line and summary.
 type Command struct{ Usage, Short string }
 
-// Commands lists them in the order of the help.
+// Commands returns all runnable, visible commands in the order of the help output.
 func Commands() (list []Command) {
 	var add func(*cobra.Command)
 	add = func(c *cobra.Command) {

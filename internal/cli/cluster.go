@@ -45,7 +45,7 @@ func (a *app) clusterDevCommand() *cobra.Command {
 	return cmd
 }
 
-// clusterDev runs the cluster and prints where it is.
+// clusterDev runs a local cluster and prints its addresses.
 func (a *app) clusterDev(ctx context.Context, cfg fleet.Config) error {
 	program, err := os.Executable()
 	if err != nil {
@@ -72,10 +72,10 @@ func (a *app) clusterDev(ctx context.Context, cfg fleet.Config) error {
 	return err
 }
 
-// printAddresses prints what clients are to be given.
+// printAddresses prints the --addr flag that clients use to reach the cluster.
 func (a *app) printAddresses(nodes []fleet.Node) error {
 	if a.json {
-		return nil // each node has said its own
+		return nil // printNode has already printed each address
 	}
 	var addrs []string
 	for _, n := range nodes {
@@ -85,7 +85,7 @@ func (a *app) printAddresses(nodes []fleet.Node) error {
 	return err
 }
 
-// nodeOut is a node of a local cluster in JSON. The keys are stable.
+// nodeOut is the JSON form of a node of a local cluster. The keys are stable.
 type nodeOut struct {
 	Node   string `json:"node"`
 	Listen string `json:"listen"`

@@ -7,11 +7,11 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// completionLimit is how long a person may wait for topic names after a tab.
+// completionTimeout limits how long shell completion waits for topic names.
 const completionLimit = time.Second
 
-// completesTopic lets the shell complete the first argument of cmd with the
-// names of topics, if a broker answers, and the others as directive says.
+// withTopicCompletion makes the shell complete the first argument of cmd with topic names, if a broker is
+// reachable. The directive others applies to the remaining arguments.
 func (a *app) completesTopic(cmd *cobra.Command, others cobra.ShellCompDirective) *cobra.Command {
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
@@ -31,18 +31,19 @@ func (a *app) completesTopic(cmd *cobra.Command, others cobra.ShellCompDirective
 	return cmd
 }
 
-// addCompletion adds the library's commands for the completion by shells.
+// addCompletion adds cobra's shell completion commands.
 func addCompletion(root *cobra.Command) {
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" {
-			cmd.Args = cobra.ArbitraryArgs // it names those that it has for an unknown one
+			cmd.Args = cobra.ArbitraryArgs // so that an unknown shell gets an error listing the supported ones
 			cmd.Example = "  source <(quire completion bash)\n  quire completion fish | source"
 		}
 	}
 }
 
-// helpCommand is `quire help`. That of the library takes an unknown name for a success.
+// helpCommand returns `quire help`. It replaces cobra's version, which exits successfully for an unknown
+// command.
 func helpCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "help [COMMAND]",

@@ -23,8 +23,8 @@ import (
 	"github.com/quirelog/quire/internal/transport"
 )
 
-// setting is one setting of serve. Its name is the flag, the key in the file,
-// and, as QUIRE_NAME, the variable in the environment.
+// setting describes one setting of serve. Its name is used as the flag, as the key in the configuration file
+// and, in the form QUIRE_NAME, as the environment variable.
 type setting struct{ name, fallback, usage string }
 
 // takesList reports whether a setting has several values. They are separated by commas, or are a list in the file.
@@ -35,7 +35,7 @@ func takesList(name string) bool {
 // takesPairs reports whether the values of a setting have the form NAME=VALUE, so that they may be a map in the file.
 func takesPairs(name string) bool { return name == "attr" || name == "redis-topics" }
 
-// serveSettings are all of them.
+// serveSettings returns all settings of serve with their defaults and help texts.
 func serveSettings() []setting {
 	host, _ := os.Hostname()
 	return []setting{
@@ -70,12 +70,12 @@ func serveSettings() []setting {
 	}
 }
 
-// serveConfig is what serve is told, wherever it was said.
+// serveConfig is the configuration of serve, merged from all sources.
 type serveConfig struct {
 	data, listen, http, redis, node string
 	redisPrefixes                   []redis.Prefix
 	httpHosts, httpOrigins          []string
-	cluster                         *daemon.ClusterConfig // nil if this broker is alone
+	cluster                         *daemon.ClusterConfig // nil for a standalone broker
 	insecure, secure                bool
 	advertise, audit                string
 	files                           transport.Files
@@ -84,8 +84,8 @@ type serveConfig struct {
 	logJSON                         bool
 }
 
-// loadConfig reads the settings: flags over environment over the file at path,
-// if one is named, over defaults.
+// loadConfig merges and parses the settings. In decreasing precedence, the sources are flags, the environment,
+// the file at path (if not empty) and the defaults.
 func loadConfig(flags *pflag.FlagSet, environ []string, path string) (serveConfig, error) {
 	k := koanf.New(".")
 	settings := serveSettings()
@@ -133,8 +133,8 @@ func loadConfig(flags *pflag.FlagSet, environ []string, path string) (serveConfi
 	return parseConfig(k)
 }
 
-// credential is the file of a credential that systemd gives a service which may read nothing else, empty if there is
-// none, or nothing in it.
+// credential returns the path of the named systemd credential, or "" if it is missing or blank. Credentials are
+// how systemd passes a secret to a sandboxed service.
 func credential(environ []string, name string) string {
 	for _, pair := range environ {
 		if dir, ok := strings.CutPrefix(pair, "CREDENTIALS_DIRECTORY="); ok && dir != "" {
@@ -149,7 +149,7 @@ func credential(environ []string, name string) string {
 
 const envPrefix = "QUIRE_"
 
-// parseConfig reads the values, which are text.
+// parseConfig parses and validates the merged settings, which are all strings.
 func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 	text := k.String
 	cfg = serveConfig{data: text("data"), listen: text("listen"), node: text("node")}
@@ -206,7 +206,7 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 	return cfg, nil
 }
 
-// parsePrefixes reads which topics have the keys of Redis clients that begin alike.
+// parsePrefixes parses redis-topics, which maps Redis key prefixes to topics.
 func parsePrefixes(text string) (list []redis.Prefix, err error) {
 	for _, part := range commaList(text) {
 		i := strings.LastIndexByte(part, '=')
@@ -222,7 +222,7 @@ func parsePrefixes(text string) (list []redis.Prefix, err error) {
 	return list, nil
 }
 
-// address is that of a server which may be off.
+// optionalAddress returns the listen address of an optional server, or "" if the server is turned off.
 func address(text string) string {
 	if strings.EqualFold(text, "off") || text == "false" {
 		return ""
@@ -230,10 +230,11 @@ func address(text string) string {
 	return text
 }
 
-// maxSecret bounds the file that has the secret.
+// maxSecretBytes is the maximum length of the cluster secret.
 const maxSecret = 4 << 10
 
-// parseCluster reads what a broker needs to work with others, if it is to.
+// parseCluster parses the cluster settings. It returns nil for a standalone broker, which is one without a
+// secret file.
 func parseCluster(text func(string) string) (*daemon.ClusterConfig, error) {
 	path := text("secret-file")
 	if path == "" {
@@ -280,7 +281,8 @@ func parseCluster(text func(string) string) (*daemon.ClusterConfig, error) {
 	return c, nil
 }
 
-// parseFoundWith reads how many of the listed nodes found a cluster. It returns 0 if the setting is absent.
+// parseFoundWith parses found-with, the number of listed nodes required to bootstrap a cluster. It returns 0 if
+// the setting is absent.
 func parseFoundWith(text string, listed int) (int, error) {
 	if text == "" {
 		return 0, nil
@@ -296,7 +298,7 @@ func parseFoundWith(text string, listed int) (int, error) {
 	return n, nil
 }
 
-// commaList gives the parts of a list with commas.
+// commaList splits a comma-separated list and trims the spaces around each item.
 func commaList(text string) (parts []string) {
 	for _, part := range strings.FieldsFunc(text, func(r rune) bool { return r == ',' }) {
 		parts = append(parts, strings.TrimSpace(part))

@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// getenv reads a variable of the environment that Main was given.
+// getenv returns a variable from the environment passed to Main, or fallback if it is unset or empty.
 func (a *app) getenv(name, fallback string) string {
 	for _, pair := range a.environ {
 		if k, v, ok := strings.Cut(pair, "="); ok && k == name && v != "" {
@@ -23,8 +23,8 @@ func (a *app) getenv(name, fallback string) string {
 	return fallback
 }
 
-// address is where the broker is. A URL with a token comes from the environment or a file: all users of a host can
-// see arguments.
+// address returns the broker's address or URL. A URL that contains a token is accepted only from the
+// environment or a file, because command-line arguments are visible to all users of the host.
 func (a *app) address() (string, error) {
 	if !strings.HasPrefix(a.addr, "@") {
 		if a.addr != a.fromEnvironment && strings.HasPrefix(a.addr, transport.Scheme) && strings.Contains(a.addr, "@") {
@@ -36,7 +36,7 @@ func (a *app) address() (string, error) {
 	return fromFile(a.addr)
 }
 
-// fromFile is what a file has, if text is @FILE, and otherwise the text itself.
+// expandFileArg returns the trimmed contents of FILE if text has the form @FILE, and otherwise text itself.
 func fromFile(text string) (string, error) {
 	path, file := strings.CutPrefix(text, "@")
 	if !file {
@@ -52,13 +52,13 @@ func fromFile(text string) (string, error) {
 	return text, nil
 }
 
-// dial connects to the broker, and later waits for it no longer than the time limit.
+// dial connects to the broker. Later reconnects are limited by --timeout.
 func (a *app) dial(ctx context.Context) (*client.Client, error) {
 	return a.connect(ctx, client.WithReconnectTimeout(a.timeout))
 }
 
-// dialFor is dial, but for a command that follows until an interrupt: once there was a broker, it is
-// waited for as long as it is away.
+// dialFor is like dial, but if follow is set, the client reconnects indefinitely once the first connection has
+// succeeded.
 func (a *app) dialFor(ctx context.Context, follow bool) (*client.Client, error) {
 	if follow {
 		return a.connect(ctx)
@@ -84,12 +84,12 @@ func (a *app) connect(ctx context.Context, opts ...client.Option) (*client.Clien
 	return c, err
 }
 
-// ask runs one request and its connection under the time limit.
+// withClient connects to the broker and calls request. --timeout applies to each of the two steps.
 func (a *app) ask(ctx context.Context, request func(context.Context, *client.Client) error) error {
 	return a.askAndWait(ctx, 0, request)
 }
 
-// askAndWait is ask for a request that may wait so long for something to happen.
+// withClientWait is like withClient, but extends the timeout by wait for a long poll.
 func (a *app) askAndWait(ctx context.Context, wait time.Duration, request func(context.Context, *client.Client) error) error {
 	c, err := a.dial(ctx)
 	if err != nil {
@@ -101,7 +101,7 @@ func (a *app) askAndWait(ctx context.Context, wait time.Duration, request func(c
 	return request(limited, c)
 }
 
-// stay runs a request that goes on until an interrupt, which is its usual end.
+// runUntilInterrupt connects to the broker and calls request without a timeout. An interrupt is not an error.
 func (a *app) stay(ctx context.Context, request func(context.Context, *client.Client) error) error {
 	c, err := a.dialFor(ctx, true)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// consumeFlags are the flags of consume as they were given.
+// consumeFlags holds the flags of consume.
 type consumeFlags struct {
 	from   client.From
 	max    uint64
@@ -89,7 +89,7 @@ func (a *app) consumeCommand() *cobra.Command {
 	return cmd
 }
 
-// reading is what consume asks of the client's ways to read.
+// recordReader is the interface that consume needs from both a bounded read and a subscription.
 type reading interface {
 	All() iter.Seq2[record.Record, error]
 	Cursor() string
@@ -119,7 +119,7 @@ func (a *app) consume(ctx context.Context, topic string, f consumeFlags) error {
 	case isPipe(err):
 		return err
 	case err != nil && f.follow && ctx.Err() != nil:
-		// An interrupt is the usual end of --follow.
+		// An interrupt is the normal way to stop --follow.
 		err = nil
 	case err != nil:
 		err = &cliError{err: err, told: true, exit: a.tell(err)}
@@ -130,8 +130,7 @@ func (a *app) consume(ctx context.Context, topic string, f consumeFlags) error {
 	return err
 }
 
-// begin begins a reading that ends at what is committed now, or one that goes
-// on.
+// openReader starts a subscription if --follow is set, and otherwise a read up to the current end of the topic.
 func begin(ctx context.Context, c *client.Client, topic string, f consumeFlags) (reading, error) {
 	var reads []client.ReadOption
 	var subscribes []client.SubscribeOption
@@ -148,7 +147,7 @@ func begin(ctx context.Context, c *client.Client, topic string, f consumeFlags) 
 	return c.Read(ctx, topic, f.from, reads...)
 }
 
-// printCursor prints where a reading ended, as the last line.
+// printCursor prints the cursor from which to resume: to stdout with --json, and otherwise to stderr.
 func (a *app) printCursor(cursor string) error {
 	if cursor == "" {
 		return nil
@@ -163,7 +162,7 @@ func (a *app) printCursor(cursor string) error {
 	return err
 }
 
-// print prints what r yields, at most max records.
+// print prints the records and gaps from r. It stops after max records, unless max is 0.
 func (p *printer) print(r reading, max uint64) error {
 	var n uint64
 	for rec, err := range r.All() {

@@ -203,7 +203,7 @@ func (a *app) counterWatchCommand() *cobra.Command {
 			for sum, err := range c.Counter(args[0]).Watch(ctx, f.config()) {
 				gap := (*client.GapError)(nil)
 				switch {
-				case errors.As(err, &gap): // the newest sums follow
+				case errors.As(err, &gap): // the latest sums follow the gap
 					err = a.printGap(gap.Gap)
 				case err == nil:
 					err = a.printSum(&sum)
@@ -223,7 +223,7 @@ func (a *app) printSum(sum *client.Sum) error {
 	return err
 }
 
-// sumLine is the line of a sum, behind its key and a tab if there is one.
+// sumLine formats a sum as a line of output, preceded by its key and a tab if the key is set.
 func (a *app) sumLine(sum *client.Sum) (line []byte) {
 	switch {
 	case a.json:

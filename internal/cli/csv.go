@@ -9,24 +9,26 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// csvSource makes each record of a CSV input (RFC 4180) a value: the text as
-// it stood, without its line end. The first record names the fields. Quoted
-// fields may hold line ends, so a record may be several lines. encoding/csv
-// would give the fields but not the text that they were made from.
+// csvSource reads records from CSV input (RFC 4180). By default, the value of a record is the row's original
+// text without the line ending, and the first row is the header. A row may span several lines, because quoted
+// fields can contain newlines.
+//
+// It has its own parser because encoding/csv does not expose the original text of a row.
 type csvSource struct {
 	in    *lineReader
 	shape *shape
-	// names are those of the fields, of line named; headed says that they were looked for.
+	// names holds the field names from the header, which is at line headerLine. headerRead is set once header
+	// detection has run.
 	names  []string
 	named  uint64
 	headed bool
 	// padded reports whether the header has a space after every separator. Such spaces are then not data.
 	padded bool
-	// columns are where the fields stand that the shape names.
+	// columns holds the indexes of the fields selected by the flags.
 	columns columns
 	rec     csvRecord
-	// held: rec is a record that was read to see whether the names are above it, or ahead is why
-	// there is none.
+	// peeked is set if header detection read one row ahead. That row is in rec, unless the read failed with
+	// peekErr.
 	held  bool
 	ahead error
 	remarks
@@ -50,7 +52,7 @@ func (s *csvSource) next() (item, error) {
 	return s.item()
 }
 
-// item makes the record that was read one for the topic.
+// item converts the current row to a record.
 func (s *csvSource) item() (item, error) {
 	it := item{rec: record.Record{Key: s.shape.key}, line: s.rec.line}
 	if err := s.fits(); err != nil {
@@ -87,7 +89,7 @@ func (s *csvSource) item() (item, error) {
 func (s *csvSource) text(i int) []byte {
 	text := s.rec.field(i)
 	if !bytes.Equal(text, s.rec.raw(i)) {
-		return text // it is quoted
+		return text // the field is quoted
 	}
 	if s.padded && i > 0 {
 		text = bytes.TrimLeft(text, " ")
@@ -98,8 +100,9 @@ func (s *csvSource) text(i int) []byte {
 	return text
 }
 
-// fits checks a record against the names: where one has more fields or fewer, its separators may not be
-// what they seem.
+// checkFieldCount compares the number of fields in the current row with the header. A mismatch suggests an
+// unquoted separator. It is an error if a selected field is missing or ambiguous, and otherwise at most a
+// warning.
 func (s *csvSource) fits() error {
 	have, want := len(s.rec.ends), len(s.names)
 	if last := s.columns.last(); last >= have {
@@ -118,7 +121,7 @@ func (s *csvSource) fits() error {
 	return nil
 }
 
-// read reads the next record that is not empty.
+// read reads the next row that has a non-blank field.
 func (s *csvSource) read() error {
 	for {
 		if err := s.scan(); err != nil || !s.rec.blank() {
@@ -127,7 +130,7 @@ func (s *csvSource) read() error {
 	}
 }
 
-// scan reads the next record that is not an empty line.
+// scan reads the next row, skipping empty lines.
 func (s *csvSource) scan() error {
 	r := &s.rec
 	for {
@@ -159,29 +162,30 @@ func (s *csvSource) scan() error {
 	}
 }
 
-// csvRecord is one record that is read line by line.
+// csvRecord is one CSV row, parsed incrementally line by line.
 type csvRecord struct {
-	// comma is what stands between fields.
+	// comma is the field separator.
 	comma byte
-	// line is where the record begins, and opened where its last quoted field does.
+	// line is the row's first line, and quoteLine is the line where its last quoted field starts.
 	line, opened uint64
 	text         []byte
-	// ends are where the fields end; each begins after the comma before it.
+	// ends holds the end offset of each field in text. The next field starts after the separator at that
+	// offset.
 	ends  []int
 	state csvState
 }
 
-// csvState is where in a field the scanner stands.
+// csvState is the scanner's state within a field.
 type csvState uint8
 
 const (
 	atField csvState = iota
 	inPlain
 	inQuotes
-	// afterQuote: at a quote within quotes, which closes the field or is the
-	// first of two that stand for one.
+	// afterQuote follows a quote inside a quoted field. That quote either closes the field or starts an escaped
+	// quote ("").
 	afterQuote
-	// closed: after a space behind the closing quote.
+	// afterQuotedField follows a space after the closing quote.
 	closed
 )
 
@@ -189,9 +193,9 @@ func (r *csvRecord) reset(line uint64) {
 	r.line, r.text, r.ends, r.state = line, r.text[:0], r.ends[:0], atField
 }
 
-// scan takes the record's next line, of this number. more says that the record goes on in the
-// line after it; ok is false where a quoted field goes on after its quote. A
-// quote within a field that does not begin with one is text.
+// scan parses the next line of the row; number is its line number. more reports whether the row continues on
+// the next line. ok is false if text follows the closing quote of a field. A quote inside an unquoted field is
+// ordinary text.
 func (r *csvRecord) scan(line []byte, number uint64) (more, ok bool) {
 	at := len(r.text)
 	r.text = append(r.text, line...)
@@ -209,7 +213,7 @@ func (r *csvRecord) scan(line []byte, number uint64) (more, ok bool) {
 		case c == '"' && r.state == atField && (i == 0 || line[i-1] != ' ' || r.quoted(line[i:])):
 			r.state, r.opened = inQuotes, number
 		case c == ' ' && r.state == atField:
-			// The field may begin after it.
+			// An opening quote may still follow the space.
 		case c == ' ' && r.state >= afterQuote:
 			r.state = closed
 		case r.state >= afterQuote && c != '\r' && c != '\n':
@@ -226,7 +230,8 @@ func (r *csvRecord) scan(line []byte, number uint64) (more, ok bool) {
 	return false, true
 }
 
-// quoted says whether a text that begins with a quote has a whole quoted field before the next comma.
+// quoted reports whether text, which starts with a quote, holds a complete quoted field followed by a separator
+// or the end of the line.
 func (r *csvRecord) quoted(text []byte) bool {
 	for i := 1; i < len(text); i++ {
 		if text[i] != '"' {
@@ -242,7 +247,7 @@ func (r *csvRecord) quoted(text []byte) bool {
 	return false
 }
 
-// raw is the text of a field as it stands.
+// raw returns field i exactly as it appears in the input.
 func (r *csvRecord) raw(i int) []byte {
 	begin := 0
 	if i > 0 {
@@ -251,8 +256,8 @@ func (r *csvRecord) raw(i int) []byte {
 	return r.text[begin:r.ends[i]]
 }
 
-// field returns a copy of the text of a field, without its quotes and what stands around them. The
-// spaces around a text without quotes are part of it, as RFC 4180 has it.
+// field returns a copy of field i, unquoted and without the spaces around the quotes. Spaces around an unquoted
+// field are kept, as RFC 4180 requires.
 func (r *csvRecord) field(i int) []byte {
 	raw := append([]byte{}, r.raw(i)...)
 	text := bytes.TrimSpace(raw)
@@ -276,7 +281,7 @@ func (r *csvRecord) padded() bool {
 	return r.filled(1) > 0
 }
 
-// filled counts the fields from number from on that are not empty.
+// countNonBlank returns the number of non-blank fields at index from or later.
 func (r *csvRecord) filled(from int) (n int) {
 	for i := from; i < len(r.ends); i++ {
 		if len(bytes.TrimSpace(r.raw(i))) > 0 {
@@ -286,7 +291,7 @@ func (r *csvRecord) filled(from int) (n int) {
 	return n
 }
 
-// blank says that the record has nothing but separators and spaces, as spreadsheets leave them.
+// blank reports whether the row contains only separators and white space. Spreadsheets often export such rows.
 func (r *csvRecord) blank() bool {
 	for _, c := range r.text {
 		if c != r.comma && c != ' ' && c != '\t' {

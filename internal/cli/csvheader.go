@@ -10,17 +10,17 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// How a CSV begins: which character stands between its fields, and which line names them. Spreadsheets
-// write both in many ways. Where it is not certain, the input is refused with the flag that says it:
-// a guess would make wrong keys.
+// This file detects the separator and the header line of CSV input, both of which vary between spreadsheet
+// exports. A wrong guess would silently produce wrong keys, so ambiguous input is rejected with a hint naming
+// the flag that resolves it.
 
-// columns are the fields of a CSV that are asked for, from 0; -1 is none.
+// columns holds the zero-based indexes of the selected CSV fields, or -1 for a field that is not selected.
 type columns struct{ key, value, id, time int }
 
-// last is the one that stands farthest right.
+// last returns the highest selected index.
 func (c *columns) last() int { return max(c.key, c.value, c.id, c.time) }
 
-// head finds the names of the fields, and where those stand that are asked for.
+// readHeader detects the separator, reads the header and resolves the selected fields to columns.
 func (s *csvSource) head() error {
 	if err := s.separate(); err != nil {
 		return err
@@ -43,11 +43,11 @@ func (s *csvSource) head() error {
 	return s.doubt()
 }
 
-// preamble is how many records there may be above the names.
+// maxPreambleLines limits how far findHeader searches for the header.
 const preamble = 20
 
-// search finds the names by those that are asked for. What stands above them, such as a title, has
-// fewer fields with a text.
+// findHeader looks for the row that contains the selected field names. Rows above it, such as a title, must
+// have fewer non-blank fields.
 func (s *csvSource) search() error {
 	var missing error
 	for fullest := 0; ; {
@@ -71,8 +71,8 @@ func (s *csvSource) search() error {
 	}
 }
 
-// doubt refuses a first line that looks like a title, and not like the names. It holds the record that
-// it reads to compare.
+// rejectTitleLine returns an error if the first row looks like a title rather than a header. It reads one row
+// ahead for comparison and keeps it for next.
 func (s *csvSource) doubt() error {
 	filled, first := 0, strings.TrimSpace(s.names[0])
 	for _, name := range s.names {
@@ -84,8 +84,8 @@ func (s *csvSource) doubt() error {
 	title := len(s.names) == 1 && strings.HasPrefix(first, "#")
 	switch {
 	case s.ahead != nil:
-	case first == "" && filled == len(s.names)-1: // the column of an index has no name
-	case len(s.names) == 1 && !s.shape.anyField(): // one column, with texts that have commas in them
+	case first == "" && filled == len(s.names)-1: // an unnamed index column
+	case len(s.names) == 1 && !s.shape.anyField(): // a single column whose values contain commas
 	default:
 		title = title || 2*filled <= s.rec.filled(0)
 	}
@@ -96,7 +96,8 @@ func (s *csvSource) doubt() error {
 		"say in which line the fields are named, with --header-line")
 }
 
-// locate takes the record that was read for the names, and finds the fields that are asked for.
+// resolveColumns treats the current row as the header, unless the input has none, and looks up the selected
+// fields.
 func (s *csvSource) locate() error {
 	if !s.shape.headless() {
 		s.named, s.names = s.rec.line, make([]string, len(s.rec.ends))
@@ -128,8 +129,8 @@ func (s *csvSource) locate() error {
 	return nil
 }
 
-// column finds a field by its name, or by its number from 1; it is -1 if there is none. A name that is
-// the same to the last space goes before one that differs in the spaces around it, or in capitals.
+// column returns the index of the field with the given name or one-based number, or -1. It prefers an exact
+// match, then one that ignores surrounding spaces, then one that also ignores case.
 func (s *shape) column(names []string, name string) int {
 	for _, same := range []func(a, b string) bool{
 		func(a, b string) bool { return a == b },
@@ -148,10 +149,11 @@ func (s *shape) column(names []string, name string) int {
 	return -1
 }
 
-// separators are what stands between the fields of files that are called CSV.
+// separators lists the field separators that are detected automatically.
 const separators = ",;\t|"
 
-// separate finds what stands between the fields, and goes to the line that names them.
+// detectSeparator skips to the header line and determines the field separator from --delimiter, a sep= line or
+// the first rows.
 func (s *csvSource) separate() error {
 	s.rec.comma = s.shape.comma
 	for {
@@ -181,7 +183,7 @@ func (s *csvSource) separate() error {
 		return err
 	}
 	if len(lines) > 0 && s.shape.byName() && s.hasNames(lines[0], ',') {
-		s.rec.comma = ',' // whatever else stands in the texts
+		s.rec.comma = ',' // even if the values contain other separators
 		return nil
 	}
 	found := candidates(lines, s.shape.header == nil)
@@ -192,7 +194,7 @@ func (s *csvSource) separate() error {
 	case len(found) == 0:
 		s.rec.comma = ','
 	case len(found) == 1 || !s.shape.anyField():
-		s.rec.comma = found[0] // the fields do not matter, if there are several
+		s.rec.comma = found[0] // a tie is harmless when no field is selected
 	default:
 		return withHint(status.New(status.InvalidArgument, "line %d: its fields may be separated by %q or by %q", s.in.line+1, found[0], found[1]),
 			"say which it is, with --delimiter")
@@ -200,7 +202,7 @@ func (s *csvSource) separate() error {
 	return nil
 }
 
-// sepLine is the separator that a line tells Excel, as sep=; does, or 0.
+// sepLine returns the separator declared by an Excel directive such as "sep=;", or 0 if line is not one.
 func sepLine(line []byte) byte {
 	text := bytes.ReplaceAll(chomp(line), []byte{'"'}, nil)
 	if len(text) < 5 || !strings.EqualFold(string(text[:4]), "sep=") || len(bytes.Trim(text[5:], separators)) > 0 {
@@ -209,8 +211,9 @@ func sepLine(line []byte) byte {
 	return text[4]
 }
 
-// candidates are the separators that fit the first lines best: as often in each of them, or in
-// each, or in one. Only where the first may be a title can that be the second.
+// candidateSeparators returns the separators that best fit the first two lines. From best to worst, a separator
+// occurs equally often in both lines, in both lines, only in the second line (if the first may be a title), or
+// only in the first.
 func candidates(lines [][]byte, titled bool) (found []byte) {
 	best := 0
 	for i := range len(separators) {
@@ -240,7 +243,7 @@ func candidates(lines [][]byte, titled bool) (found []byte) {
 	return found
 }
 
-// outside counts the separators of a line that are not within quotes.
+// countUnquoted counts the occurrences of comma in line that are outside quotes.
 func outside(line []byte, comma byte) (n int) {
 	quoted := false
 	for _, c := range line {
@@ -253,7 +256,8 @@ func outside(line []byte, comma byte) (n int) {
 	return n
 }
 
-// withNames leaves of the separators those with which a line has all names that are asked for.
+// filterByHeader returns the separators in found with which line contains all selected field names. If there
+// are none, it returns found.
 func (s *csvSource) withNames(line []byte, found []byte) (left []byte) {
 	for _, c := range found {
 		if s.hasNames(line, c) {
@@ -266,7 +270,7 @@ func (s *csvSource) withNames(line []byte, found []byte) (left []byte) {
 	return left
 }
 
-// hasNames says that a line has all names that are asked for, if this stands between its fields.
+// hasNames reports whether line, split at comma, contains all selected field names.
 func (s *csvSource) hasNames(line []byte, comma byte) bool {
 	probe := csvSource{shape: s.shape, in: s.in, rec: csvRecord{comma: comma}}
 	_, ok := probe.rec.scan(line, 1)

@@ -43,10 +43,10 @@ func (d *decoder) Read(p []byte) (int, error) {
 	return n, withHint(status.New(status.InvalidArgument, "%w", err), "export the file again as UTF-8")
 }
 
-// asTheyAre is the --encoding of an input whose bytes are taken as they are.
+// binaryEncoding is the value of --encoding that disables decompression and transcoding.
 const asTheyAre = "binary"
 
-// decoded is in as text in UTF-8. name is the value of --encoding.
+// newDecoder returns a reader that yields the input as UTF-8 text. name is the value of --encoding.
 func decoded(in io.Reader, name string) (io.Reader, error) {
 	if name == asTheyAre {
 		return in, nil
@@ -62,7 +62,7 @@ func decoded(in io.Reader, name string) (io.Reader, error) {
 	return &decoder{in: in, plain: plain}, nil
 }
 
-// Signatures with which files begin.
+// Magic numbers of the file formats that are recognized.
 const (
 	gzipped   = "\x1f\x8b"
 	zstandard = "\x28\xb5\x2f\xfd"
@@ -70,10 +70,12 @@ const (
 	oldOffice = "\xd0\xcf\x11\xe0"
 )
 
-// headSize is what is read to see the first bytes. Who reads more at once afterwards gets it without a copy.
+// headSize is the size of the buffer used to peek at the magic number. It is small so that later, larger reads
+// bypass the buffer.
 const headSize = 4 << 10
 
-// unpack takes the compression off.
+// decompress returns a reader that decompresses gzip or zstd input and passes other input through. It rejects
+// zip archives and Office workbooks.
 func unpack(in io.Reader) (io.Reader, error) {
 	r := bufio.NewReaderSize(in, headSize)
 	found, err := jsonl.PeekPrefix(r, gzipped, zstandard, zipped, oldOffice)
@@ -98,10 +100,10 @@ func unpack(in io.Reader) (io.Reader, error) {
 	return &unpacked{out}, nil
 }
 
-// maxUnpack bounds the memory that a compressed input may ask for.
+// maxDecompressBytes limits the memory that zstd input can make the decoder allocate.
 const maxUnpack = 128 << 20
 
-// unpacked says of the errors of a decompression what they mean.
+// decompressReader wraps a decompressor and reports its errors as corrupt input.
 type unpacked struct{ in io.Reader }
 
 func (u *unpacked) Read(p []byte) (int, error) {

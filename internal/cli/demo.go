@@ -47,7 +47,7 @@ func (a *app) demo(ctx context.Context, dir string) error {
 	})
 }
 
-// tellStep prints a step of the demo.
+// printStep prints one step of the demo.
 func (a *app) tellStep(s demo.Step) error {
 	if a.json {
 		out := map[string]any{"step": s.Name}
@@ -60,7 +60,8 @@ func (a *app) tellStep(s demo.Step) error {
 	return err
 }
 
-// withoutSettings is environ without the settings of a broker that was meant.
+// withoutSettings returns environ without the QUIRE_ variables, so that a child broker does not inherit
+// settings meant for another one.
 func withoutSettings(environ []string) (rest []string) {
 	for _, pair := range environ {
 		if !strings.HasPrefix(pair, envPrefix) {

@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/jsonl"
 )
 
-// topicOut is a topic in JSON. The keys are stable.
+// topicOut is the JSON form of a topic. The keys are stable.
 type topicOut struct {
 	Name     string            `json:"name"`
 	Type     string            `json:"type"`
@@ -22,7 +22,7 @@ type topicOut struct {
 	Settings map[string]string `json:"settings"`
 }
 
-// descriptionOut is a topic in JSON as an operator sees it.
+// descriptionOut is the JSON output of `topic describe`.
 type descriptionOut struct {
 	topicOut
 	Records uint64        `json:"records"`
@@ -31,7 +31,7 @@ type descriptionOut struct {
 	Ranges  []jsonl.Range `json:"ranges"`
 }
 
-// usageOut says in JSON what the bytes of a cache or a counter are worth.
+// usageOut is the JSON form of the space usage of a cache or counter topic.
 type usageOut struct {
 	Live        uint64 `json:"live_bytes"`
 	Dead        uint64 `json:"dead_bytes"`
@@ -42,7 +42,8 @@ func topicJSON(t client.Topic) topicOut {
 	return topicOut{t.Name, t.Type, t.ID, jsonTime(t.Created), settingsJSON(t.Settings)}
 }
 
-// settingsJSON names settings as keys of JSON are named here.
+// settingsJSON returns a copy of values with the dashes in its keys replaced by underscores, like all other
+// JSON keys.
 func settingsJSON(values map[string]string) map[string]string {
 	out := make(map[string]string, len(values))
 	for k, v := range values {
@@ -98,7 +99,8 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 // printDescription prints a heading, the settings, and a line for each range
 // and each of its segments.
 func (a *app) printDescription(d descriptionOut, from *client.Description) error {
-	// Of a log that is compacted the count says little: copies are not in it.
+	// Omit the record count for compacted topics. It is misleading, because it excludes records rewritten by
+	// compaction.
 	records := func(n uint64) string {
 		if d.Type != "log" {
 			return ""

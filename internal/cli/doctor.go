@@ -64,8 +64,7 @@ func (a *app) doctor(dir string, repair bool) error {
 	return withHint(err, "copy the directory, then run `quire doctor %s --repair`", dir)
 }
 
-// printReport prints a line or two for each finding and the verdict as the
-// last line.
+// printReport prints each finding with its remedy, followed by a line with the overall result.
 func (a *app) printReport(r segment.Report, left int, lost uint64) error {
 	var out []error
 	say := func(format string, args ...any) {
@@ -101,7 +100,7 @@ func (a *app) printReport(r segment.Report, left int, lost uint64) error {
 	return errors.Join(out...)
 }
 
-// reportOut is a report in JSON. The keys are stable.
+// reportOut is the JSON form of a doctor report. The keys are stable.
 type reportOut struct {
 	Dir          string       `json:"dir"`
 	Sound        bool         `json:"sound"`

@@ -11,13 +11,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// cliError is an error with what only the command line knows of it: another
-// exit status than its code has, or a better hint.
+// cliError wraps an error to override the exit status or the hint of its status code.
 type cliError struct {
 	err  error
 	exit int
 	hint string
-	// told: it has been printed already.
+	// printed is set if the error has already been shown to the user.
 	told bool
 }
 
@@ -25,17 +24,16 @@ func (e *cliError) Error() string { return e.err.Error() }
 
 func (e *cliError) Unwrap() error { return e.err }
 
-// withHint gives err a hint of its own, for where the table's is too general.
+// withHint wraps err with a hint that replaces the generic one of its status code.
 func withHint(err error, format string, args ...any) error {
 	return &cliError{err: err, hint: fmt.Sprintf(format, args...)}
 }
 
-// failed gives err the exit status of a command that began its work and did
-// not complete it.
+// failed wraps err with exit status 1, which means that the command started its work but did not finish it.
 func failed(err error) error { return &cliError{err: err, exit: 1} }
 
-// ours gives an error that a command returned its code, so that what is left
-// without one comes from the parser of the command line.
+// withCode assigns a status code to a command's error if it has none. Any error that reaches exit without a
+// code must therefore come from cobra's argument parsing.
 func ours(err error) error {
 	var coded *status.Error
 	switch {
@@ -49,21 +47,21 @@ func ours(err error) error {
 	return status.New(status.Internal, "%w", err)
 }
 
-// exit prints what cmd's err says and returns the exit status.
+// exit prints the error returned by cmd, if any, and returns the exit status.
 func (a *app) exit(cmd *cobra.Command, err error) int {
 	if err == nil || isPipe(err) {
 		return 0
 	}
 	var coded *status.Error
 	if !errors.As(err, &coded) {
-		// Unknown commands and flags, and arguments that are too few or too many.
+		// An unknown command or flag, or the wrong number of arguments.
 		err = withHint(status.New(status.UsageError, "%s", firstLine(err.Error())),
 			"see `%s --help`", cmd.CommandPath())
 	}
 	return a.tell(err)
 }
 
-// tell prints err once and returns its exit status.
+// printError prints err and its hint, unless it was already printed, and returns its exit status.
 func (a *app) tell(err error) int {
 	err = ours(err)
 	var coded *status.Error

@@ -30,7 +30,7 @@ func (a *app) groupCommand() *cobra.Command {
 	return cmd
 }
 
-// readersCommand lists the groups or the queues of a topic.
+// readersCommand returns the list subcommand for groups or queues.
 func (a *app) readersCommand(what string, list func(*client.Client, context.Context, string) iter.Seq2[string, error]) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list TOPIC",
@@ -59,7 +59,7 @@ func (a *app) readersCommand(what string, list func(*client.Client, context.Cont
 	return cmd
 }
 
-// forgetCommand deletes a group or a queue.
+// deleteReaderCommand returns the delete subcommand for groups or queues.
 func (a *app) forgetCommand(arg, short string, remove func(context.Context, *client.Client, string, string) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "delete TOPIC " + arg,
@@ -112,7 +112,7 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 	return cmd
 }
 
-// nameOf is what a member is called.
+// memberName returns the member's name, or its ID if it has no name.
 func nameOf(m *client.MemberInfo) string {
 	if m.Name != "" {
 		return m.Name
@@ -120,7 +120,7 @@ func nameOf(m *client.MemberInfo) string {
 	return fmt.Sprintf("%x", m.ID)
 }
 
-// secondsSince is how long ago something was; 0 if it never was.
+// secondsSince returns the seconds elapsed since t, or 0 if t is zero or in the future.
 func secondsSince(t time.Time) float64 {
 	if t.IsZero() {
 		return 0

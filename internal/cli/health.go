@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// summaryOut is the first line of a cluster's status in JSON.
+// summaryOut is the first JSON line of `cluster status`.
 type summaryOut struct {
 	Type            string   `json:"type"`
 	Cluster         string   `json:"cluster"`
@@ -26,7 +26,7 @@ type summaryOut struct {
 	Voters          int      `json:"voters"`
 	VotersWanted    int      `json:"voters_wanted"`
 	Topics          int      `json:"topics"`
-	AilingTopics    int      `json:"ailing_topics"` // deprecated: unhealthy_topics
+	AilingTopics    int      `json:"ailing_topics"` // deprecated: use unhealthy_topics
 	UnhealthyTopics int      `json:"unhealthy_topics"`
 	Rebalancing     bool     `json:"rebalancing"`
 	Exposed         []string `json:"exposed,omitempty"`
@@ -34,7 +34,7 @@ type summaryOut struct {
 	Warnings        []string `json:"warnings,omitempty"`
 }
 
-// unhealthyOut is a topic that lacks something, one a line.
+// unhealthyOut is the JSON line that `cluster status` prints for each unhealthy topic.
 type unhealthyOut struct {
 	Type string `json:"type"`
 	jsonl.TopicHealth
@@ -80,7 +80,7 @@ func outageOf(s *client.ClusterStatus) error {
 	if s.Cluster != "" && len(s.Nodes) == 0 {
 		return withHint(status.New(status.Unavailable, "this node has not joined a cluster yet"), "its log says what it is waiting for")
 	}
-	if len(s.Unhealthy) > 0 && s.Unhealthy[0].Blocked > 0 { // the worst come first
+	if len(s.Unhealthy) > 0 && s.Unhealthy[0].Blocked > 0 { // sorted worst first
 		return withHint(status.New(status.Unavailable, "topic %s has blocked ranges", s.Unhealthy[0].Topic), hint)
 	}
 	if out := summary(s); s.Cluster != "" && !s.Led && out.Voters <= out.VotersWanted/2 {
@@ -168,7 +168,7 @@ func (a *app) printMembers(s *client.ClusterStatus) error {
 	return a.table("NODE STATE ROLE LISTEN HTTP PEER ATTRIBUTES", rows)
 }
 
-// attributes are those of a node, never null.
+// attributes returns the node's attributes as a non-nil map, so that JSON shows {} instead of null.
 func attributes(n client.Node) map[string]string {
 	if n.Attributes == nil {
 		return map[string]string{}
@@ -217,7 +217,7 @@ func (a *app) printStatus(s *client.ClusterStatus) error {
 	return nil
 }
 
-// printHealth says in sentences what there is and what is missing.
+// printHealth prints the cluster status as human-readable text.
 func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	if len(s.Exposed) > 0 {
 		fmt.Fprintf(a.stdout, "INSECURE: whoever reaches %s over the network may do everything\n", strings.Join(s.Exposed, ", "))
@@ -249,7 +249,7 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 		return err
 	}
 	blocked := ""
-	if s.Unhealthy[0].Blocked > 0 { // the worst come first
+	if s.Unhealthy[0].Blocked > 0 { // sorted worst first
 		blocked = "; BLOCKED ranges take no records until more of their nodes are back, or have room"
 	}
 	fmt.Fprintf(a.stdout, "topics: %d of %d are not redundant%s\n\n", s.UnhealthyTopics, s.Topics, blocked)
@@ -268,7 +268,7 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	return a.table("TOPIC COPIES ZONES RANGES BLOCKED UNDER-REPLICATED OLD-SEGMENTS", rows)
 }
 
-// fullDisks names the nodes whose disks have no room.
+// fullDisks returns the names of the nodes whose disks are full.
 func fullDisks(s *client.ClusterStatus) (names []string) {
 	for _, n := range s.Nodes {
 		if n.DiskFull {
@@ -278,7 +278,7 @@ func fullDisks(s *client.ClusterStatus) (names []string) {
 	return names
 }
 
-// listed joins names behind a lead, if there are any.
+// prefixedList returns lead followed by the comma-separated names, or "" if there are none.
 func listed(lead string, names []string) string {
 	if len(names) == 0 {
 		return ""

@@ -10,15 +10,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// input is where the records of a produce come from.
+// input is the record source of produce, together with the underlying file.
 type input struct {
 	source
 	reader io.Reader
 	file   io.Closer
-	// beforeRead is called before more is read, which may take long. Its error ends the input.
+	// beforeRead, if set, is called before each read, which may block. If it returns an error, the read fails
+	// with it.
 	beforeRead func() error
-	// size is how many bytes there are, 0 if that is not known; read is how
-	// many have been read.
+	// size is the length of the input in bytes, or 0 if unknown. read counts the bytes read so far.
 	size int64
 	read atomic.Int64
 }
@@ -36,7 +36,7 @@ func (in *input) Read(p []byte) (int, error) {
 
 func (in *input) Close() error { return in.file.Close() }
 
-// input opens what the records come from.
+// input validates the flags and opens the record source: --value, a file or stdin.
 func (a *app) input(files []string, f *produceFlags) (*input, error) {
 	shape := &f.shape
 	if f.key != nil {
@@ -65,7 +65,7 @@ func (a *app) input(files []string, f *produceFlags) (*input, error) {
 	return in, nil
 }
 
-// single is the input of --value: one record.
+// singleInput returns an input with the one record given by --value.
 func (a *app) single(f *produceFlags) (*input, error) {
 	value, err := a.valueOf(*f.value)
 	if err != nil {
@@ -80,7 +80,7 @@ func (a *app) single(f *produceFlags) (*input, error) {
 	return &input{source: &once{item: &item{rec: rec, line: 1}}, file: io.NopCloser(nil)}, nil
 }
 
-// valueOf is a value of the command line; that of - is on stdin.
+// readValue returns a value given as an argument, or the contents of stdin if arg is "-".
 func (a *app) valueOf(arg string) ([]byte, error) {
 	if arg != "-" {
 		return []byte(arg), nil
@@ -116,7 +116,7 @@ func (a *app) open(files []string) (*input, error) {
 	return in, nil
 }
 
-// once is a source of one record.
+// singleSource is a source that yields one record.
 type once struct{ item *item }
 
 func (o *once) next() (item, error) {

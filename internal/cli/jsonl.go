@@ -13,9 +13,9 @@ import (
 	"github.com/quirelog/quire/internal/jsonl"
 )
 
-// jsonSource reads one JSON object a line. It has the fields that `quire consume --json` and
-// `quire cache scan --json` print, so that their output can be produced again; or it is any object, of
-// which the shape names the fields.
+// jsonSource reads one JSON object per line. By default it expects the format printed by `quire consume --json`
+// and `quire cache scan --json`, so that their output can be produced again. If the flags select fields, it
+// accepts any object.
 type jsonSource struct {
 	in    *lineReader
 	shape *shape
@@ -50,7 +50,7 @@ func (s *jsonSource) next() (item, error) {
 	}
 }
 
-// hintJSON says what to do about a line that is no object of its own.
+// hintJSON returns a hint for a line that failed to parse, or "" if there is no specific one.
 func hintJSON(line []byte, err error) string {
 	switch {
 	case line[0] == '[':
@@ -76,7 +76,7 @@ func (s *jsonSource) parse(line []byte, it *item) error {
 	return s.pick(line, it)
 }
 
-// pick makes a record of the fields that the shape names. The value is the whole object, if no field is.
+// extractFields builds a record from the selected fields. Without --value-field, the value is the whole object.
 func (s *jsonSource) pick(line []byte, it *item) error {
 	var object map[string]json.RawMessage
 	if err := json.Unmarshal(line, &object); err != nil {
@@ -123,8 +123,8 @@ func (s *jsonSource) pick(line []byte, it *item) error {
 	return nil
 }
 
-// plainText is the text that a JSON value stands for: that of a string or a number, the bytes of
-// {"base64": "…"}, and of another object or an array the JSON itself. It is nil for null.
+// plainText converts a JSON value to bytes: the text of a string or number, the decoded bytes of {"base64":
+// "…"}, or the raw JSON of any other object or array. It returns nil for null.
 func plainText(raw json.RawMessage) ([]byte, error) {
 	if string(raw) == "null" {
 		return nil, nil

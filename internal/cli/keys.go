@@ -63,7 +63,7 @@ func (a *app) cachePutCommand() *cobra.Command {
 	return cmd
 }
 
-// lifetime are the flags that say how long a key stays.
+// ttlFlags holds --ttl and --keep-ttl.
 type lifetime struct {
 	ttl  time.Duration
 	keep bool
@@ -111,7 +111,7 @@ func (a *app) cacheTouchCommand() *cobra.Command {
 	return cmd
 }
 
-// condition are the flags that say when a change is made.
+// conditionFlags holds the flags that make a write conditional.
 type condition struct {
 	absent  bool
 	version string
@@ -130,15 +130,15 @@ func (c *condition) options() (opts []client.PutOption) {
 	if c.absent {
 		opts = append(opts, client.IfAbsent())
 	}
-	// An empty version comes from a script whose variable is empty. It is no condition that
-	// was left out.
+	// An empty version usually comes from an unset shell variable. Pass it on, so that the write does not
+	// silently become unconditional.
 	if c.changed("if-version") {
 		opts = append(opts, client.IfVersion(c.version))
 	}
 	return opts
 }
 
-// freshness is what an answer rests on, by its name.
+// consistencyFlag is the value of --read, which selects the consistency of a read.
 type freshness string
 
 func (f *freshness) flag(cmd *cobra.Command) {
@@ -147,10 +147,10 @@ func (f *freshness) flag(cmd *cobra.Command) {
 
 func (f *freshness) String() string { return string(*f) }
 
-// Type is of pflag.Value.
+// Type implements pflag.Value.
 func (f *freshness) Type() string { return "string" }
 
-// Set is of pflag.Value.
+// Set implements pflag.Value.
 func (f *freshness) Set(s string) error {
 	switch *f = freshness(s); s {
 	case "lease", "quorum", "stale-ok":
@@ -247,7 +247,7 @@ func (a *app) cacheScanCommand() *cobra.Command {
 	return cmd
 }
 
-// printItem prints a value, behind its key and a tab if that is wanted.
+// printItem prints the item's value, preceded by its key and a tab if key is set.
 func (a *app) printItem(out *bufio.Writer, item *client.Item, key bool) error {
 	var line []byte
 	switch {
@@ -256,20 +256,20 @@ func (a *app) printItem(out *bufio.Writer, item *client.Item, key bool) error {
 	case key:
 		line = a.appendPair(nil, item.Key, item.Value)
 	default:
-		line = item.Value // on a terminal, stdout escapes all but its newlines and tabs
+		line = item.Value // on a terminal, stdout escapes control characters except newline and tab
 	}
 	_, err := out.Write(append(line, '\n'))
 	return err
 }
 
-// itemJSON is the object of a key with its value; kind is as in jsonl.AppendItem.
+// itemJSON encodes a cache item as JSON. kind is passed to jsonl.AppendItem.
 func itemJSON(kind string, item *client.Item) []byte {
 	return jsonl.AppendItem(nil, kind, &jsonl.Item{
 		Key: item.Key, Value: item.Value, Version: item.Version, Expires: item.Expires, Written: item.Written,
 	})
 }
 
-// watchFlags are those of both watch commands.
+// watchFlags holds the flags shared by `cache watch` and `counter watch`.
 type watchFlags struct {
 	key, prefix string
 	retained    bool
@@ -315,14 +315,14 @@ func (a *app) cacheWatchCommand() *cobra.Command {
 				if !missed || err != nil {
 					return err
 				}
-				w.Retained = true // which tells what became of the others
+				w.Retained = true // resync all values to make up for the missed changes
 			}
 		})
 	})
 	return cmd
 }
 
-// watchCache prints changes until some are missed, or the watch ends.
+// watchCache prints changes until the watch ends or hits a gap, in which case missed is true.
 func (a *app) watchCache(ctx context.Context, c *client.Cache, w client.WatchConfig) (missed bool, err error) {
 	for change, err := range c.Watch(ctx, w) {
 		if gap := (*client.GapError)(nil); errors.As(err, &gap) {
@@ -338,7 +338,7 @@ func (a *app) watchCache(ctx context.Context, c *client.Cache, w client.WatchCon
 	return false, nil
 }
 
-// printGap reports changes that are missing, as consume reports records.
+// printGap reports missed changes in the same format as consume.
 func (a *app) printGap(g client.Gap) error {
 	if !a.json {
 		return tellGap(a.stderr, g)

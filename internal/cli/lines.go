@@ -10,22 +10,21 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// maxLine bounds what one record may take in the input: the largest value that
-// a topic can take, with room for a key, headers and the escapes of JSON.
+// maxLine is the maximum size of one record in the input. It allows for the largest value plus a key, headers
+// and JSON escapes.
 const maxLine = 2*record.MaxValueBound + 1<<20
 
-// lineReader cuts an input into lines and counts them. A line ends with LF or
-// CRLF, or with the input.
+// lineReader splits its input into lines and counts them. A line ends with LF, CRLF or the end of the input.
 type lineReader struct {
 	in   *bufio.Reader
 	line uint64
-	// long is where a line is put together that is longer than in's buffer.
+	// long is the buffer for a line that does not fit in the bufio.Reader.
 	long []byte
-	// held are lines that were looked at, and are still to be read. After them comes err, if it is
-	// not nil.
+	// peeked holds lines that were read ahead and that next has yet to return. err, if set, is returned after
+	// them.
 	held [][]byte
 	err  error
-	// cr: the lines may also end with CR, as on old Macs.
+	// cr also accepts input whose lines all end with a bare CR, as on classic Mac OS.
 	cr bool
 }
 
@@ -33,8 +32,8 @@ func newLineReader(in io.Reader) *lineReader {
 	return &lineReader{in: bufio.NewReaderSize(in, 256<<10)}
 }
 
-// next returns the next line with its end, valid until the call after it. room
-// is how many bytes it may have.
+// next returns the next line, including its line ending. The result is valid until the next call. It fails if
+// the line is longer than room bytes.
 func (r *lineReader) next(room int) (line []byte, err error) {
 	r.line++
 	if len(r.held) > 0 {
@@ -45,7 +44,7 @@ func (r *lineReader) next(room int) (line []byte, err error) {
 		line, r.err = r.read(room)
 	}
 	if r.line == 1 && r.cr && r.err == nil && !bytes.HasSuffix(line, []byte{'\n'}) && bytes.IndexByte(line, '\r') >= 0 {
-		// It is the whole input.
+		// The input has no LF, so this line is all of it. Split it at each CR.
 		r.held = bytes.SplitAfter(bytes.ReplaceAll(line, []byte{'\r'}, []byte{'\n'}), []byte{'\n'})
 		line, r.held = r.held[0], r.held[1:]
 	}
@@ -74,10 +73,9 @@ func (r *lineReader) read(room int) ([]byte, error) {
 	return nil, err
 }
 
-// look shows the next lines that are not empty, at most n and fewer at the end of the input. They are
-// read again afterwards.
+// peek returns up to n upcoming non-blank lines without consuming them.
 func (r *lineReader) look(n int) (lines [][]byte, err error) {
-	const most = 100 // lines that are held, with the empty ones
+	const most = 100 // limit on buffered lines, including blank ones
 	begin := r.line
 	var held [][]byte
 	for len(lines) < n && len(held) < most && err == nil {
@@ -93,12 +91,12 @@ func (r *lineReader) look(n int) (lines [][]byte, err error) {
 	}
 	r.line, r.held = begin, append(held, r.held...)
 	if errors.Is(err, io.EOF) || len(lines) > 0 {
-		err = nil // it comes again after the lines
+		err = nil // next returns the error after the peeked lines
 	}
 	return lines, err
 }
 
-// chomp cuts the line end off.
+// chomp removes the line ending.
 func chomp(line []byte) []byte {
 	line = bytes.TrimSuffix(line, []byte{'\n'})
 	return bytes.TrimSuffix(line, []byte{'\r'})

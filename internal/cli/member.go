@@ -12,9 +12,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// consumeGroup prints what a member of a group reads. It commits what was printed, and what the reader
-// of a pipe has not taken was not: another member prints it. Without --follow a reader that reads nothing
-// is not waited for, see [readerIdle].
+// consumeGroup joins a consumer group and prints its records. It commits only records that were printed and, if
+// stdout is a pipe, read from the pipe; the rest are redelivered. Without --follow it stops waiting for an idle
+// pipe reader after [readerIdleTimeout].
 func (a *app) consumeGroup(ctx context.Context, topic string, f consumeFlags) error {
 	c, err := a.dialFor(ctx, f.follow)
 	if err != nil {
@@ -47,17 +47,18 @@ func (a *app) consumeGroup(ctx context.Context, topic string, f consumeFlags) er
 		err = e
 	}
 	if err != nil && f.follow && ctx.Err() != nil {
-		err = nil // an interrupt is the usual end of --follow
+		err = nil // an interrupt is the normal way to stop --follow
 	}
 	return cmp.Or(err, m.Close())
 }
 
-// othersLeft is how long a member waits for what others read of its group: until they have, or are
-// taken for dead.
+// otherMembersTimeout is how long an idle member waits for the group's remaining records. It is long enough for
+// the session of a dead member to expire.
 const othersLeft = 11 * time.Second
 
-// printMember prints records until there are enough. Without --follow it ends when the group has read
-// as many as it had not when it began; behind says how many it has not now.
+// printMember polls, prints and commits records until --max is reached. Without --follow it also stops when the
+// group has caught up, or when it has printed as many records as the group's initial lag. lag returns the
+// current lag.
 func (p *printer) printMember(ctx context.Context, c *client.Client, m *client.Member, f *consumeFlags, behind func() (uint64, error)) error {
 	most := f.max
 	if !f.follow {
@@ -97,7 +98,7 @@ func (p *printer) printMember(ctx context.Context, c *client.Client, m *client.M
 		n += uint64(len(recs))
 		err = commit(ctx, f.follow, m.Commit)
 		if f.follow && status.CodeOf(err) == status.MemberFenced {
-			// Another member prints them again, and this one joins again.
+			// The records will be redelivered, and this member rejoins on the next poll.
 			_, err = fmt.Fprintf(p.stderr, "quire: the last %d records come again: %s\n", len(recs), oneLine(err.Error()))
 		}
 		if err != nil {
@@ -107,7 +108,8 @@ func (p *printer) printMember(ctx context.Context, c *client.Client, m *client.M
 	return nil
 }
 
-// commit commits what was printed. Where somebody follows, it tries for as long as a broker is away.
+// commit calls try to commit the printed records. If follow is set, it retries transient errors until ctx is
+// canceled.
 func commit(ctx context.Context, follow bool, try func(context.Context) error) error {
 	for {
 		err := try(ctx)
@@ -123,8 +125,8 @@ func commit(ctx context.Context, follow bool, try func(context.Context) error) e
 	}
 }
 
-// atOnce is how many records a poll may bring after n of them: each poll is committed as a whole. 0 is
-// no limit.
+// pollLimit returns the maximum size of the next poll after n records, or 0 for no limit. A poll is committed
+// as a whole, so it must not exceed --commit-every or the rest of --max.
 func (f *consumeFlags) atOnce(n uint64) int {
 	const most = 1 << 20
 	limit := f.every
@@ -134,10 +136,10 @@ func (f *consumeFlags) atOnce(n uint64) int {
 	return int(min(limit, most))
 }
 
-// hand prints records, and returns when they have reached whoever reads them.
+// deliver prints recs and waits until the reader of stdout has read them.
 func (p *printer) hand(ctx context.Context, recs []record.Record) error {
-	// The last record goes out when those before it have been read. Who reads on has done with them; a
-	// head that has enough reads no more.
+	// Write the last record only after the others have been read. A reader that comes back for it has processed
+	// them, whereas a program like head stops reading once it has enough.
 	for _, part := range [][]record.Record{recs[:max(len(recs)-1, 0)], recs[max(len(recs)-1, 0):]} {
 		if err := p.reader.take(ctx, func() error { return p.records(part) }); err != nil {
 			return err
@@ -146,7 +148,7 @@ func (p *printer) hand(ctx context.Context, recs []record.Record) error {
 	return nil
 }
 
-// records prints records at once.
+// records prints recs and flushes the output.
 func (p *printer) records(recs []record.Record) error {
 	for i := range recs {
 		if err := p.record(recs[i], ""); err != nil {

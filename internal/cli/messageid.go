@@ -6,8 +6,8 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// messageIDFlag adds --message-id to a command that writes a key. The function that it returns gives the
-// options for the write.
+// messageIDFlag adds --message-id to a command that writes a key. It returns a function that yields the
+// corresponding write options.
 func messageIDFlag(cmd *cobra.Command) func() []client.PutOption {
 	id := cmd.Flags().String("message-id", "",
 		"apply the write once, however often the command runs within two hours, or the topic's duplicate-window if that is longer")

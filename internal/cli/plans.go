@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// lookEvery is how often a command looks how far the cluster is.
+// statusPollInterval is how often drain and rebalance poll the cluster for progress.
 const lookEvery = time.Second
 
 func (a *app) clusterDrainCommand() *cobra.Command {
@@ -71,7 +71,7 @@ func (a *app) clusterRebalanceCommand() *cobra.Command {
 	return cmd
 }
 
-// planned prints what has become of a plan for a node, or for all segments.
+// printPlanState prints the state of a drain or rebalance. If err is not nil, it returns err instead.
 func (a *app) planned(err error, what, name, state string) error {
 	if err != nil {
 		return err
@@ -86,7 +86,8 @@ func (a *app) planned(err error, what, name, state string) error {
 	return err
 }
 
-// follow looks at the cluster until something is done, and shows how many bytes are left to copy for it.
+// pollProgress polls the cluster status until check reports done, and shows a progress bar of the bytes to
+// copy.
 func (a *app) follow(
 	ctx context.Context, c *client.Client, name string, look func(*client.ClusterStatus) (left int64, done bool, err error),
 ) error {
@@ -110,12 +111,12 @@ func (a *app) follow(
 	}
 }
 
-// drained waits until a node has given all away.
+// waitDrained waits until the node leads no ranges and holds no replicas.
 func (a *app) drained(ctx context.Context, c *client.Client, name string) error {
 	return a.follow(ctx, c, "draining "+name, func(s *client.ClusterStatus) (left int64, done bool, err error) {
 		at := slices.IndexFunc(s.Nodes, func(n client.Node) bool { return n.Name == name })
 		if at < 0 {
-			return 0, true, nil // it is removed
+			return 0, true, nil // the node has been removed
 		}
 		n := &s.Nodes[at]
 		if !n.Draining {
@@ -125,7 +126,7 @@ func (a *app) drained(ctx context.Context, c *client.Client, name string) error 
 	})
 }
 
-// rebalanced waits until segments are where they belong, and no node has anything to copy.
+// waitRebalanced waits until the rebalance has finished and no node has segments left to copy.
 func (a *app) rebalanced(ctx context.Context, c *client.Client) error {
 	return a.follow(ctx, c, "copying", func(s *client.ClusterStatus) (left int64, done bool, err error) {
 		_, left = missing(s)
@@ -133,7 +134,7 @@ func (a *app) rebalanced(ctx context.Context, c *client.Client) error {
 	})
 }
 
-// missing counts what the nodes have yet to copy.
+// pendingCopies returns the number and total size of the segments that nodes still have to copy.
 func missing(s *client.ClusterStatus) (segments int, bytes int64) {
 	for _, n := range s.Nodes {
 		segments, bytes = segments+n.Missing, bytes+n.MissingBytes
@@ -141,7 +142,7 @@ func missing(s *client.ClusterStatus) (segments int, bytes int64) {
 	return segments, bytes
 }
 
-// printPlans says in sentences what goes on by itself.
+// printPlans prints the drains, rebalances and segment copies in progress.
 func (a *app) printPlans(s *client.ClusterStatus) {
 	for _, n := range s.Nodes {
 		switch {
@@ -161,5 +162,5 @@ func (a *app) printPlans(s *client.ClusterStatus) {
 	}
 }
 
-// sizeText is a number of bytes as people read it.
+// sizeText formats a byte count with a binary unit.
 func sizeText(n int64) string { return fmt.Sprintf("% .1f", decor.SizeB1024(n)) }

@@ -12,23 +12,22 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// printer writes records to stdout through a buffer. Where somebody follows,
-// what is in the buffer is written after a moment, also when nothing comes
-// after it.
+// printer writes records to stdout through a buffer. With --follow, a timer flushes the buffer so that records
+// appear promptly on a quiet topic.
 type printer struct {
 	json   bool
 	keys   bool
 	follow bool
-	// versions: the records are of one key, and their versions are printed.
+	// versions is set to print each record's version, which requires --key and --json.
 	versions bool
 	stderr   io.Writer
 	// appendData is [app.appendData].
 	appendData func(line, data []byte) []byte
 	// isCounter, if not nil, reports whether a record is a change of a counter, whose value is printed in decimal.
 	isCounter func(record.Record) bool
-	// reader is who takes what a member of a group prints.
+	// reader tracks how much of the output has been read from the pipe. Only group members use it.
 	reader pipeReader
-	// stop ends the reading: nobody takes what it would print.
+	// stop cancels the read. It is called when a timed flush fails.
 	stop func()
 
 	mu    sync.Mutex
@@ -37,7 +36,7 @@ type printer struct {
 	armed bool
 }
 
-// soon is how long a record may stay in the buffer while somebody follows.
+// flushDelay is the longest that a record stays buffered with --follow.
 const soon = 10 * time.Millisecond
 
 func (a *app) newPrinter(f consumeFlags, stop func()) *printer {
@@ -69,13 +68,12 @@ func (p *printer) record(rec record.Record, version string) error {
 	return p.write(append(p.line, '\n'))
 }
 
-// recordJSON appends the object of a record.
+// recordJSON appends the JSON encoding of rec to dst.
 func recordJSON(dst []byte, rec record.Record, version string) []byte {
 	return jsonl.AppendRecord(dst, &rec, version)
 }
 
-// gap reports records that are missing: in their place in JSON, on stderr
-// otherwise.
+// gap reports missing records: inline on stdout with --json, and otherwise on stderr.
 func (p *printer) gap(g client.Gap) error {
 	if !p.json {
 		return tellGap(p.stderr, g)
@@ -90,12 +88,12 @@ func tellGap(stderr io.Writer, g client.Gap) error {
 	return err
 }
 
-// gapJSON is the line of a gap.
+// gapJSON encodes a gap as a line of JSON.
 func gapJSON(g client.Gap) []byte {
 	return append(jsonl.AppendGap(nil, g.Reason, g.Records, g.Known), '\n')
 }
 
-// write puts line into the buffer. Its caller holds mu.
+// write buffers line and, with --follow, schedules a flush. p.mu must be held.
 func (p *printer) write(line []byte) error {
 	if _, err := p.out.Write(line); err != nil {
 		return err
@@ -111,8 +109,7 @@ func (p *printer) write(line []byte) error {
 	return nil
 }
 
-// flush writes what is in the buffer. An error is kept there and comes back
-// with the next write and the next flush.
+// flush writes out the buffer. A write error is sticky: later writes and flushes return it too.
 func (p *printer) flush() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// produceFlags are the flags of produce as they were given.
+// produceFlags holds the flags of produce.
 type produceFlags struct {
 	key       *string
 	value     *string
@@ -27,11 +27,11 @@ type produceFlags struct {
 	cond      condition
 }
 
-// extras are what the flags add to each record.
+// extras holds the headers and the delay that the flags add to every record.
 type extras struct {
 	headers []record.Header
 	delay   time.Duration
-	// stderr is where remarks on a record are told.
+	// stderr receives warnings about the input.
 	stderr io.Writer
 }
 
@@ -144,8 +144,7 @@ func (a *app) produce(ctx context.Context, args []string, f produceFlags) error 
 	return p.verdict(a.stderr, err)
 }
 
-// lookUp asks for the topic, so that a wrong name is noticed before input is
-// read that nobody takes.
+// lookUp fetches the topic's settings, so that a wrong name or type is reported before any input is consumed.
 func (a *app) lookUp(ctx context.Context, c *client.Client, topic string) (client.Topic, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
@@ -157,7 +156,7 @@ func (a *app) lookUp(ctx context.Context, c *client.Client, topic string) (clien
 	return d.Topic, err
 }
 
-// produced prints the result.
+// printProduced prints the summary line of produce.
 func (a *app) produced(r result, took time.Duration) error {
 	if a.json {
 		return a.printJSON(map[string]any{
@@ -168,7 +167,7 @@ func (a *app) produced(r result, took time.Duration) error {
 	return err
 }
 
-// headersOf reads the k=v of --header.
+// parseHeaders parses the k=v values of --header.
 func headersOf(pairs []string) ([]record.Header, error) {
 	var headers []record.Header
 	for _, pair := range pairs {

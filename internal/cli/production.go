@@ -14,50 +14,50 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// production streams records to a topic. Its memory is bounded: by the
-// producer's buffer, and by the few chunks between reading and sending.
+// produceRun streams the records of one produce command to a topic and tracks their outcomes. Its memory use is
+// bounded by the producer's buffer plus the few chunks in transit from the reading goroutine.
 type production struct {
 	producer *client.Producer
 	maxValue uint64
 	with     *extras
 	patience time.Duration
-	// throttled is until when a quota makes the producer wait.
+	// throttled returns the time until which a quota delays the producer.
 	throttled func() time.Time
 
-	// stop ends the sending at the first failure that further records would share.
+	// stop cancels sending. It is called on the first error that would also affect later records.
 	stop context.CancelCauseFunc
 
 	mu sync.Mutex
 	result
 }
 
-// result counts what became of the records.
+// result counts the outcomes of the records.
 type result struct {
 	sent  uint64
 	acked uint64
 	bytes uint64
-	// last is the line of the newest record that was sent; cut says that the
-	// sending ended before the input did.
+	// last is the input line of the last record sent. stoppedEarly is set if sending stopped before the end of
+	// the input.
 	last uint64
 	cut  bool
-	// failures are the first few reasons for which records were refused or
-	// have an unknown outcome; failed counts all such records.
+	// failures holds the first few runs of records that were rejected or have an unknown outcome. failed counts
+	// all such records.
 	failures []failure
 	failed   uint64
 }
 
-// lost counts the records that were sent and not acknowledged.
+// unacked returns the number of records that were sent but not acknowledged.
 func (r *result) lost() uint64 { return r.sent - r.acked }
 
 // failure is a run of records that were not acknowledged for one reason.
 type failure struct {
-	first, last uint64 // their lines
+	first, last uint64 // input line numbers
 	records     uint64
 	reason      string
 	err         error
 }
 
-// maxFailures is how many runs are named one by one.
+// maxFailures is the maximum number of failure runs that are reported individually.
 const maxFailures = 10
 
 func newProduction(
@@ -67,18 +67,18 @@ func newProduction(
 		producer: c.NewProducer(topic.Name), maxValue: record.MaxValueBound,
 		with: with, patience: patience, throttled: c.ThrottledUntil,
 	}
-	// One value that the broker refuses would take its whole batch with it.
+	// Check value sizes locally, because one oversized value would make the broker reject its whole batch.
 	if n, err := catalog.ParseSize(topic.Settings["max-value-bytes"]); err == nil {
 		p.maxValue = n
 	}
 	return p
 }
 
-// run sends all of in and waits for the answers. An error of in, of ctx or
-// of the broker ends the sending; the answers to what was sent are waited for
-// all the same, as long as any come.
+// run sends all records of the input and waits for their acknowledgements. An input error, a broker error or
+// the cancellation of ctx stops the sending. run still waits for the records already sent, as long as responses
+// keep arriving. tick is called after each chunk.
 func (p *production) run(ctx context.Context, in *input, tick func()) error {
-	// The farewell must outlive ctx: what was read is flushed after a signal.
+	// Detach from ctx, so that buffered records are still flushed after a signal.
 	waiting, giveUp := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer giveUp(nil)
 	sending, stop := context.WithCancelCause(waiting)
@@ -91,7 +91,7 @@ func (p *production) run(ctx context.Context, in *input, tick func()) error {
 	if e := p.producer.Close(waiting); err == nil && p.snapshot().failed == 0 {
 		err = e
 	}
-	// What is given up fails as well, and says less than why it was.
+	// Prefer the cause of a cancellation to the errors that resulted from it.
 	for _, over := range []context.Context{waiting, sending} {
 		if cause := context.Cause(over); cause != nil {
 			return cause
@@ -100,7 +100,7 @@ func (p *production) run(ctx context.Context, in *input, tick func()) error {
 	return err
 }
 
-// sendAll sends the records of in until it ends or fails, or ctx or sending does.
+// sendAll sends records until the input ends or fails, or until ctx or sending is canceled.
 func (p *production) sendAll(ctx, sending context.Context, in *input, tick func()) error {
 	chunks := read(ctx, in)
 	for {
@@ -129,15 +129,15 @@ func (p *production) sendAll(ctx, sending context.Context, in *input, tick func(
 	}
 }
 
-// cutShort notes that there is more input than was sent.
+// markStoppedEarly records that part of the input was not sent.
 func (p *production) cutShort() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.cut = true
 }
 
-// send hands one record to the producer. Only an error that the next records
-// would share is returned; then this one was not sent either.
+// send passes one record to the producer. An error specific to the record is counted as its outcome. Any other
+// error is returned, and the record does not count as sent.
 func (p *production) send(ctx context.Context, it item) error {
 	p.with.add(&it)
 	rec := it.rec
@@ -161,7 +161,7 @@ func (p *production) send(ctx context.Context, it item) error {
 	return nil
 }
 
-// weigh counts the bytes in key, value and headers.
+// recordSize returns the total size of the record's key, value and headers.
 func weigh(rec *record.Record) uint64 {
 	size := len(rec.Key) + len(rec.Value)
 	for _, h := range rec.Headers {
@@ -170,7 +170,7 @@ func weigh(rec *record.Record) uint64 {
 	return uint64(size)
 }
 
-// settle notes the outcome of one record.
+// recordOutcome counts the outcome of one record.
 func (p *production) settle(line, size uint64, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -192,8 +192,7 @@ func (p *production) settle(line, size uint64, err error) {
 	}
 }
 
-// ofOneRecord says that err is about the record itself, so that others may
-// well be taken.
+// isRecordError reports whether err is specific to one record, so that later records may still succeed.
 func ofOneRecord(err error) bool {
 	switch status.CodeOf(err) {
 	case status.RecordTooLarge, status.InvalidArgument:
@@ -202,8 +201,8 @@ func ofOneRecord(err error) bool {
 	return false
 }
 
-// watch gives up when answers are outstanding and none comes for the time
-// that --timeout allows. It returns what ends the watch.
+// startWatchdog starts a goroutine that calls cancel if records are in flight and none completes within
+// --timeout. Time spent throttled by a quota does not count. The returned function stops the goroutine.
 func (p *production) watch(giveUp context.CancelCauseFunc) (stop func()) {
 	done := make(chan struct{})
 	var watching sync.WaitGroup
@@ -232,15 +231,15 @@ func (p *production) watch(giveUp context.CancelCauseFunc) (stop func()) {
 	}
 }
 
-// snapshot is what is known now.
+// snapshot returns the current counts.
 func (p *production) snapshot() result {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.result
 }
 
-// verdict names on w what was not acknowledged, and returns the error that the
-// command ends with; err is what ended the sending.
+// reportFailures prints the unacknowledged records to w and returns the command's final error. err is the error
+// returned by run.
 func (p *production) verdict(w io.Writer, err error) error {
 	r := p.snapshot()
 	if r.sent > 1 {
@@ -259,8 +258,8 @@ func (p *production) verdict(w io.Writer, err error) error {
 	return failed(err)
 }
 
-// nameFailures says which lines were not acknowledged, and why, and where the sending
-// ended if more was to come.
+// printFailures prints which input lines were not acknowledged and why, and the last line sent if sending
+// stopped early.
 func (r *result) nameFailures(w io.Writer) {
 	more := r.failed
 	for _, f := range r.failures {

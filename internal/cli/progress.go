@@ -8,20 +8,20 @@ import (
 	"golang.org/x/term"
 )
 
-// isTerminal says whether a person is at the other end of a stream.
+// isTerminal reports whether stream is a terminal.
 func isTerminal(stream any) bool {
 	file, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
-// meter is a progress bar on stderr, or nothing where nobody looks at it.
+// meter is a progress bar on stderr. The zero value displays nothing.
 type meter struct {
 	all *mpb.Progress
 	bar *mpb.Bar
 }
 
-// meter begins a progress bar. A total of 0 is one that is not known. unit is
-// one of decor's sizes, or plainCount.
+// meter starts a progress bar if stderr is a terminal. A total of 0 means unknown. unit is one of decor's size
+// types, or plainCount.
 func (a *app) meter(name string, total int64, unit any) *meter {
 	if !isTerminal(a.stderr) {
 		return &meter{}
@@ -50,7 +50,7 @@ func (m *meter) Set(n int64) {
 	}
 }
 
-// End takes the bar away.
+// End removes the bar.
 func (m *meter) End() {
 	if m.bar != nil {
 		m.bar.Abort(true)

@@ -42,7 +42,7 @@ func (a *app) queueCommand() *cobra.Command {
 	return cmd
 }
 
-// atQueue asks a queue, named by the first two arguments.
+// withQueue is like withClient for the queue named by the first two arguments.
 func (a *app) atQueue(ctx context.Context, args []string, request func(context.Context, *client.Queue) error) error {
 	return a.ask(ctx, func(ctx context.Context, c *client.Client) error { return request(ctx, c.Queue(args[0], args[1])) })
 }
@@ -90,7 +90,7 @@ func (a *app) printJob(out *bufio.Writer, job *client.Job) error {
 	return err
 }
 
-// settleCommand is a command that says something about receipts.
+// receiptCommand returns a command that applies an operation, such as ack or extend, to a list of receipts.
 func (a *app) settleCommand(
 	name, short, example string, flags func(*cobra.Command), settle func(*client.Queue, context.Context, ...string) error,
 ) *cobra.Command {
@@ -197,7 +197,7 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 	return cmd
 }
 
-// assignments writes settings as they are given.
+// formatSettings formats settings as sorted name=value pairs.
 func assignments(values map[string]string) string {
 	var list []string
 	for _, name := range slices.Sorted(maps.Keys(values)) {

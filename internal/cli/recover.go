@@ -44,7 +44,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 	return cmd
 }
 
-// recoveredOut is what a cluster goes on with, in JSON. The keys are stable.
+// recoveredOut is the JSON output of `cluster recover`. The keys are stable.
 type recoveredOut struct {
 	Node   string   `json:"node"`
 	Left   []string `json:"left"`

@@ -8,13 +8,13 @@ import (
 	"github.com/quirelog/quire/internal/jsonl"
 )
 
-// remarks are what a person should know of an input that is taken all the same. Each kind is told once,
-// with the first record that shows it.
+// inputWarnings collects warnings about input that is suspicious but accepted. Each kind is reported once, with
+// the first record that triggers it.
 type remarks struct {
 	told [remarkKinds]bool
-	// text is the last one, until take.
+	// text holds the pending warnings until drain is called.
 	text string
-	// binary: the records are no text, and not looked at.
+	// binary disables the checks that apply only to text.
 	binary bool
 	order  jsonl.DateOrder
 }
@@ -42,21 +42,22 @@ func (r *remarks) remark(kind remarkKind, format string, args ...any) {
 	r.text += fmt.Sprintf(format, args...)
 }
 
-// take gives the remarks that there are, once.
+// drain returns the pending warnings and clears them.
 func (r *remarks) take() string {
 	text := r.text
 	r.text = ""
 	return text
 }
 
-// checkText remarks on a value that is no text.
+// checkText warns if value is not valid UTF-8.
 func (r *remarks) checkText(line uint64, value []byte) {
 	if !r.told[notUTF8] && !r.binary && !utf8.Valid(value) {
 		r.remark(notUTF8, "line %d is not UTF-8, and is taken as it stands: --encoding says what it is, such as windows-1252", line)
 	}
 }
 
-// when reads a time of an input; that of an empty text is none.
+// parseTime parses a timestamp from the input and warns if it has no time zone. Empty text yields the zero
+// time.
 func (r *remarks) when(line uint64, text string) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil

@@ -55,7 +55,7 @@ func (a *app) topicMergeCommand() *cobra.Command {
 func (a *app) topicReassignCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "reassign NAME",
-		Aliases: []string{"restripe"}, // its former name
+		Aliases: []string{"restripe"}, // the command's former name
 		Short:   "Assign the replicas of a topic's new segments anew",
 		Long: "Begin a new segment in each active range of a topic, on the nodes that are chosen for\n" +
 			"it now. What is stored stays where it is.\n" +
@@ -104,7 +104,7 @@ func (a *app) topicCompactCommand() *cobra.Command {
 	}
 }
 
-// reshape changes a topic's ranges and says how many take records then.
+// reshape runs a split, merge or reassignment and prints the resulting number of active ranges.
 func (a *app) reshape(
 	ctx context.Context, done, name string, request func(context.Context, *client.Client) error,
 ) error {
@@ -125,7 +125,7 @@ func (a *app) reshape(
 	})
 }
 
-// leaves counts the ranges that take records.
+// activeRanges counts the ranges that accept writes, which are those without children.
 func activeRanges(d descriptionOut) int {
 	n := 0
 	for i := range d.Ranges {
@@ -136,11 +136,11 @@ func activeRanges(d descriptionOut) int {
 	return n
 }
 
-// mapWidth is how many characters stand for the keyspace.
+// mapWidth is the width of the keyspace diagram in characters.
 const mapWidth = 64
 
-// drawRanges draws the keyspace from left to right and its ranges from the
-// oldest down, like layers: those that take records are solid.
+// drawRanges draws a diagram with one row per range, oldest first, showing the part of the keyspace that it
+// covers. Active ranges are drawn with "=", others with "-".
 func drawRanges(ranges []client.RangeInfo) string {
 	var b strings.Builder
 	for i := range ranges {
@@ -156,7 +156,7 @@ func drawRanges(ranges []client.RangeInfo) string {
 	return b.String()
 }
 
-// loadOf says what is written to a range, and what follows from that.
+// formatLoad describes an active range's write rate, whether it was split automatically, and its hot key.
 func loadOf(r *client.RangeInfo) string {
 	if len(r.Children) > 0 {
 		return ""
@@ -177,13 +177,13 @@ func loadOf(r *client.RangeInfo) string {
 	return " " + strings.Join(notes, ", ")
 }
 
-// rate is what is written to a range.
+// formatRate formats the write rate of a range.
 func rate(r *client.RangeInfo) string { return fmt.Sprintf("%.1f MiB/s", float64(r.Rate)/(1<<20)) }
 
-// hotKey says that a range is not split.
+// formatHotKey describes the key that receives most of a range's writes.
 func hotKey(r *client.RangeInfo) string {
 	return fmt.Sprintf("%d%% of it under the key %q, which no split relieves", r.HotPercent, r.HotKey)
 }
 
-// column is where a position stands on the map.
+// column maps a keyspace position to a column of the diagram.
 func column(p uint64) int { return int(p / (1 << 63 / mapWidth * 2)) }

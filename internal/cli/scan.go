@@ -10,12 +10,12 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// scanCursor is what the help says of the end of a scan.
+// scanCursor is the help text about resuming a scan.
 const scanCursor = " If --max\n" +
 	"leaves some out, the last line on stderr is a cursor: --from continues there. With\n" +
 	"--json it is the last line on stdout."
 
-// scanFlags are those of the commands that list keys.
+// scanFlags holds the flags shared by `cache scan` and `counter scan`.
 type scanFlags struct {
 	prefix, from string
 	most         uint
@@ -27,7 +27,8 @@ func (f *scanFlags) add(cmd *cobra.Command) {
 	cmd.Flags().UintVar(&f.most, "max", 0, "end after so many keys; 0 is no limit")
 }
 
-// scan prints keys by pages, as many as the flags allow, and the cursor behind them if there are more.
+// scan fetches and prints keys page by page, up to --max. If more keys remain, it prints the cursor from which
+// to resume.
 func scan[T any](
 	ctx context.Context, a *app, f *scanFlags,
 	page func(ctx context.Context, prefix []byte, cursor string, limit int) ([]T, string, error),

@@ -94,7 +94,7 @@ func (a *app) serve(ctx context.Context, cfg serveConfig) error {
 	return log.failed(explainServe(err))
 }
 
-// explainServe gives hints that fit the one who runs a broker.
+// explainServe adds a hint for the operator if a listen address is unavailable.
 func explainServe(err error) error {
 	var sys *net.OpError
 	if status.CodeOf(err) == status.Unavailable && errors.As(err, &sys) {

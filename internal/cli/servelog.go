@@ -15,8 +15,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// serveLog is what a broker says on stderr: its log, and some lines that people and scripts
-// look for. In JSON all of it is objects.
+// serveLog writes a broker's output to stderr: the log, plus a few notices that operators and scripts rely on.
+// With --log-format json, every line is a JSON object.
 type serveLog struct {
 	out  io.Writer
 	json bool
@@ -33,8 +33,8 @@ func newServeLog(out io.Writer, cfg *serveConfig) *serveLog {
 	return &serveLog{out: out, json: cfg.logJSON, log: slog.New(handler).With("node", cfg.node)}
 }
 
-// asText has JSON show what has a text as that, as the text format does: an identity would be
-// a list of numbers.
+// asText makes the JSON handler log a fmt.Stringer as its string, as the text handler does. Otherwise an ID
+// would appear as an array of numbers.
 func asText(_ []string, a slog.Attr) slog.Attr {
 	if a.Value.Kind() != slog.KindAny {
 		return a
@@ -45,13 +45,14 @@ func asText(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// said is a line of JSON that is wanted at every level.
+// logAlways writes a JSON log line regardless of the configured log level.
 func (l *serveLog) said(level slog.Level, message string, attrs ...any) {
 	log := slog.New(slog.NewJSONHandler(escapeIfTerminal(l.out), &slog.HandlerOptions{Level: level, ReplaceAttr: asText}))
 	log.Log(context.Background(), level, message, attrs...)
 }
 
-// ready says where the broker serves. Scripts look for the line, so that it is the message in JSON too.
+// ready prints the addresses that the broker listens on. Scripts search for this line, so the JSON form uses
+// the same text as its message.
 func (l *serveLog) ready(native, http, redis net.Addr) {
 	line, attrs := "quire ready", []any{}
 	for _, on := range []struct {
@@ -69,11 +70,12 @@ func (l *serveLog) ready(native, http, redis net.Addr) {
 	fmt.Fprintln(l.out, line)
 }
 
-// adminFile is where the first administrator's URL is kept until somebody has it.
+// adminFile is the file in the data directory that holds the first administrator's URL.
 const adminFile = "admin-url"
 
-// firstAdmin keeps the URL with which the first administrator logs in: in a private file of the data directory, until
-// a person has read it on a terminal.
+// firstAdmin saves the first administrator's URL in a private file in the data directory, and returns a
+// function that announces it. On a terminal with text logging, that function prints the URL and deletes the
+// file; otherwise it prints only the path.
 func (l *serveLog) firstAdmin(dir, url string) (func(), error) {
 	path := filepath.Join(dir, adminFile)
 	if err := os.WriteFile(path, []byte(url+"\n"), 0o600); err != nil {
@@ -89,11 +91,11 @@ func (l *serveLog) firstAdmin(dir, url string) (func(), error) {
 			return
 		}
 		fmt.Fprintf(l.out, "quire: the first administrator logs in with this, which is shown only once:\n\n    export QUIRE_ADDR='%s'\n\n", url)
-		_ = os.Remove(path) // whoever reads the directory may do everything anyway
+		_ = os.Remove(path) // best effort: read access to the directory already grants full access
 	}, nil
 }
 
-// exposed says loudly what --insecure opens.
+// warnExposed prints a warning for each non-loopback address that --insecure leaves unprotected.
 func (l *serveLog) exposed(addrs ...string) {
 	const danger = "open to the network, without TLS or authentication: whoever reaches it can read, write and delete everything"
 	for _, addr := range addrs {
@@ -109,7 +111,8 @@ func (l *serveLog) exposed(addrs ...string) {
 	}
 }
 
-// failed says in JSON why the broker has ended; otherwise the command line does that.
+// failed logs the broker's fatal error as JSON and marks it as printed. In text mode it returns err unchanged
+// for Main to print.
 func (l *serveLog) failed(err error) error {
 	if err == nil || !l.json {
 		return err

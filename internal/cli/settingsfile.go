@@ -13,8 +13,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// settingsFile reads a file of settings: YAML with one `name: value` a line. A value is the text that
-// stands there. To YAML 010 is the number 8, and 2026-12-24 a moment.
+// settingsFile reads a YAML file of `name: value` settings. Values are kept as literal text, because YAML's
+// type inference would turn 010 into 8 and 2026-12-24 into a timestamp.
 func settingsFile(path string, known map[string]any) (map[string]any, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {

@@ -12,21 +12,21 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// shape is what the flags say of an input.
+// inputFormat holds the flags that describe how to parse the input of produce.
 type shape struct {
 	format, encoding string
-	// key is that of all records that do not bring their own.
+	// key is the default key for records that have none.
 	key []byte
-	// These are the fields that have the parts of a record, by name, or in a CSV by number as well.
+	// keyField, valueField, idField and timeField select input fields by name or, for CSV, by number.
 	keyField, valueField, idField, timeField string
 	dates                                    jsonl.DateOrder
-	// comma is what stands between the fields of a CSV; 0 is to be found out.
+	// comma is the CSV field separator, or 0 to detect it.
 	comma byte
-	// header is the line of a CSV that names the fields, 0 if none does; nil is to be found out.
+	// header is the line number of the CSV header, 0 if there is no header, or nil to detect it.
 	header *uint64
 }
 
-// add defines the flags, but for --key.
+// add registers the flags, except for --key.
 func (s *shape) add(flags *pflag.FlagSet) {
 	flags.StringVar(&s.format, "format", "lines", "format of the input: lines, csv or jsonl")
 	flags.StringVar(&s.encoding, "encoding", "", "how text is written that is not UTF-8, such as windows-1252; "+asTheyAre+" takes the bytes as they are")
@@ -39,7 +39,7 @@ func (s *shape) add(flags *pflag.FlagSet) {
 	flags.Var((*lineNumber)(s), "header-line", "line of a CSV that names its fields, 0 if none does; found out if it is left out")
 }
 
-// check refuses flags that do not go together.
+// check rejects invalid combinations of flags.
 func (s *shape) check() error {
 	switch {
 	case s.format != "lines" && s.format != "csv" && s.format != "jsonl":
@@ -58,7 +58,7 @@ func (s *shape) check() error {
 	return nil
 }
 
-// source reads records of this shape.
+// source returns a source that parses records in this format.
 func (s *shape) source(in io.Reader) (source, error) {
 	text, err := decoded(in, s.encoding)
 	if err != nil {
@@ -77,10 +77,10 @@ func (s *shape) source(in io.Reader) (source, error) {
 
 func (s *shape) anyField() bool { return s.keyField+s.valueField+s.idField+s.timeField != "" }
 
-// headless says that the first line of a CSV is a record.
+// headless reports whether the CSV input has no header.
 func (s *shape) headless() bool { return s.header != nil && *s.header == 0 }
 
-// byName says that a field is asked for by its name, and not by its number.
+// byName reports whether any field is selected by name rather than by number.
 func (s *shape) byName() bool {
 	for _, name := range []string{s.keyField, s.valueField, s.idField, s.timeField} {
 		if _, err := strconv.ParseUint(name, 10, 16); err != nil && name != "" {
@@ -90,7 +90,7 @@ func (s *shape) byName() bool {
 	return false
 }
 
-// identify gives a record the identity that its field has.
+// setMessageID adds a message ID header to rec. The ID must not be empty.
 func identify(rec *record.Record, id []byte) error {
 	if len(id) == 0 {
 		return errors.New("the identity of the record is empty")
@@ -99,7 +99,7 @@ func identify(rec *record.Record, id []byte) error {
 	return nil
 }
 
-// separator is a flag for what stands between fields.
+// separator is the flag value of --delimiter.
 type separator byte
 
 func (s *separator) String() string {
@@ -109,10 +109,10 @@ func (s *separator) String() string {
 	return string(rune(*s))
 }
 
-// Type is of pflag.Value.
+// Type implements pflag.Value.
 func (s *separator) Type() string { return "character" }
 
-// Set is of pflag.Value.
+// Set implements pflag.Value.
 func (s *separator) Set(text string) error {
 	if text == "tab" || text == `\t` {
 		text = "\t"
@@ -124,7 +124,7 @@ func (s *separator) Set(text string) error {
 	return nil
 }
 
-// lineNumber is the flag for the header of a shape.
+// lineNumber is the flag value of --header-line. It sets the header field of an inputFormat.
 type lineNumber shape
 
 func (l *lineNumber) String() string {
@@ -134,10 +134,10 @@ func (l *lineNumber) String() string {
 	return strconv.FormatUint(*l.header, 10)
 }
 
-// Type is of pflag.Value.
+// Type implements pflag.Value.
 func (l *lineNumber) Type() string { return "line" }
 
-// Set is of pflag.Value.
+// Set implements pflag.Value.
 func (l *lineNumber) Set(text string) error {
 	n, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {

@@ -8,9 +8,8 @@ import (
 	"syscall"
 )
 
-// interruptible returns a context that the first interrupt or termination
-// signal cancels. After it the signals have their usual effect again, so that
-// a second one ends a process that takes too long over its farewell.
+// interruptible returns a context that is canceled by the first SIGINT or SIGTERM. The default handlers are
+// then restored, so that a second signal kills a process that is slow to shut down.
 func interruptible(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, stop := signal.NotifyContext(parent, os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)

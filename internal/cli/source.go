@@ -7,21 +7,20 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// source yields the records of an input, one after the other, until io.EOF.
-// The records it gives are the caller's.
+// source yields the records of an input until it returns io.EOF. The caller owns the returned records.
 type source interface {
 	next() (item, error)
 }
 
-// item is a record and the line of the input at which it begins, from 1.
+// item is a record with the one-based number of the input line where it starts.
 type item struct {
 	rec  record.Record
 	line uint64
-	// remark is what a person should know of the record; mostly nothing.
+	// warning is a message about the record to show to the user. It is usually empty.
 	remark string
 }
 
-// lineSource makes each line a value.
+// lineSource yields each input line as the value of a record.
 type lineSource struct {
 	in  *lineReader
 	key []byte
@@ -42,8 +41,8 @@ func (s *lineSource) next() (item, error) {
 	return it, nil
 }
 
-// malformed is the error of an input that does not have the format that was
-// asked for. Where there is a better hint, its caller sets that.
+// malformed returns an error for an input line that does not match the format. The caller may replace its
+// generic hint.
 func malformed(line uint64, format string, args ...any) *cliError {
 	err := status.New(status.InvalidArgument, format, args...)
 	err.Message = "line " + number(line) + ": " + err.Message

@@ -8,10 +8,10 @@ import (
 	"github.com/quirelog/quire/internal/catalog"
 )
 
-// span is a time of a flag: in Go's syntax with days as well, and not below zero.
+// durationFlag is a flag value for a non-negative duration. It accepts Go's syntax plus a unit for days.
 type span time.Duration
 
-// spanVar defines a flag for a span.
+// durationVar defines a flag of type durationFlag.
 func spanVar(flags *pflag.FlagSet, d *time.Duration, name string, value time.Duration, what string) {
 	*d = value
 	flags.Var((*span)(d), name, what)
@@ -19,10 +19,10 @@ func spanVar(flags *pflag.FlagSet, d *time.Duration, name string, value time.Dur
 
 func (s *span) String() string { return time.Duration(*s).String() }
 
-// Type is of pflag.Value.
+// Type implements pflag.Value.
 func (s *span) Type() string { return "duration" }
 
-// Set is of pflag.Value.
+// Set implements pflag.Value.
 func (s *span) Set(text string) error {
 	d, err := catalog.ParseDuration(text)
 	if err != nil {

@@ -9,14 +9,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// errPipe says that the reader of stdout went away, as head does when it has
-// enough. It ends a command quietly.
+// errPipe indicates that the reader of stdout closed the pipe, as head does. The command then exits silently.
 var errPipe = errors.New("stdout was closed")
 
 func isPipe(err error) bool { return errors.Is(err, errPipe) }
 
-// answer is stdout. It tells a reader that went away from other failures, and
-// both from those of the network.
+// stdoutWriter wraps stdout and translates its write errors, so that a closed pipe can be distinguished from
+// other output errors, and both from network errors.
 type answer struct{ w io.Writer }
 
 func (a *answer) Write(p []byte) (int, error) {
@@ -31,7 +30,7 @@ func (a *answer) Write(p []byte) (int, error) {
 	return n, withHint(err, "see where stdout goes")
 }
 
-// fileOf is the file behind stdout, or nil if there is none.
+// fileOf returns the file underlying stdout, or nil if it is not a file.
 func fileOf(stdout io.Writer) *os.File {
 	if a, ok := stdout.(*answer); ok {
 		stdout = a.w

@@ -5,22 +5,23 @@ import (
 	"time"
 )
 
-// pipeReader is the program at the other end of a pipe, or of nothing that can be asked.
+// pipeReader tracks the progress of the process that reads stdout through a pipe. The zero value treats all
+// output as read.
 type pipeReader struct {
-	// unread is of [unreadOf].
+	// unread is the function returned by [pipeProbe], or nil if stdout cannot be probed.
 	unread func(wait time.Duration) (left int, gone bool)
-	// patience is how long it is waited for while it reads nothing; 0 is without end.
+	// idleTimeout is how long to wait for a reader that makes no progress, or 0 to wait forever.
 	patience time.Duration
-	// left is what it had not read when patience was over, until it reads again.
+	// left is the number of unread bytes when the last wait timed out. It is reset once the pipe is empty.
 	left int
 }
 
-// readerIdle is how long a reader may read nothing until a command that ends by itself goes on: it may
-// wait for that end before it reads, as a parent does that waits for its child.
+// readerIdleTimeout is how long a command without --follow waits for an idle pipe reader. Waiting forever would
+// deadlock with a parent process that reads the output only after its child exits.
 const readerIdle = 3 * time.Second
 
-// take returns when all that write writes has been read, or when the reader reads nothing. It is errPipe
-// if the reader goes away before.
+// writeAndWait calls write and waits until the pipe is empty or the reader is considered idle. It returns
+// errPipe if the reader closes the pipe first.
 func (r *pipeReader) take(ctx context.Context, write func() error) error {
 	if r.unread == nil {
 		return write()
@@ -28,7 +29,7 @@ func (r *pipeReader) take(ctx context.Context, write func() error) error {
 	idle := false
 	if r.left > 0 {
 		left, _ := r.unread(0)
-		idle = left >= r.left // still
+		idle = left >= r.left // no progress since the last timeout
 	}
 	if err := write(); err != nil {
 		return err

@@ -7,8 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unreadOf tells of a pipe how many bytes its reader has not read, and whether that is gone; it waits
-// for its going as long as it is told to. It is nil for anything but a pipe.
+// pipeProbe returns a function that reports how many bytes in the pipe are unread and whether the reader has
+// closed it. If bytes are unread, that function waits up to wait for the close. pipeProbe returns nil if file
+// is not a pipe.
 func unreadOf(file *os.File) func(wait time.Duration) (left int, gone bool) {
 	if info, err := file.Stat(); file == nil || err != nil || info.Mode()&os.ModeNamedPipe == 0 {
 		return nil
@@ -23,11 +24,11 @@ func unreadOf(file *os.File) func(wait time.Duration) (left int, gone bool) {
 			if left, err = unix.IoctlGetInt(int(fd), unix.TIOCINQ); err != nil || left == 0 {
 				return
 			}
-			// Asked for no event, it tells only that nobody reads any more.
+			// With no events requested, poll reports only that the read end was closed.
 			fds, timeout := []unix.PollFd{{Fd: int32(fd)}}, unix.NsecToTimespec(wait.Nanoseconds())
 			_, _ = unix.Ppoll(fds, &timeout, nil)
 			if gone = fds[0].Revents&unix.POLLERR != 0; gone {
-				left, err = unix.IoctlGetInt(int(fd), unix.TIOCINQ) // it may have read all before it went
+				left, err = unix.IoctlGetInt(int(fd), unix.TIOCINQ) // the reader may have drained the pipe before closing it
 			}
 		})
 		if unasked != nil || err != nil {

@@ -7,5 +7,5 @@ import (
 	"time"
 )
 
-// unreadOf cannot tell on this system what the reader of a pipe has read: what was written is taken.
+// pipeProbe returns nil, because pipes are not probed on this platform. All written output counts as read.
 func unreadOf(*os.File) func(wait time.Duration) (left int, gone bool) { return nil }

@@ -55,7 +55,7 @@ const quotaHelp = `.
 
 0 is no limit, which is the default.`
 
-// quotaCommand completes a command whose arguments are a name and quotas.
+// quotaCommand fills in the help and RunE of cmd, whose arguments are a name followed by quotas.
 func (a *app) quotaCommand(put func(*client.Client, context.Context, string, client.Quota) (bool, error), cmd *cobra.Command) *cobra.Command {
 	cmd.Long = cmd.Short + quotaHelp
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {

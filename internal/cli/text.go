@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/jsonl"
 )
 
-// printJSON writes v as one line.
+// printJSON writes v to stdout as one line of JSON.
 func (a *app) printJSON(v any) error {
 	enc := json.NewEncoder(a.stdout)
 	enc.SetEscapeHTML(false)
@@ -31,5 +31,5 @@ func (a *app) table(heading string, rows [][]string) error {
 	return w.Flush()
 }
 
-// jsonTime is how times appear in JSON and in tables.
+// jsonTime formats a time for JSON output and tables.
 func jsonTime(t time.Time) string { return jsonl.Time(t) }

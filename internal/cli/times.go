@@ -24,10 +24,10 @@ func readTime(text string, order jsonl.DateOrder) (t time.Time, local bool, err 
 	return t, local, err
 }
 
-// placeForms is how a place in a topic is said, for the help of flags.
+// positionHelp lists the accepted forms of a position in a topic, for help texts and hints.
 const placeForms = "start, end, a time such as 2026-12-24T07:00Z, a day (UTC), how long ago (90m, 7d), or a cursor"
 
-// place reads where a reading is to begin.
+// parsePosition parses the position at which to start reading. See positionHelp for the accepted forms.
 func (a *app) place(text string) (client.From, error) {
 	text = strings.TrimSpace(text)
 	switch strings.ToLower(text) {
@@ -36,7 +36,7 @@ func (a *app) place(text string) (client.From, error) {
 	case "end":
 		return client.End(), nil
 	}
-	// Every cursor begins so, and is longer than any word.
+	// Every cursor starts with "c" and is too long to be a mistyped keyword.
 	if strings.HasPrefix(text, "c") && len(text) > 24 {
 		return client.Cursor(text), nil
 	}

@@ -33,7 +33,7 @@ func (a *app) topicCommand() *cobra.Command {
 	return cmd
 }
 
-// needsSubcommand is the function of a command that only groups others.
+// needsSubcommand is the RunE of a command that only groups subcommands. It returns an error that lists them.
 func needsSubcommand(cmd *cobra.Command, args []string) error {
 	var names []string
 	for _, c := range cmd.Commands() {
@@ -46,7 +46,7 @@ func needsSubcommand(cmd *cobra.Command, args []string) error {
 	return fmt.Errorf("%q needs one of %s", cmd.CommandPath(), strings.Join(names, ", "))
 }
 
-// mostRanges are those that a topic is created with.
+// maxInitialRanges is the maximum value of `topic create --ranges`.
 const mostRanges = 256
 
 func (a *app) topicCreateCommand() *cobra.Command {
@@ -88,7 +88,7 @@ func (a *app) topicCreateCommand() *cobra.Command {
 			return a.topicAnswer(ctx, "created", func(ctx context.Context, c *client.Client) (client.Topic, error) {
 				t, err := c.CreateTopic(ctx, args[0], cfg)
 				for n := 1; n < ranges && err == nil; n++ {
-					// The widest one is split each time: in the end all are alike.
+					// Each call splits the widest range, which keeps the ranges similar in width.
 					if err = c.SplitTopic(ctx, args[0], nil); err != nil {
 						err = fmt.Errorf("the topic is there with %d ranges, `quire topic split` makes more: %w", n, err)
 					}
@@ -120,7 +120,7 @@ func (a *app) topicSetCommand() *cobra.Command {
 	}
 }
 
-// explainReplicas says what to do where there are too few nodes for the copies that are asked for.
+// explainReplicas adds a hint if the cluster has too few nodes for the requested number of replicas.
 func explainReplicas(err error, settings map[string]string) error {
 	if _, asked := settings["replicas"]; asked && status.CodeOf(err) == status.NotSupported {
 		return withHint(err, "start more brokers first, with `quire serve --join`, or leave it at replicas=auto")
@@ -128,8 +128,7 @@ func explainReplicas(err error, settings map[string]string) error {
 	return err
 }
 
-// settingsOf reads key=value arguments. Both spellings of a key are taken, the
-// flags' and the JSON's.
+// parseSettings parses key=value arguments. A key may use dashes, as in flags, or underscores, as in JSON.
 func settingsOf(args []string) (map[string]string, error) {
 	changes := make(map[string]string, len(args))
 	for _, arg := range args {
@@ -146,7 +145,7 @@ func settingsOf(args []string) (map[string]string, error) {
 	return changes, nil
 }
 
-// topicAnswer makes a request that answers with a topic, and prints it.
+// runTopicRequest runs a request that returns a topic, and prints the topic.
 func (a *app) topicAnswer(
 	ctx context.Context, done string, request func(context.Context, *client.Client) (client.Topic, error),
 ) error {

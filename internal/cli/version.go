@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-// build says what this binary was made from.
+// build describes the version and the build of this binary.
 type build struct {
 	Version string         `json:"version"`
 	Commit  string         `json:"commit"`

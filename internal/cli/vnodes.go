@@ -69,7 +69,7 @@ func (a *app) growVnodesCommand() *cobra.Command {
 	return cmd
 }
 
-// addVnodes asks for further vnodes, and lists all.
+// addVnodes calls add to create vnodes, and then lists all vnodes.
 func (a *app) addVnodes(ctx context.Context, add func(*client.Client, context.Context, int) error, n int) error {
 	if err := a.stay(ctx, func(ctx context.Context, c *client.Client) error { return add(c, ctx, n) }); err != nil {
 		return err

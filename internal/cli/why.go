@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// cause is why a reader gets nothing. The names are stable.
+// cause identifies why a reader receives no records. The values are stable.
 type cause string
 
 const (
@@ -24,7 +24,7 @@ const (
 	causeNothing  cause = "nothing_wrong"
 	causeNoSpace  cause = "disk_full"
 	causeRefused  cause = "refused"
-	// Of groups and queues.
+	// The remaining causes apply to groups and queues.
 	causeNobody  cause = "no_members"
 	causeIdle    cause = "too_many_members"
 	causeHeld    cause = "held_by_consumers"
@@ -32,15 +32,15 @@ const (
 	causeFull    cause = "too_many_open"
 )
 
-// reason is a cause with what happened and what to do.
+// reason is the result of `quire why`: a cause, an explanation and a remedy.
 type reason struct {
 	Topic string `json:"topic"`
 	Cause cause  `json:"cause"`
-	// Code is that of the refusal, if the cause is one.
+	// Code is the error code if the cause is a rejected request.
 	Code status.Code `json:"code,omitempty"`
 	What string      `json:"what"`
 	Do   string      `json:"do"`
-	// Also is what slows the topic down besides, if anything does.
+	// Also describes hot keys that slow the topic down, if there are any.
 	Also string `json:"also,omitempty"`
 }
 
@@ -103,7 +103,8 @@ func (a *app) whyCommand() *cobra.Command {
 					_, err = fmt.Fprintf(a.stdout, "also: %s\n", printable(r.Also))
 				}
 				if err == nil && r.Code != "" {
-					// Scripts tell an unknown topic from a reader at its end.
+					// Exit with an error, so that scripts can distinguish an unknown topic from a reader that
+					// has caught up.
 					err = &cliError{err: status.New(r.Code, "%s", r.What), told: true}
 				}
 				return err
@@ -113,11 +114,12 @@ func (a *app) whyCommand() *cobra.Command {
 	return cmd
 }
 
-// hotKeys says which keys have nearly all that is written to a range of the topic: one worker at a time reads them.
+// hotKeys describes the keys that receive nearly all writes of their range. Such a key limits throughput,
+// because only one worker at a time can process it.
 func hotKeys(ctx context.Context, c *client.Client, topic string) string {
 	d, err := c.DescribeTopic(ctx, topic)
 	if err != nil {
-		return "" // the answer is complete without it
+		return "" // this information is optional
 	}
 	var hot []string
 	for i := range d.Ranges {
@@ -128,7 +130,7 @@ func hotKeys(ctx context.Context, c *client.Client, topic string) string {
 	return strings.Join(hot, "; ")
 }
 
-// whyReader is why for the value of --from, which may be the cause itself.
+// whyReader parses the value of --from and calls why. An invalid value is itself reported as the cause.
 func (a *app) whyReader(ctx context.Context, c *client.Client, topic, from string, filter *client.FilterOption) (reason, error) {
 	place, err := a.place(from)
 	if coded := (*status.Error)(nil); errors.As(err, &coded) {
@@ -137,11 +139,11 @@ func (a *app) whyReader(ctx context.Context, c *client.Client, topic, from strin
 	return why(ctx, c, topic, place, filter)
 }
 
-// why looks for the first cause that holds. An error is one of asking, not a
-// cause.
+// why diagnoses a plain reader and returns the first cause that applies. An error means that the diagnosis
+// itself failed.
 func why(ctx context.Context, c *client.Client, topic string, from client.From, filter *client.FilterOption) (reason, error) {
 	r := reason{Topic: topic}
-	// First, since a fetch may wait in vain for such a range.
+	// Check for blocked ranges first, because a fetch from one could hang until the timeout.
 	if is, err := blocked(ctx, c, &r); is || err != nil {
 		return r, err
 	}
@@ -172,7 +174,7 @@ func why(ctx context.Context, c *client.Client, topic string, from client.From, 
 	return filtered(ctx, c, r, from, *filter)
 }
 
-// isCause says whether a refusal explains a reader that gets nothing.
+// isCause reports whether an error code explains why a reader receives no records.
 func isCause(code status.Code) bool {
 	switch code {
 	case status.TopicNotFound, status.CursorInvalid, status.CursorTopicGone, status.DataCorrupt:
@@ -181,7 +183,7 @@ func isCause(code status.Code) bool {
 	return false
 }
 
-// visibleStatus is that of the cluster, or an empty one for a client that may not see it.
+// visibleStatus returns the cluster status, or an empty status if the client lacks permission to see it.
 func visibleStatus(ctx context.Context, c *client.Client) (client.ClusterStatus, error) {
 	s, err := c.ClusterStatus(ctx)
 	if status.CodeOf(err) == status.NotPermitted {
@@ -190,8 +192,8 @@ func visibleStatus(ctx context.Context, c *client.Client) (client.ClusterStatus,
 	return s, err
 }
 
-// blocked says whether ranges of the topic lack a majority of their copies: they take no
-// records, and nobody knows where they end.
+// diagnoseBlocked reports whether ranges of the topic have lost their quorum, and if so fills in r. Such ranges
+// accept no writes, and their end offset is unknown.
 func blocked(ctx context.Context, c *client.Client, r *reason) (bool, error) {
 	s, err := visibleStatus(ctx, c)
 	for _, h := range s.Unhealthy {
@@ -205,8 +207,7 @@ func blocked(ctx context.Context, c *client.Client, r *reason) (bool, error) {
 	return false, err
 }
 
-// atEnd tells a reader that has everything from a topic that has nothing, and says if nothing
-// more can come.
+// diagnoseAtEnd explains an empty fetch: disks are full, the topic is empty, or the reader has caught up.
 func atEnd(ctx context.Context, c *client.Client, r reason) (reason, error) {
 	s, err := visibleStatus(ctx, c)
 	if err != nil {
@@ -222,7 +223,7 @@ func atEnd(ctx context.Context, c *client.Client, r reason) (reason, error) {
 	if err != nil {
 		return r, err
 	}
-	// The copies that compaction makes are not counted as records.
+	// Records rewritten by compaction are not included in the record count.
 	copies := d.Keys != nil && d.Keys.Live > 0
 	if d.Records() == 0 && !copies {
 		r.Cause, r.What = causeEmpty, "the topic has no records"
@@ -238,7 +239,7 @@ func atEnd(ctx context.Context, c *client.Client, r reason) (reason, error) {
 	return r, nil
 }
 
-// filtered looks whether the filter leaves anything of what is to come.
+// diagnoseFilter checks whether any of the remaining records matches the filter.
 func filtered(
 	ctx context.Context, c *client.Client, r reason, from client.From, filter client.FilterOption,
 ) (reason, error) {

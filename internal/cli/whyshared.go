@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// whyGroup looks for the first cause for which members of a group get nothing.
+// whyGroup returns the first cause that explains why members of a group receive no records.
 func whyGroup(ctx context.Context, c *client.Client, topic, group string) (reason, error) {
 	r := reason{Topic: topic}
 	if is, err := blocked(ctx, c, &r); is || err != nil {
@@ -46,7 +46,7 @@ func whyGroup(ctx context.Context, c *client.Client, topic, group string) (reaso
 	return r, nil
 }
 
-// whyQueue looks for the first cause for which consumers of a queue get nothing.
+// whyQueue returns the first cause that explains why consumers of a queue receive no records.
 func whyQueue(ctx context.Context, c *client.Client, topic, queue string) (reason, error) {
 	r := reason{Topic: topic}
 	if is, err := blocked(ctx, c, &r); is || err != nil {
@@ -86,7 +86,7 @@ func whyQueue(ctx context.Context, c *client.Client, topic, queue string) (reaso
 	return r, nil
 }
 
-// refused says whether err is the cause.
+// diagnoseRejection reports whether err is itself the cause, and if so fills in r.
 func refused(r *reason, err error) bool {
 	var coded *status.Error
 	if !errors.As(err, &coded) || !isCause(coded.Code) && coded.Code != status.WrongTopicType && coded.Code != status.ReaderNotFound {
