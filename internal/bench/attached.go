@@ -12,19 +12,20 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// attachedReaders is how many members the group has, and how many workers the queue.
+// attachedReaders is the number of group members, and also of queue workers.
 const attachedReaders = 2
 
-// attached are a group and an ordered queue that follow a topic while its ranges change.
+// attached is a consumer group and a key-ordered queue that read a topic while its ranges are split and merged.
 type attached struct {
 	*run
 	group, queue *follower
 	reading      errgroup.Group
-	// written: the writers are done.
+	// written is set when the writers have finished.
 	written atomic.Bool
 }
 
-// follower is what all readers of the group, or of the queue, have had: each record once, each key in its order.
+// follower verifies the records received by all readers of the group or the queue: each exactly once, and in
+// order per key.
 type follower struct {
 	*pauses
 	mu  sync.Mutex
@@ -32,7 +33,7 @@ type follower struct {
 	got time.Time
 }
 
-// attach starts their readers, which end with the context or with finish.
+// attach starts the group members and queue workers. They run until ctx is canceled or finish is called.
 func (r *run) attach(ctx context.Context) (*attached, error) {
 	follow := func() *follower {
 		return &follower{pauses: newPauses(), v: NewVerifier(r.content, r.ledger), got: time.Now()}
@@ -53,7 +54,7 @@ func (r *run) attach(ctx context.Context) (*attached, error) {
 	return a, nil
 }
 
-// poll is the life of a member.
+// poll runs one group member.
 func (a *attached) poll(ctx context.Context, c *client.Client) error {
 	m, err := c.Join(ctx, a.names[0], readerName, client.PollWait(pollWait))
 	if err != nil {
@@ -69,10 +70,10 @@ func (a *attached) poll(ctx context.Context, c *client.Client) error {
 			return err
 		}
 	}
-	return m.Commit(ctx) // or the other member would get the last records again
+	return m.Commit(ctx) // otherwise the last records would be redelivered to the other member
 }
 
-// claim is the life of a worker.
+// claim runs one queue worker.
 func (a *attached) claim(ctx context.Context, q *client.Queue) error {
 	worker := &quireQueue{q: q, wait: pollWait}
 	for a.more(a.queue) {
@@ -90,7 +91,7 @@ func (a *attached) claim(ctx context.Context, q *client.Queue) error {
 	return nil
 }
 
-// more says whether records are still to come.
+// more reports whether f should keep reading.
 func (a *attached) more(f *follower) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -113,7 +114,7 @@ func (f *follower) take(recs []record.Record) error {
 	return nil
 }
 
-// finish waits for the readers, and says whether both have had all that was written.
+// finish waits for the readers and verifies that both the group and the queue received every record.
 func (a *attached) finish() error {
 	a.written.Store(true)
 	if err := a.reading.Wait(); err != nil {

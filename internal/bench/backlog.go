@@ -10,22 +10,22 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// BacklogTimes say how members share records that were there before they joined, each of which
-// takes its member some time.
+// BacklogTimes reports how well a group scales on an existing backlog when each record takes a fixed time to
+// process.
 type BacklogTimes struct {
-	// One is how many records a second a single member works on, Speedup how many times as many all
-	// of them do, and FirstSecond that in the second after they began to join.
+	// One is the throughput of a single member in records per second. Speedup is the throughput of all members
+	// relative to One, and FirstSecond is that ratio for the first second after they start joining.
 	One         float64 `json:"one_member_per_second"`
 	Speedup     float64 `json:"speedup"`
 	FirstSecond float64 `json:"speedup_first_second"`
-	// Started is how long it took until each member had its first record.
+	// Started is the time until every member had received a record.
 	Started float64 `json:"all_started_us"`
 }
 
-// aloneFor is how long a single member works to compare with.
+// singleMemberDuration is how long the single-member baseline runs.
 const aloneFor = 3 * time.Second
 
-// backlog measures members that join when all records are there.
+// backlog writes all records first, and then measures a group that consumes them.
 func (r *run) backlog(ctx context.Context) error {
 	r.tell("writing %d records", r.Records)
 	if _, err := (&load{run: r, records: r.Records, unpaced: true, times: NewLatencies()}).write(ctx); err != nil {
@@ -62,26 +62,26 @@ func (r *run) backlog(ctx context.Context) error {
 	return nil
 }
 
-// workers are members of a group who work on what there is.
+// workers is a consumer group that processes a backlog.
 type workers struct {
 	*run
 	group   string
 	members int
 	polls   *Latencies
-	// limit ends the work, if it is not 0, before all is done.
+	// limit, if not 0, stops the run after that time even if records remain.
 	limit time.Duration
 
 	began time.Time
 	mu    sync.Mutex
 	seen  []bitmap
-	last  map[string]uint64 // by key, one more than the number of the last record
-	// done counts the records, first those of the first second. Started is when the last of the
-	// members had its first record, over when the last record was done.
+	last  map[string]uint64 // per key, the sequence number of the last record plus one
+	// done counts the processed records, and first those processed in the first second. started is when the
+	// last member received its first record, and over is when the latest record was processed.
 	done, first   uint64
 	started, over time.Time
 }
 
-// work has the members join, all at once, and work until everything is done.
+// work starts all members at once and waits until they finish.
 func (w *workers) work(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -99,7 +99,7 @@ func (w *workers) work(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// member is the life of one of them.
+// member runs group member i.
 func (w *workers) member(ctx context.Context, i int) error {
 	m, err := w.clients[w.Connections+i].Join(ctx, w.names[0], w.group, client.PollWait(pollWait))
 	if err != nil {
@@ -108,7 +108,7 @@ func (w *workers) member(ctx context.Context, i int) error {
 	got := time.Now()
 	for first := true; ; {
 		if w.finished() {
-			if err := m.Commit(ctx); err != nil { // or others would get what it has done
+			if err := m.Commit(ctx); err != nil { // otherwise its records would be redelivered to other members
 				return err
 			}
 			return m.Close()
@@ -153,14 +153,14 @@ func (w *workers) finished() bool {
 	return w.done == w.Records
 }
 
-// idle is how long ago any of them was done with a record.
+// idle returns the time since any member last processed a record.
 func (w *workers) idle() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return time.Since(w.over)
 }
 
-// take notes that a record is done. Each is there once, those of a key in their order.
+// take counts a processed record and checks that it is neither a duplicate nor out of order for its key.
 func (w *workers) take(rec record.Record) error {
 	if w.Keyless {
 		rec.Key = w.content.keyOf(rec.Value)

@@ -8,13 +8,13 @@ import (
 	"github.com/quirelog/quire/internal/fleet"
 )
 
-// cluster is a cluster that runs for this run, each node a process of its own.
+// cluster is a local cluster started for one run, with one process per node.
 type cluster struct {
 	nodes []fleet.Node
 	stop  func() error
 }
 
-// startCluster starts the run's cluster and returns when all of its nodes serve.
+// startCluster starts the cluster and waits until all nodes are ready.
 func (r *run) startCluster(ctx context.Context) error {
 	port, err := fleet.FreePort(r.Nodes)
 	if err != nil {
@@ -50,7 +50,8 @@ func (r *run) startCluster(ctx context.Context) error {
 	return nil
 }
 
-// address is where a connection goes: in a cluster each to another node first.
+// address returns the broker addresses for a connection. For a cluster the list is rotated, to spread the
+// connections over the nodes.
 func (r *run) address(connection int) string {
 	if r.cluster == nil {
 		return r.Addr
@@ -60,7 +61,7 @@ func (r *run) address(connection int) string {
 	return strings.Join(append(addrs[at:len(addrs):len(addrs)], addrs[:at]...), ",")
 }
 
-// kill ends a node with SIGKILL.
+// kill sends SIGKILL to a node.
 func (c *cluster) kill(node int) error {
 	p, err := os.FindProcess(c.nodes[node].PID)
 	if err != nil {

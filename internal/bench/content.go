@@ -8,17 +8,16 @@ import (
 // KeySize is the size of every key.
 const KeySize = 16
 
-// MinPayload is the smallest value: it has to hold the record's number.
+// MinPayload is the minimum value size, which is the space needed for the record's ID.
 const MinPayload = 8
 
-// Plan says who writes where: each worker writes its records one after the
-// other. With at least as many workers as topics a worker stays with one topic;
-// with fewer each worker goes round all of them.
+// Plan assigns workers to topics. Each worker writes its records sequentially. If there are at least as many
+// workers as topics, each worker writes to one topic; otherwise the workers cycle through the topics.
 type Plan struct {
 	Workers, Topics int
 }
 
-// Topic is where a worker's n-th record goes.
+// Topic returns the index of the topic for a worker's n-th record.
 func (p Plan) Topic(worker int, n uint64) int {
 	if p.Workers >= p.Topics {
 		return worker % p.Topics
@@ -26,7 +25,8 @@ func (p Plan) Topic(worker int, n uint64) int {
 	return int((uint64(worker) + n*uint64(p.Workers)) % uint64(p.Topics))
 }
 
-// share says that a worker is the i-th of so many that write to its topics.
+// share returns the worker's index i among the workers that write to its topics, and the number of those
+// workers.
 func (p Plan) share(worker int) (i, of int) {
 	if p.Workers < p.Topics {
 		return worker, p.Workers
@@ -35,8 +35,7 @@ func (p Plan) share(worker int) (i, of int) {
 	return worker / p.Topics, (p.Workers-topic-1)/p.Topics + 1
 }
 
-// ID is the number of a record: the worker that wrote it, and how many it had
-// written before.
+// ID identifies a record by its worker and its sequence number within that worker.
 type ID struct {
 	Worker int
 	N      uint64
@@ -47,10 +46,10 @@ const (
 	maxWorkers = 1 << (64 - numberBits)
 )
 
-// Content makes records and recognises them. Keys are drawn uniformly from a
-// fixed set, values are random bytes that nothing can compress; both follow
-// from the seed and the record's ID. The workers of a topic share the keys out
-// among them, so that the order of a key is the order of one worker.
+// Content generates records and recognizes them when they are read back. Both key and value are derived from
+// the seed and the record's ID. Keys are drawn uniformly from a fixed set, and values are incompressible
+// pseudo-random bytes. The keys of a topic are divided among its workers, so that the order of a key is
+// determined by a single worker.
 //
 // It is safe for concurrent use.
 type Content struct {
@@ -58,18 +57,15 @@ type Content struct {
 	seed    uint64
 	payload int
 	keys    [][]byte
-	// shares are the keys of each worker, worked out once: each record that is
-	// checked needs them.
+	// shares holds each worker's key set. It is precomputed because every verified record needs it.
 	shares []share
 }
 
-// share says which keys are a worker's: first, first+of, and so on, so many as
-// own says. lane is the worker's lane where there are fewer keys than workers,
-// and -1 where each key has one.
+// share is a worker's key set: own keys, at the indexes first, first+of, first+2*of and so on. If there are
+// fewer keys than workers, lane is the worker's lane (see Content.lane); otherwise it is -1.
 type share struct{ first, of, own, lane int }
 
-// NewContent makes the content of a run with values of payload bytes and so
-// many distinct keys in each topic.
+// NewContent returns a generator for values of payload bytes and the given number of distinct keys per topic.
 func NewContent(seed uint64, payload, keys int, plan Plan) *Content {
 	c := &Content{plan: plan, seed: seed, payload: payload, keys: make([][]byte, keys)}
 	flat := make([]byte, keys*KeySize)
@@ -92,8 +88,8 @@ func shareOf(plan Plan, worker, keys int) share {
 	return share{first: i, of: of, own: (keys-i-1)/of + 1, lane: -1}
 }
 
-// Record writes the value of a record into value, which has the payload's size,
-// and returns its key, which must not be changed.
+// Record writes the record's value into value, whose length must be the payload size. It returns the key, which
+// the caller must not modify.
 func (c *Content) Record(id ID, value []byte) (key []byte) {
 	x := c.scramble(id)
 	binary.LittleEndian.PutUint64(value, x)
@@ -101,12 +97,12 @@ func (c *Content) Record(id ID, value []byte) (key []byte) {
 	return c.keys[c.key(id.Worker, x)]
 }
 
-// isValue says whether value is that of the record whose ID is scrambled to x.
+// isValue reports whether value belongs to the record with the scrambled ID x.
 func (c *Content) isValue(value []byte, x uint64) bool {
 	return len(value) == c.payload && binary.LittleEndian.Uint64(value) == x && same(value[MinPayload:], x)
 }
 
-// identify finds the ID that a value was made of.
+// identify returns the ID encoded in a value, and its scrambled form x.
 func (c *Content) identify(value []byte) (id ID, x uint64) {
 	x = binary.LittleEndian.Uint64(value)
 	y := x
@@ -117,7 +113,7 @@ func (c *Content) identify(value []byte) (id ID, x uint64) {
 	return ID{Worker: int(y >> numberBits), N: y & (1<<numberBits - 1)}, x
 }
 
-// keyOf is the key that goes with a value.
+// keyOf returns the key that belongs to value, or nil if the value is invalid.
 func (c *Content) keyOf(value []byte) []byte {
 	if len(value) == c.payload {
 		if id, x := c.identify(value); id.Worker < c.plan.Workers {
@@ -127,7 +123,7 @@ func (c *Content) keyOf(value []byte) []byte {
 	return nil
 }
 
-// scramble hides an ID in a word that looks random. It can be undone.
+// scramble maps an ID to a random-looking word. identify inverts it.
 func (c *Content) scramble(id ID) uint64 {
 	x := uint64(id.Worker)<<numberBits | id.N
 	x += c.seed
@@ -136,15 +132,15 @@ func (c *Content) scramble(id ID) uint64 {
 	return x ^ x>>32
 }
 
-// key draws the index of a worker's key.
+// key returns the index of the key for a worker's record with the scrambled ID x.
 func (c *Content) key(worker int, x uint64) int {
 	s := &c.shares[worker]
 	draw, _ := bits.Mul64(word(x^keySeed), uint64(s.own))
 	return int(draw)*s.of + s.first
 }
 
-// lane is what has an order within a topic: a key, or, where several workers
-// have to share one, the worker.
+// lane returns the index of the sequence within which a record's order is checked. That is normally its key, or
+// its worker if several workers share a key.
 func (c *Content) lane(worker, key int) int {
 	if lane := c.shares[worker].lane; lane >= 0 {
 		return lane
@@ -152,10 +148,10 @@ func (c *Content) lane(worker, key int) int {
 	return key
 }
 
-// lanes is how many there may be in a topic.
+// lanes returns the maximum number of lanes in a topic.
 func (c *Content) lanes() int { return max(len(c.keys), c.plan.Workers) }
 
-// same says whether b is what fill made of x.
+// matchesFill reports whether b equals the bytes that fill generates from x.
 func same(b []byte, x uint64) bool {
 	diff := uint64(0)
 	for len(b) >= 8 {
@@ -171,7 +167,7 @@ func same(b []byte, x uint64) bool {
 	return diff == 0
 }
 
-// fill writes random bytes that follow from x.
+// fill fills b with pseudo-random bytes seeded by x.
 func fill(b []byte, x uint64) {
 	for len(b) >= 8 {
 		x += step
@@ -183,8 +179,8 @@ func fill(b []byte, x uint64) {
 	copy(b, tail[:])
 }
 
-// word is the mixing step of wyrand: one multiplication for eight bytes, so
-// that making and checking payloads costs little beside sending them.
+// word is the mixing step of wyrand. It needs one multiplication per eight bytes, so generating and checking
+// payloads is cheap compared with sending them.
 func word(x uint64) uint64 {
 	hi, lo := bits.Mul64(x, x^0xe7037ed1a0b428db)
 	return hi ^ lo

@@ -4,5 +4,5 @@ package bench
 
 import "time"
 
-// ownCPU is not known on this system.
+// ownCPU reports that CPU time is unavailable on this platform.
 func ownCPU() (d time.Duration, known bool) { return 0, false }

@@ -1,13 +1,13 @@
-// Package bench is the load generator behind `quire bench`. It runs in a
-// process of its own, against a broker that it starts as another one, and
-// checks what it counts: what a record holds follows from the seed and the
-// record's number, so that every record that was acknowledged is read back and
-// compared without being kept, in the order of its key.
+// Package bench is the load generator behind `quire bench`. It runs a workload (called a shape in the API and
+// in results) against a broker in a separate process.
 //
-// A run always says all of its settings, what the disk and the loopback can do
-// at best in the same run, and how many syncs the broker made. A run that loses
-// a record, or gets one that nobody wrote, fails.
+// Runs verify their data. The content of a record is derived from the seed and the record's ID, so every
+// acknowledged record can be read back and checked, including its order per key, without keeping a copy. A run
+// fails if a record is lost or an unknown record appears.
 //
-// The command line calls it; the comparison with peers in bench/peers drives
-// other systems with the same records and the same check.
+// A result includes all settings, the number of syncs that the broker made, and the "floor": a baseline of what
+// the same disk and loopback interface achieve without a broker, measured in the same run.
+//
+// Besides the command line, bench/peers uses this package to drive other systems with the same records and
+// checks.
 package bench

@@ -8,10 +8,11 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// failover kills a node of a cluster that is being written to, and measures for each
-// topic how long it took until a record was acknowledged that was sent after the kill.
-// All topics are made and first written at the first node, which thereby is the leader
-// of their ranges; the last node is the leader of none.
+// failover kills a cluster node under write load. For each topic it measures the time until the first record
+// sent after the kill is acknowledged.
+//
+// All topics are created and first written through the first node, which therefore leads all ranges. The last
+// node leads none, and is the victim if Follower is set.
 func (r *run) failover(ctx context.Context) error {
 	if err := r.claim(ctx); err != nil {
 		return err
@@ -55,7 +56,7 @@ func (r *run) failover(ctx context.Context) error {
 	return err
 }
 
-// claim writes a first record to each topic by way of the first node.
+// leadFromFirstNode writes the first record of each topic through the first node, making that node the leader.
 func (r *run) claim(ctx context.Context) error {
 	clients := r.clients
 	r.clients = clients[:1]
@@ -64,22 +65,22 @@ func (r *run) claim(ctx context.Context) error {
 	return err
 }
 
-// FailoverTimes are what writers saw of the loss of a node.
+// FailoverTimes reports how long writers were blocked by the loss of a node.
 type FailoverTimes struct {
 	Killed string `json:"killed"`
-	// First* are, over all topics, the times from the kill until a record that was sent
-	// after it was acknowledged.
+	// FirstP50, FirstP99 and FirstMax are quantiles, over all topics, of the time from the kill to the first
+	// acknowledgement of a record sent after it.
 	FirstP50 float64 `json:"first_ack_p50_us"`
 	FirstP99 float64 `json:"first_ack_p99_us"`
 	FirstMax float64 `json:"first_ack_max_us"`
 }
 
-// outage finds when each worker is answered again. A nil one does nothing.
+// outage measures how long each worker takes to recover after the kill. A nil outage ignores acknowledgements.
 type outage struct {
 	created time.Time
-	// began is when the node was killed, since created; 0 is not yet.
+	// began is the time of the kill relative to created, or 0 before the kill.
 	began atomic.Int64
-	// first is how long after that the first new record of each worker was there.
+	// first holds, for each worker, the time from the kill to its first new acknowledgement.
 	first []atomic.Int64
 }
 
@@ -89,8 +90,8 @@ func newOutage(workers int) *outage {
 
 func (o *outage) begin() { o.began.Store(int64(time.Since(o.created))) }
 
-// longer is how much longer a worker goes on than was asked for, as long as it has not been
-// answered.
+// overtime returns how long a worker may run past the configured duration. It is 0 once the worker has
+// recovered.
 func (o *outage) longer(worker int) time.Duration {
 	if o == nil || o.first[worker].Load() != 0 {
 		return 0
@@ -98,7 +99,7 @@ func (o *outage) longer(worker int) time.Duration {
 	return patience
 }
 
-// acked notes that a record that was sent at a time is there.
+// acked records the acknowledgement of a record that was sent at the given time.
 func (o *outage) acked(worker int, sent time.Time) {
 	if o == nil || o.first[worker].Load() != 0 {
 		return

@@ -9,8 +9,8 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// fanout measures subscribers that follow the tail: from the sending of a
-// record until a subscriber's program has it.
+// fanout measures end-to-end latency, from sending a record to its delivery, for subscribers at the tail of a
+// topic.
 func (r *run) fanout(ctx context.Context) error {
 	f := &fan{run: r, times: NewLatencies(), gate: NewGate(r.Ahead, r.Subscribers)}
 	if err := f.subscribe(ctx); err != nil {
@@ -39,7 +39,7 @@ func (r *run) fanout(ctx context.Context) error {
 	return err
 }
 
-// complete says whether each subscriber had everything.
+// complete verifies that every subscriber received all records.
 func (f *fan) complete() error {
 	for _, s := range f.subscribers {
 		if err := s.v.Complete(); err != nil {
@@ -49,25 +49,24 @@ func (f *fan) complete() error {
 	return nil
 }
 
-// sampled is one in how many deliveries is timed: the clock would cost more
+// sampleEvery is the sampling interval for delivery latency. Reading the clock for every record would cost more
 // than the delivery.
 const sampled = 8
 
-// fan is a writer and those that follow it.
+// fan holds the state shared by the writers and the subscribers.
 type fan struct {
 	*run
 	times       *Latencies
 	gate        *Gate
 	subscribers []*subscriber
-	// acked and took, if not nil, are told of each acknowledgement and of each
-	// record that a subscriber takes.
+	// acked and took, if not nil, track the pauses between acknowledgements and between deliveries.
 	acked, took *pauses
 	began, over time.Time
-	// target is how many records each subscriber gets; 0 until it is known.
+	// target is the number of records that each subscriber must receive, or 0 until writing has finished.
 	target atomic.Uint64
 }
 
-// subscriber is one of those that follow.
+// subscriber is one subscription with its verifier.
 type subscriber struct {
 	*fan
 	index int
@@ -75,7 +74,7 @@ type subscriber struct {
 	v     *Verifier
 }
 
-// subscribe makes the subscribers, each on a connection of its own.
+// subscribe creates the subscribers, each on its own connection.
 func (f *fan) subscribe(ctx context.Context) error {
 	for i := range f.Subscribers {
 		c, err := f.dial(ctx)
@@ -93,8 +92,7 @@ func (f *fan) subscribe(ctx context.Context) error {
 	return nil
 }
 
-// follow writes and returns when every subscriber has all of it, or makes no
-// progress any more.
+// follow runs the write load and waits until the subscribers have received all records or stall.
 func (f *fan) follow(ctx context.Context) error {
 	f.began = time.Now()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -126,13 +124,13 @@ func (f *fan) follow(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// await waits for the subscribers, as long as any makes progress.
+// await waits for the subscribers to finish. It gives up if none makes progress for stallTimeout.
 func (f *fan) await(finished <-chan struct{}) {
 	ticks := time.NewTicker(10 * time.Millisecond)
 	defer ticks.Stop()
 	before, since := f.gate.Total(), time.Now()
 	for {
-		// One that had everything before the target was known waits for more.
+		// A subscriber that caught up before the target was set is still blocked, so close it.
 		for _, s := range f.subscribers {
 			if f.gate.Read(s.index) >= f.target.Load() {
 				_ = s.sub.Close()
@@ -152,7 +150,7 @@ func (f *fan) await(finished <-chan struct{}) {
 	}
 }
 
-// take takes records until it has all of them or the subscription is closed.
+// take receives records until it reaches the target or the subscription is closed.
 func (s *subscriber) take() error {
 	for rec, err := range s.sub.All() {
 		if err != nil {

@@ -10,9 +10,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// fetch measures reading what the broker does not have in its own memory: it
-// writes, starts the broker again, and reads everything; then it times single
-// fetches from places all over the data.
+// fetch measures reads of data that is not in the broker's memory. It writes the records, restarts the broker
+// and reads everything back. It then times single fetches at random positions.
 func (r *run) fetch(ctx context.Context) error {
 	r.tell("writing %d records", r.Records)
 	if _, err := (&load{run: r, records: r.Records, times: NewLatencies()}).write(ctx); err != nil {
@@ -59,8 +58,7 @@ func (r *run) fetch(ctx context.Context) error {
 	return r.allRead(readers)
 }
 
-// restart ends the run's own broker and starts it again, so that its memory
-// has nothing of what was written.
+// restart restarts the broker to empty its caches. It does nothing for an external broker.
 func (r *run) restart(ctx context.Context) error {
 	if !r.OwnBroker {
 		r.tell("the broker is not this run's own: it goes on, with what it has in memory")
@@ -84,15 +82,15 @@ type reader struct {
 	client *client.Client
 	v      *Verifier
 	read   uint64
-	// places are cursors to probe: one for every so many records; 0 for none.
+	// places collects the cursors for probe, one per `every` records. If every is 0, none are collected.
 	every  uint64
 	places []place
 }
 
-// place is a cursor of a topic.
+// place is a position in a topic.
 type place struct{ topic, cursor string }
 
-// readAll runs the readers at the same time. The first error ends all.
+// readAll runs the readers concurrently. The first error cancels the others.
 func readAll(ctx context.Context, readers []*reader) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -130,7 +128,7 @@ func (rd *reader) readTopics(ctx context.Context) error {
 	return nil
 }
 
-// probe times single fetches, one in flight, from places in random order.
+// probe times sequential fetches from randomly chosen cursors.
 func (r *run) probe(ctx context.Context, rd *reader) error {
 	r.result.Latency = "one fetch of at most probe_bytes from a random place, one in flight"
 	if r.Probes == 0 || len(rd.places) == 0 {
@@ -152,7 +150,7 @@ func (r *run) probe(ctx context.Context, rd *reader) error {
 	return nil
 }
 
-// allRead says whether every reader got everything.
+// allRead verifies that every reader received all records.
 func (r *run) allRead(readers []*reader) error {
 	for _, rd := range readers {
 		if !r.Verify {

@@ -16,44 +16,41 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Floor is what the machine does without any broker, measured in the same run
-// and on the same file system.
+// Floor is the hardware baseline: the performance of the machine without a broker, measured in the same run and
+// on the same file system.
 type Floor struct {
-	// Sync* are the times of a write of 4 KiB and an fdatasync in a file that
-	// was written full of zeros before, one after the other without a pause.
+	// SyncP50 and SyncP99 are the latencies of a 4 KiB write plus fdatasync, issued back to back in a file
+	// prefilled with zeros. Syncs is the number of samples taken for these and the next two fields.
 	SyncP50 float64 `json:"sync_4k_p50_us"`
 	SyncP99 float64 `json:"sync_4k_p99_us"`
 	Syncs   int     `json:"syncs"`
-	// Answered* are the times of the least that acknowledges one durable
-	// record: a byte comes over TCP, 4 KiB are written and synced as above, a
-	// byte goes back. It is more than a sync and a trip: between two answers
-	// the disk and the processors fall idle, and have to be woken. For a cluster
-	// as many files are synced at once as there are copies, since they share the disk.
+	// AnsweredP50 and AnsweredP99 are the minimum latencies of a durable write over the network: receive a byte
+	// over TCP, write and sync 4 KiB, and send a byte back. This exceeds a sync plus a round trip, because the
+	// disk and the CPUs go idle between requests and have to wake up. For a cluster, one file per replica is
+	// synced concurrently, since the nodes share the disk.
 	AnsweredP50 float64 `json:"answered_sync_p50_us"`
 	AnsweredP99 float64 `json:"answered_sync_p99_us"`
-	// AnsweredRate is how many operations a second the least server answers to as many
-	// callers as the run has, see exchange; AnsweredWrites the same for the changes
-	// of a cache or of counters. They are 0 for batches, and for one write at a time.
+	// AnsweredRate is the throughput of the baseline server (see exchange) at the run's concurrency.
+	// AnsweredWrites is the same for cache or counter writes. Both are 0 for batched runs and for one write at
+	// a time.
 	AnsweredRate   float64 `json:"answered_per_second,omitempty"`
 	AnsweredWrites float64 `json:"answered_writes_per_second,omitempty"`
-	// Growing is the bandwidth of a file that is written and synced at
-	// FlushBytes, the broker's own average in the run.
+	// Growing is the bandwidth of appending to a file with one sync per FlushBytes, which is the broker's
+	// average in this run.
 	FlushBytes int     `json:"flush_bytes"`
 	Growing    float64 `json:"growing_bytes_per_second"`
-	// Received is the same for bytes that come over TCP and are summed up at both ends,
-	// while those before them are synced: the least that a broker does.
+	// Received is like Growing, but the data arrives over TCP and is checksummed at both ends while the
+	// previous block is synced. This is the minimum work of a broker.
 	Received float64 `json:"received_bytes_per_second"`
-	// Loopback* are the times of a round trip of one byte over TCP.
+	// LoopbackP50 and LoopbackP99 are the round-trip times of one byte over loopback TCP.
 	LoopbackP50 float64 `json:"loopback_p50_us"`
 	LoopbackP99 float64 `json:"loopback_p99_us"`
-	// Streaming is the bandwidth of a file in the page cache that one end of a
-	// TCP connection reads, sums up and sends, and the other receives and sums
-	// up: 1 MiB at a time, in memory that is used again.
+	// Streaming is the bandwidth of sending a cached file over TCP with checksums at both ends, in 1 MiB blocks
+	// and with reused buffers.
 	Streaming float64 `json:"streaming_bytes_per_second"`
 }
 
-// streamingFloor is the bandwidth of a file that is read, checked and sent over
-// TCP.
+// streamingFloor measures Floor.Streaming.
 func streamingFloor(ctx context.Context, dir string, long time.Duration) (perSecond float64, err error) {
 	err = withFile(dir, func(f vfs.File) error {
 		block := make([]byte, streamBlock)
@@ -97,7 +94,7 @@ func streamingFloor(ctx context.Context, dir string, long time.Duration) (perSec
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ended is nil for the end of a connection between two messages.
+// ignoreEOF returns nil for io.EOF, which means that the connection was closed between messages.
 func ended(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil
@@ -105,7 +102,7 @@ func ended(err error) error {
 	return err
 }
 
-// How much each part of the floor takes at most.
+// Block sizes, file sizes and iteration limits of the baseline measurements.
 const (
 	syncBlock    = 4096
 	syncFile     = 16 << 20
@@ -115,9 +112,9 @@ const (
 	streamFile   = 256 << 20
 )
 
-// syncFloor adds the times of small syncs in a prepared file of dir to syncs, and those of
-// syncs that answer over the loopback to answered. Those are of as many files at once as there are
-// copies: brokers that share a disk sync at the same time, and their majority takes as long as all.
+// syncFloor measures small syncs in dir. It adds the latencies of local syncs to syncs, and of syncs requested
+// over loopback TCP to answered. The latter sync one file per replica concurrently, because brokers that share
+// a disk sync at the same time, so a majority takes as long as all of them.
 func syncFloor(ctx context.Context, dir string, long time.Duration, copies int, syncs, answered *Latencies) (n int, err error) {
 	err = withPrepared(dir, copies, func(files []vfs.File) error {
 		var disks []func() error
@@ -149,7 +146,7 @@ func syncFloor(ctx context.Context, dir string, long time.Duration, copies int, 
 	return n, err
 }
 
-// smallSync gives what writes a small block of a prepared file and syncs it, one after the other.
+// smallSync returns a function that writes the next small block of a zero-filled file and syncs it.
 func smallSync(f vfs.File) func() error {
 	block, at := make([]byte, syncBlock), int64(0)
 	fill(block, 1)
@@ -162,9 +159,8 @@ func smallSync(f vfs.File) func() error {
 	}
 }
 
-// fileFloors are the bandwidths of a file that grows by flush bytes a sync: in a loop, and when the
-// bytes come over TCP meanwhile. Both files are there until the end, since some disks write at twice
-// the speed what they have held before.
+// fileFloors measures Floor.Growing and Floor.Received with flush bytes per sync. The first file is kept until
+// the end, because some disks overwrite previously used blocks twice as fast.
 func fileFloors(ctx context.Context, dir string, long time.Duration, flush int) (growing, received float64, err error) {
 	err = withFile(dir, func(f vfs.File) error {
 		if growing, err = growingFloor(ctx, f, long, flush); err != nil {
@@ -243,7 +239,7 @@ func receivedFloor(ctx context.Context, f vfs.File, long time.Duration, flush in
 	return float64(at) / time.Since(began).Seconds(), ctx.Err()
 }
 
-// zeroFile makes f a file of syncFile zeros.
+// zeroFile fills f with syncFile zero bytes and syncs it.
 func zeroFile(f vfs.File) error {
 	zeros := make([]byte, 1<<20)
 	for at := int64(0); at < syncFile; at += int64(len(zeros)) {
@@ -254,7 +250,7 @@ func zeroFile(f vfs.File) error {
 	return f.Sync()
 }
 
-// withPrepared gives use so many files of syncFile zeros, see withFile.
+// withPrepared calls use with n temporary zero-filled files. See withFile.
 func withPrepared(dir string, n int, use func([]vfs.File) error) error {
 	if n == 0 {
 		return use(nil)
@@ -267,8 +263,8 @@ func withPrepared(dir string, n int, use func([]vfs.File) error) error {
 	})
 }
 
-// withFile gives use a new file of dir, through the same calls that the store
-// makes, and removes it.
+// withFile calls use with a temporary file in dir and then removes it. The file is opened through vfs, so it
+// uses the same system calls as the store.
 func withFile(dir string, use func(vfs.File) error) error {
 	var f vfs.File
 	made, err := os.CreateTemp(dir, "floor-")
@@ -298,15 +294,15 @@ func loopbackFloor(l *Latencies) error {
 	return roundTrips(l, func() error { return nil }, more)
 }
 
-// roundTrips measures, as long as there are to be more, how long a byte takes
-// over TCP to a server that does its work and sends a byte back.
+// roundTrips measures one-byte round trips to a TCP server that calls work before each reply. It runs while
+// more returns true.
 func roundTrips(l *Latencies, work func() error, more func() bool) error {
 	ask := func(conn net.Conn) error { return trips(conn, l, more) }
 	return overLoopback(ask, func(conn net.Conn) error { return answerBytes(conn, work) })
 }
 
-// overLoopback connects two ends over TCP. The first closes its connection when
-// it is done; the second returns then.
+// overLoopback runs first and second on the two ends of a loopback TCP connection. When first returns, its end
+// is closed, and second must then return.
 func overLoopback(first, second func(net.Conn) error) error {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -338,7 +334,7 @@ func overLoopback(first, second func(net.Conn) error) error {
 	return nil
 }
 
-// answerBytes answers each byte with a byte once work is done.
+// answerBytes calls work for each byte received and then replies with a byte.
 func answerBytes(conn net.Conn, work func() error) error {
 	b := make([]byte, 1)
 	for {

@@ -5,27 +5,26 @@ import (
 	"sync/atomic"
 )
 
-// Gate keeps writers from running away from those that follow them: a record
-// may pass while it is not too far ahead of the slowest reader.
+// Gate provides backpressure from readers to writers. It limits how many records the writers may be ahead of
+// the slowest reader.
 type Gate struct {
 	ahead, step uint64
 	read        []readCount
-	// turnstile lets one writer at a time wait at the gate, and those behind it
-	// wait for the turnstile. It guards sent, which counts what passed, and
-	// allowed, up to which the gate is open.
+	// turnstile is a cancelable mutex, so only one writer at a time waits for the readers. It guards sent, the
+	// number of records admitted, and allowed, the current limit on sent.
 	turnstile     chan struct{}
 	sent, allowed uint64
-	// moved gets a token when a reader went step further.
+	// moved is signaled each time a reader advances by step records.
 	moved chan struct{}
 }
 
-// readCount has a cache line of its own, since each reader counts all the time.
+// readCount is a reader's counter, padded to a cache line to avoid false sharing.
 type readCount struct {
 	atomic.Uint64
 	_ [56]byte
 }
 
-// NewGate makes a gate for so many readers.
+// NewGate returns a gate that lets writers get at most ahead records in front of the slowest of the readers.
 func NewGate(ahead uint64, readers int) *Gate {
 	return &Gate{
 		ahead: ahead, step: max(ahead/8, 1), read: make([]readCount, readers),
@@ -63,7 +62,7 @@ func (g *Gate) slowest() uint64 {
 	return least
 }
 
-// Took notes that a reader has one more record, and says how many it has.
+// Took counts one more record for a reader and returns its new count.
 func (g *Gate) Took(reader int) uint64 {
 	n := g.read[reader].Add(1)
 	if n%g.step == 0 {
@@ -75,7 +74,7 @@ func (g *Gate) Took(reader int) uint64 {
 	return n
 }
 
-// Read says how many records a reader has.
+// Read returns the number of records that a reader has received.
 func (g *Gate) Read(reader int) uint64 { return g.read[reader].Load() }
 
 // Total counts the records of all readers.

@@ -13,9 +13,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// group measures members that share a topic of many ranges while it is written: their polls and
-// commits, and what becomes of them when one more joins. With a number of records it measures how
-// they share those.
+// group measures a consumer group on a topic with many ranges under write load: poll and commit latency, and
+// the effect of a member joining. If Records is set, it runs backlog instead.
 func (r *run) group(ctx context.Context) error {
 	if r.Records > 0 {
 		return r.backlog(ctx)
@@ -51,49 +50,49 @@ func (r *run) group(ctx context.Context) error {
 	return err
 }
 
-// GroupTimes are what members of a group see.
+// GroupTimes reports the latencies seen by the members of a group.
 type GroupTimes struct {
 	CommitP50 float64 `json:"commit_p50_us"`
 	CommitP99 float64 `json:"commit_p99_us"`
 	CommitMax float64 `json:"commit_max_us"`
-	// Joins counts the members that have joined under load. Settle* are the times from then
-	// until all members had their shares.
+	// Joins counts the joins under load. SettleP50 and SettleMax are the times from a join until every member
+	// has an assignment.
 	Joins     int     `json:"joins_made"`
 	SettleP50 float64 `json:"join_settled_p50_us"`
 	SettleMax float64 `json:"join_settled_max_us"`
-	// Kept* are meanwhile the polls of those members whose shares stayed as they were.
+	// KeptPolls, KeptP50, KeptP99 and KeptMax describe the polls during a rebalance by members whose assignment
+	// kept its size.
 	KeptPolls int     `json:"kept_polls"`
 	KeptP50   float64 `json:"kept_poll_p50_us"`
 	KeptP99   float64 `json:"kept_poll_p99_us"`
 	KeptMax   float64 `json:"kept_poll_max_us"`
 }
 
-// readerName is that of the group or the queue.
+// readerName is the name of the benchmark's group or queue.
 const readerName = "bench"
 
-// sharing is a group whose members share a topic.
+// groupRun holds the state of the group workload.
 type sharing struct {
 	*run
-	// polls are those while nobody joins or leaves, kept those of members that keep their
-	// shares while somebody joins; settled are the joins.
+	// polls holds steady-state poll latencies, and kept those of unaffected members during a join. settled
+	// holds the rebalance durations.
 	polls, commits, kept, settled *Latencies
 	joins, keptPolls              int
 
 	members []*member
 	reading sync.WaitGroup
 	cancel  context.CancelCauseFunc
-	// phase counts up when a member joins, when it leaves again, and when all is quiet.
+	// phase is incremented when a member joins, when it leaves, and when the group is stable again.
 	phase atomic.Int64
-	// read counts the records that the members have; target is how many there are, and 0 until
-	// that is known.
+	// read counts the records consumed. target is the number written, or 0 until writing has finished.
 	read, target atomic.Uint64
 
-	mu   sync.Mutex // of what follows, and of what members note for a while
+	mu   sync.Mutex // guards the fields below and member.joinPolls
 	v    *Verifier
-	over time.Time // of the last poll that gave records
+	over time.Time // time of the last non-empty poll
 }
 
-// The phases, which come again and again.
+// The values of phase modulo phases.
 const (
 	quiet = iota
 	joining
@@ -101,23 +100,23 @@ const (
 	phases
 )
 
-// member is one of those who share.
+// member is one member of the benchmark's group.
 type member struct {
 	*sharing
 	*client.Member
 	index int
-	left  chan struct{} // is closed to have it leave
-	gone  chan struct{} // is closed when it has left
-	// while are the times of its polls while somebody joined.
+	left  chan struct{} // closed to make the member leave
+	gone  chan struct{} // closed when the member has left
+	// joinPolls holds the member's poll latencies during the current join.
 	while []time.Duration
 }
 
-// follow has members read what is written meanwhile, and more of them join. It says how long it
-// took until all was read.
+// follow runs the write load while the members read and an extra member repeatedly joins and leaves. It returns
+// the time until all records were read.
 func (s *sharing) follow(ctx context.Context) (time.Duration, error) {
 	ctx, s.cancel = context.WithCancelCause(ctx)
 	defer s.cancel(nil)
-	defer s.reading.Wait() // before which all is read, or the context has ended
+	defer s.reading.Wait() // by then all records are read or ctx is canceled
 	s.tell("%d members join", s.Members)
 	for range s.Members + 1 {
 		if _, err := s.dial(ctx); err != nil {
@@ -157,7 +156,7 @@ func (s *sharing) follow(ctx context.Context) (time.Duration, error) {
 	return s.over.Sub(began), context.Cause(ctx)
 }
 
-// enter has one more member join and read, on a connection of its own.
+// startMember joins member i to the group on its own connection and starts its read loop.
 func (s *sharing) enter(ctx context.Context, i int) (*member, error) {
 	joined, err := s.clients[s.Connections+i].Join(ctx, s.names[0], readerName,
 		client.MemberName(strconv.Itoa(i)), client.PollWait(pollWait))
@@ -174,10 +173,10 @@ func (s *sharing) enter(ctx context.Context, i int) (*member, error) {
 	return m, nil
 }
 
-// pollWait is how long a poll waits for records, so that a member sees that it is to end.
+// pollWait limits each poll, so that a member notices promptly when it should stop.
 const pollWait = 100 * time.Millisecond
 
-// readAll reads until the group has everything or the member is to leave.
+// readAll polls and commits until the group has read all records or the member is asked to leave.
 func (m *member) readAll(ctx context.Context) error {
 	for got := time.Now(); !m.done(got); {
 		phase, began := m.phase.Load(), time.Now()
@@ -201,7 +200,7 @@ func (m *member) readAll(ctx context.Context) error {
 	return m.Close()
 }
 
-// done says whether a member that last got records at a time has no more to do.
+// done reports whether the member should stop. got is when it last received records.
 func (m *member) done(got time.Time) bool {
 	select {
 	case <-m.left:
@@ -212,7 +211,7 @@ func (m *member) done(got time.Time) bool {
 	return target > 0 && (m.read.Load() >= target || time.Since(got) > patience)
 }
 
-// take checks what a poll gave that began in a phase, and notes its time.
+// take verifies the records of a poll and files its latency under the phase in which it started.
 func (m *member) take(recs []record.Record, phase int64, took time.Duration) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -220,7 +219,7 @@ func (m *member) take(recs []record.Record, phase int64, took time.Duration) err
 	switch {
 	case phase%phases == quiet && phase == m.phase.Load():
 		m.polls.Add(m.index, took)
-	case phase%phases != leaving: // it began while somebody joined, or somebody has joined since
+	case phase%phases != leaving: // the poll overlapped a join
 		m.while = append(m.while, took)
 	}
 	if !m.Verify {
@@ -234,7 +233,7 @@ func (m *member) take(recs []record.Record, phase int64, took time.Duration) err
 	return nil
 }
 
-// come has a member join and leave again, at even times until the writing ends.
+// churn runs Joins join-and-leave cycles at regular intervals, or fewer if writing ends first.
 func (s *sharing) come(ctx context.Context, written <-chan struct{}) error {
 	ticks := time.NewTicker(s.Duration / time.Duration(s.Joins+1))
 	defer ticks.Stop()
@@ -252,7 +251,7 @@ func (s *sharing) come(ctx context.Context, written <-chan struct{}) error {
 	return nil
 }
 
-// join has one more member join, and leave when all have their shares.
+// join adds a member, waits for the rebalance, and removes the member again.
 func (s *sharing) join(ctx context.Context) error {
 	before, err := s.settle(ctx, s.Members)
 	if err != nil {
@@ -290,7 +289,8 @@ func (s *sharing) join(ctx context.Context) error {
 	return nil
 }
 
-// settle waits until so many members have shares, and gives the parts of each by its name.
+// awaitAssignment waits until the group has the given number of members, each with an assignment. It returns
+// the number of assigned parts by member name.
 func (s *sharing) settle(ctx context.Context, members int) (map[string]int, error) {
 	looks := time.NewTicker(time.Millisecond)
 	defer looks.Stop()
@@ -316,7 +316,7 @@ func (s *sharing) settle(ctx context.Context, members int) (map[string]int, erro
 	return nil, status.New(status.Unavailable, "%d members had no shares after %s", members, patience)
 }
 
-// times sums up.
+// times summarizes the measurements.
 func (s *sharing) times() *GroupTimes {
 	commits, settled, kept := s.commits.Quantiles(), s.settled.Quantiles(), s.kept.Quantiles()
 	return &GroupTimes{

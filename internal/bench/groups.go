@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// groups measures what many groups that read a topic cost its writers: it is written in turn
-// without them, with them, and while the least server answers as many requests as theirs.
+// groups measures how much many consumer groups slow down a topic's writers. Each round writes three times:
+// without groups, while the baseline server handles the groups' request rate, and with the groups.
 func (r *run) groups(ctx context.Context) error {
 	if _, err := r.warm(ctx); err != nil {
 		return err
@@ -38,11 +38,11 @@ func (r *run) groups(ctx context.Context) error {
 	return err
 }
 
-// GroupsTimes are what writers and many groups see of each other.
+// GroupsTimes reports how writers and many groups affect each other.
 type GroupsTimes struct {
-	// Without is the median rate of the writers without groups, Ratio their rate with them in
-	// that of the turn before, and Least that beside the least server, see exchange;
-	// that is 0 where the broker's disk cannot be reached.
+	// Without is the median write rate without groups. Ratio is the rate with groups relative to the same
+	// round's rate without them. Least is that ratio with the baseline server (see exchange) in place of the
+	// groups; it is 0 if the broker's disk is not accessible.
 	Without float64 `json:"per_second_without_groups"`
 	Ratio   Spread  `json:"rate_with_groups"`
 	Least   Spread  `json:"rate_with_least_server"`
@@ -53,20 +53,20 @@ type GroupsTimes struct {
 	CommitP99 float64 `json:"groups_commit_p99_us"`
 }
 
-// crowd are many groups of one member each.
+// groupsRun holds the state of the groups workload, in which each group has one member.
 type crowd struct {
 	*run
-	// times are those of the writers with the groups, in which so much was written.
+	// times, written and took are the write latencies, record count and elapsed time with the groups running.
 	times   *Latencies
 	written uint64
 	took    time.Duration
-	// without, ratios and least are those of each turn.
+	// without, ratios and least hold one value per round.
 	without, ratios, least []float64
 
 	polls, commits *Latencies
 }
 
-// alternate writes without groups, beside the least server, and with groups.
+// alternate runs one round: without groups, with the baseline server, and with groups.
 func (c *crowd) alternate(ctx context.Context, turn int) error {
 	written, took, err := c.write(ctx, NewLatencies())
 	if err != nil {
@@ -108,7 +108,7 @@ func (c *crowd) alternate(ctx context.Context, turn int) error {
 	})
 }
 
-// besideLeast writes while the least server answers a poll and a commit for each group.
+// writeWithBaseline runs the write load while the baseline server handles each group's polls and commits.
 func (c *crowd) besideLeast(ctx context.Context, without float64) error {
 	asked := exchange{
 		callers: c.Groups, connections: c.Connections, rate: float64(c.Groups) / c.PollEvery.Seconds(),
@@ -129,20 +129,20 @@ func (c *crowd) besideLeast(ctx context.Context, without float64) error {
 	})
 }
 
-// cursorBytes is about how long a cursor is that a group commits.
+// cursorBytes is the approximate size of a committed cursor.
 const cursorBytes = 64
 
-// write writes for the time of a turn, and says how much was acknowledged.
+// write runs the write load once, and returns the number of acknowledged records and the elapsed time.
 func (c *crowd) write(ctx context.Context, times *Latencies) (uint64, time.Duration, error) {
 	before := c.ledger.Acked()
 	took, err := (&load{run: c.run, times: times}).write(ctx)
 	return c.ledger.Acked() - before, took, err
 }
 
-// nameOf is the name of a group. Each turn has new ones, which begin at the end of the topic.
+// groupName returns the name of group i. Each round uses new groups, which start at the end of the topic.
 func nameOf(turn, i int) string { return fmt.Sprintf("bench-%d-%d", turn, i) }
 
-// join makes the groups.
+// join creates the groups and returns their members.
 func (c *crowd) join(ctx context.Context, turn int) ([]*client.Member, error) {
 	members := make([]*client.Member, c.Groups)
 	err := c.eachGroup(ctx, func(ctx context.Context, i int) (err error) {
@@ -153,7 +153,7 @@ func (c *crowd) join(ctx context.Context, turn int) ([]*client.Member, error) {
 	return members, err
 }
 
-// eachGroup does something for each group, for some at a time.
+// eachGroup calls do for each group, with bounded concurrency.
 func (c *crowd) eachGroup(ctx context.Context, do func(ctx context.Context, i int) error) error {
 	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(creating)
@@ -163,7 +163,7 @@ func (c *crowd) eachGroup(ctx context.Context, do func(ctx context.Context, i in
 	return all.Wait()
 }
 
-// follow has the member of a group poll and commit at its times until the writing ends.
+// follow polls and commits once per PollEvery until written is closed.
 func (c *crowd) follow(ctx context.Context, written <-chan struct{}, m *client.Member, i int, start time.Time) error {
 	pace := paceOf(i, c.Groups, float64(c.Groups)/c.PollEvery.Seconds())
 	for n := uint64(0); ; n++ {

@@ -10,29 +10,29 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// TopicsTimes are what requests and starts take where there are many topics.
+// TopicsTimes reports request latency, idle cost and startup time for a broker with many topics.
 type TopicsTimes struct {
 	CreateP99   float64 `json:"create_p99_us"`
 	DescribeP99 float64 `json:"describe_p99_us"`
 	ListP99     float64 `json:"list_page_p99_us"`
-	// Idle is what part of a core the broker takes while nobody uses the topics.
+	// Idle is the broker's CPU usage, in cores, while the topics are unused.
 	Idle float64 `json:"idle_cores"`
-	// BusyMemory is what it has resident when all were just written.
+	// BusyMemory is the resident memory just after all topics were written.
 	BusyMemory uint64 `json:"memory_after_work_bytes"`
-	// StartMemory is what it has resident after a start.
+	// StartMemory is the resident memory after a restart.
 	StartMemory uint64 `json:"memory_after_start_bytes"`
-	// Stopped and Killed are how long a start takes after a stop and after kill -9.
+	// Stopped and Killed are the startup times after a clean stop and after kill -9.
 	Stopped float64 `json:"start_after_stop_us"`
 	Killed  float64 `json:"start_after_kill_us"`
 }
 
-// topicProbes is how many requests of each kind are timed, idleFor how long the broker is watched at rest.
+// topicProbes is the number of timed requests of each kind. idleFor is how long idle CPU usage is measured.
 const (
 	topicProbes = 1000
 	idleFor     = 5 * time.Second
 )
 
-// idleTopics writes a record to each of many topics, and measures what they cost from then on.
+// idleTopics writes one record to each of many topics, and then measures their cost while idle.
 func (r *run) idleTopics(ctx context.Context) error {
 	r.tell("writing a record to each")
 	began, value, first := time.Now(), make([]byte, r.Payload), NewLatencies()
@@ -51,7 +51,7 @@ func (r *run) idleTopics(ctx context.Context) error {
 		return err
 	}
 	times.BusyMemory = uint64(busy[meterMemory])
-	tasks.Pause(ctx, 2*idleFor) // until it has come to rest
+	tasks.Pause(ctx, 2*idleFor) // let the broker become idle
 	if err := r.probeTopics(ctx, times); err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (r *run) idleTopics(ctx context.Context) error {
 	return r.restartTopics(ctx, times)
 }
 
-// probeTopics times requests, one after the other.
+// probeTopics times sequential describe, list and create requests.
 func (r *run) probeTopics(ctx context.Context, times *TopicsTimes) error {
 	c := r.clients[0]
 	for _, probe := range []struct {
@@ -90,7 +90,7 @@ func (r *run) probeTopics(ctx context.Context, times *TopicsTimes) error {
 		}},
 		{"pages of a listing", &times.ListP99, func(string) error {
 			for _, err := range c.Topics(ctx) {
-				return err // the first one comes with its page
+				return err // the first topic requires fetching a whole page
 			}
 			return nil
 		}},
@@ -113,7 +113,7 @@ func (r *run) probeTopics(ctx context.Context, times *TopicsTimes) error {
 	return nil
 }
 
-// restartTopics starts the broker after a stop, and after a kill.
+// restartTopics measures the startup time after a clean stop and after a kill.
 func (r *run) restartTopics(ctx context.Context, times *TopicsTimes) error {
 	r.tell("starting again after a stop, then after kill -9")
 	r.disconnect()

@@ -11,8 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// keyed measures a cache or counters: first their changes, then their reads, each for as
-// long as the settings say.
+// keyed measures a cache or counter topic: first writes and then reads, each for Duration.
 func (r *run) keyed(ctx context.Context) error {
 	if err := r.floorBefore(ctx); err != nil {
 		return err
@@ -45,7 +44,7 @@ func (r *run) keyed(ctx context.Context) error {
 	return r.floorAfter(ctx)
 }
 
-// KeyedTimes are those of the changes of a cache or of counters.
+// KeyedTimes reports the write performance of a cache or counter topic.
 type KeyedTimes struct {
 	Writes          uint64  `json:"writes"`
 	WritesPerSecond float64 `json:"writes_per_second"`
@@ -54,23 +53,22 @@ type KeyedTimes struct {
 	WriteMax        float64 `json:"write_max_us"`
 }
 
-// NewKeyedTimes sums up so many changes in a time.
+// NewKeyedTimes summarizes n writes that took the given time in total.
 func NewKeyedTimes(times *Latencies, n uint64, took time.Duration) *KeyedTimes {
 	q := times.Quantiles()
 	return &KeyedTimes{Writes: n, WritesPerSecond: float64(n) / took.Seconds(), WriteP50: q.P50, WriteP99: q.P99, WriteMax: q.Max}
 }
 
-// KeyStore is a cache and counters, as one connection reaches them. It is used by many
-// goroutines.
+// KeyStore provides cache and counter operations over one connection. It must be safe for concurrent use.
 type KeyStore interface {
 	Put(ctx context.Context, key, value []byte) error
-	// Get gives nil for a key without a value.
+	// Get returns nil if the key has no value.
 	Get(ctx context.Context, key []byte) ([]byte, error)
 	Add(ctx context.Context, key []byte, delta int64) error
 	Sum(ctx context.Context, key []byte) (int64, error)
 }
 
-// quireKeys is Quire's.
+// quireKeys implements KeyStore for Quire.
 type quireKeys struct {
 	cache   *client.Cache
 	counter *client.Counter
@@ -95,25 +93,25 @@ func (k quireKeys) Sum(ctx context.Context, key []byte) (int64, error) {
 	return k.counter.Get(ctx, key)
 }
 
-// KeyedLoad changes and reads keys. Each read is compared with what was written last.
+// KeyedLoad writes and then reads keys, and checks each read against the last write.
 type KeyedLoad struct {
-	// Settings have Keys, Payload, Duration and Seed, the Writers, and with InFlight the
-	// readers.
+	// Settings supplies Keys, Payload, Duration and Seed. Writers and InFlight are the numbers of concurrent
+	// writers and readers.
 	Settings
-	// Counters says that the keys are counters, and not those of a cache.
+	// Counters selects counter operations instead of cache operations.
 	Counters bool
-	// Stores are what the workers use in turn.
+	// Stores are assigned to the workers round-robin.
 	Stores []KeyStore
 
 	content *Content
-	// sent counts the values of each writer; last is the content's word of each key's last
-	// value, 0 for none, sums what was added to it.
+	// sent counts each writer's puts. last holds the scrambled ID of each key's latest value, or 0 if it has
+	// none. sums holds each counter's expected sum.
 	sent []uint64
 	last []atomic.Uint64
 	sums []atomic.Int64
 }
 
-// Write changes keys until the time is over, and says how often.
+// Write writes keys for Duration, and returns the latencies and the number of writes.
 func (l *KeyedLoad) Write(ctx context.Context) (*Latencies, uint64, error) {
 	l.content = NewContent(l.Seed, l.Payload, l.Keys, Plan{Workers: l.Writers, Topics: 1})
 	l.sent, l.last, l.sums = make([]uint64, l.Writers), make([]atomic.Uint64, l.Keys), make([]atomic.Int64, l.Keys)
@@ -123,7 +121,8 @@ func (l *KeyedLoad) Write(ctx context.Context) (*Latencies, uint64, error) {
 	return l.repeat(ctx, l.Writers, l.put)
 }
 
-// Read reads what Write has written until the time is over, and says how often.
+// Read reads and verifies the keys for Duration, and returns the latencies and the number of reads. Write must
+// be called first.
 func (l *KeyedLoad) Read(ctx context.Context) (*Latencies, uint64, error) {
 	if l.Counters {
 		return l.repeat(ctx, l.InFlight, l.sum)
@@ -131,8 +130,8 @@ func (l *KeyedLoad) Read(ctx context.Context) (*Latencies, uint64, error) {
 	return l.repeat(ctx, l.InFlight, l.get)
 }
 
-// repeat has so many workers do something again and again until the time is over, or one of
-// them fails. Each time they draw a key.
+// repeat runs workers that call do with a random key index in a loop, until Duration has passed or a call
+// fails.
 func (l *KeyedLoad) repeat(
 	ctx context.Context, workers int, do func(ctx context.Context, s KeyStore, worker, at int) error,
 ) (*Latencies, uint64, error) {
@@ -161,7 +160,7 @@ func (l *KeyedLoad) repeat(
 	return times, done.Load(), context.Cause(ctx)
 }
 
-// put writes a value that says which one of its writer it is. No two writers share a key.
+// put writes the worker's next value, which encodes its ID. No two writers share a key.
 func (l *KeyedLoad) put(ctx context.Context, s KeyStore, worker, _ int) error {
 	value := make([]byte, l.Payload)
 	id := ID{worker, l.sent[worker]}

@@ -7,8 +7,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Latencies collects times. It keeps each with three significant digits, and
-// may be used by many goroutines.
+// Latencies is a latency histogram with three significant digits. It is safe for concurrent use.
 type Latencies struct {
 	shards [latencyShards]struct {
 		mu sync.Mutex
@@ -17,13 +16,13 @@ type Latencies struct {
 }
 
 const (
-	// latencyShards keeps workers from waiting for each other.
+	// latencyShards is the number of separately locked histograms, which reduce contention.
 	latencyShards = 8
-	// maxLatency is the longest time that is told from longer ones.
+	// maxLatency is the largest recordable latency. Longer ones are clamped.
 	maxLatency = 10 * time.Minute
 )
 
-// NewLatencies makes an empty collection.
+// NewLatencies returns an empty histogram.
 func NewLatencies() *Latencies {
 	l := &Latencies{}
 	for i := range l.shards {
@@ -32,17 +31,17 @@ func NewLatencies() *Latencies {
 	return l
 }
 
-// Add takes a time that a worker has measured.
+// Add records a latency. worker selects the shard.
 func (l *Latencies) Add(worker int, d time.Duration) {
 	s := &l.shards[worker%latencyShards]
 	d = min(max(d, 1), maxLatency)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// The value is within the bounds, which is all that can be wrong.
+	// RecordValue fails only for a value out of range, and d is clamped.
 	_ = s.h.RecordValue(int64(d))
 }
 
-// Quantiles are what a run tells of its times, in microseconds.
+// Quantiles summarizes latencies, in microseconds.
 type Quantiles struct {
 	P50  float64 `json:"p50_us"`
 	P99  float64 `json:"p99_us"`
@@ -50,7 +49,7 @@ type Quantiles struct {
 	Max  float64 `json:"max_us"`
 }
 
-// Quantiles sums up what was added so far.
+// Quantiles summarizes the latencies recorded so far.
 func (l *Latencies) Quantiles() Quantiles {
 	all := hdrhistogram.New(1, int64(maxLatency), 3)
 	for i := range l.shards {

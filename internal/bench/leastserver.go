@@ -16,33 +16,35 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// exchange is what callers ask of the least server that there can be, and how often it can answer
-// them is the most that a broker could on the same machine. It answers what has come on a connection
-// in one write. What is to be durable it writes and syncs with all else that has come while it synced
-// before. Each caller is woken by the reader of its connection.
+// exchange describes a request pattern to run against the baseline server, which does the minimum work that any
+// broker must do. Its throughput is therefore an upper bound for a broker on the same machine.
+//
+// The server answers all requests buffered on a connection with one write. Durable requests are
+// group-committed: everything that arrives during one sync is written and synced together in the next. On the
+// client side, one reader per connection wakes the callers.
 type exchange struct {
-	// callers share connections, and wait for one answer each.
+	// callers share the connections, and each has one request in flight.
 	callers, connections int
-	// steps are what each caller asks for, one after the other, again and again.
+	// steps is the sequence of requests that each caller repeats.
 	steps []request
-	// rate is how often a second they all together begin with the first; 0 is as fast as it goes.
+	// rate is the total number of sequences started per second, or 0 for unlimited.
 	rate float64
 }
 
-// request is one kind of request with its answer.
+// request describes one kind of request and its response.
 type request struct {
-	// asks and tells are the bytes of the two, beside the number that both begin with.
+	// requestBytes and responseBytes are the payload sizes, excluding the tag that starts each message.
 	asks, tells int
-	// synced: the request is durable before it is answered.
+	// synced requires the request to be durable before the response is sent.
 	synced bool
 }
 
-// numberBytes is the size of a number: the first byte is that of the step, the others say who called.
+// tagBytes is the size of a message's tag. Its first byte is the step index and the rest identifies the caller.
 const numberBytes = 4
 
 func numberOf(caller, step int) uint32 { return uint32(caller)<<8 | uint32(step) }
 
-// perSecond is how often each second a caller has gone through all steps, in so much time.
+// perSecond runs the exchange for the given duration and returns the completed sequences per second.
 func (e exchange) perSecond(ctx context.Context, dir string, long time.Duration) (perSecond float64, err error) {
 	err = withPrepared(dir, 1, func(files []vfs.File) error {
 		working, cancel := context.WithTimeout(ctx, long)
@@ -55,8 +57,8 @@ func (e exchange) perSecond(ctx context.Context, dir string, long time.Duration)
 	return perSecond, err
 }
 
-// run has the callers call until they have done so for long enough, and what is synced written to a
-// prepared file. It says how often they have gone through all steps.
+// run runs the callers until stop is closed, with durable requests written to the zero-filled file f. It
+// returns the number of completed sequences.
 func (e exchange) run(enough <-chan struct{}, f vfs.File) (uint64, error) {
 	var rounds atomic.Uint64
 	s := leastServer{exchange: e, f: f, come: make(chan struct{}, 1)}
@@ -74,7 +76,7 @@ func (e exchange) run(enough <-chan struct{}, f vfs.File) (uint64, error) {
 	return rounds.Load(), errors.Join(err, <-synced)
 }
 
-// ask has the callers of a connection go through the steps.
+// runCallers runs the callers of one connection.
 func (e exchange) ask(conn net.Conn, connection int, enough <-chan struct{}, rounds *atomic.Uint64) error {
 	var calling, reading sync.WaitGroup
 	woken := make([]chan struct{}, e.callers)
@@ -113,7 +115,7 @@ func (e exchange) ask(conn net.Conn, connection int, enough <-chan struct{}, rou
 	return broken
 }
 
-// turns are the steps of a caller, each when it is due.
+// pacedSteps yields a caller's step indexes, pacing each sequence to the configured rate.
 func (e exchange) turns(caller int, enough <-chan struct{}) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		pace, began := paceOf(caller, e.callers, e.rate), time.Now()
@@ -135,7 +137,7 @@ func (e exchange) turns(caller int, enough <-chan struct{}) iter.Seq[int] {
 	}
 }
 
-// read takes each message with its number, until the other end is done.
+// read reads each message's tag and calls take to consume the rest, until the peer closes the connection.
 func (e exchange) read(conn net.Conn, take func(number uint32, rest *bufio.Reader) error) error {
 	r, number := bufio.NewReaderSize(conn, 64<<10), make([]byte, numberBytes)
 	for {
@@ -148,24 +150,24 @@ func (e exchange) read(conn net.Conn, take func(number uint32, rest *bufio.Reade
 	}
 }
 
-// leastServer answers an exchange.
+// baselineServer is the server side of an exchange.
 type leastServer struct {
 	exchange
 	f    vfs.File
-	come chan struct{} // there is something to sync
+	come chan struct{} // signals that requests are waiting for a sync
 
 	mu    sync.Mutex
 	asked []asked
 }
 
-// asked is what has come on a connection and is to be durable.
+// syncBatch holds the durable requests read from one connection, and the responses to send after the sync.
 type asked struct {
 	conn     net.Conn
 	requests []byte
 	answers  []byte
 }
 
-// serve answers what comes on a connection, or has it synced.
+// serve handles one connection. It answers non-durable requests directly and queues durable ones for sync.
 func (s *leastServer) serve(conn net.Conn) error {
 	var answers []byte
 	lasting := asked{conn: conn}
@@ -206,7 +208,8 @@ func (s *leastServer) hand(a asked) {
 	}
 }
 
-// sync makes durable what has come, and answers it. After an error it ends the connections.
+// sync is the group commit loop. It writes and syncs all queued requests and then sends their responses. After
+// an error it closes their connections instead.
 func (s *leastServer) sync() (err error) {
 	var block []byte
 	at := int64(0)

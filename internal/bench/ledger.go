@@ -7,13 +7,11 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// MaxErrors is how many records of a run may fail before it is given up.
+// MaxErrors is the number of failed records at which a run is aborted.
 const MaxErrors = 10_000
 
-// Ledger is what the workers of a run learned of their records: how many each
-// has sent, and what became of those that were not acknowledged. It grows with
-// the failures only, of which there are at most MaxErrors and what is in flight
-// when that is reached.
+// Ledger tracks how many records each worker has sent, and the outcome of each record that failed. Its size
+// grows only with failures, which are limited to MaxErrors plus the records in flight at that point.
 type Ledger struct {
 	sent []atomic.Uint64
 
@@ -23,7 +21,7 @@ type Ledger struct {
 	full   chan struct{}
 }
 
-// NewLedger makes the ledger of so many workers.
+// NewLedger returns a ledger for the given number of workers.
 func NewLedger(workers int) *Ledger {
 	return &Ledger{
 		sent:   make([]atomic.Uint64, workers),
@@ -32,7 +30,7 @@ func NewLedger(workers int) *Ledger {
 	}
 }
 
-// Sending notes that a worker is about to send its next record, and says which.
+// Sending allocates the ID of the worker's next record and counts it as sent.
 func (l *Ledger) Sending(worker int) ID {
 	return ID{Worker: worker, N: l.sent[worker].Add(1) - 1}
 }
@@ -40,7 +38,7 @@ func (l *Ledger) Sending(worker int) ID {
 // Sent counts the records that a worker has sent, or is about to send.
 func (l *Ledger) Sent(worker int) uint64 { return l.sent[worker].Load() }
 
-// Failed notes that a record was not acknowledged.
+// Failed marks a record as not acknowledged.
 func (l *Ledger) Failed(id ID, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -53,15 +51,14 @@ func (l *Ledger) Failed(id ID, err error) {
 	}
 }
 
-// outcomeOf says whether a record whose writing failed may be there. Errors
-// that have no code come from the other systems that are compared.
+// outcomeOf returns whether a write that failed with err may have been applied. Errors without a status code
+// come from the other systems in bench/peers.
 func outcomeOf(err error) status.Outcome { return status.Lookup(status.CodeOf(err)).Outcome }
 
-// Full is closed when so many records failed that the run makes no sense.
+// Full returns a channel that is closed once MaxErrors records have failed.
 func (l *Ledger) Full() <-chan struct{} { return l.full }
 
-// Errors counts the records that were not acknowledged; first is why the first
-// was not.
+// Errors returns the number of failed records and the first error.
 func (l *Ledger) Errors() (n uint64, first error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -83,8 +80,7 @@ func (l *Ledger) total() (n uint64) {
 	return n
 }
 
-// fate says what became of a record that was sent: failed is false if it was
-// acknowledged.
+// outcome returns the outcome of a sent record. failed is false if it was acknowledged.
 func (l *Ledger) fate(id ID) (outcome status.Outcome, failed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

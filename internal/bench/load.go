@@ -12,18 +12,18 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// load writes. Its workers run until their share is written, the time is over,
-// or the broker takes no more.
+// load is a write load. Its workers run until they have written their quota, the duration has passed, or the
+// broker keeps failing.
 type load struct {
 	*run
-	// records is how many are written in all; 0 is without end.
+	// records is the total number of records to write, or 0 for no limit.
 	records uint64
-	// unpaced: the rate and the duration of the settings do not count.
+	// unpaced ignores the Rate and Duration settings.
 	unpaced bool
 	times   *Latencies
-	// gate, if not nil, is asked before each record and may wait.
+	// gate, if not nil, is called before each record and may block.
 	gate func(ctx context.Context) error
-	// acked and outage, if not nil, are told of each acknowledgement.
+	// acked and outage, if not nil, are notified of each acknowledgement.
 	acked  *pauses
 	outage *outage
 
@@ -31,8 +31,8 @@ type load struct {
 	began time.Time
 }
 
-// write runs the load and returns how long it took until the last answer. What
-// failed is in the ledger; an error is one of the run.
+// write runs the load and returns the time until the last response. Failed records are reported through the
+// ledger; the error is set only if ctx was canceled.
 func (l *load) write(ctx context.Context) (time.Duration, error) {
 	working, stop := context.WithCancel(ctx)
 	defer stop()
@@ -69,7 +69,7 @@ type worker struct {
 	*load
 	index  int
 	client *client.Client
-	// quota is how many records it writes, pace when at a fixed rate.
+	// quota is the number of records to write, and pace is their schedule.
 	quota uint64
 	pace  pace
 	value []byte
@@ -93,8 +93,8 @@ func (l *load) worker(i int) *worker {
 	return w
 }
 
-// pace is when a worker does what, at a fixed rate of all together. The workers take turns
-// rather than all begin at once. The zero pace is as fast as it goes.
+// pace is one worker's schedule at a fixed overall rate. Workers are staggered so that they do not all send at
+// once. The zero value does not limit the rate.
 type pace struct{ first, every time.Duration }
 
 func paceOf(worker, workers int, rate float64) pace {
@@ -105,8 +105,8 @@ func paceOf(worker, workers int, rate float64) pace {
 	return pace{every * time.Duration(worker) / time.Duration(workers), every}
 }
 
-// wait waits until the n-th time is due, and gives it; at is what time it is, since the load
-// began. It is false if the run ends meanwhile.
+// wait blocks until operation n is due and returns its scheduled time. at is the current time; both are
+// relative to the start of the load. ok is false if ended is closed first.
 func (p pace) wait(ended <-chan struct{}, n uint64, at time.Duration) (due time.Duration, ok bool) {
 	if p.every == 0 {
 		return at, true
@@ -125,8 +125,8 @@ func (p pace) wait(ended <-chan struct{}, n uint64, at time.Duration) (due time.
 	}
 }
 
-// next makes the worker's next record, in the worker's memory. at is when it
-// is sent, or was to be sent at a fixed rate, as a time since the load began.
+// next generates the worker's next record, reusing its value buffer. at is the send time relative to the start
+// of the load. At a fixed rate it is the scheduled time, so that latencies include any queueing delay.
 func (w *worker) next(n uint64) (id ID, rec record.Record, at time.Duration, ok bool) {
 	if n >= w.quota || w.ctx.Err() != nil {
 		return id, rec, at, false
@@ -150,7 +150,7 @@ func (w *worker) next(n uint64) (id ID, rec record.Record, at time.Duration, ok 
 
 func (w *worker) topic(n uint64) string { return w.names[w.content.plan.Topic(w.index, n)] }
 
-// unbatched writes one record a request, one after the other.
+// unbatched writes records sequentially, one per request.
 func (w *worker) unbatched() {
 	for n := uint64(0); ; n++ {
 		id, rec, at, ok := w.next(n)
@@ -168,7 +168,7 @@ func (w *worker) unbatched() {
 	}
 }
 
-// answered notes the acknowledgement of a record that was sent at a time.
+// recordAck records the acknowledgement of a record that was sent at the given time.
 func (w *worker) answered(sent time.Duration) {
 	w.acked.beat()
 	w.outage.acked(w.index, w.began.Add(sent))
@@ -177,14 +177,13 @@ func (w *worker) answered(sent time.Duration) {
 
 // batched writes through a producer.
 func (w *worker) batched() {
-	compression, _ := compressionOf(w.Compression) // complete has checked it
+	compression, _ := compressionOf(w.Compression) // already validated by Settings.complete
 	buffer := max(w.Buffer/w.content.plan.Workers, 1)
 	p := w.client.NewProducer(w.topic(0), client.BatchBytes(w.BatchBytes), client.Linger(w.Linger),
 		client.MaxInFlight(w.InFlight), client.MaxBuffered(buffer), client.WithCompression(compression))
 
-	// The answers come in the order of the records, so a ring of times is
-	// enough. It has room for what the buffer holds and one more, thus a place
-	// is free again before it is needed.
+	// Callbacks run in record order, so a ring buffer is enough for the send times. It is larger than the
+	// producer's buffer, so a slot is always free before it is reused.
 	ring := make([]time.Duration, ringSize(buffer/w.Payload+2))
 	mask := uint64(len(ring) - 1)
 	answered := w.ledger.Sent(w.index)
@@ -206,10 +205,10 @@ func (w *worker) batched() {
 		}
 	}
 	w.sendAll(p, ring, mask, broken, done)
-	_ = p.Close(w.ctx) // the callbacks know what failed
+	_ = p.Close(w.ctx) // failures are reported through the callbacks
 }
 
-// sendAll sends until next has no more or the producer is broken.
+// sendAll sends records until next returns false or the producer fails permanently.
 func (w *worker) sendAll(
 	p *client.Producer, ring []time.Duration, mask uint64, broken <-chan struct{}, done func(error),
 ) {
@@ -231,10 +230,10 @@ func (w *worker) sendAll(
 	}
 }
 
-// ringSize is the power of two that is at least n.
+// ringSize rounds n up to a power of two.
 func ringSize(n int) int { return 1 << bits.Len(uint(n-1)) }
 
-// final says that after err nothing more is worth trying.
+// isFatal reports whether a worker should stop after err.
 func final(err error) bool {
 	switch status.CodeOf(err) {
 	case status.Overloaded, status.DiskFull, status.Timeout, status.LimitReached:

@@ -14,12 +14,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// badLogins are HTTPS connections that try a wrong token in turn. They are kept, since a host that is refused so often gets few
-// handshakes.
+// badLogins sends requests with an invalid token over a pool of HTTPS connections, round-robin. The connections
+// are reused because the broker limits the TLS handshakes of a host with many failed logins.
 type badLogins struct {
 	conns []net.Conn
 	in    bufio.Reader
-	// tried are the logins that were sent, refused those whose answer was read.
+	// tried counts the requests sent, and refused the responses read.
 	tried, refused int
 }
 
@@ -55,7 +55,7 @@ func (l *badLogins) try() error {
 	return err
 }
 
-// drain reads the answers that are left.
+// drain reads the outstanding responses.
 func (l *badLogins) drain() (err error) {
 	for err == nil && l.refused < l.tried {
 		err = l.readRefusal()

@@ -12,17 +12,17 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// meters are the broker's counters at one moment, by name and labels as its
-// /metrics has them; of a cluster the sums of all nodes. Nil if they cannot be had.
+// metricValues is a snapshot of /metrics, keyed by name and labels and summed over the nodes of a cluster. It
+// is nil if metrics are unavailable.
 type meters map[string]float64
 
-// scrapeLimit bounds one look at the meters: in time, and in bytes.
+// scrapeTimeout and scrapeBytes limit the duration and size of one scrape.
 const (
 	scrapeLimit = 10 * time.Second
 	scrapeBytes = 4 << 20
 )
 
-// scrape reads the meters of the brokers whose HTTP ports are at addrs.
+// scrape fetches and sums the metrics of the brokers at the given HTTP addresses.
 func scrape(ctx context.Context, addrs []string) (sum meters, err error) {
 	for _, addr := range addrs {
 		m, err := scrapeOne(ctx, addr)
@@ -57,8 +57,7 @@ func scrapeOne(ctx context.Context, addr string) (meters, error) {
 	return parseMeters(io.LimitReader(resp.Body, scrapeBytes))
 }
 
-// parseMeters reads the text format of Prometheus: a name with its labels, a
-// space, a value.
+// parseMetrics parses the Prometheus text format: a name with labels, a space and a value.
 func parseMeters(r io.Reader) (meters, error) {
 	m := meters{}
 	lines := bufio.NewScanner(r)
@@ -80,7 +79,7 @@ func parseMeters(r io.Reader) (meters, error) {
 	return m, nil
 }
 
-// The names of the meters that are looked at.
+// Names of the metrics that the benchmarks use.
 const (
 	meterCPU    = "process_cpu_seconds_total"
 	meterMemory = "process_resident_memory_bytes"
@@ -92,7 +91,7 @@ func meterSyncs(kind string) string { return `quire_fsync_seconds_count{kind="` 
 // syncKinds are the reasons for which the broker calls fdatasync.
 var syncKinds = []string{"journal", "direct", "checkpoint"}
 
-// usage is what the broker spent between two looks.
+// usage is the broker's resource usage between two scrapes.
 type usage struct{ before, after meters }
 
 func (u usage) known() bool { return u.before != nil && u.after != nil }
@@ -101,7 +100,7 @@ func (u usage) of(name string) float64 { return u.after[name] - u.before[name] }
 
 func (u usage) cpu() time.Duration { return time.Duration(u.of(meterCPU) * float64(time.Second)) }
 
-// syncs counts the calls of fdatasync by their reason, and all of them.
+// syncs returns the number of fdatasync calls by reason, and in total.
 func (u usage) syncs() (by map[string]uint64, all uint64) {
 	by = map[string]uint64{}
 	for _, kind := range syncKinds {
@@ -111,7 +110,7 @@ func (u usage) syncs() (by map[string]uint64, all uint64) {
 	return by, all
 }
 
-// flushBytes is how much an acknowledged write made durable at a time.
+// flushBytes returns the average number of produced bytes per sync on the write path.
 func (u usage) flushBytes() int {
 	by, _ := u.syncs()
 	n := by["journal"] + by["direct"]

@@ -22,29 +22,30 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// HTTPSettings say what is asked of the HTTP server.
+// HTTPSettings configures the HTTP benchmark.
 type HTTPSettings struct {
 	// Payload is the size of each value.
 	Payload int `json:"payload_bytes"`
-	// Connections append one record a request, for Duration.
+	// Connections is the number of connections that append one record per request for Duration.
 	Connections int           `json:"connections"`
 	Duration    time.Duration `json:"-"`
-	// Records are written as one body of lines, and read back.
+	// Records is the number of records written in one JSON lines body and then read back.
 	Records int `json:"records"`
-	// Streams follow a topic that takes Rate records a second, for Duration.
+	// Streams is the number of event streams that follow a topic receiving Rate records per second for
+	// Duration.
 	Streams int `json:"streams"`
 	Rate    int `json:"rate_per_second"`
 }
 
-// HTTPDefaults are those of `quire bench http`.
+// HTTPDefaults returns the default settings of `quire bench http`.
 func HTTPDefaults() HTTPSettings {
 	return HTTPSettings{Payload: 256, Connections: 64, Duration: 5 * time.Second, Records: 1_000_000, Streams: 1000, Rate: 30}
 }
 
-// HTTPResult is what a run has measured.
+// HTTPResult is the result of the HTTP benchmark.
 type HTTPResult struct {
 	HTTPSettings
-	// Appends are those of one record each, with the times of their answers.
+	// Appends and AppendTimes are the rate and latency of single-record appends.
 	Appends       float64   `json:"appends_per_second"`
 	AppendTimes   Quantiles `json:"append"`
 	RecordsIn     float64   `json:"records_in_per_second"`
@@ -52,11 +53,11 @@ type HTTPResult struct {
 	Events        uint64    `json:"events"`
 	EventTimes    Quantiles `json:"event"`
 	BytesOfStream float64   `json:"bytes_a_stream"`
-	// CPU is the time that the broker's processors took for each record, which a busy machine changes little.
+	// CPU is the broker's CPU time per record, which is largely unaffected by other load on the machine.
 	CPU HTTPCosts `json:"broker_cpu"`
 }
 
-// HTTPCosts are those of a record, in microseconds.
+// HTTPCosts holds CPU times per record, in microseconds.
 type HTTPCosts struct {
 	Append float64 `json:"append_us"`
 	In     float64 `json:"in_us"`
@@ -64,7 +65,7 @@ type HTTPCosts struct {
 	Event  float64 `json:"event_us"`
 }
 
-// HTTP starts a broker and measures its HTTP server. It is an error if a record is missing anywhere.
+// HTTP starts a broker and benchmarks its HTTP server. It returns an error if any record is missing.
 func HTTP(ctx context.Context, s HTTPSettings, opts Options) (_ *HTTPResult, err error) {
 	if s.Payload < 20 || s.Connections < 1 || s.Records < 1 || s.Streams < 1 || s.Rate < 1 || s.Duration <= 0 {
 		return nil, status.New(status.UsageError, "each number is to be at least 1, and a value has at least 20 bytes")
@@ -99,14 +100,14 @@ func HTTP(ctx context.Context, s HTTPSettings, opts Options) (_ *HTTPResult, err
 	return h.result, nil
 }
 
-// overHTTP is one run.
+// overHTTP holds the state of one HTTP benchmark run.
 type overHTTP struct {
 	HTTPSettings
 	addr   string
 	result *HTTPResult
 }
 
-// create makes a topic, and gives the path of its records.
+// create creates a topic and returns the URL path of its records.
 func (h *overHTTP) create(ctx context.Context, topic string) (string, error) {
 	path := "/v1/topics/" + topic
 	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+h.addr+path, nil)
@@ -117,7 +118,7 @@ func (h *overHTTP) create(ctx context.Context, topic string) (string, error) {
 	return path + "/records", err
 }
 
-// answered reads an answer whole.
+// readResponse reads and closes the response body. A status of 300 or more is an error.
 func answered(resp *http.Response, err error) ([]byte, error) {
 	if err != nil {
 		return nil, err
@@ -130,7 +131,7 @@ func answered(resp *http.Response, err error) ([]byte, error) {
 	return body, err
 }
 
-// cost runs work, and gives what it cost the broker for each of the records that it says it had.
+// cost runs work and stores the broker's CPU time per record in *into. work returns the number of records.
 func (h *overHTTP) cost(ctx context.Context, into *float64, work func() (records float64, err error)) error {
 	before, err := scrape(ctx, []string{h.addr})
 	if err != nil {
@@ -145,7 +146,7 @@ func (h *overHTTP) cost(ctx context.Context, into *float64, work func() (records
 	return err
 }
 
-// appends writes one record a request, on all connections at once.
+// appends measures single-record appends on all connections concurrently.
 func (h *overHTTP) appends(ctx context.Context) error {
 	path, err := h.create(ctx, "single")
 	if err != nil {
@@ -176,7 +177,7 @@ func (h *overHTTP) appends(ctx context.Context) error {
 	return err
 }
 
-// each calls work for so many connections at once. The first that fails ends the others.
+// each runs work concurrently on n new connections. The first error cancels the others.
 func (h *overHTTP) each(ctx context.Context, n int, work func(i int, c net.Conn, in *bufio.Reader) error) error {
 	working, ctx := errgroup.WithContext(ctx)
 	for i := range n {
@@ -194,10 +195,10 @@ func (h *overHTTP) each(ctx context.Context, n int, work func(i int, c net.Conn,
 	return working.Wait()
 }
 
-// repeated is a body of a line that comes again and again.
+// repeatReader is a request body that repeats the same lines.
 type repeated struct {
 	lines []byte
-	size  int64 // of what is left
+	size  int64 // bytes remaining
 	at    int
 }
 
@@ -243,7 +244,7 @@ func (h *overHTTP) lines(ctx context.Context) error {
 	})
 }
 
-// readAll reads the records of the body back.
+// readAll reads back the records that lines wrote.
 func (h *overHTTP) readAll(ctx context.Context, path string) error {
 	for n, cursor := 0, "start"; n < h.Records; {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+h.addr+path+"?from="+cursor, nil)
@@ -264,7 +265,7 @@ func (h *overHTTP) readAll(ctx context.Context, path string) error {
 	return nil
 }
 
-// events has many streams follow a topic, whose records are the times at which they were written.
+// events measures delivery latency to many event streams. Each record carries its send time.
 func (h *overHTTP) events(ctx context.Context) error {
 	path, err := h.create(ctx, "events")
 	if err != nil {
@@ -320,7 +321,7 @@ func (h *overHTTP) events(ctx context.Context) error {
 	return err
 }
 
-// write writes so many records at the rate, and looks at the broker's memory when half of them are there.
+// write writes n records at the configured rate, and samples the broker's memory halfway through.
 func (h *overHTTP) write(ctx context.Context, path string, n int, before float64) error {
 	ticker := time.NewTicker(time.Second / time.Duration(h.Rate))
 	defer ticker.Stop()
@@ -349,7 +350,7 @@ func (h *overHTTP) write(ctx context.Context, path string, n int, before float64
 	return nil
 }
 
-// inUse is the memory that the broker has in use, without what it only has not let go of yet.
+// inUse forces a garbage collection in the broker and returns its heap and stack memory in use.
 func (h *overHTTP) inUse(ctx context.Context) (float64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+h.addr+"/debug/pprof/heap?gc=1", nil)
 	if err != nil {

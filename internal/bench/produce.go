@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// produce measures writing: from the sending of a record to its
-// acknowledgement.
+// produce measures write throughput and the latency from send to acknowledgement.
 func (r *run) produce(ctx context.Context) error {
 	if err := r.floorBefore(ctx); err != nil {
 		return err
@@ -37,9 +36,8 @@ func (r *run) produce(ctx context.Context) error {
 	return err
 }
 
-// warm writes to each topic before anything is measured: the first record of a
-// topic has its segment made, which costs two more rounds. It says how many
-// records were acknowledged.
+// warm writes to each topic before the measurement, because a topic's first record creates its segment, which
+// costs two extra commit rounds. It returns the number of acknowledged records.
 func (r *run) warm(ctx context.Context) (uint64, error) {
 	r.tell("writing the first records")
 	workers := uint64(r.content.plan.Workers)

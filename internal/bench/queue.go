@@ -10,8 +10,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// queue measures workers that share a work queue: each claims records that were written
-// before, and acknowledges them.
+// queue writes all records first, and then measures workers that claim and acknowledge them from a queue.
 func (r *run) queue(ctx context.Context) error {
 	if err := r.floorBefore(ctx); err != nil {
 		return err
@@ -27,7 +26,7 @@ func (r *run) queue(ctx context.Context) error {
 	for i := range r.Workers {
 		q.Queues = append(q.Queues, &quireQueue{q: r.clients[i%len(r.clients)].Queue(r.names[0], readerName)})
 	}
-	if _, err := r.clients[0].Queue(r.names[0], readerName).Set(ctx, nil); err != nil { // makes it
+	if _, err := r.clients[0].Queue(r.names[0], readerName).Set(ctx, nil); err != nil { // creates the queue
 		return err
 	}
 	r.tell("claiming and acknowledging")
@@ -48,27 +47,27 @@ func (r *run) queue(ctx context.Context) error {
 	return r.floorAfter(ctx)
 }
 
-// QueueTimes are those of the claims of a queue.
+// QueueTimes reports the latency of claims.
 type QueueTimes struct {
 	ClaimP50  float64 `json:"claim_p50_us"`
 	ClaimP99  float64 `json:"claim_p99_us"`
 	ClaimP999 float64 `json:"claim_p999_us"`
 	ClaimMax  float64 `json:"claim_max_us"`
-	// Left is how many records the queue still had at the end.
+	// Left is the number of records still in the queue at the end.
 	Left uint64 `json:"left"`
 }
 
-// WorkQueue is a queue as one worker reaches it.
+// WorkQueue is one worker's handle on a queue.
 type WorkQueue interface {
-	// Claim gives up to n records; none says that there is none now.
+	// Claim returns up to n records, or none if the queue has none available.
 	Claim(ctx context.Context, n int) ([]record.Record, error)
-	// Ack settles what the claim before gave, for good.
+	// Ack acknowledges the records of the previous claim.
 	Ack(ctx context.Context) error
-	// Depth counts the records of the queue that are not settled.
+	// Depth returns the number of unacknowledged records in the queue.
 	Depth(ctx context.Context) (uint64, error)
 }
 
-// quireQueue is Quire's.
+// quireQueue implements WorkQueue for Quire.
 type quireQueue struct {
 	q        *client.Queue
 	wait     time.Duration
@@ -93,29 +92,28 @@ func (q *quireQueue) Depth(ctx context.Context) (uint64, error) {
 	return info.Depth, err
 }
 
-// QueueLoad empties a queue, and checks what it hands out: each record once.
+// QueueLoad drains a queue and verifies that no record is delivered twice.
 type QueueLoad struct {
-	// Settings have the Batch, and the Rate and the Duration, if there are to be any.
+	// Settings supplies Batch and, optionally, Rate and Duration.
 	Settings
-	// Queues has one for each worker.
+	// Queues holds one handle per worker.
 	Queues []WorkQueue
-	// Content and Ledger are those of the records that the queue has.
+	// Content and Ledger describe the records that were written to the queue.
 	Content *Content
 	Ledger  *Ledger
-	// Cycles are the times of claims and acknowledgements together, which at a fixed rate
-	// count from when the claim was due. Claims are those of the claims alone.
+	// Cycles holds the latencies of claim plus acknowledgement, measured at a fixed rate from the claim's
+	// scheduled time. Claims holds the latencies of the claims alone.
 	Cycles, Claims *Latencies
 
 	began time.Time
 	mu    sync.Mutex
-	// handed and acked are the records, by their writers.
+	// delivered and acked are sets of sequence numbers, indexed by writer.
 	handed, acked   []bitmap
 	nHanded, nAcked uint64
-	over            time.Time // of the last acknowledgement
+	over            time.Time // time of the last acknowledgement
 }
 
-// Work has the workers claim and acknowledge until all is done or the time is over. It says how
-// long that took.
+// Work runs the workers until the queue is empty or Duration has passed, and returns the elapsed time.
 func (l *QueueLoad) Work(ctx context.Context) (time.Duration, error) {
 	l.Cycles, l.Claims = NewLatencies(), NewLatencies()
 	l.handed, l.acked = make([]bitmap, l.Content.plan.Workers), make([]bitmap, l.Content.plan.Workers)
@@ -148,14 +146,14 @@ func (l *QueueLoad) Acked() uint64 {
 	return l.nAcked
 }
 
-// Times sums up the claims.
+// Times summarizes the claim latencies.
 func (l *QueueLoad) Times() *QueueTimes {
 	q := l.Claims.Quantiles()
 	return &QueueTimes{q.P50, q.P99, q.P999, q.Max, l.Ledger.Acked() - l.Acked()}
 }
 
-// hasAll says whether the queue has what was written and not acknowledged, when nothing is in
-// flight.
+// checkDepth verifies that the queue's depth equals the records written minus the records consumed. No request
+// may be in flight.
 func (l *QueueLoad) hasAll(ctx context.Context) error {
 	depth, err := l.Queues[0].Depth(ctx)
 	if want := l.Ledger.Acked() - l.Acked(); err == nil && depth != want {
@@ -164,7 +162,7 @@ func (l *QueueLoad) hasAll(ctx context.Context) error {
 	return err
 }
 
-// work is what one worker does.
+// work runs one worker.
 func (l *QueueLoad) work(ctx context.Context, worker int) error {
 	q, pace := l.Queues[worker], paceOf(worker, len(l.Queues), l.Rate/float64(l.Batch))
 	got := time.Now()
@@ -178,7 +176,7 @@ func (l *QueueLoad) work(ctx context.Context, worker int) error {
 		if err != nil {
 			return err
 		}
-		if len(recs) == 0 { // others have the last ones, or there is something wrong
+		if len(recs) == 0 { // other workers hold the last records, or the queue is stuck
 			if time.Since(got) > patience {
 				return status.New(status.Unavailable, "the queue has handed out nothing for %s", patience)
 			}
@@ -199,15 +197,15 @@ func (l *QueueLoad) work(ctx context.Context, worker int) error {
 	return nil
 }
 
-// more says whether there are records that nobody was given yet.
+// more reports whether any records have not been delivered yet.
 func (l *QueueLoad) more() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.nHanded < l.Ledger.Acked()
 }
 
-// take checks records that were handed out. They come a second time only if their lease has
-// ended, for which no worker leaves them enough time.
+// take verifies claimed records. A redelivery is an error, because workers acknowledge long before a lease
+// expires.
 func (l *QueueLoad) take(recs []record.Record) ([]ID, error) {
 	ids := make([]ID, len(recs))
 	for i, rec := range recs {
@@ -232,7 +230,7 @@ func (l *QueueLoad) take(recs []record.Record) ([]ID, error) {
 	return ids, nil
 }
 
-// settle notes that records were acknowledged just now.
+// markAcked marks records as acknowledged and returns the current time.
 func (l *QueueLoad) settle(ids []ID) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()

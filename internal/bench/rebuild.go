@@ -7,9 +7,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// rebuild fills a cache, kills the broker that serves it, and measures how long it takes
-// until a value is read again: from the broker that is started anew, which has to read the
-// log, or from another one of a cluster.
+// rebuild fills a cache, kills its broker, and measures the time until a get succeeds again. The get is served
+// by the restarted broker, which must replay the log, or by another node of the cluster.
 func (r *run) rebuild(ctx context.Context) error {
 	if err := r.fill(ctx); err != nil {
 		return err
@@ -49,12 +48,12 @@ func (r *run) rebuild(ctx context.Context) error {
 	return nil
 }
 
-// rebuildSample is how many values are compared.
+// rebuildSample is the number of keys verified after the restart.
 const rebuildSample = 1000
 
-// hasKey compares the value of a key that fill has written.
+// hasKey verifies that key i has the value that fill wrote.
 func (r *run) hasKey(ctx context.Context, i int) error {
-	c := r.clients[len(r.clients)-1] // of a cluster, one whose first broker is not killed
+	c := r.clients[len(r.clients)-1] // in a cluster, a client not connected to the killed node
 	item, found, err := c.Cache(r.names[0]).Get(ctx, r.content.keys[i])
 	if err == nil && (!found || !r.isValueOf(i, item.Value)) {
 		err = status.New(status.DataCorrupt, "key %x has not the value that was put", r.content.keys[i])

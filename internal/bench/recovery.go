@@ -9,8 +9,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// recovery kills a broker that is being written to and measures the start
-// after it: until the broker serves, and until the first record is fetched.
+// recovery kills a broker under write load and measures its restart: the time until it is ready, and until the
+// first record is fetched.
 func (r *run) recovery(ctx context.Context) error {
 	if err := r.writeUntilKilled(ctx); err != nil {
 		return err
@@ -51,7 +51,7 @@ func (r *run) recovery(ctx context.Context) error {
 	return r.verifyRecovered(ctx)
 }
 
-// verifyRecovered compares all and counts what was there by luck.
+// verifyRecovered verifies all records and counts the unacknowledged ones that survived.
 func (r *run) verifyRecovered(ctx context.Context) error {
 	if !r.Verify {
 		return nil
@@ -63,8 +63,8 @@ func (r *run) verifyRecovered(ctx context.Context) error {
 	return err
 }
 
-// writeUntilKilled writes and kills the broker when enough was sent, with
-// writes under way.
+// writeUntilKilled runs the write load and kills the broker, with writes in flight, once enough records have
+// been sent.
 func (r *run) writeUntilKilled(ctx context.Context) error {
 	enough := r.Records
 	r.tell("writing %d records, then kill -9", enough)

@@ -16,8 +16,10 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// The p99 of a machine drifts by more than what is measured here. So writers never stop, and time is cut into slices: bad logins
-// go to the broker, to nobody, to a minimal server, and so on. A refusal that is held back comes in a slice of its own kind.
+// A machine's p99 latency drifts by more than the effect measured here. So the writers run continuously, while
+// short time slices rotate between three modes: bad logins go to the broker, nowhere, or to the baseline
+// server. The slice length is chosen so that a delayed rejection falls into a slice of the same mode as its
+// request.
 const (
 	sliceBroker = iota
 	sliceQuiet
@@ -29,7 +31,7 @@ const (
 
 func sliceAt(at time.Duration) int { return int(at/sliceTime) % sliceKinds }
 
-// refusals measures what others notice of bad logins.
+// refusals measures how a flood of failed logins affects the latency of writers.
 func (r *run) refusals(ctx context.Context, b *fleet.Broker, url string, times *SecureTimes) error {
 	r.tell("writing beside %d bad logins a second, and without", r.Logins)
 	least, leastPin, err := r.launchRefuser(ctx)
@@ -59,7 +61,7 @@ func (r *run) refusals(ctx context.Context, b *fleet.Broker, url string, times *
 		times.Refused, err = r.flood(trying, began, [sliceKinds]*badLogins{sliceBroker: &atBroker, sliceLeast: &atLeast})
 		return err
 	})
-	tasks.Pause(ctx, transport.SlowRefusal) // until answers come as fast as requests
+	tasks.Pause(ctx, transport.SlowRefusal) // wait until responses arrive at the request rate
 	p99, err := r.writeInSlices(ctx, c, began)
 	stop()
 	times.Refusals, times.LeastRefusals = p99[sliceBroker]/p99[sliceQuiet], p99[sliceLeast]/p99[sliceQuiet]
@@ -68,7 +70,7 @@ func (r *run) refusals(ctx context.Context, b *fleet.Broker, url string, times *
 
 const refusalsTopic = "beside-refusals"
 
-// flood tries logins until ctx ends, and says how many a second went to the broker in its slices.
+// flood sends bad logins until ctx is canceled, and returns the rate sent to the broker during its slices.
 func (r *run) flood(ctx context.Context, began time.Time, to [sliceKinds]*badLogins) (perSecond float64, err error) {
 	pace := paceOf(0, 1, float64(r.Logins))
 	for n := uint64(0); err == nil && ctx.Err() == nil; n++ {
@@ -80,7 +82,7 @@ func (r *run) flood(ctx context.Context, began time.Time, to [sliceKinds]*badLog
 	return float64(to[sliceBroker].tried*sliceKinds) / time.Since(began).Seconds(), err
 }
 
-// writeInSlices gives the p99 in each kind of slice.
+// writeInSlices writes continuously and returns the p99 latency for each kind of slice.
 func (r *run) writeInSlices(ctx context.Context, c *client.Client, began time.Time) (p99 [sliceKinds]float64, err error) {
 	times := [sliceKinds]*Latencies{NewLatencies(), NewLatencies(), NewLatencies()}
 	end := time.Since(began) + sliceKinds*time.Duration(r.Alternations)*r.Duration

@@ -15,8 +15,9 @@ import (
 	"github.com/quirelog/quire/internal/transport"
 )
 
-// Refuse is the minimal server for bad logins: it reads one, waits as a broker does, and writes a fixed answer. It tells out where it
-// listens, as a broker does, and serves until ctx ends.
+// Refuse runs the baseline server for failed logins until ctx is canceled. It reads each request, applies the
+// same delay as a broker, and sends a fixed 401 response. Like a broker, it writes a ready line with its
+// address to out.
 func Refuse(ctx context.Context, listen string, out io.Writer) error {
 	authority, err := transport.NewAuthority()
 	if err != nil {
@@ -58,7 +59,8 @@ func refuse(ctx context.Context, nc net.Conn) {
 	}
 }
 
-// launchRefuser starts that as a process of its own. In this one it would be woken for less than a broker is.
+// launchRefuser starts Refuse in a separate process. In this process, its wakeups would be cheaper than a
+// broker's and skew the comparison.
 func (r *run) launchRefuser(ctx context.Context) (_ *fleet.Broker, pin string, _ error) {
 	p, err := fleet.Launch(ctx, fleet.Command{Line: r.Refuser, Env: r.Env, Log: filepath.Join(r.home, "refuser.log")}, startLimit)
 	if err != nil {

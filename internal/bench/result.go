@@ -5,44 +5,45 @@ import (
 	"time"
 )
 
-// Result is what a run tells. Its names in JSON are stable; what could not be
-// measured is null.
+// Result is the result of a run. Its JSON keys are stable, and values that could not be measured are null.
 type Result struct {
 	Shape    string   `json:"shape"`
 	Settings Settings `json:"settings"`
 	Machine  Machine  `json:"machine"`
 
-	// Operations are records acknowledged (produce, groups, queue), read (fetch, group), delivered
-	// (fanout) or recovered (recovery) in Seconds. Bytes are those of keys and
-	// values.
+	// Operations is the number of records acknowledged (produce, groups, queue), read (fetch, group), delivered
+	// (fanout) or recovered (recovery) in Seconds. BytesPerSecond counts keys and values.
 	Operations     uint64  `json:"operations"`
 	Seconds        float64 `json:"seconds"`
 	PerSecond      float64 `json:"per_second"`
 	BytesPerSecond float64 `json:"bytes_per_second"`
-	// Latency says what the quantiles are of.
+	// Latency describes what the quantiles measure.
 	Latency string `json:"latency"`
 	Quantiles
-	// CPU is the broker's time for one operation, GeneratorCPU that of this
-	// process, verification included where it goes on at the same time.
+	// CPU is the broker's CPU time per operation. GeneratorCPU is the same for this process, including any
+	// verification done during the measurement.
 	CPU          *float64 `json:"cpu_us_per_op"`
 	GeneratorCPU *float64 `json:"generator_cpu_us_per_op"`
-	// Memory is what the broker had resident when the run was over.
+	// Memory is the broker's resident memory at the end of the run.
 	Memory *uint64 `json:"broker_memory_bytes"`
-	// Fdatasyncs is how often the broker called fdatasync meanwhile, Syncs how
-	// often for which reason.
+	// Fdatasyncs counts the broker's fdatasync calls during the run, and Syncs breaks them down by reason.
 	Fdatasyncs *uint64           `json:"fdatasyncs"`
 	Syncs      map[string]uint64 `json:"fdatasyncs_by_reason"`
 
-	// Errors counts records that were not acknowledged. Verified says that all
-	// others were read back and compared, in order.
+	// Errors counts the records that were not acknowledged. Verified is set if all others were read back and
+	// checked, including their order.
 	Errors   uint64 `json:"errors"`
 	Verified bool   `json:"verified"`
 
-	// Floor is there for topics that sync each write, and for reading. The
-	// ratios are P50 to its small sync and to one that is answered over TCP,
-	// PerSecond, and writes, to what the least server answers, and BytesPerSecond, in as many
-	// copies as the brokers write, to its growing file, also to the one that is received, or
-	// for reading to its stream.
+	// Floor is set for topics that sync every write, and for the fetch workload. The ratios below compare the
+	// run with it:
+	//
+	//   - P50ToSync and P50ToAnswered divide P50 by SyncP50 and AnsweredP50.
+	//   - RateToAnswered divides PerSecond by AnsweredRate.
+	//   - WritesToAnswered divides WritesPerSecond by AnsweredWrites.
+	//   - BytesToFloor and BytesToReceived divide BytesPerSecond, times the number
+	//     of replicas, by Growing and Received. For fetch, BytesToFloor divides
+	//     BytesPerSecond by Streaming.
 	Floor            *Floor   `json:"floor"`
 	P50ToSync        *float64 `json:"p50_to_sync"`
 	P50ToAnswered    *float64 `json:"p50_to_answered_sync"`
@@ -64,7 +65,7 @@ type Result struct {
 	*TopicsTimes     `json:",omitempty"`
 }
 
-// Machine is what the run ran on, without anything that names it.
+// Machine describes the host of a run, without identifying it.
 type Machine struct {
 	Cores      int    `json:"cores"`
 	OS         string `json:"os"`
@@ -82,22 +83,22 @@ func MachineOf(dir string) Machine {
 	}
 }
 
-// RecoveryTimes are what the start after a kill took.
+// RecoveryTimes reports the duration of a restart after a kill.
 type RecoveryTimes struct {
-	// Ready and First count from the start of the process: until it served,
-	// and until the first record was fetched. Replay is the broker's own
-	// figure for its recovery.
+	// Ready and First are the times from process start until the broker was ready and until the first record
+	// was fetched. Replay is the recovery time that the broker reports.
 	Ready  float64 `json:"ready_us"`
 	First  float64 `json:"first_record_us"`
 	Replay float64 `json:"replay_us"`
-	// Acknowledged and Unknown are what was known of the records when the
-	// broker was killed; UnknownThere how many of the latter it has.
+	// Acknowledged and Unknown count the records by their outcome at the time of the kill. UnknownThere counts
+	// the unknown records that survived.
 	Acknowledged uint64 `json:"acknowledged"`
 	Unknown      uint64 `json:"unknown"`
 	UnknownThere uint64 `json:"unknown_there"`
 }
 
-// Count fills in operations, of so many bytes each, and what follows from them.
+// Count sets the operation count, the duration and the derived rates. weight is the size of one operation in
+// bytes.
 func (r *Result) Count(operations uint64, took time.Duration, weight float64) {
 	r.Operations, r.Seconds = operations, took.Seconds()
 	if took > 0 {
@@ -106,7 +107,7 @@ func (r *Result) Count(operations uint64, took time.Duration, weight float64) {
 	}
 }
 
-// spent fills in what the broker and this process used.
+// setUsage fills in the resource usage of the broker and of this process.
 func (r *Result) spent(u usage, own time.Duration, ownKnown bool) {
 	each := func(d time.Duration) *float64 {
 		v := micros(d) / float64(max(r.Operations, 1))
@@ -125,7 +126,7 @@ func (r *Result) spent(u usage, own time.Duration, ownKnown bool) {
 	r.Syncs, r.Fdatasyncs = by, &all
 }
 
-// ratios compares with the floor.
+// ratios computes the ratios to the Floor.
 func (r *Result) ratios() {
 	f := r.Floor
 	if f == nil {

@@ -15,57 +15,55 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Options say where a run happens. Either Program or Addr must be set.
+// Options configures the environment of a run. Either Program or Addr must be set.
 type Options struct {
-	// Program is the command line that runs a broker; flags for the data
-	// directory and the addresses are added to it. Env is its environment.
+	// Program is the command line that runs a broker; flags for the data directory and the addresses are
+	// appended to it. Env is its environment.
 	Program []string
 	Env     []string
-	// Refuser is the command line that runs Refuse, for the shape Secure.
+	// Refuser is the command line that runs Refuse. Only the Secure workload needs it.
 	Refuser []string
-	// Addr is a broker that runs already, and Metrics its HTTP address, if its
-	// meters are to be read.
+	// Addr is the address of an existing broker to use. Metrics is its HTTP address, if its metrics should be
+	// read.
 	Addr, Metrics string
-	// Dir is the directory in which temporary ones are made: for the broker's
-	// data and to measure the floor. Empty is the system's.
+	// Dir is the parent of the temporary directory for the broker's data and the baseline measurements. If it
+	// is empty, the system default is used.
 	Dir string
-	// Timeout is how long the run waits for a broker that does not answer; 0 is
-	// the client's default.
+	// Timeout is how long to wait for an unreachable broker. Zero means the client's default.
 	Timeout time.Duration
-	// FloorTime is how long each part of the floor is measured; 0 is a second.
+	// FloorTime is the duration of each baseline measurement. Zero means one second.
 	FloorTime time.Duration
-	// Tell is told what the run does; nil tells nobody.
+	// Tell, if not nil, receives progress messages.
 	Tell func(what string)
 }
 
-// run is one run.
+// run holds the state of one benchmark run.
 type run struct {
 	Options
 	Settings
 	shape shape
 
-	// home is the temporary directory of the run, data the broker's in it.
+	// home is the run's temporary directory, and data is the broker's directory inside it.
 	home, data string
 	broker     *fleet.Broker
 	cluster    *cluster
-	// meters are the HTTP addresses of the brokers whose meters are read.
+	// metricsAddrs holds the HTTP addresses of the brokers to scrape.
 	meters  []string
 	clients []*client.Client
-	// names are the topics.
+	// names holds the topic names.
 	names []string
 
 	content *Content
 	ledger  *Ledger
-	// of the floor
+	// syncs and answered hold the latencies measured by syncFloor.
 	syncs, answered *Latencies
 	result          *Result
-	// measured says that the result has its figures.
+	// measured is set once the result contains measurements.
 	measured bool
 }
 
-// Run runs a shape. When it was measured and yet something is wrong (a record
-// is lost, or some were not acknowledged) there is both a result and an error.
-// It ends every process that it has started and removes what it has written.
+// Run runs the named workload. It returns both a result and an error if the measurement completed but records
+// were lost or not acknowledged. It stops every process that it started and removes the data that it wrote.
 func Run(ctx context.Context, shape string, s Settings, opts Options) (*Result, error) {
 	r, err := newRun(shape, s, opts)
 	if err != nil {
@@ -98,7 +96,7 @@ func newRun(shape string, s Settings, opts Options) (*run, error) {
 	}, nil
 }
 
-// run is Run.
+// run sets up the broker, runs the workload and cleans up.
 func (r *run) run(ctx context.Context) (_ *Result, err error) {
 	remove, err := r.prepare()
 	if err != nil {
@@ -120,7 +118,7 @@ func (r *run) run(ctx context.Context) (_ *Result, err error) {
 	return r.result, err
 }
 
-// measure runs the shape.
+// measure runs the workload and checks for failed records.
 func (r *run) measure(ctx context.Context) error {
 	if err := r.shape.run(r, ctx); err != nil {
 		return err
@@ -128,13 +126,13 @@ func (r *run) measure(ctx context.Context) error {
 	return r.failures()
 }
 
-// count notes what was done, of which the result speaks from now on.
+// count stores the operation count and duration, and marks the result as valid.
 func (r *run) count(operations uint64, took time.Duration) {
 	r.measured = true
 	r.result.Count(operations, took, r.weight())
 }
 
-// failures is the error of a run in which records failed.
+// failures returns an error if any record was not acknowledged.
 func (r *run) failures() error {
 	if r.result.Errors == 0 {
 		return nil
@@ -143,7 +141,7 @@ func (r *run) failures() error {
 	return fmt.Errorf("%d records were not acknowledged, the first: %w", r.result.Errors, first)
 }
 
-// prepare makes the run's directory and says how it is removed.
+// prepare creates the run's temporary directory and returns a function that removes it.
 func (r *run) prepare() (remove func() error, err error) {
 	r.home, err = os.MkdirTemp(r.Dir, "quire-bench-")
 	if err != nil {
@@ -162,8 +160,7 @@ func (r *run) prepare() (remove func() error, err error) {
 	}, nil
 }
 
-// open starts the broker, if it is the run's own, connects, and makes the
-// topics.
+// open starts the broker if necessary, connects, and creates the topics.
 func (r *run) open(ctx context.Context) error {
 	if err := r.start(ctx); err != nil {
 		return err
@@ -171,7 +168,7 @@ func (r *run) open(ctx context.Context) error {
 	return r.createTopics(ctx)
 }
 
-// start starts or finds the broker and connects.
+// start starts the broker or cluster, unless an external one is used, and opens the connections.
 func (r *run) start(ctx context.Context) (err error) {
 	switch {
 	case r.Nodes > 1:
@@ -194,13 +191,14 @@ func (r *run) start(ctx context.Context) (err error) {
 	return nil
 }
 
-// Times that the run's own broker has until it serves, and to stop cleanly.
+// startTimeout and stopTimeout limit how long a broker started by the run may take to become ready and to shut
+// down.
 const (
 	startLimit = 10 * time.Minute
 	stopLimit  = 30 * time.Second
 )
 
-// launch starts the run's own broker.
+// launch starts a broker on the run's data directory.
 func (r *run) launch(ctx context.Context) (*fleet.Broker, error) { return r.launchOn(ctx, r.data) }
 
 func (r *run) launchOn(ctx context.Context, data string, flags ...string) (*fleet.Broker, error) {
@@ -208,7 +206,7 @@ func (r *run) launchOn(ctx context.Context, data string, flags ...string) (*flee
 	return fleet.Launch(ctx, fleet.Command{Line: line, Env: r.Env, Log: data + ".log"}, startLimit)
 }
 
-// stop ends it as a supervisor does.
+// stop shuts the broker down with SIGTERM.
 func (r *run) stop() error {
 	if err := r.broker.Stop(stopLimit); err != nil {
 		return status.New(status.Internal, "the broker did not stop cleanly: %w: %s", err, r.broker.LastWords(lastWords))
@@ -216,10 +214,10 @@ func (r *run) stop() error {
 	return nil
 }
 
-// lastWords is how many lines an error has of what the broker said last.
+// logTailLines is the number of broker log lines included in an error.
 const lastWords = 4
 
-// dial makes one more connection, which close closes.
+// dial opens another connection. The run closes it at the end.
 func (r *run) dial(ctx context.Context) (*client.Client, error) {
 	opts := []client.Option{client.WithName("quire-bench")}
 	if r.Timeout > 0 {
@@ -240,8 +238,7 @@ func (r *run) disconnect() {
 	r.clients = nil
 }
 
-// close deletes the topics from a broker that was there before, and ends one
-// of the run's own.
+// close deletes the topics from an external broker, or stops the brokers that the run started.
 func (r *run) close() (err error) {
 	if !r.OwnBroker {
 		err = r.deleteTopics()
@@ -256,7 +253,7 @@ func (r *run) close() (err error) {
 	return err
 }
 
-// explain adds what the broker said last to an error that may come from it.
+// explain appends the end of the broker's log to err, since the broker may be the cause.
 func (r *run) explain(err error) error {
 	if r.broker == nil {
 		return err
@@ -273,7 +270,8 @@ func (r *run) tell(format string, args ...any) {
 	}
 }
 
-// spend runs work and notes what the broker and this process used for it.
+// measureUsage runs work and measures the resource usage of the broker and of this process. The returned
+// function stores it in the result; call it after count.
 func (r *run) spend(ctx context.Context, work func() error) (spent func(), err error) {
 	var u usage
 	look := func(m *meters) (err error) {
@@ -297,11 +295,10 @@ func (r *run) spend(ctx context.Context, work func() error) (spent func(), err e
 	return func() { r.result.spent(u, after-before, known) }, nil
 }
 
-// hasDisk says whether the run can write to the disk that the broker has.
+// hasDisk reports whether the run can write to the broker's disk.
 func (r *run) hasDisk() bool { return r.OwnBroker || r.Dir != "" }
 
-// floorBefore begins to measure the floor, if the shape is a durable one on a
-// disk that can be reached.
+// floorBefore starts the baseline measurement, if writes are durable and the broker's disk is accessible.
 func (r *run) floorBefore(ctx context.Context) error {
 	if !r.durable() || r.shape.name == Fetch || !r.hasDisk() {
 		return nil
@@ -311,15 +308,15 @@ func (r *run) floorBefore(ctx context.Context) error {
 	return r.smallSyncs(ctx)
 }
 
-// smallSyncs is measured before and after the load, since a disk that others
-// use changes.
+// smallSyncs measures sync latency. It runs both before and after the load, because a shared disk's performance
+// varies.
 func (r *run) smallSyncs(ctx context.Context) error {
 	n, err := syncFloor(ctx, r.home, r.FloorTime, r.copies(), r.syncs, r.answered)
 	r.result.Floor.Syncs += n
 	return err
 }
 
-// floorAfter measures the rest of the floor.
+// floorAfter completes the baseline measurement after the load.
 func (r *run) floorAfter(ctx context.Context) error {
 	f := r.result.Floor
 	if f == nil {
@@ -351,7 +348,7 @@ func (r *run) floorAfter(ctx context.Context) error {
 	return nil
 }
 
-// exchanges has the least server answer what this run asks the broker.
+// exchanges measures the baseline server with the workload's request pattern.
 func (r *run) exchanges(ctx context.Context) (err error) {
 	f := r.result.Floor
 	measure := func(callers int, steps ...request) float64 {
@@ -368,8 +365,7 @@ func (r *run) exchanges(ctx context.Context) (err error) {
 	return err
 }
 
-// readingFloor measures what a read is set against, if there is a directory to
-// measure it in.
+// readingFloor measures the baseline for reads, if the broker's disk is accessible.
 func (r *run) readingFloor(ctx context.Context) error {
 	if !r.hasDisk() {
 		return nil
@@ -384,5 +380,5 @@ func (r *run) readingFloor(ctx context.Context) error {
 	return nil
 }
 
-// patience is how long a run waits for a reader that makes no progress.
+// stallTimeout is how long a run waits without progress before it gives up.
 const patience = 30 * time.Second

@@ -9,20 +9,21 @@ import (
 	"time"
 )
 
-// SecureTimes are what TLS and logins cost, over pairs of turns.
+// SecureTimes reports the cost of TLS and authentication, from paired runs.
 type SecureTimes struct {
-	// Batches is the rate with TLS in that without, LoneRecord what TLS adds to the p50 of one record without a sync.
+	// Batches is the batched write rate with TLS relative to the rate without. LoneRecord is the p50 latency
+	// that TLS adds to a single unsynced write.
 	Batches    Spread `json:"batches_to_plain"`
 	LoneRecord Spread `json:"lone_record_added_us"`
-	// Refusals is the p99 of a writer while the broker refuses logins, in that while nobody tries any. LeastRefusals is the
-	// same while a minimal server on this machine refuses them.
+	// Refusals is the writers' p99 latency while the broker rejects logins, relative to the p99 without them.
+	// LeastRefusals is the same ratio when a baseline server on this machine rejects them instead.
 	Refusals      float64 `json:"p99_beside_refusals"`
 	LeastRefusals float64 `json:"p99_beside_least_refusals"`
-	// Refused is how many the broker did refuse.
+	// Refused is the rate of logins that the broker rejected.
 	Refused float64 `json:"refused_per_second"`
 }
 
-// secure sets a broker with TLS and logins against the run's own, which has neither.
+// secure compares a second broker, with TLS and authentication, against the run's plaintext broker.
 func (r *run) secure(ctx context.Context) (err error) {
 	data := filepath.Join(r.home, "secure")
 	b, err := r.launchOn(ctx, data, "--secure")
@@ -54,14 +55,14 @@ func (r *run) secure(ctx context.Context) (err error) {
 	return err
 }
 
-// writeTo is one turn at a broker.
+// writeTo runs the produce workload against the broker at addr.
 func (r *run) writeTo(ctx context.Context, addr string, s Settings) (*Result, error) {
-	s.Writers = 0 // InFlight says it
-	s.Seed++      // for a topic of another name
+	s.Writers = 0 // InFlight sets the concurrency
+	s.Seed++      // gives the topic a different name
 	return Run(ctx, Produce, s, Options{Addr: addr, Timeout: r.Timeout})
 }
 
-// pairs writes to both brokers in turn.
+// pairs alternates runs against the plaintext and the secure broker, and summarizes compare over the pairs.
 func (r *run) pairs(ctx context.Context, url string, s Settings, compare func(plain, secure *Result) float64) (Spread, error) {
 	var all []float64
 	for range r.Alternations {

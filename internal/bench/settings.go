@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The shapes of load.
+// The names of the workloads.
 const (
 	Produce  = "produce"
 	Fetch    = "fetch"
@@ -32,98 +32,91 @@ const (
 	Secure   = "secure"
 )
 
-// Settings say what a run does. All of them are part of its result.
+// Settings holds the parameters of a run. They are all included in its result.
 type Settings struct {
 	// Payload is the size of each value. Keys is how many distinct keys there
 	// are, of KeySize bytes, drawn uniformly.
 	Payload int `json:"payload_bytes"`
 	Keys    int `json:"keys"`
 	KeySize int `json:"key_bytes"`
-	// Topics are written all at once.
+	// Topics is the number of topics, which are written concurrently.
 	Topics int `json:"topics"`
-	// Ranges is into how many ranges each topic is split first.
+	// Ranges is the number of ranges that each topic is split into before the run.
 	Ranges int `json:"ranges"`
-	// Records is how many are written; 0 is as many as fit into Duration.
+	// Records is the number of records to write, or 0 to write for Duration.
 	Records  uint64        `json:"records"`
 	Duration time.Duration `json:"-"`
 	Seconds  float64       `json:"duration_seconds"`
-	// Rate bounds the records written, or claimed, a second; 0 is as fast as it goes.
-	// Latencies then count from the time at which that was to begin.
+	// Rate limits the records written or claimed per second; 0 means unlimited. With a rate, latency is
+	// measured from each operation's scheduled time.
 	Rate float64 `json:"rate_per_second"`
 
 	// Connections is how many connections the writers share.
 	Connections int `json:"connections"`
-	// Batched says that client.Producer gathers the records; otherwise each
-	// record is a request of its own.
+	// Batched sends records through a client.Producer. Otherwise each record is a separate request.
 	Batched bool `json:"batched"`
-	// InFlight is how many requests are under way: in all if unbatched, for
-	// each producer if batched.
+	// InFlight is the number of concurrent requests: in total if unbatched, and per producer if batched.
 	InFlight int `json:"in_flight"`
-	// BatchBytes, Linger and Buffer are the producers'; the buffer is that of
-	// all of them together.
+	// BatchBytes, Linger and Buffer configure the producers. Buffer is the total for all of them.
 	BatchBytes  int           `json:"batch_bytes"`
 	Linger      time.Duration `json:"-"`
 	LingerUS    float64       `json:"linger_us"`
 	Buffer      int           `json:"buffer_bytes"`
 	Compression string        `json:"compression"`
 
-	// Readers is how many read the whole topic at the same time.
+	// Readers is the number of concurrent readers of the whole topic.
 	Readers int `json:"readers,omitempty"`
-	// Subscribers is how many follow the tail, and Ahead how many records the
-	// writer may be ahead of the slowest of them.
+	// Subscribers is the number of subscribers at the tail. Ahead is the number of records by which the writer
+	// may lead the slowest one.
 	Subscribers int    `json:"subscribers,omitempty"`
 	Ahead       uint64 `json:"ahead,omitempty"`
-	// Writers is how many changes of a cache or of counters are under way; InFlight counts
-	// the reads.
+	// Writers is the number of concurrent cache or counter writes. InFlight then applies to reads.
 	Writers int `json:"writers,omitempty"`
-	// Workers claim from a queue, each Batch records at a time.
+	// Workers is the number of queue consumers, and Batch the records per claim.
 	Workers int `json:"workers,omitempty"`
 	Batch   int `json:"batch,omitempty"`
-	// Members share a topic as one group, which another one joins Joins times.
+	// Members is the size of the consumer group, and Joins is how many times an extra member joins it.
 	Members int `json:"members,omitempty"`
 	Joins   int `json:"joins,omitempty"`
-	// Work is how long a member works on each record of those that were there before it joined.
+	// Work is the simulated processing time per record of a backlog.
 	Work   time.Duration `json:"-"`
 	WorkUS float64       `json:"work_us,omitempty"`
-	// Keyless has records written without keys.
+	// Keyless writes records without keys.
 	Keyless bool `json:"keyless,omitempty"`
-	// Groups read a topic, each with a member that polls and commits once in PollEvery. The
-	// topic is written so often without them, and as often with them.
+	// Groups is the number of single-member groups, each of which polls and commits once per PollEvery.
+	// Alternations is the number of rounds that compare writing with and without them.
 	Groups       int           `json:"groups,omitempty"`
 	PollEvery    time.Duration `json:"-"`
 	PollEveryUS  float64       `json:"poll_every_us,omitempty"`
 	Alternations int           `json:"alternations,omitempty"`
-	// Logins is how many a second are refused, beside so many Writers.
+	// Logins is the rate of failed logins per second, sent while Writers writers are running.
 	Logins int `json:"logins,omitempty"`
-	// Splits is how often the topic is split.
+	// Splits is the number of times the topic is split.
 	Splits int `json:"splits,omitempty"`
-	// Mixed has a reassignment and a merge follow each split, and a group and a queue read along.
+	// Mixed follows each split with a reassignment and a merge, and adds a group and a queue as readers.
 	Mixed bool `json:"mixed,omitempty"`
-	// ProbeBytes is how much a single fetch asks for when fetches are timed
-	// one by one, and Probes how many there are.
+	// Probes is the number of individually timed fetches, and ProbeBytes is the size limit of each.
 	ProbeBytes int `json:"probe_bytes,omitempty"`
 	Probes     int `json:"probes,omitempty"`
-	// Bytes is how much data a broker has to recover.
+	// Bytes is the amount of data to write before the kill in the recovery workload.
 	Bytes int64 `json:"bytes,omitempty"`
-	// Cold says that the files are dropped from the page cache before they are
-	// read.
+	// Cold drops the data files from the page cache before they are read.
 	Cold bool `json:"cold"`
 
-	// Fsync is the setting of the topics.
+	// Fsync is the fsync setting of the topics.
 	Fsync string `json:"fsync"`
-	// Verify says that everything is read back and compared.
+	// Verify reads back and checks all records.
 	Verify bool   `json:"verify"`
 	Seed   uint64 `json:"seed"`
-	// Nodes is how many brokers the run starts for itself; more than one are a cluster.
+	// Nodes is the number of brokers to start. More than one form a cluster.
 	Nodes int `json:"nodes"`
-	// Follower has a node killed that is a leader of nothing.
+	// Follower makes the failover workload kill a node that leads no range.
 	Follower bool `json:"follower,omitempty"`
-	// OwnBroker says that the run started a broker for itself.
+	// OwnBroker is set if the run started its own broker.
 	OwnBroker bool `json:"own_broker"`
 }
 
-// Defaults are the settings of a shape of which nothing was said. The seed is
-// left out, since each run has another.
+// Defaults returns the default settings of a workload. Seed is left at zero for the caller to choose.
 func Defaults(shape string) Settings {
 	s := Settings{
 		Nodes: 1, Payload: 256, Keys: 10_000, Topics: 1, Ranges: 1, Duration: 5 * time.Second,
@@ -137,7 +130,7 @@ func Defaults(shape string) Settings {
 	return s
 }
 
-// Bounds of what a run may be told.
+// Upper limits of the settings.
 const (
 	maxKeys        = 10_000_000
 	maxTopics      = 100_000
@@ -152,7 +145,7 @@ const (
 	maxBytes       = 1 << 42
 )
 
-// complete checks the settings and fills in what follows from others.
+// complete validates the settings and computes the derived ones.
 func (s *Settings) complete(x *shape) error {
 	s.KeySize = KeySize
 	for _, b := range []struct {
@@ -225,7 +218,7 @@ func (s *Settings) completeShape(x *shape) error {
 	case Topics:
 		s.Records = uint64(s.Topics)
 	case Queue:
-		return nil // it has both records and a duration
+		return nil // uses both Records and Duration
 	}
 	if s.Records == 0 && s.Duration == 0 {
 		return status.New(status.UsageError, "say how much to write, with --records or --duration")
@@ -236,7 +229,7 @@ func (s *Settings) completeShape(x *shape) error {
 	return nil
 }
 
-// plan is who writes where.
+// plan returns the assignment of workers to topics.
 func (s *Settings) plan() Plan {
 	if s.Batched {
 		return Plan{Workers: max(s.Topics, s.Connections), Topics: s.Topics}
@@ -244,10 +237,10 @@ func (s *Settings) plan() Plan {
 	return Plan{Workers: cmp.Or(s.Writers, s.InFlight), Topics: s.Topics}
 }
 
-// weight is what a record counts in bytes.
+// weight returns the size of a record's key and value in bytes.
 func (s *Settings) weight() float64 { return float64(s.Payload + KeySize) }
 
-// durable says whether an acknowledgement means that the record is on the disk.
+// durable reports whether an acknowledged record is synced to disk.
 func (s *Settings) durable() bool { return s.Fsync == "always" }
 
 func compressionOf(name string) (client.Compression, error) {
@@ -259,5 +252,5 @@ func compressionOf(name string) (client.Compression, error) {
 	return 0, status.New(status.UsageError, "--compression %q is none of none, s2, zstd", name)
 }
 
-// copies is how many brokers write each record.
+// copies returns the number of replicas of each record.
 func (s *Settings) copies() int { return min(max(s.Nodes, 1), catalog.AutoReplicas) }

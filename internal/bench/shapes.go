@@ -8,26 +8,29 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// shape is one of the ways to load a broker, and all in which it differs from the others.
+// workload defines one kind of benchmark.
 type shape struct {
 	name string
 	run  func(*run, context.Context) error
-	// topic is the type of its topics, if that is not a log.
+	// topic is the topic type, or "" for a log.
 	topic string
-	// defaults are its settings of which nothing was said, where they are not those of all.
+	// defaults, if not nil, overrides the common default settings.
 	defaults func(*Settings)
-	// needs says what the settings must be, as text for the user, and whether they are.
+	// needs, if not nil, returns the workload's requirements as text for the user, and whether the settings
+	// meet them.
 	needs func(*Settings) (what string, ok bool)
-	// alone: it kills or restarts the broker, so it needs one of its own.
+	// needsOwnBroker is set for disruptive workloads, such as those that kill the broker, which must not run
+	// against an external one.
 	alone bool
-	// exchanges has the least server answer what this run asks the broker.
+	// exchanges, if not nil, measures the baseline server with this workload's request pattern.
 	exchanges func(*run, *Floor, exchanging)
 }
 
-// exchanging measures how often a second so many callers get through some requests.
+// measureExchange returns how many sequences of steps per second the given number of callers complete against
+// the baseline server.
 type exchanging func(callers int, steps ...request) float64
 
-// receiptBytes is about how long the receipt of a record is that a queue hands out.
+// receiptBytes is the approximate size of a queue receipt.
 const receiptBytes = 32
 
 func shapes() []shape {
@@ -116,8 +119,8 @@ func shapes() []shape {
 				s.Members > 0 && (s.Records > 0 || s.Duration > 0) && s.Topics == 1
 		}},
 		{name: Groups, run: (*run).groups, defaults: func(s *Settings) {
-			// A poll gets whole batches: with large ones it would be measured how they are sent. With
-			// few in flight it would be how long they wait for a sync, which commits want as well.
+			// Use small batches, because a poll fetches whole batches and their transfer would dominate. Keep
+			// many requests in flight, or the result would only reflect competition with commits for syncs.
 			s.BatchBytes, s.InFlight, s.Groups, s.PollEvery, s.Alternations = 16<<10, 64, 1000, time.Second, 3
 		}, needs: func(s *Settings) (string, bool) {
 			return "one topic, --groups and --alternations of at least 1, a --poll-every and a --duration",
@@ -128,10 +131,10 @@ func shapes() []shape {
 
 func keyedDefaults(s *Settings) { s.Batched, s.Connections, s.InFlight, s.Writers = false, 50, 800, 64 }
 
-// writeRequest is a record on its way to the least server.
+// writeRequest returns the baseline request that corresponds to writing one record.
 func (r *run) writeRequest() request { return request{asks: r.KeySize + r.Payload, synced: true} }
 
-// shapeOf finds a shape by its name.
+// workloadByName returns the workload with the given name.
 func shapeOf(name string) (shape, error) {
 	all := shapes()
 	if i := slices.IndexFunc(all, func(s shape) bool { return s.name == name }); i >= 0 {
@@ -140,7 +143,7 @@ func shapeOf(name string) (shape, error) {
 	return shape{}, status.New(status.UsageError, "there is no shape %q", name)
 }
 
-// check says what is wrong with the settings of a run.
+// check returns an error if the settings are invalid for this workload.
 func (x *shape) check(s *Settings) error {
 	if x.alone && !s.OwnBroker {
 		return status.New(status.UsageError, "%s kills the broker, so it runs on one of its own, without --addr", x.name)

@@ -10,9 +10,8 @@ import (
 	"github.com/quirelog/quire/internal/tasks"
 )
 
-// split measures what writers and a reader at the tail see of a topic that is
-// split again and again: the longest time without an acknowledgement, and
-// without a record, around each split.
+// split repeatedly splits a topic under load. Around each split it measures the longest gap between
+// acknowledgements and between deliveries to a subscriber.
 func (r *run) split(ctx context.Context) error {
 	f := &fan{run: r, times: NewLatencies(), gate: NewGate(r.Ahead, r.Subscribers)}
 	f.acked, f.took = newPauses(), newPauses()
@@ -65,23 +64,24 @@ func (r *run) split(ctx context.Context) error {
 	return err
 }
 
-// SplitTimes are what splitting a topic under load took.
+// SplitTimes reports the cost of splitting a topic under load.
 type SplitTimes struct {
-	// Splits counts them.
+	// Splits is the number of completed splits.
 	Splits int `json:"splits_made"`
-	// Split* are the times of the calls.
+	// SplitP50 and SplitP99 are the latencies of the split requests.
 	SplitP50 float64 `json:"split_p50_us"`
 	SplitP99 float64 `json:"split_p99_us"`
-	// WriterPause* are the longest times without an acknowledgement around each
-	// split, ReaderPause* those in which a reader at the tail had no record.
+	// The WriterPause fields summarize the longest gap between acknowledgements around each split. The
+	// ReaderPause fields do the same for deliveries to the subscriber.
 	WriterPauseP50 float64 `json:"writer_pause_p50_us"`
 	WriterPauseP99 float64 `json:"writer_pause_p99_us"`
 	WriterPauseMax float64 `json:"writer_pause_max_us"`
 	ReaderPauseP50 float64 `json:"reader_pause_p50_us"`
 	ReaderPauseP99 float64 `json:"reader_pause_p99_us"`
 	ReaderPauseMax float64 `json:"reader_pause_max_us"`
-	// Changes counts splits, reassignments and merges together, and the pauses are around all of them.
-	// GroupPause* and QueuePause* are those in which no member, or no worker, had a record. Only if Mixed.
+	// The remaining fields are set only with Mixed. Changes counts splits, reassignments and merges, and pauses
+	// are then measured around all of them. GroupPause and QueuePause are the gaps in which no member or worker
+	// received a record.
 	Changes       int     `json:"changes_made,omitempty"`
 	GroupPauseP50 float64 `json:"group_pause_p50_us,omitempty"`
 	GroupPauseP99 float64 `json:"group_pause_p99_us,omitempty"`
@@ -91,18 +91,18 @@ type SplitTimes struct {
 	QueuePauseMax float64 `json:"queue_pause_max_us,omitempty"`
 }
 
-// splitter splits the topic at even times while it is written.
+// splitter splits the topic at regular intervals during the load.
 type splitter struct {
 	*fan
 	attached *attached
 	calls    *Latencies
 	watched  []*pauses
-	// made counts the splits, changed all changes.
+	// made counts the splits, and changed counts all changes.
 	made, changed int
 	err           error
 }
 
-// around is how long after a split its pauses are looked for.
+// pauseWindow is how long after a change pauses are still attributed to it.
 const around = 30 * time.Millisecond
 
 func (x *splitter) run(ctx context.Context) error {
@@ -157,11 +157,11 @@ func (x *splitter) times() *SplitTimes {
 	return t
 }
 
-// pauses finds the longest time between two beats. A nil one does nothing.
+// pauses tracks the longest interval between calls to beat. beat does nothing on a nil receiver.
 type pauses struct {
 	began         time.Time
 	last, longest atomic.Int64
-	// each has the longest one around each change.
+	// each holds the longest pause around each change.
 	each *Latencies
 }
 
@@ -191,7 +191,7 @@ func (p *pauses) note(pause int64) {
 
 func (p *pauses) reset() { p.longest.Store(0) }
 
-// worst is the longest pause since the reset, one that is not over included.
+// worst returns the longest pause since reset, including one still in progress.
 func (p *pauses) worst() time.Duration {
 	p.note(int64(time.Since(p.began)) - p.last.Load())
 	return time.Duration(p.longest.Load())

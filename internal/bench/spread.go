@@ -2,14 +2,14 @@ package bench
 
 import "slices"
 
-// Spread sums up ratios of runs that were made in turn, each of a pair one after the other.
+// Spread summarizes the ratios from pairs of back-to-back runs.
 type Spread struct {
 	Median float64 `json:"median"`
 	Min    float64 `json:"min"`
 	Max    float64 `json:"max"`
 }
 
-// SpreadOf is that of the ratios, and zero if there are none.
+// SpreadOf returns the median, minimum and maximum of ratios, or zeros if it is empty.
 func SpreadOf(ratios []float64) Spread {
 	if len(ratios) == 0 {
 		return Spread{}
@@ -17,7 +17,7 @@ func SpreadOf(ratios []float64) Spread {
 	return Spread{Median(ratios), slices.Min(ratios), slices.Max(ratios)}
 }
 
-// Median is that of at least one value.
+// Median returns the median of values, which must not be empty.
 func Median(values []float64) float64 {
 	s := slices.Sorted(slices.Values(values))
 	if n := len(s); n%2 == 0 {

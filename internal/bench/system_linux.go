@@ -11,9 +11,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// dropCache takes the files of a directory out of the page cache, so that they
-// are read from the disk. Pages can only be dropped when they are clean, so
-// each file is synced first.
+// dropCache evicts the files in dir from the page cache. It syncs each file first, because only clean pages can
+// be evicted.
 func dropCache(dir string) error {
 	err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
@@ -38,7 +37,7 @@ func dropCache(dir string) error {
 	return nil
 }
 
-// filesystem names the kind of file system that a directory is on.
+// filesystem returns the type of the file system that holds dir.
 func filesystem(dir string) string {
 	var s unix.Statfs_t
 	if unix.Statfs(dir, &s) != nil {
@@ -63,7 +62,7 @@ func filesystem(dir string) string {
 
 const zfsMagic = 0x2fc12fc1
 
-// kernel is the version of the system.
+// kernel returns the kernel release.
 func kernel() string {
 	var u unix.Utsname
 	if unix.Uname(&u) != nil {

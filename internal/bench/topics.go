@@ -11,11 +11,10 @@ import (
 	"github.com/quirelog/quire/internal/catalog"
 )
 
-// creating is how many topics are made at the same time: the broker makes
-// their syncs one.
+// createConcurrency is the number of topics created concurrently, which lets the broker batch their syncs.
 const creating = 64
 
-// createTopics makes the topics, under names that no other run has.
+// createTopics creates the topics. Their names include the seed, to avoid collisions with other runs.
 func (r *run) createTopics(ctx context.Context) error {
 	r.tell("making %d topic(s)", r.Topics)
 	r.names = make([]string, r.Topics)
@@ -37,8 +36,7 @@ func (r *run) createTopics(ctx context.Context) error {
 	})
 }
 
-// deleteTopics removes what createTopics made, also when the run's context has
-// ended.
+// deleteTopics deletes the run's topics, even if the run's context was canceled.
 func (r *run) deleteTopics() error {
 	if len(r.clients) == 0 {
 		return nil
@@ -50,7 +48,7 @@ func (r *run) deleteTopics() error {
 	})
 }
 
-// eachTopic calls f for the topics, some at a time, until one fails.
+// eachTopic calls f for each topic with bounded concurrency, and stops at the first error.
 func (r *run) eachTopic(ctx context.Context, f func(context.Context, string) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -78,8 +76,7 @@ func (r *run) eachTopic(ctx context.Context, f func(context.Context, string) err
 	return context.Cause(ctx)
 }
 
-// verify reads everything back, compares it, and says how many records there
-// are.
+// verify reads back and checks all records, and returns how many it read.
 func (r *run) verify(ctx context.Context) (there uint64, err error) {
 	if !r.Verify {
 		return 0, nil
@@ -101,8 +98,8 @@ func (r *run) verify(ctx context.Context) (there uint64, err error) {
 	return v.Read(), nil
 }
 
-// readTopic reads a topic up to its present end. at, if not nil, is told where
-// the reading is after each record.
+// readTopic calls check for each record up to the current end of a topic. at, if not nil, is called after each
+// record and can save the cursor.
 func (r *run) readTopic(
 	ctx context.Context, c *client.Client, name string, check func(key, value []byte) error, at func(*client.Reading),
 ) error {

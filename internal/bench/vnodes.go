@@ -16,16 +16,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// VnodeTimes are what requests take while topics are created and deleted: with one vnode, and while that becomes
-// sixteen.
+// VnodeTimes reports request latencies under topic churn, first with one vnode and then while the catalog grows
+// to sixteen.
 type VnodeTimes struct {
 	Before  VnodePhase `json:"with_one_vnode"`
 	Growing VnodePhase `json:"while_vnodes_grow"`
-	// Growth is how long the command took.
+	// Growth is the duration of the request to grow the vnodes.
 	Growth float64 `json:"growth_us"`
 }
 
-// VnodePhase are the times of one of the two.
+// VnodePhase holds the latencies of one phase.
 type VnodePhase struct {
 	Produce Quantiles `json:"produce"`
 	Fetch   Quantiles `json:"fetch"`
@@ -33,17 +33,17 @@ type VnodePhase struct {
 }
 
 const (
-	// grownVnodes is how many there are in the end.
+	// grownVnodes is the final number of vnodes.
 	grownVnodes = 16
-	// usedTopics is how many of the topics are written and read, each by one client.
+	// usedTopics is the number of topics under load, each written and read by one goroutine.
 	usedTopics = 8
 )
 
-// vnodes measures what clients notice of a catalog that is split.
+// vnodes measures how splitting the catalog affects clients.
 func (r *run) vnodes(ctx context.Context) (err error) {
 	times := &VnodeTimes{}
 	r.tell("writing, reading and creating topics")
-	for range 2 { // the first turn warms up
+	for range 2 { // the first iteration is a warm-up
 		if times.Before, err = r.vnodePhase(ctx, func() error { return nil }); err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func (r *run) vnodes(ctx context.Context) (err error) {
 	return err
 }
 
-// vnodePhase puts load on the brokers for the duration, and at least as long as f takes.
+// vnodePhase runs the load for Duration, or until f returns if that takes longer.
 func (r *run) vnodePhase(ctx context.Context, f func() error) (VnodePhase, error) {
 	produce, fetch, create := NewLatencies(), NewLatencies(), NewLatencies()
 	var over atomic.Bool

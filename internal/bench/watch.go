@@ -11,8 +11,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// watch measures those who watch a cache: how long one takes to be told all values that are
-// there, and then how long a new value of one key takes to all who watch that.
+// watch measures cache watchers: the time to receive the initial snapshot, and then the latency from a put to
+// all watchers of that key.
 func (r *run) watch(ctx context.Context) error {
 	if err := r.fill(ctx); err != nil {
 		return err
@@ -41,13 +41,13 @@ func (r *run) watch(ctx context.Context) error {
 	return nil
 }
 
-// WatchTimes are those of a watch that begins.
+// WatchTimes reports the startup cost of a watch.
 type WatchTimes struct {
-	// Join is how long a watch took to be told all values.
+	// Join is the time to receive all existing values.
 	Join float64 `json:"retained_join_us"`
 }
 
-// fill gives each key of a cache a value.
+// fill writes a value for every key of the cache.
 func (r *run) fill(ctx context.Context) error {
 	r.tell("writing %d keys", r.Keys)
 	p := r.clients[0].NewProducer(r.names[0], client.MaxBuffered(r.Buffer))
@@ -62,18 +62,18 @@ func (r *run) fill(ctx context.Context) error {
 	return p.Close(ctx)
 }
 
-// valueOf writes the value that fill gives the i-th key.
+// valueOf writes the expected value of key i into value.
 func valueOf(i int, value []byte) {
 	binary.LittleEndian.PutUint64(value, uint64(i))
 	fill(value[MinPayload:], uint64(i))
 }
 
-// isValueOf says whether a value is that of the i-th key.
+// isValueOf reports whether value is the expected value of key i.
 func (r *run) isValueOf(i int, value []byte) bool {
 	return len(value) == r.Payload && binary.LittleEndian.Uint64(value) == uint64(i) && same(value[MinPayload:], uint64(i))
 }
 
-// join has one watch told all values, and says how long that took.
+// join starts a watch and returns how long it takes to receive all existing values.
 func (r *run) join(ctx context.Context) (took time.Duration, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -94,8 +94,8 @@ func (r *run) join(ctx context.Context) (took time.Duration, err error) {
 	return 0, status.New(status.Unavailable, "a watch ended before it was told all values")
 }
 
-// watchOne writes one key now and then, while all subscribers watch it, and counts what
-// they were told.
+// watchOne writes one key at the configured rate while all subscribers watch it. It returns the total number of
+// deliveries.
 func (r *run) watchOne(ctx context.Context, deliveries *Latencies) (seen uint64, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -119,7 +119,7 @@ func (r *run) watchOne(ctx context.Context, deliveries *Latencies) (seen uint64,
 					continue
 				}
 				if change.Kind != client.ValuePut || len(change.Item.Value) != MinPayload {
-					continue // the value that was there
+					continue // the initial value
 				}
 				deliveries.Add(i, time.Since(sentAt)-time.Duration(binary.LittleEndian.Uint64(change.Item.Value)))
 				if counts[i]++; counts[i] == total {

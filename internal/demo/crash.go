@@ -10,18 +10,17 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// outcomes are what the producer learned of each record before the broker was
-// killed.
+// outcomes records the produce result of each record in the load that the kill interrupts.
 type outcomes struct {
 	mu sync.Mutex
-	// acked are the records whose writing was acknowledged; unknown those that
-	// were sent and not answered.
+	// acked holds the indexes of acknowledged records, and unknown those of records that were sent but got no
+	// response.
 	acked, unknown []int
 	half           chan struct{}
 	total          int
 }
 
-// note takes the outcome of the record at index i.
+// note records the outcome of record i.
 func (o *outcomes) note(i int, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -36,15 +35,15 @@ func (o *outcomes) note(i int, err error) {
 	}
 }
 
-// crash kills the broker while a load is under way.
+// crash kills the broker in the middle of a load.
 func (r *run) crash(ctx context.Context) (s Step, err error) {
 	all := r.quakes.records
 	r.lost = &outcomes{half: make(chan struct{}), total: len(all)}
 	bar := r.meter("loading", len(all))
 	defer bar.End()
 
-	// Small batches, so that the kill finds some acknowledged, some on their
-	// way and some not sent.
+	// Use small batches, so that at the kill some records are acknowledged, some are in flight and some are
+	// unsent.
 	producer := r.client.NewProducer(crashTopic, client.BatchRecords(200), client.MaxBuffered(256<<10))
 	sending, giveUp := context.WithCancel(ctx)
 	defer giveUp()
@@ -80,7 +79,7 @@ func (r *run) crash(ctx context.Context) (s Step, err error) {
 	return s, nil
 }
 
-// recover starts the broker again and compares what is there.
+// recover restarts the broker and verifies that all acknowledged records survived.
 func (r *run) recover(ctx context.Context) (s Step, err error) {
 	begin := time.Now()
 	if err := r.launch(ctx); err != nil {
@@ -117,7 +116,7 @@ func (r *run) recover(ctx context.Context) (s Step, err error) {
 	return s, nil
 }
 
-// resume goes on with the cursor that was kept before the kill.
+// resume verifies that the cursor saved before the kill still resumes at the right record.
 func (r *run) resume(ctx context.Context) (s Step, err error) {
 	seen := r.kept.seen
 	if err := r.readAll(ctx, mainTopic, client.Cursor(r.kept.cursor), seen.check); err != nil {
@@ -134,7 +133,7 @@ func (r *run) resume(ctx context.Context) (s Step, err error) {
 	return s, nil
 }
 
-// readAll reads a topic up to its present end.
+// readAll calls each for every record up to the current end of the topic.
 func (r *run) readAll(ctx context.Context, topic string, from client.From, each func(record.Record) error) error {
 	reading, err := r.client.Read(ctx, topic, from)
 	if err != nil {

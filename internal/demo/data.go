@@ -13,24 +13,22 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// The earthquakes of 2016. ANSS composite catalogue, via NCEDC,
-// doi:10.7932/NCEDC.
+// compressed holds the earthquakes of 2016 from the ANSS composite catalogue, via NCEDC, doi:10.7932/NCEDC.
 //
 //go:embed data/earthquakes-2016.csv.gz
 var compressed []byte
 
-// Source is the acknowledgement that goes with the data.
+// Source is the attribution for the data set.
 const Source = "ANSS composite catalogue, via NCEDC, doi:10.7932/NCEDC"
 
-// quakes are the earthquakes as records: the line of the catalogue, and as key
-// the seismic network that reported it. A third of them share one key, so the
-// load is skewed as real load is.
+// quakes is the data set as records. Each value is a line of the catalogue, keyed by the seismic network that
+// reported it. A third of the records share one key, which gives a realistic skew.
 type quakes struct {
 	records []record.Record
 	bytes   int
-	// perKey has for each key the indices of its records, in order.
+	// perKey maps each key to the indexes of its records, in order.
 	perKey map[string][]int
-	// classes has the whole part of each record's magnitude.
+	// classes holds the integer part of each record's magnitude.
 	classes []int
 }
 
@@ -46,7 +44,7 @@ func load() (*quakes, error) {
 	return parse(text)
 }
 
-// parse reads a catalogue. No field of it holds a line end.
+// parse parses the catalogue. Its fields must not contain newlines.
 func parse(text []byte) (*quakes, error) {
 	rows, err := csv.NewReader(bytes.NewReader(text)).ReadAll()
 	if err != nil {

@@ -1,11 +1,11 @@
-// Package demo tells what Quire does on real data, in under a minute: it
-// starts a broker as a process of its own, loads the earthquakes of 2016,
-// reads them back and compares each, follows the tail, reads and counts them by key, splits
-// and merges a topic while it is written, shares the work by a queue and a group, and kills the broker in the middle of a load. Every
-// number that it prints was measured in that run, and it fails if one of the promises does not
-// hold.
+// Package demo implements `quire demo`, a tour of Quire on real data that takes less than a minute.
 //
-// The command line calls it and says how the broker is started.
+// It starts a broker as a child process, loads the earthquakes of 2016 and reads them back. It then follows the
+// tail, uses a cache and counters, splits and merges a topic under load, consumes through a queue and a group,
+// and kills the broker in the middle of a load. Every printed figure is measured in that run, and the demo
+// fails if a guarantee is violated.
+//
+// The caller supplies the command that starts the broker.
 package demo
 
 import (
@@ -20,19 +20,19 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Options say where and how the demo runs. Program and Tell must be set.
+// Options configures the demo. Program and OnStep are required.
 type Options struct {
-	// Dir is where the broker keeps its data. It must be empty or not there,
-	// and stays. If Dir is empty a temporary directory is used and removed.
+	// Dir is the broker's data directory. It must be empty or not exist, and is kept afterwards. If Dir is "",
+	// a temporary directory is used and removed.
 	Dir string
-	// Program is the command line that runs a broker; flags for the data
-	// directory and the addresses are added to it.
+	// Program is the command line that runs a broker. Flags for the data directory and the addresses are
+	// appended to it.
 	Program []string
 	// Env is the environment of the broker.
 	Env []string
-	// Tell is given each step of the story when it is over.
+	// OnStep is called with the result of each completed step.
 	Tell func(Step) error
-	// Meter, if not nil, begins a progress bar of so many records.
+	// Meter, if not nil, starts a progress bar for total records.
 	Meter func(label string, total int64) Meter
 }
 
@@ -42,26 +42,25 @@ type Meter interface {
 	End()
 }
 
-// run is one run of the demo.
+// run holds the state of one run of the demo.
 type run struct {
 	Options
 	quakes *quakes
-	// broker is a process of its own, so that it can be killed as a power cut would. log
-	// is the file that has what it says.
+	// broker is a separate process, so that it can be killed abruptly. log is the path of its log file.
 	broker *fleet.Broker
 	log    string
 	client *client.Client
-	// kept is where a reader was in step 3, and what it had read.
+	// kept holds the cursor saved in step 3 and the verifier's state at that point.
 	kept struct {
 		cursor string
 		seen   *ledger
 	}
-	// lost is what became of the records of the load that was interrupted.
+	// lost holds the outcomes of the load that the kill interrupted.
 	lost    *outcomes
 	started time.Time
 }
 
-// The topics of the demo.
+// The topics that the demo creates.
 const (
 	mainTopic    = "earthquakes"
 	liveTopic    = "live"
@@ -72,11 +71,10 @@ const (
 	crashTopic   = "interrupted"
 )
 
-// limit is how long the demo may take. It usually takes a few seconds.
+// runTimeout limits the whole demo, which usually takes a few seconds.
 const limit = 2 * time.Minute
 
-// Run tells the story. It stops every process that it has started, also when
-// ctx ends.
+// Run runs all steps of the demo. It stops every process that it started, even if ctx is canceled.
 func Run(ctx context.Context, opts Options) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -108,7 +106,7 @@ func Run(ctx context.Context, opts Options) (err error) {
 	return r.Tell(r.end())
 }
 
-// prepare finds the directories and says how what is temporary is removed.
+// prepare sets up the data and log paths, and returns a function that removes the temporary files.
 func (r *run) prepare() (remove func() error, err error) {
 	switch entries, err := os.ReadDir(r.Dir); {
 	case r.Dir == "" || errors.Is(err, os.ErrNotExist):
@@ -128,7 +126,7 @@ func (r *run) prepare() (remove func() error, err error) {
 	return func() error { return os.RemoveAll(home) }, nil
 }
 
-// stop ends the broker and what talks to it.
+// stop closes the client and kills the broker.
 func (r *run) stop() {
 	if r.client != nil {
 		_ = r.client.Close()
@@ -138,7 +136,7 @@ func (r *run) stop() {
 	}
 }
 
-// explain adds what the broker said last to an error that may come from it.
+// explain appends the end of the broker's log to err, since the broker may be the cause.
 func (r *run) explain(ctx context.Context, err error) error {
 	if r.broker == nil || ctx.Err() != nil {
 		return err
@@ -149,7 +147,7 @@ func (r *run) explain(ctx context.Context, err error) error {
 	return err
 }
 
-// meter begins a progress bar, or nothing.
+// meter starts a progress bar, or returns a no-op if Options.Meter is nil.
 func (r *run) meter(label string, total int) Meter {
 	if r.Meter == nil {
 		return silent{}

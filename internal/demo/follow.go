@@ -8,14 +8,13 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Bounds of the following: so many records, or as many as the time allows on a
-// slow disk.
+// The follow step ends after followRecords records or, on a slow disk, after followTime.
 const (
 	followRecords = 2_000
 	followTime    = 3 * time.Second
 )
 
-// follow reads at the end of the topic while records arrive one at a time.
+// follow subscribes at the end of a topic and measures latency while records are produced one at a time.
 func (r *run) follow(ctx context.Context) (s Step, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -70,7 +69,7 @@ func (r *run) follow(ctx context.Context) (s Step, err error) {
 	return s, nil
 }
 
-// arrival is what the reader got, and when.
+// arrival is a record or error from the subscription, with the time it was received.
 type arrival struct {
 	rec record.Record
 	err error

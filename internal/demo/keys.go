@@ -13,15 +13,15 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// Of the earthquakes that shake things, those of a class of magnitude are counted: 4 is
-// from 4.0 to 4.9. So many adds are under way at a time.
+// lowestClass is the smallest magnitude class that is counted; class 4 covers 4.0 to 4.9. maxConcurrentAdds
+// limits the counter updates in flight.
 const (
 	lowestClass = 4
 	addsAtOnce  = 64
 )
 
-// readByKey has the latest earthquake of each network in a cache, and a counter for each class
-// of magnitude, while a stream follows the cache's log.
+// readByKey stores each network's latest earthquake in a cache and counts earthquakes per magnitude class,
+// while a subscriber follows the cache's log.
 func (r *run) readByKey(ctx context.Context) (s Step, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -74,7 +74,7 @@ func (r *run) readByKey(ctx context.Context) (s Step, err error) {
 	return s, nil
 }
 
-// seeAll reads all earthquakes from a subscription and compares each.
+// verifyAll reads all earthquakes from sub and verifies each one.
 func (r *run) seeAll(sub *client.Subscription) error {
 	seen := newLedger(r.quakes)
 	for rec, err := range sub.All() {
@@ -88,7 +88,7 @@ func (r *run) seeAll(sub *client.Subscription) error {
 	return broken("the subscription ended after %d records", seen.read)
 }
 
-// checkLatest compares each value of the cache, and says how long each took.
+// checkLatest verifies each value in the cache and returns the latency of each get.
 func (r *run) checkLatest(ctx context.Context) (took []time.Duration, err error) {
 	latest := r.client.Cache(latestTopic)
 	for key, quakes := range r.quakes.perKey {
@@ -105,7 +105,8 @@ func (r *run) checkLatest(ctx context.Context) (took []time.Duration, err error)
 	return took, nil
 }
 
-// countClasses adds up the earthquakes of each class, compares the sums and tells them.
+// countClasses counts the earthquakes of each class with counters and verifies the sums. It returns the number
+// of adds and a summary to print.
 func (r *run) countClasses(ctx context.Context) (adds int, told string, err error) {
 	counter := r.client.Counter(classesTopic)
 	want := map[int]int{}

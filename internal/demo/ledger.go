@@ -8,21 +8,21 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// ledger checks records that are read against those that were written: each
-// once, byte for byte, in the order of its key, and nothing else.
+// verifier checks that records are read exactly as written: each once, byte for byte and in order per key, with
+// no extra records.
 type ledger struct {
 	quakes *quakes
-	// next is for each key the number of its records that were read.
+	// next counts the records read so far for each key.
 	next map[string]int
 	read int
 }
 
 func newLedger(q *quakes) *ledger { return &ledger{quakes: q, next: map[string]int{}} }
 
-// clone is a ledger that goes on from here by itself.
+// clone returns an independent copy of the verifier.
 func (l *ledger) clone() *ledger { return &ledger{l.quakes, maps.Clone(l.next), l.read} }
 
-// check takes the next record that was read.
+// check verifies the next record that was read.
 func (l *ledger) check(rec record.Record) error {
 	key := string(rec.Key)
 	indices, n := l.quakes.perKey[key], l.next[key]
@@ -37,14 +37,14 @@ func (l *ledger) check(rec record.Record) error {
 	return nil
 }
 
-// has says whether the record at index i was read.
+// has reports whether record i has been read.
 func (l *ledger) has(i int) bool {
 	key := l.quakes.records[i].Key
 	n := l.next[string(key)]
 	return n > 0 && l.quakes.perKey[string(key)][n-1] >= i
 }
 
-// broken is the error of a promise that was not kept.
+// violation returns the error for a violated guarantee.
 func broken(format string, args ...any) error {
 	return status.New(status.DataCorrupt, format, args...)
 }

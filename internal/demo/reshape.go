@@ -9,12 +9,12 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// early is after how many records of the reshaped topic a reader stops, to go on
-// when its ranges have changed under it.
+// earlyRecords is the number of records read before the splits. The reader resumes from there after the ranges
+// have changed.
 const early = 5_000
 
-// reshape splits a topic twice and merges it once while it is written, and goes
-// on with a cursor from before.
+// reshape splits a topic twice and merges it once under load, and then resumes reading from a cursor taken
+// before the splits.
 func (r *run) reshape(ctx context.Context) (s Step, err error) {
 	all := r.quakes.records
 	bar := r.meter("writing while it is split", len(all))
@@ -84,8 +84,7 @@ func (r *run) reshape(ctx context.Context) (s Step, err error) {
 	return s, nil
 }
 
-// readEarly reads the first records of the reshaped topic and gives the cursor
-// behind them.
+// readEarly reads the first earlyRecords records and returns the cursor after them.
 func (r *run) readEarly(ctx context.Context) (string, *ledger, error) {
 	reading, err := r.client.Read(ctx, rangesTopic, client.Start())
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/fleet"
 )
 
-// start starts the broker and makes the topics.
+// start starts the broker and creates the topics.
 func (r *run) start(ctx context.Context) (s Step, err error) {
 	if err := r.launch(ctx); err != nil {
 		return s, err
@@ -31,10 +31,10 @@ func (r *run) start(ctx context.Context) (s Step, err error) {
 	return s, nil
 }
 
-// startLimit is how long a broker may take until it serves.
+// startTimeout is how long the broker may take to become ready.
 const startLimit = 30 * time.Second
 
-// launch starts a broker on the data and connects to it.
+// launch starts a broker on the data directory and connects to it.
 func (r *run) launch(ctx context.Context) (err error) {
 	line := append(r.Program[:len(r.Program):len(r.Program)], "--data", r.Dir, "--http", "off")
 	if r.broker, err = fleet.Launch(ctx, fleet.Command{Line: line, Env: r.Env, Log: r.log}, startLimit); err != nil {
@@ -72,10 +72,10 @@ func (r *run) load(ctx context.Context) (s Step, err error) {
 	return s, nil
 }
 
-// cursorAfter is after how many records the demo keeps a cursor.
+// cursorAfter is the number of records after which readBack saves a cursor.
 const cursorAfter = 10_000
 
-// readBack reads everything and compares it.
+// readBack reads all records and verifies them.
 func (r *run) readBack(ctx context.Context) (s Step, err error) {
 	bar := r.meter("reading", len(r.quakes.records))
 	defer bar.End()
@@ -109,7 +109,7 @@ func (r *run) readBack(ctx context.Context) (s Step, err error) {
 	return s, nil
 }
 
-// largestKeys shows how skewed the load is.
+// largestKeys describes the key with the most records, to show the skew.
 func (r *run) largestKeys() string {
 	keys := make([]string, 0, len(r.quakes.perKey))
 	for key := range r.quakes.perKey {
@@ -123,7 +123,7 @@ func (r *run) largestKeys() string {
 	return fmt.Sprintf("a third of the load, as in life: %s of the records are of %q", count(n), largest)
 }
 
-// end closes the story.
+// end returns the closing step.
 func (r *run) end() Step {
 	took := time.Since(r.started)
 	s := Step{Name: "end", Title: "All of it held, in " + span(took)}

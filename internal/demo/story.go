@@ -8,23 +8,23 @@ import (
 	"time"
 )
 
-// Step is one step of the story.
+// Step is the result of one step of the demo.
 type Step struct {
-	// Name names the step for programs, Title for people.
+	// Name is a machine-readable identifier, and Title is the heading.
 	Name  string
 	Title string
-	// Lines are what people read.
+	// Lines is the human-readable result.
 	Lines []string
-	// Facts are the same for programs. The keys are stable.
+	// Facts is the machine-readable result. The keys are stable.
 	Facts map[string]any
 }
 
-// say adds a line.
+// addLine appends a formatted line to Lines.
 func (s *Step) say(format string, args ...any) {
 	s.Lines = append(s.Lines, fmt.Sprintf(format, args...))
 }
 
-// Text is the step as a person reads it.
+// Text formats the title and the lines for display.
 func (s Step) Text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s\n", s.Title)
@@ -34,7 +34,7 @@ func (s Step) Text() string {
 	return b.String()
 }
 
-// count writes a number with its thousands apart.
+// count formats n with thousands separators.
 func count(n int) string {
 	digits := strconv.Itoa(n)
 	for i := len(digits) - 3; i > 0; i -= 3 {
@@ -43,7 +43,7 @@ func count(n int) string {
 	return digits
 }
 
-// span writes a duration with three digits.
+// formatDuration formats d with about three significant digits.
 func span(d time.Duration) string {
 	switch {
 	case d >= time.Second:
@@ -57,7 +57,7 @@ func span(d time.Duration) string {
 	}
 }
 
-// rate writes how many a second there were.
+// rate formats the rate per second of n events in d.
 func rate(n int, d time.Duration) string {
 	per := float64(n) / max(d.Seconds(), 1e-6)
 	if per > 10_000 {
@@ -66,10 +66,10 @@ func rate(n int, d time.Duration) string {
 	return count(int(per)) + " a second"
 }
 
-// size writes a number of bytes.
+// size formats a byte count in MiB.
 func size(n int) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
-// quantile is the value below which a part q of the values lie.
+// quantile returns the q-quantile of values, which it sorts in place.
 func quantile(values []time.Duration, q float64) time.Duration {
 	if len(values) == 0 {
 		return 0

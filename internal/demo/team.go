@@ -14,15 +14,15 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// How many work on the earthquakes, and how many each claims at a time.
+// workers is the number of queue consumers, claimSize the records per claim, and members the size of the group.
 const (
 	workers = 8
 	claimed = 200
 	members = 3
 )
 
-// share has the earthquakes worked on one by one, by a queue in which one of them fails each time,
-// and read by the members of a group.
+// share consumes the earthquakes twice: through a queue, in which one record always fails, and through a
+// consumer group.
 func (r *run) share(ctx context.Context) (s Step, err error) {
 	begin := time.Now()
 	poison, err := r.workOff(ctx)
@@ -51,11 +51,11 @@ func (r *run) share(ctx context.Context) (s Step, err error) {
 	return s, nil
 }
 
-// workOff works on all earthquakes but the first one, which it gives back each time.
+// drainQueue acknowledges all earthquakes except the first, which it nacks until it becomes a dead letter.
 func (r *run) workOff(ctx context.Context) (dead client.DeadLetter, err error) {
 	queue, poison := r.client.Queue(mainTopic, "alarms"), r.quakes.records[0].Value
 	var mu sync.Mutex
-	left := map[string]int{} // how often each is to be handed out: a few are there twice
+	left := map[string]int{} // expected deliveries per value; a few values occur twice
 	for i := range r.quakes.records[1:] {
 		left[string(r.quakes.records[i+1].Value)]++
 	}
@@ -101,7 +101,7 @@ func (r *run) workOff(ctx context.Context) (dead client.DeadLetter, err error) {
 	return r.buried(ctx, queue, poison)
 }
 
-// buried waits for the one dead letter.
+// awaitDeadLetter waits until the poison record appears as a dead letter.
 func (r *run) buried(ctx context.Context, queue *client.Queue, poison []byte) (dead client.DeadLetter, err error) {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -120,7 +120,7 @@ func (r *run) buried(ctx context.Context, queue *client.Queue, poison []byte) (d
 	}
 }
 
-// loadParts writes the earthquakes into a topic that has as many ranges as there will be members.
+// loadParts writes the earthquakes to a topic with one range per group member.
 func (r *run) loadParts(ctx context.Context) error {
 	if _, err := r.client.CreateTopic(ctx, sharedTopic, client.TopicConfig{}); err != nil {
 		return err
@@ -139,8 +139,8 @@ func (r *run) loadParts(ctx context.Context) error {
 	return producer.Close(ctx)
 }
 
-// readTogether has a group read them while the topic is split once more, and says how much each
-// member got.
+// readWithGroup reads that topic with a consumer group while it is split once more. It returns the record
+// counts of the members, largest first.
 func (r *run) readTogether(ctx context.Context) (parts []int, err error) {
 	var mu sync.Mutex
 	seen := newLedger(r.quakes)

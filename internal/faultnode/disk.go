@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// disk is a file system with the faults.
+// disk is a file system that injects the configured faults.
 type disk struct {
 	vfs.FS
 	f *faults
@@ -17,7 +17,7 @@ func (f *faults) disk(under vfs.FS) vfs.FS {
 	return disk{errorfs.Wrap(under, errorfs.InjectorFunc(f.operation)), f}
 }
 
-// GetDiskUsage is of vfs.FS.
+// GetDiskUsage implements vfs.FS. It reports no free space while the disk is set to full.
 func (d disk) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	usage, err := d.FS.GetDiskUsage(path)
 	d.f.mu.Lock()
@@ -28,8 +28,8 @@ func (d disk) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	return usage, err
 }
 
-// operation is called before each operation of the disk. A sync that hangs goes on when
-// it is told to.
+// operation is called before each file system operation. It makes syncs fail, or block until the fault is
+// changed.
 func (f *faults) operation(op errorfs.Op) error {
 	switch op.Kind {
 	case errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo:

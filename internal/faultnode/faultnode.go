@@ -1,18 +1,17 @@
-// Package faultnode is a broker whose disk, clock and connections can be made to fail
-// while it runs. It runs internal/daemon, the same as the program that is shipped, over a
-// file system, a clock and a dialer that do what they are told.
+// Package faultnode runs a broker whose disk, clock and peer connections can be made to fail at run time. It
+// runs the production daemon (internal/daemon) on a file system, a clock and a dialer that inject faults.
 //
-// Faults are told over a port of their own (Config.Control), a line each, which is
-// answered with "ok" or what is wrong with it once it holds:
+// Faults are set over a TCP control port (flag -control), one command per line. The reply is "ok" once the
+// fault is in effect, or an error message:
 //
-//	sync ok|fail|hang              syncs of files
-//	disk ok|full                   whether there is space left
-//	clock 1h                       how far the clock is off
-//	peer ADDR|all ok|cut|mute|deaf what passes on the connections that this node has made
-//	                               to a peer: all, nothing, nothing there, nothing back
-//	peer ADDR|all delay 50ms       how long each write there takes
+//	sync ok|fail|hang              make file syncs succeed, fail or block
+//	disk ok|full                   report free space, or none
+//	clock 1h                       set the clock offset
+//	peer ADDR|all ok|cut|mute|deaf on connections that this node dialed, block
+//	                               nothing, both directions, writes, or reads
+//	peer ADDR|all delay 50ms       delay each write on those connections
 //
-// Only tests and internal/faultnode/cmd use it; no program that is shipped contains it.
+// Only tests and internal/faultnode/cmd import this package. It is not part of any released binary.
 package faultnode
 
 import (
@@ -33,9 +32,10 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// Main runs a broker with the flags of args until a signal ends it, and returns its exit
-// status. When it serves it says so on stderr, with the address of the port for faults:
-// quire ready listen=… http=… control=…
+// Main runs a broker with the given flags until it receives a signal, and returns the exit status. Once it is
+// serving, it prints a line to stderr that includes the control port:
+//
+//	quire ready listen=… http=… peer=… control=…
 func Main(args []string, stderr io.Writer) int {
 	var cfg daemon.Config
 	cluster := daemon.ClusterConfig{}
@@ -67,7 +67,7 @@ func Main(args []string, stderr io.Writer) int {
 	return 0
 }
 
-// run runs the daemon, and the port for faults beside it.
+// run runs the daemon and the control port.
 func run(cfg daemon.Config, control string, stderr io.Writer) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -77,10 +77,10 @@ func run(cfg daemon.Config, control string, stderr io.Writer) error {
 	}
 	defer port.Close()
 	f := newFaults()
-	go f.serve(port) // ends with the port
+	go f.serve(port) // returns when the port is closed
 	cfg.Node.FS, cfg.Node.Clock, cfg.Cluster.Dial = f.disk(vfs.Default), f.now, f.dial
 	cfg.Node.Log = slog.New(slog.NewTextHandler(stderr, nil))
-	// Tests have many of these, and little in each.
+	// Use little disk space, because tests run many nodes with little data.
 	cfg.Node.Store = segment.Config{JournalFileBytes: 4 << 20, BallastReserve: -1}
 	cfg.Name = "faultnode"
 	cfg.Ready = func(native, http, _ net.Addr) {

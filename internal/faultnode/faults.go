@@ -9,17 +9,18 @@ import (
 	"time"
 )
 
-// faults is what holds at the moment. Whoever waits for a change of it has a channel.
+// faults holds the currently active faults. Blocked operations wait on changed and then check again.
 type faults struct {
 	mu      sync.Mutex
-	changed chan struct{} // closed and replaced by each change
+	changed chan struct{} // closed and replaced on each change
 	sync    string
 	full    bool
 	clock   time.Duration
-	peers   map[string]passage // by address; those of all others have ""
+	peers   map[string]passage // by peer address; the key "" is the default
 }
 
-// passage is what passes on the connections to a peer.
+// linkFault describes the faults on connections to a peer: mute blocks writes, deaf blocks reads, and delay
+// slows each write.
 type passage struct {
 	mute, deaf bool
 	delay      time.Duration
@@ -29,7 +30,7 @@ func newFaults() *faults {
 	return &faults{changed: make(chan struct{}), sync: "ok", peers: map[string]passage{}}
 }
 
-// serve takes faults until the port is closed.
+// serve accepts control connections and applies their commands until port is closed.
 func (f *faults) serve(port net.Listener) {
 	for {
 		c, err := port.Accept()
@@ -51,7 +52,7 @@ func (f *faults) serve(port net.Listener) {
 	}
 }
 
-// set takes one line.
+// set applies one command and wakes blocked operations.
 func (f *faults) set(words []string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -106,15 +107,14 @@ func (f *faults) changePeer(addr string, words []string) (err error) {
 	return err
 }
 
-// now is the clock.
+// now returns the current time plus the clock offset.
 func (f *faults) now() time.Time {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return time.Now().Add(f.clock)
 }
 
-// to is what passes on connections to an address, and a channel that is closed when
-// something has changed.
+// linkFaultFor returns the faults for connections to addr, and a channel that is closed on the next change.
 func (f *faults) to(addr string) (passage, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// link is a connection to a peer. While nothing passes one way, the bytes that go there
-// wait, as they do when a network loses all packets.
+// link is an outgoing peer connection with fault injection. Data in a blocked direction is held back rather
+// than dropped, as TCP behaves when the network loses all packets.
 type link struct {
 	net.Conn
 	f    *faults
 	addr string
-	// closed ends what waits.
+	// closed is canceled by Close to unblock pending reads and writes.
 	closed context.Context
 	close  context.CancelFunc
 
@@ -22,8 +22,7 @@ type link struct {
 	deadline time.Time
 }
 
-// dial is the dialer of the broker. To a peer that is cut off one way or the other, no
-// connection can be made.
+// dial is the broker's peer dialer. It blocks while either direction to the peer is blocked.
 func (f *faults) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	for {
 		p, changed := f.to(addr)
@@ -45,7 +44,7 @@ func (f *faults) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	return l, nil
 }
 
-// Read is of net.Conn.
+// Read implements net.Conn.
 func (l *link) Read(b []byte) (int, error) {
 	n, err := l.Conn.Read(b)
 	if blocked := l.await(func(p passage) bool { return p.deaf }); blocked != nil {
@@ -54,7 +53,7 @@ func (l *link) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Write is of net.Conn.
+// Write implements net.Conn.
 func (l *link) Write(b []byte) (int, error) {
 	if p, _ := l.f.to(l.addr); p.delay > 0 {
 		timer := time.NewTimer(p.delay)
@@ -70,8 +69,8 @@ func (l *link) Write(b []byte) (int, error) {
 	return l.Conn.Write(b)
 }
 
-// await returns when nothing is held up any more, or the error of a connection that was
-// closed or whose deadline is over.
+// await blocks while held returns true for the peer's faults. It returns an error if the connection is closed
+// or its deadline passes.
 func (l *link) await(held func(passage) bool) error {
 	for {
 		p, changed := l.f.to(l.addr)
@@ -95,7 +94,7 @@ func (l *link) await(held func(passage) bool) error {
 	}
 }
 
-// SetDeadline is of net.Conn. A change does not reach what waits already.
+// SetDeadline implements net.Conn. It does not affect calls that a fault is already blocking.
 func (l *link) SetDeadline(t time.Time) error {
 	l.mu.Lock()
 	l.deadline = t
@@ -103,7 +102,7 @@ func (l *link) SetDeadline(t time.Time) error {
 	return l.Conn.SetDeadline(t)
 }
 
-// Close is of net.Conn.
+// Close implements net.Conn.
 func (l *link) Close() error {
 	l.close()
 	return l.Conn.Close()

@@ -1,9 +1,8 @@
-// Package fleet runs brokers as processes of their own on this machine, and a cluster of
-// them in one directory: they have stable ports, know one secret, and are started and
-// stopped together. No process outlives the one that has started it, however that ends
-// (where the system can see to it, as Linux does).
+// Package fleet runs brokers as child processes on the local machine, either singly or as a cluster kept in one
+// directory. The nodes of a cluster have stable ports, share a secret, and are started and stopped together. On
+// Linux, a child never outlives its parent, even if the parent is killed.
 //
-// The command line and the stories about processes use it.
+// It is used by the command line and by tests that need real processes.
 package fleet
 
 import (
@@ -16,35 +15,35 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Defaults and bounds of a cluster.
+// DefaultNodes and MaxNodes are the default and maximum size of a cluster. DefaultPort is the default client
+// port of its first node.
 const (
 	DefaultNodes = 3
 	MaxNodes     = 15
 	DefaultPort  = 4600
 )
 
-// Config says where a cluster is and how a broker is run. All but Nodes, Port and Env
-// must be set.
+// Config configures a local cluster. All fields except Nodes, Port and Env are required.
 type Config struct {
 	Dir string
-	// Nodes is how many there are; 0 is those that the directory has, or 3. More than
-	// it has are added.
+	// Nodes is the cluster size. Zero means the size recorded in Dir, or DefaultNodes. A value larger than the
+	// recorded size adds nodes.
 	Nodes int
-	// Port is the first node's for clients; the others follow. 0 is the one that the
-	// directory has, or 4600.
+	// Port is the client port of the first node; all other ports are derived from it. Zero means the port
+	// recorded in Dir, or DefaultPort.
 	Port int
-	// Program is the command line that runs a broker; its flags are added.
+	// Program is the command line that runs a broker. Each node's flags are appended to it.
 	Program []string
 	Env     []string
-	// Ready is called for each node as it becomes ready, one at a time.
+	// Ready is called for each node as it becomes ready. Calls are not concurrent.
 	Ready func(Node) error
-	// All is called when all of them are.
+	// All is called once all nodes are ready.
 	All func([]Node) error
-	// Lost is called for a node that ends by itself later on. The others go on.
+	// Lost is called when a node exits unexpectedly after startup. The other nodes keep running.
 	Lost func(Node, error)
 }
 
-// Node is a broker that serves.
+// Node describes a running broker of the cluster.
 type Node struct {
 	Name         string
 	Listen, HTTP string
@@ -52,14 +51,13 @@ type Node struct {
 	Log          string
 }
 
-// Times of a cluster's processes.
+// readyTimeout and stopTimeout limit how long nodes may take to start and to shut down.
 const (
 	readyLimit = 2 * time.Minute
 	stopLimit  = 20 * time.Second
 )
 
-// Run runs a cluster until ctx ends, or all of its nodes have. When it returns no process
-// is left.
+// Run runs a cluster until ctx is canceled or all nodes have exited. No child process remains when it returns.
 func Run(ctx context.Context, cfg Config) error {
 	l, err := readLayout(cfg.Dir, cfg.Nodes, cfg.Port)
 	if err == nil {
@@ -75,7 +73,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	if err := r.await(ctx); err != nil {
 		if ctx.Err() != nil {
-			return nil // it was stopped before it was ready
+			return nil // canceled during startup
 		}
 		return err
 	}
@@ -85,7 +83,7 @@ func Run(ctx context.Context, cfg Config) error {
 	return r.watch(ctx)
 }
 
-// run is a cluster that runs.
+// run holds the state of a running cluster.
 type run struct {
 	cfg       Config
 	layout    *layout
@@ -94,7 +92,7 @@ type run struct {
 }
 
 func (r *run) start() error {
-	// What each is told is settled before the first one makes its directory.
+	// Compute all command lines first, because --join depends on which data directories exist.
 	var lines [][]string
 	for i := range r.layout.Nodes {
 		lines = append(lines, append(r.cfg.Program[:len(r.cfg.Program):len(r.cfg.Program)], r.layout.flags(i)...))
@@ -109,7 +107,7 @@ func (r *run) start() error {
 	return nil
 }
 
-// await returns when all nodes are ready, or one cannot be.
+// await waits until all nodes are ready, and returns an error as soon as one fails to start.
 func (r *run) await(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyLimit)
 	defer cancel()
@@ -142,7 +140,7 @@ func (r *run) await(ctx context.Context) error {
 	return nil
 }
 
-// watch waits for the end of ctx, or of all nodes.
+// watch reports node exits until ctx is canceled or no node is left.
 func (r *run) watch(ctx context.Context) error {
 	ended := make(chan int, len(r.processes))
 	for i, p := range r.processes {
@@ -162,7 +160,7 @@ func (r *run) watch(ctx context.Context) error {
 	return status.New(status.Unavailable, "all nodes have ended")
 }
 
-// stop ends all processes, at the same time.
+// stop stops all processes concurrently and waits for them.
 func (r *run) stop() {
 	var all sync.WaitGroup
 	for _, p := range r.processes {

@@ -8,19 +8,18 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Broker is a broker that serves alone, on ports that the system has given it.
+// Broker is a standalone broker process that listens on ephemeral ports.
 type Broker struct {
 	*Process
-	// Addr is where clients reach it, HTTP where it has that, if anywhere.
+	// Addr is the client address. HTTP is the HTTP address, if that port is enabled.
 	Addr, HTTP string
-	// Launched is when the process was started, Recovery how long it took from then
-	// until it served.
+	// Launched is when the process was started, and Recovery is how long it took to become ready.
 	Launched time.Time
 	Recovery time.Duration
 }
 
-// Launch starts a broker and waits until it serves, at most for the limit. The flags that
-// say where it listens are added to the command. With an error no process is left.
+// Launch starts a broker and waits up to limit for it to become ready. It appends a --listen flag with an
+// ephemeral port to the command. On error, no process is left running.
 func Launch(ctx context.Context, c Command, limit time.Duration) (*Broker, error) {
 	c.Line = append(c.Line[:len(c.Line):len(c.Line)], "--listen", "127.0.0.1:0")
 	b := &Broker{Launched: time.Now()}

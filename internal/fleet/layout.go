@@ -16,30 +16,30 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The files of a cluster's directory: beside them each node has a directory and a log.
+// Files in a cluster's directory, which also holds a data directory and a log for each node.
 const (
 	portsFile  = "ports.json"
 	secretFile = "secret"
 )
 
-// portsOfNode is how many ports each node has, one behind the other: for clients, for
-// other brokers and for HTTP, which are those used, and some to spare.
+// portsPerNode is the number of consecutive ports reserved for each node. The first portsUsed of them are the
+// client, peer and HTTP ports; the rest are spare.
 const (
 	portsOfNode = 10
 	portsUsed   = 3
 )
 
-// layout is where the nodes of a directory are. It stays, since they know each other by
-// their addresses.
+// layout records the size and ports of a cluster. It is persisted, because nodes remember each other's
+// addresses across restarts.
 type layout struct {
 	dir string
-	// First is the first node's port for clients.
+	// First is the client port of the first node.
 	First int `json:"first_port"`
 	Nodes int `json:"nodes"`
 }
 
-// readLayout reads the layout of a directory, or begins one. 0 nodes or port 0 are those
-// that it has, or the defaults. Until a node has data, the ports may still be others.
+// readLayout loads the layout from dir, or returns a new one. A zero nodes or first selects the recorded value
+// or the default. The ports can be changed only while no node has data.
 func readLayout(dir string, nodes, first int) (*layout, error) {
 	l := &layout{dir: dir}
 	text, err := os.ReadFile(filepath.Join(dir, portsFile))
@@ -78,8 +78,8 @@ func readLayout(dir string, nodes, first int) (*layout, error) {
 	return l, nil
 }
 
-// claim writes the layout if its ports are free: a cluster of which some nodes have begun
-// could not have others any more.
+// claim checks that the ports are free and then persists the layout. The check must come first, because the
+// ports are fixed once any node has started.
 func (l *layout) claim() error {
 	if err := l.tryPorts(portsUsed); err != nil {
 		return err
@@ -87,7 +87,7 @@ func (l *layout) claim() error {
 	return l.write()
 }
 
-// begun says whether a node has data, and with it the addresses of others.
+// hasData reports whether any node has a data directory, and so may have stored its peers' addresses.
 func (l *layout) begun() bool {
 	for i := range l.Nodes {
 		if l.has(i) {
@@ -97,7 +97,7 @@ func (l *layout) begun() bool {
 	return false
 }
 
-// write makes the directory and what is in it but for the nodes.
+// write creates the cluster directory, the ports file and, if it is missing, the secret.
 func (l *layout) write() error {
 	if err := os.MkdirAll(l.dir, 0o700); err != nil {
 		return status.New(status.Internal, "make the directory of the cluster: %w", err)
@@ -113,11 +113,11 @@ func (l *layout) write() error {
 		return err
 	}
 	secret := make([]byte, 32)
-	_, _ = rand.Read(secret) // it never fails
+	_, _ = rand.Read(secret) // never fails
 	return l.replace(secretFile, []byte(hex.EncodeToString(secret)+"\n"))
 }
 
-// replace writes a file, whole or not at all.
+// replace atomically writes a file in the cluster directory.
 func (l *layout) replace(name string, content []byte) error {
 	path := filepath.Join(l.dir, name)
 	err := os.WriteFile(path+".new", content, 0o600)
@@ -144,17 +144,17 @@ func (l *layout) addr(i, kind int) string {
 	return net.JoinHostPort("127.0.0.1", strconv.Itoa(l.port(i, kind)))
 }
 
-// flags are the command line of a node, without the program.
+// flags returns the command-line flags of node i.
 func (l *layout) flags(i int) []string {
 	return []string{
 		"--node", l.name(i), "--data", l.data(i), "--secret-file", l.secret(), "--join", l.join(i),
 		"--listen", l.addr(i, 0), "--peer", l.addr(i, 1), "--http", l.addr(i, 2),
-		"--attr", "zone=" + l.name(i), // so that topics can ask for several
+		"--attr", "zone=" + l.name(i), // one zone per node, so that topics can require several zones
 	}
 }
 
-// join names the others, one of which takes a new node in. The first one founds the
-// cluster, unless that is there already and only this node's data are gone.
+// join returns the value of --join for node i: the peer addresses of the other nodes. It is empty for the first
+// node, which bootstraps the cluster, unless that node has lost its data while others still have theirs.
 func (l *layout) join(i int) string {
 	var others []string
 	there := false
@@ -170,7 +170,7 @@ func (l *layout) join(i int) string {
 	return strings.Join(others, ",")
 }
 
-// has says whether a node has data.
+// has reports whether node i has a data directory.
 func (l *layout) has(i int) bool {
 	_, err := os.Stat(l.data(i))
 	return err == nil

@@ -8,18 +8,18 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// looked counts the places at which this process has looked for free ports.
+// portProbes counts the port blocks that this process has tried.
 var looked atomic.Int64
 
-// FreePort finds a port for the first node of a cluster of so many, all of whose ports
-// (ten a node) are free at the moment. It is below those that the system gives away by
-// itself, so that the ports stay free while a node is down. The next call gives others.
+// FreePort returns the first port of a currently free block that is large enough for a cluster of the given
+// size (ten ports per node). The block lies below the ephemeral range, so the kernel does not hand out a node's
+// ports while it is down. Successive calls return different blocks.
 func FreePort(nodes int) (int, error) {
 	const first, ports = 10_000, 20_000
 	size := portsOfNode * nodes
 	places := ports / size
 	for range places {
-		// Programs that look at the same time begin at different places.
+		// Mix in the PID so that concurrent processes start at different blocks.
 		at := os.Getpid()*199 + int(looked.Add(1))
 		l := layout{Nodes: nodes, First: first + at%places*size}
 		if l.tryPorts(portsOfNode) == nil {
@@ -29,7 +29,8 @@ func FreePort(nodes int) (int, error) {
 	return 0, status.New(status.Unavailable, "no ports are free for %d nodes", nodes)
 }
 
-// tryPorts tries the first ports of each node, and says which one somebody has.
+// tryPorts tries to listen on the first kinds ports of each node, and returns an error for the first one in
+// use.
 func (l *layout) tryPorts(kinds int) error {
 	for i := range l.Nodes {
 		for kind := range kinds {

@@ -14,27 +14,28 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Command is what runs a broker.
+// Command describes how to start a broker process.
 type Command struct {
 	// Line is the program and its arguments.
 	Line []string
 	Env  []string
-	// Log is the file to which the process appends what it says.
+	// Log is the file to which the process's stderr is appended.
 	Log string
 }
 
-// Process is a broker that runs as a process of its own. It writes its log to a file by
-// itself, so that it goes on when nobody reads what it says.
+// Process is a broker running as a child process. Its stderr goes directly to a file rather than a pipe, so it
+// never blocks on a reader.
 type Process struct {
 	cmd *exec.Cmd
 	log string
-	// from is where its own part of the log begins.
+	// from is the offset in the log file at which this process's output starts.
 	from   int64
 	exited chan struct{}
-	err    error // of Wait; set before exited is closed
+	err    error // result of Wait; set before exited is closed
 }
 
-// Start starts a process that ends with this one, also when this one is killed.
+// Start starts a child process. On Linux, the child is killed when the parent exits, even if the parent is
+// killed.
 func Start(c Command) (*Process, error) {
 	log, err := os.OpenFile(c.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -49,8 +50,8 @@ func Start(c Command) (*Process, error) {
 	p.cmd.Env, p.cmd.Stderr, p.cmd.SysProcAttr = c.Env, log, attributes()
 	started := make(chan error)
 	go func() {
-		// The system ends the process with the thread that has started it, so that
-		// this thread has to stay for as long.
+		// Linux sends Pdeathsig when the thread that started the child exits, so keep this thread alive until
+		// the child is gone.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := p.cmd.Start()
@@ -65,34 +66,34 @@ func Start(c Command) (*Process, error) {
 	return p, nil
 }
 
-// PID is the number of the process.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Exited is closed when the process has ended.
+// Exited returns a channel that is closed when the process has exited.
 func (p *Process) Exited() <-chan struct{} { return p.exited }
 
-// Err is how the process ended, nil for a clean end. It waits for that.
+// Err waits for the process to exit and returns its exit error, or nil for a clean exit.
 func (p *Process) Err() error {
 	<-p.exited
 	return p.err
 }
 
-// Signal sends a signal.
+// Signal sends a signal to the process.
 func (p *Process) Signal(s os.Signal) error { return p.cmd.Process.Signal(s) }
 
-// Kill ends the process the hard way, and returns when it is gone.
+// Kill kills the process and waits for it to exit.
 func (p *Process) Kill() {
 	_ = p.cmd.Process.Kill()
 	<-p.exited
 }
 
-// Stop asks the process to end, and kills it if it has not after the limit. It says how
-// the process ended, if that was not over before.
+// Stop sends SIGTERM, and kills the process if it is still running after limit. It returns the exit error, or
+// nil if the process had already exited.
 func (p *Process) Stop(limit time.Duration) error {
 	late := time.NewTimer(limit)
 	defer late.Stop()
 	if p.Signal(terminate) != nil {
-		p.Kill() // it has ended already, or there are no signals here
+		p.Kill() // already exited, or the signal is not supported
 		return nil
 	}
 	select {
@@ -103,11 +104,11 @@ func (p *Process) Stop(limit time.Duration) error {
 	return p.err
 }
 
-// lookEvery is how often the log of a process is looked at until it is ready.
+// logPollInterval is how often Ready checks the log.
 const lookEvery = 2 * time.Millisecond
 
-// Ready waits until the broker serves, and gives what it says of itself then, such as
-// the addresses listen and http.
+// Ready waits until the broker logs its ready line, and returns that line's fields, such as the addresses
+// "listen" and "http".
 func (p *Process) Ready(ctx context.Context) (map[string]string, error) {
 	ticker := time.NewTicker(lookEvery)
 	defer ticker.Stop()
@@ -133,8 +134,8 @@ func (p *Process) Ready(ctx context.Context) (map[string]string, error) {
 	}
 }
 
-// LastWords are the last lines of what the process has written but for the one that says
-// that it serves, or why there are none.
+// LogTail returns the last lines of the process's output, without the ready line, or an error message if the
+// log cannot be read.
 func (p *Process) LastWords(lines int) string {
 	said, err := p.said()
 	if err != nil {
@@ -143,7 +144,7 @@ func (p *Process) LastWords(lines int) string {
 	return lastWords(said, lines)
 }
 
-// said is what this process has written.
+// output returns everything that this process has logged.
 func (p *Process) said() ([]byte, error) {
 	f, err := os.Open(p.log)
 	if err != nil {
@@ -157,10 +158,10 @@ func (p *Process) said() ([]byte, error) {
 	return said, nil
 }
 
-// readyWords begin the line with which a broker says that it serves.
+// readyPrefix starts the line that a broker prints once it is serving.
 const readyWords = "quire ready "
 
-// readyLine finds that line.
+// readyLine returns the name=value fields of the ready line, or nil if there is no complete ready line yet.
 func readyLine(said []byte) map[string]string {
 	for line := range bytes.Lines(said) {
 		rest, ok := bytes.CutPrefix(line, []byte(readyWords))
@@ -177,7 +178,7 @@ func readyLine(said []byte) map[string]string {
 	return nil
 }
 
-// lastWords are the last lines, in one.
+// logTail joins the last n lines of output, except the ready line, into one line.
 func lastWords(said []byte, n int) string {
 	lines := strings.Split(strings.TrimSpace(string(said)), "\n")
 	lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, readyWords) })

@@ -4,8 +4,8 @@ import "syscall"
 
 const terminate = syscall.SIGTERM
 
-// attributes keep an interrupt from the keyboard away from the process, which is told to
-// stop by whoever has started it, and end it when that one is gone.
+// attributes puts the child in its own process group, so that Ctrl-C reaches only the parent, which then stops
+// it. The kernel kills the child if the parent dies.
 func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

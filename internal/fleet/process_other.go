@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// terminate is the one signal that there is here.
+// terminate is os.Kill, the only signal supported on this platform.
 var terminate = os.Kill
 
 func attributes() *syscall.SysProcAttr { return nil }

@@ -6,6 +6,6 @@ import "syscall"
 
 const terminate = syscall.SIGTERM
 
-// attributes keep an interrupt from the keyboard away from the process, which is told to
-// stop by whoever has started it.
+// attributes puts the child in its own process group, so that Ctrl-C reaches only the parent, which then stops
+// it.
 func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
