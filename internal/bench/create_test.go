@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/node"
 )
 
-// What creating topics costs on a broker that is alone, in a store on the disk of
-// the temporary directory.
+// BenchmarkCreateTopic measures topic creation on a standalone broker whose store is in the temporary
+// directory.
 //
 //	go test ./internal/bench -run '^$' -bench Create -benchtime 10000x
 

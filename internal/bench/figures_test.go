@@ -129,8 +129,9 @@ func TestTheFloorIsMeasured(t *testing.T) {
 	}
 }
 
-// BenchmarkSyncsBesideACopy tells how long the disk takes for 4 KiB, alone and while 100 MiB a second
-// are written to another file and synced: no broker can compact at that rate and disturb puts less.
+// BenchmarkSyncsBesideACopy measures the latency of a 4 KiB sync, first on an idle disk and then while another
+// file is written and synced at 100 MiB/s. This is a lower bound on how much compaction at that rate slows down
+// puts.
 func BenchmarkSyncsBesideACopy(b *testing.B) {
 	const perSecond, piece = 100 << 20, 1 << 20
 	syncs := func(when string, f vfs.File) error {

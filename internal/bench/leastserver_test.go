@@ -31,7 +31,7 @@ func TestWhatAsksAndWaitsIsSetAgainstTheLeastServer(t *testing.T) {
 	}
 }
 
-// brokenDisk cannot sync.
+// brokenDisk is a file whose syncs fail.
 type brokenDisk struct{ vfs.File }
 
 var errDisk = errors.New("the disk is broken")

@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// list is a queue that hands out what it has, whether that is right or not.
+// fakeQueue is a WorkQueue that delivers a fixed list of records, which a test may corrupt.
 type list struct {
 	records []record.Record
 	depth   uint64
@@ -32,7 +32,7 @@ func (l *list) Ack(context.Context) error {
 
 func (l *list) Depth(context.Context) (uint64, error) { return l.depth, nil }
 
-// listed is a load of 100 records a writer, and the queue that has them.
+// newFakeQueueLoad returns a load with 100 records per writer, and the queue that holds them.
 func listed(t *testing.T) (*QueueLoad, *list) {
 	w := write(t)
 	q := &list{depth: uint64(len(w.records))}

@@ -18,8 +18,8 @@ import (
 	"github.com/quirelog/quire/internal/segment"
 )
 
-// What the control plane costs: three nodes in this process, each with a store on
-// the disk of the temporary directory, 64 groups, frames handed over in memory.
+// raftGroups is the number of Raft groups in BenchmarkRaft, which measures the control plane. It runs three
+// nodes in this process, each with a store in the temporary directory, over an in-memory transport.
 //
 //	go test ./internal/bench -run '^$' -bench Raft -benchtime 50000x
 
@@ -45,7 +45,7 @@ func (c *counter) Restore(chunks iter.Seq[[]byte]) error {
 	return nil
 }
 
-// raftNodes are three drivers and the links between them.
+// raftNodes holds three drivers and the links between them.
 type raftNodes struct {
 	drivers map[ident.StoreID]*control.Driver
 	links   map[[2]ident.StoreID]chan []byte
@@ -61,7 +61,7 @@ type link struct {
 func (l link) Send(to ident.StoreID, frame []byte) {
 	select {
 	case l.nodes.links[[2]ident.StoreID{l.from, to}] <- frame:
-	default: // lost, as a slow network would
+	default: // drop the frame, as a congested network would
 	}
 }
 
@@ -123,7 +123,7 @@ func startRaft(b *testing.B) *raftNodes {
 	return n
 }
 
-// leaders waits until all groups are led.
+// leaders waits until every group has a leader, and returns the leaders.
 func (n *raftNodes) leaders() map[consensus.GroupID]*control.Driver {
 	leaders := map[consensus.GroupID]*control.Driver{}
 	for len(leaders) < raftGroups {

@@ -19,15 +19,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// serve runs a broker in this process and gives the options that lead to it.
-// The scripts of the command line run those that are processes of their own.
+// serve runs a broker in this process and returns the options for connecting to it. Runs that start their own
+// broker processes are tested by the scripts in internal/cli.
 func serve(t *testing.T) Options {
 	t.Helper()
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	log := slog.New(slog.NewTextHandler(io.Discard, nil))
 	ctx, stop := context.WithCancel(context.Background())
-	dir := t.TempDir() // before the cleanup, so that it is there when the broker stops
+	dir := t.TempDir() // before registering the cleanup, so that the directory outlives the broker
 	ready, ended := make(chan [2]net.Addr, 1), make(chan error, 1)
 	go func() {
 		ended <- daemon.Run(ctx, daemon.Config{
@@ -52,7 +52,7 @@ func serve(t *testing.T) Options {
 	panic("not reached")
 }
 
-// few are the settings of a short run.
+// shortSettings returns the settings for a short run.
 func few(shape string, change func(*Settings)) Settings {
 	s := Defaults(shape)
 	s.Seed, s.Records, s.Duration, s.Keys = 42, 500, 0, 20
@@ -117,7 +117,7 @@ func TestRunsCountWhatTheyCheck(t *testing.T) {
 	}
 }
 
-// topics are the names of the broker's topics.
+// topics returns the names of the broker's topics.
 func topics(t *testing.T, addr string) (names []string) {
 	t.Helper()
 	c := dial(t, addr)
@@ -171,7 +171,7 @@ func TestARunThatLosesARecordFails(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.ledger.Sending(0) // this one nobody writes
+		r.ledger.Sending(0) // counted as sent but never written
 		result, err := r.run(t.Context())
 		if status.CodeOf(err) != status.DataCorrupt || result == nil || result.Verified {
 			t.Errorf("%s: %v, result %+v", shape, err, result)

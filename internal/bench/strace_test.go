@@ -11,9 +11,8 @@ import (
 	"time"
 )
 
-// TestSyncsAreThoseThatStraceSees compares the syncs of a result with the calls
-// that the kernel saw. It needs strace and the right to trace, so it has a tag
-// of its own:
+// TestSyncsAreThoseThatStraceSees compares the sync count in a result with the system calls that strace
+// observes. It has its own build tag because it needs strace and permission to trace:
 //
 //	go test -tags strace -run TestSyncsAreThoseThatStraceSees ./internal/bench
 func TestSyncsAreThoseThatStraceSees(t *testing.T) {
@@ -24,9 +23,8 @@ func TestSyncsAreThoseThatStraceSees(t *testing.T) {
 	}
 	var began, ended time.Time
 	opts := Options{
-		// With -D the broker is the process that the run started, and strace a
-		// grandchild: signals reach the broker. It has written each line of what was
-		// measured long before the run ends.
+		// With -D, the broker is the direct child and strace is a grandchild, so signals reach the broker.
+		// strace has written all lines for the measured period long before the run ends.
 		Program: []string{"strace", "-D", "-f", "-ttt", "-e", "trace=fdatasync", "-o", trace, quire, "serve"},
 		Env:     os.Environ(),
 		Dir:     dir,
@@ -53,8 +51,8 @@ func TestSyncsAreThoseThatStraceSees(t *testing.T) {
 			}
 			calls := callsBetween(t, trace, began, ended)
 			t.Logf("%d records, %d fdatasyncs counted %v, %d traced", r.Operations, *r.Fdatasyncs, r.Syncs, calls)
-			// What was acknowledged last may be marked a moment after the
-			// count was taken, while the floor is measured.
+			// The syncs that follow the last acknowledgements may happen just after the count was taken, during
+			// the baseline measurement.
 			const late = 3
 			if got := *r.Fdatasyncs; got < 100 || calls < got || calls > got+late {
 				t.Errorf("%d fdatasyncs are in the result, strace saw %d", got, calls)
@@ -63,7 +61,7 @@ func TestSyncsAreThoseThatStraceSees(t *testing.T) {
 	}
 }
 
-// callsBetween counts the calls in the trace that began in that time.
+// callsBetween counts the fdatasync calls in the trace that started between began and ended.
 func callsBetween(t *testing.T, trace string, began, ended time.Time) (n uint64) {
 	t.Helper()
 	text, err := os.ReadFile(trace)

@@ -7,8 +7,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// written is a run of two workers that wrote 100 records each to one topic of
-// which some keys are drawn often, as a reader sees it.
+// written simulates a run in which two workers each wrote 100 records, with repeated keys, to one topic.
+// records is what a reader would see.
 type written struct {
 	content *Content
 	ledger  *Ledger
@@ -35,7 +35,7 @@ func (w *written) make(id ID) kv {
 	return kv{append([]byte(nil), key...), value}
 }
 
-// verdict is what a verifier says of the records.
+// verify passes the records to a new verifier and returns its result.
 func (w *written) verdict() error {
 	v := NewVerifier(w.content, w.ledger)
 	v.Topic(0)

@@ -10,9 +10,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// TestBenchScripts runs the load generator for moments: what it measures is
-// not looked at here, but that it does, what it prints and how it ends. The demonstration
-// is here a second time, with data that stay.
+// TestBenchScripts runs each benchmark briefly and checks its output format and exit status, but not its
+// figures. It also runs the demo with a persistent data directory.
 func TestBenchScripts(t *testing.T) {
 	commands := maps.Clone(scriptCommands)
 	commands["tells"] = tells
@@ -28,8 +27,7 @@ func TestBenchScripts(t *testing.T) {
 	})
 }
 
-// tells PATTERN waits until the program in the background has told it on
-// stderr.
+// printsStderr implements "tells PATTERN", which waits until the background program's stderr matches.
 func tells(ts *testscript.TestScript, _ bool, args []string) {
 	p := of(ts).other
 	p.stderr.match(ts, p, regexp.MustCompile("(?m)"+args[0]))

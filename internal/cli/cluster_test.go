@@ -12,11 +12,10 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// ports NAME puts the first port of a free stretch into the variable NAME, below those
-// that the system gives away by itself.
+// ports NAME sets the variable NAME to the first port of a free block below the ephemeral range.
 func ports(ts *testscript.TestScript, _ bool, args []string) {
 	for range 200 {
-		first := 10000 + 100*((os.Getpid()+int(given.Add(1)))%200) // nobody else is given these
+		first := 10000 + 100*((os.Getpid()+int(given.Add(1)))%200) // a different block for each script
 		if free(first, 40) {
 			ts.Setenv(args[0], fmt.Sprint(first))
 			return
@@ -25,7 +24,7 @@ func ports(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Fatalf("no ports are free")
 }
 
-// given counts the groups of ports that scripts were given, side by side.
+// portBlocks counts the port blocks tried by the scripts, which run in parallel.
 var given atomic.Int64
 
 func free(first, n int) bool {
@@ -39,14 +38,14 @@ func free(first, n int) bool {
 	return true
 }
 
-// killOther ends the program in the background the hard way.
+// killOther sends SIGKILL to the background program and waits for it.
 func killOther(ts *testscript.TestScript, _ bool, _ []string) {
 	p := of(ts).other
 	ts.Check(p.cmd.Process.Kill())
 	p.wait(ts)
 }
 
-// gone ADDR… waits until nobody listens at the addresses any more.
+// gone ADDR… waits until the addresses no longer accept connections.
 func gone(ts *testscript.TestScript, _ bool, args []string) {
 	again := time.NewTicker(20 * time.Millisecond)
 	defer again.Stop()
@@ -67,7 +66,7 @@ func gone(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-// killNode NAME… ends nodes of the cluster in the background the hard way.
+// killNode NAME… sends SIGKILL to the named nodes of the background cluster.
 func killNode(ts *testscript.TestScript, _ bool, args []string) {
 	p := of(ts).other
 	for _, name := range args {
@@ -80,13 +79,13 @@ func killNode(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-// until PATTERN PROGRAM ARGS… runs a program again and again until its stdout matches.
+// until PATTERN PROGRAM ARGS… reruns a program until its stdout matches.
 func until(ts *testscript.TestScript, _ bool, args []string) {
 	pattern := regexp.MustCompile(args[0])
 	again := time.NewTicker(100 * time.Millisecond)
 	defer again.Stop()
 	for late := time.After(patience); ; {
-		_ = ts.Exec(args[1], args[2:]...) // the output counts, whatever the exit status
+		_ = ts.Exec(args[1], args[2:]...) // only the output matters, not the exit status
 		out := ts.ReadFile("stdout")
 		if pattern.MatchString(out) {
 			return

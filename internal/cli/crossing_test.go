@@ -9,8 +9,8 @@ import (
 	"github.com/quirelog/quire/internal/cli"
 )
 
-// Whoever consumes again and again, each time from the cursor that was printed last, gets every line
-// once, those of a key in their order, while the topic is split and merged.
+// Repeated consume commands that each resume from the previous cursor must print every record once, in order
+// per key, across splits and merges.
 func TestShortConsumesCrossSplitsAndMerges(t *testing.T) {
 	environ := []string{"QUIRE_ADDR=" + broker(t)}
 	run := func(stdin string, args ...string) (stdout, stderr string) {

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// The flag library shows the first back-quoted text of a usage as the flag's placeholder.
+// pflag uses the first back-quoted text in a flag's usage as its placeholder.
 func TestBackQuotesInFlagHelpArePlaceholders(t *testing.T) {
 	placeholder := regexp.MustCompile(`^[^\s]+$`)
 	var check func(*cobra.Command)

@@ -18,7 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/node"
 )
 
-// failing is a stdout that fails.
+// failingWriter is a writer that always returns err.
 type failing struct{ err error }
 
 func (f failing) Write([]byte) (int, error) { return 0, f.err }
@@ -69,8 +69,7 @@ func broker(t *testing.T) string {
 	}
 }
 
-// sluggish is a proxy that stops passing on what the broker answers once it is
-// told to.
+// stallingProxy is a TCP proxy that discards the broker's responses once stuck is set.
 type sluggish struct {
 	net.Listener
 	target string
@@ -107,8 +106,8 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// hook is a stdin that calls do before its second line. As many follow as are asked for, and
-// then it ends, or waits for the end that it was given.
+// hook is a stdin that calls do before its second line. It then yields `more` further lines and returns io.EOF,
+// after waiting for end if that is set.
 type hook struct {
 	do          func()
 	lines, more int

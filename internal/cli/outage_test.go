@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/cli"
 )
 
-// line is a way to a broker that can be cut.
+// line is a TCP proxy that can simulate an outage of the broker.
 type line struct {
 	net.Listener
 	target string
@@ -44,7 +44,7 @@ func (l *line) serve() {
 	}
 }
 
-// cut ends all connections, and those that come, or lets them be.
+// cut starts or ends an outage, during which all existing and new connections are closed.
 func (l *line) cut(away bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/cli"
 )
 
-// quire runs a command line that has to succeed, and returns what it printed.
+// quire runs a command line, fails the test unless it succeeds, and returns its output.
 func quire(t *testing.T, addr string, stdin io.Reader, args ...string) (stdout, stderr string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -66,10 +66,10 @@ func TestWholeRecordsDoNotWaitForTheOneThatIsBeingWritten(t *testing.T) {
 	}
 }
 
-// A reader that has enough, as head has, leaves the other records of a group to the next one.
+// If the pipe's reader exits early, as head does, the unread records go to the group's next member.
 func TestAGroupGoesOnAtWhatThePipesReaderHasNotRead(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		return // other systems do not tell what was read of a pipe
+		return // other platforms cannot report a pipe's unread bytes
 	}
 	addr := broker(t)
 	quire(t, addr, nil, "topic", "create", "t")
@@ -111,7 +111,7 @@ func TestAGroupGoesOnAtWhatThePipesReaderHasNotRead(t *testing.T) {
 	}
 }
 
-// A parent that reads only when its child has ended, as one that calls wait before it reads.
+// consume must not deadlock with a parent that waits for it to exit before reading its output.
 func TestAGroupsConsumeEndsBeforeItsOutputIsRead(t *testing.T) {
 	addr := broker(t)
 	quire(t, addr, nil, "topic", "create", "t")

@@ -18,10 +18,10 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// patience is how long a script waits for a process before it fails.
+// waitTimeout is how long a test waits for a process before it fails.
 const patience = time.Minute
 
-// processes are the processes of one script: its broker and its other one.
+// processes holds a script's broker and its background program.
 type processes struct{ broker, other *process }
 
 type processKey struct{}
@@ -36,7 +36,7 @@ type process struct {
 	exited         chan error
 }
 
-// start starts a program of the script's environment.
+// start starts a program in the script's environment.
 func start(ts *testscript.TestScript, args []string) *process {
 	p := &process{cmd: exec.Command(args[0], args[1:]...), exited: make(chan error, 1)}
 	p.stdout, p.stderr = newTranscript(), newTranscript()
@@ -53,7 +53,7 @@ func start(ts *testscript.TestScript, args []string) *process {
 	return p
 }
 
-// wait waits for the end of p and shows its output to the script.
+// wait waits for p to exit, copies its output to the script, and returns its exit status.
 func (p *process) wait(ts *testscript.TestScript) (status int) {
 	select {
 	case err := <-p.exited:
@@ -71,8 +71,8 @@ func (p *process) wait(ts *testscript.TestScript) (status int) {
 	return status
 }
 
-// serve FLAGS… starts a broker on free ports and waits until it is ready. Its
-// data are in the directory data, unless a flag or variable says otherwise.
+// serve FLAGS… starts a broker on free ports and waits until it is ready. The data directory is "data" unless
+// the flags override it.
 func serve(ts *testscript.TestScript, _ bool, args []string) {
 	line := []string{"quire", "serve"}
 	if !slices.Contains(args, "--listen") && !slices.Contains(args, "--config") {
@@ -91,7 +91,7 @@ func serve(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Setenv("HTTP_ADDR", m[2])
 }
 
-// shutdown stops the broker as a supervisor does; it must end cleanly.
+// shutdown sends SIGTERM to the broker and requires a clean exit.
 func shutdown(ts *testscript.TestScript, _ bool, _ []string) {
 	p := of(ts).broker
 	ts.Check(p.cmd.Process.Signal(syscall.SIGTERM))
@@ -100,52 +100,50 @@ func shutdown(ts *testscript.TestScript, _ bool, _ []string) {
 	}
 }
 
-// kill9 ends the broker the hard way.
+// kill9 sends SIGKILL to the broker and waits for it.
 func kill9(ts *testscript.TestScript, _ bool, _ []string) {
 	p := of(ts).broker
 	ts.Check(p.cmd.Process.Kill())
 	p.wait(ts)
 }
 
-// pause stops the broker where it is, for the rest of the script: its
-// connections stay, and it answers nothing.
+// pause suspends the broker with SIGSTOP for the rest of the script. Its connections stay open but get no
+// responses.
 func pause(ts *testscript.TestScript, _ bool, _ []string) {
 	ts.Check(of(ts).broker.cmd.Process.Signal(syscall.SIGSTOP))
 }
 
-// background PROGRAM ARGS… starts a program.
+// background PROGRAM ARGS… starts the background program.
 func background(ts *testscript.TestScript, _ bool, args []string) { of(ts).other = start(ts, args) }
 
-// say TEXT writes a line to the program in the background.
+// say TEXT writes a line to the background program's stdin.
 func say(ts *testscript.TestScript, _ bool, args []string) {
 	_, err := io.WriteString(of(ts).other.stdin, args[0]+"\n")
 	ts.Check(err)
 }
 
-// flood writes so many lines to the program in the background that it must have
-// taken the first of them in before the last are written: more than a pipe, its
-// reader and the chunks behind it hold.
+// flood writes more input to the background program than the pipe, the line reader and the chunks can buffer.
+// When it returns, the program must therefore have processed the first lines.
 func flood(ts *testscript.TestScript, _ bool, _ []string) {
 	const bytes = 1 << 20
 	_, err := io.WriteString(of(ts).other.stdin, strings.Repeat("a line of a flood\n", bytes/18))
 	ts.Check(err)
 }
 
-// prints PATTERN waits until the program in the background has printed it.
+// prints PATTERN waits until the background program's stdout matches.
 func prints(ts *testscript.TestScript, _ bool, args []string) {
 	p := of(ts).other
 	p.stdout.match(ts, p, regexp.MustCompile(args[0]))
 }
 
-// interrupt STATUS interrupts the program in the background, which must end
-// with STATUS.
+// interrupt STATUS sends SIGINT to the background program, which must exit with STATUS.
 func interrupt(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(of(ts).other.cmd.Process.Signal(os.Interrupt))
 	ended(ts, neg, args)
 }
 
-// interrupts interrupts the program in the background again and again, until
-// it is gone. It must go by the signal, without a farewell.
+// interrupts sends SIGINT repeatedly until the background program exits. It must be killed by the signal rather
+// than shut down cleanly.
 func interrupts(ts *testscript.TestScript, _ bool, _ []string) {
 	p := of(ts).other
 	again := time.NewTicker(50 * time.Millisecond)
@@ -153,7 +151,7 @@ func interrupts(ts *testscript.TestScript, _ bool, _ []string) {
 	for gone := false; !gone; {
 		select {
 		case <-again.C:
-			_ = p.cmd.Process.Signal(os.Interrupt) // an error means that it is gone
+			_ = p.cmd.Process.Signal(os.Interrupt) // fails only if the process has exited
 		case err := <-p.exited:
 			p.exited <- err
 			gone = true
@@ -164,8 +162,7 @@ func interrupts(ts *testscript.TestScript, _ bool, _ []string) {
 	}
 }
 
-// ended STATUS waits for the program in the background, which must end with
-// STATUS.
+// ended STATUS waits for the background program, which must exit with STATUS.
 func ended(ts *testscript.TestScript, _ bool, args []string) {
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
@@ -193,7 +190,7 @@ func firstline(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(err)
 }
 
-// transcript is output that can be waited for.
+// transcript captures a process's output and lets a test wait for a pattern in it.
 type transcript struct {
 	mu   sync.Mutex
 	text bytes.Buffer

@@ -27,8 +27,8 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// TestScripts runs the command line as a script would. Beside the usual
-// commands of testscript the scripts have those of scriptCommands.
+// TestScripts runs the scripts in testdata/script. They can use scriptCommands in addition to testscript's
+// built-in commands.
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
@@ -43,7 +43,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// scriptCommands are the commands that the scripts have of their own.
+// scriptCommands holds the custom commands available to the scripts.
 var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args []string){
 	"exits":      exits,
 	"serve":      serve,
@@ -72,7 +72,7 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 	"gone":       gone,
 }
 
-// exits STATUS PROGRAM ARGS… is exec for a program that ends with STATUS.
+// exits STATUS PROGRAM ARGS… is like exec, but requires the exit status STATUS.
 func exits(ts *testscript.TestScript, _ bool, args []string) {
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
@@ -103,8 +103,7 @@ func cursor(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Setenv(args[0], last)
 }
 
-// field N NAME puts the N-th field, of those that tabs part, of the first line on stdout into the
-// variable NAME.
+// field N NAME sets the variable NAME to the N-th tab-separated field of the first line of stdout.
 func field(ts *testscript.TestScript, _ bool, args []string) {
 	n, err := strconv.Atoi(args[0])
 	ts.Check(err)
@@ -121,8 +120,8 @@ var (
 	plainCursor = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_-]*$`)
 )
 
-// cmpnames NAMES… compares the first column of stdout, without its heading.
-// Names may be printed with the scope that they are short for.
+// cmpnames NAMES… compares the first column of stdout, below its heading, with NAMES. It ignores the prefix
+// "default/default/".
 func cmpnames(ts *testscript.TestScript, _ bool, args []string) {
 	var got []string
 	for line := range strings.Lines(ts.ReadFile("stdout")) {
@@ -140,7 +139,7 @@ func envsubst(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(text), 0o666))
 }
 
-// numbers FILE N writes the numbers from 1 to N, one a line.
+// numbers FILE N writes the numbers from 1 to N to FILE, one per line.
 func numbers(ts *testscript.TestScript, _ bool, args []string) {
 	n, err := strconv.Atoi(args[1])
 	ts.Check(err)
@@ -151,7 +150,7 @@ func numbers(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(b.String()), 0o666))
 }
 
-// flip DIR TEXT flips a bit where TEXT stands in one of the files below DIR.
+// flip DIR TEXT flips a bit in the first occurrence of TEXT in a non-journal file under DIR.
 func flip(ts *testscript.TestScript, _ bool, args []string) {
 	flipped := false
 	ts.Check(filepath.WalkDir(ts.MkAbs(args[0]), func(path string, d fs.DirEntry, err error) error {
@@ -174,7 +173,7 @@ func flip(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-// empty DIR fails if there is something in DIR.
+// empty DIR fails unless DIR is empty.
 func empty(ts *testscript.TestScript, _ bool, args []string) {
 	entries, err := os.ReadDir(ts.MkAbs(args[0]))
 	ts.Check(err)

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-// settings reads a file with this content.
+// settings parses a settings file with the given content.
 func settings(t *testing.T, content string) (map[string]any, error) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "quire.yaml")

@@ -19,8 +19,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// told is what became of an input: its records as key=value, the remarks on them, and the error with its
-// hint.
+// parseInput parses text and returns a transcript: the records as key=value, any warnings, and the error with
+// its hint.
 func told(t *testing.T, s shape, text string) (lines []string) {
 	t.Helper()
 	src := in(t, s, text)
@@ -44,7 +44,7 @@ func told(t *testing.T, s shape, text string) (lines []string) {
 	}
 }
 
-// same fails unless an input becomes these lines.
+// checkParse fails the test unless parseInput returns want.
 func same(t *testing.T, s shape, text string, want ...string) {
 	t.Helper()
 	if diff := cmp.Diff(want, told(t, s, text)); diff != "" {
@@ -147,7 +147,7 @@ func TestSpacesAroundATextOfACSVArePartOfItAndNotOfAName(t *testing.T) {
 	for _, name := range []string{"name", " name ", "Name", "2"} {
 		same(t, shape{format: "csv", keyField: name, valueField: "id", timeField: "when"}, input, want...)
 	}
-	same(t, shape{format: "csv", keyField: " id"}, "id, id\n1,2\n", "2=1,2") // the name that is the same goes first
+	same(t, shape{format: "csv", keyField: " id"}, "id, id\n1,2\n", "2=1,2") // an exact match takes precedence
 }
 
 func TestCSVPaddingAfterEverySeparatorIsSkipped(t *testing.T) {

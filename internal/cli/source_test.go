@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// collect reads all of a source, as key=value@line.
+// collect reads all records of src and formats each as key=value@line.
 func collect(src source) (got []string, err error) {
 	for {
 		it, err := src.next()
@@ -31,7 +31,7 @@ func collect(src source) (got []string, err error) {
 	}
 }
 
-// in is an input of this shape.
+// openSource returns a source that parses text in the given format.
 func in(t *testing.T, s shape, text string) source {
 	t.Helper()
 	err := s.check()
@@ -152,7 +152,7 @@ func TestMalformedInputIsRefusedWithItsLine(t *testing.T) {
 	}
 }
 
-// endlessLine never comes to its end.
+// endlessLine is a reader that yields an infinite line.
 type endlessLine struct{ read int }
 
 func (e *endlessLine) Read(p []byte) (int, error) {
@@ -181,8 +181,7 @@ func TestALineWithoutEndIsGivenUpAtTheLimit(t *testing.T) {
 	}
 }
 
-// FuzzCSVLosesNothing checks that the records of an input, with their line
-// ends, are the input.
+// FuzzCSVLosesNothing checks that the parsed rows, together with their line endings, reproduce the input.
 func FuzzCSVLosesNothing(f *testing.F) {
 	f.Add("a,b\n1,\"x\ny\"\n")
 	f.Add("a\r\n\"\"\"\"\r\n")

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// pipeful is a pipe whose reader takes a byte each time that every has passed; 0 is never.
+// fakePipe simulates a pipe whose reader consumes one byte per `every`, or nothing if every is 0.
 type pipeful struct {
 	left  int
 	every time.Duration
@@ -48,9 +48,9 @@ func TestAReaderIsWaitedForWhileItReads(t *testing.T) {
 		const moment = 100 * time.Millisecond
 		take(readerIdle-time.Second, 10*(readerIdle-time.Second), 10*readerIdle, 0)
 		take(0, readerIdle, readerIdle+moment, 10)
-		take(0, 0, moment, 20) // it still reads nothing
+		take(0, 0, moment, 20) // the reader is still idle
 		p.left = 5
-		take(0, readerIdle, readerIdle+moment, 15) // it has read since
+		take(0, readerIdle, readerIdle+moment, 15) // the reader has made progress since
 		p.left = 0
 		take(time.Second, 10*time.Second, 10*time.Second+moment, 0)
 

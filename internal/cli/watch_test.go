@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// A watch that falls behind a compaction says so, and goes on with what is there.
+// A watch that is overtaken by compaction reports a gap and continues with the current values.
 func TestAWatchThatFallsBehindACompactionGoesOn(t *testing.T) {
 	addr := broker(t)
 	c, err := client.Dial(t.Context(), addr)
@@ -21,13 +21,13 @@ func TestAWatchThatFallsBehindACompactionGoesOn(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	key := bytes.Repeat([]byte("k"), record.MaxKey) // so that adds are large as well
+	key := bytes.Repeat([]byte("k"), record.MaxKey) // a large key makes counter records large too
 	large := strings.Repeat("x", mib)
 	put := func(value string) error { _, err := c.Cache("cache").Put(t.Context(), key, []byte(value)); return err }
 	add := func(n int64) error { _, err := c.Counter("counter").Add(t.Context(), key, n); return err }
 	for typ, tt := range map[string]struct {
 		first, last func() error
-		// more writes a record that another one replaces, and is called so many times.
+		// more writes a record that will be superseded. It is called `times` times.
 		more        func() error
 		times       int
 		begun, want string
@@ -47,7 +47,7 @@ func TestAWatchThatFallsBehindACompactionGoesOn(t *testing.T) {
 		gap, present := false, false
 		stdout := writerFunc(func(p []byte) (int, error) {
 			line := string(p)
-			if strings.Contains(line, tt.begun) { // the watch is behind while this is written
+			if strings.Contains(line, tt.begun) { // the watch is blocked in this write and falls behind
 				supersede(t, c, typ, tt.more, tt.times)
 				if err := tt.last(); err != nil {
 					t.Error(err)
@@ -70,8 +70,8 @@ func TestAWatchThatFallsBehindACompactionGoesOn(t *testing.T) {
 
 const mib = 1 << 20
 
-// supersede writes more records of a key than a watch is sent at a time, and has them
-// compacted away.
+// supersede writes more records for one key than a watch receives at once, and waits until they are compacted
+// away.
 func supersede(t *testing.T, c *client.Client, topic string, more func() error, times int) {
 	t.Helper()
 	const writers = 8

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// A reader that retention has overtaken is told so.
+// why reports a gap for a reader whose next records were removed by retention.
 func TestWhyTellsOfAGap(t *testing.T) {
 	b, err := quire.Open(t.TempDir())
 	if err != nil {
@@ -39,7 +39,7 @@ func TestWhyTellsOfAGap(t *testing.T) {
 	if _, err := c.AlterTopic(ctx, "t", map[string]string{"retention-bytes": "100000"}); err != nil {
 		t.Fatal(err)
 	}
-	// The broker looks at retention each second.
+	// The broker applies retention once per second.
 	ticks := time.NewTicker(50 * time.Millisecond)
 	defer ticks.Stop()
 	for range 600 {

@@ -57,7 +57,7 @@ func TestADirectoryKeepsItsNodesPortsAndSecret(t *testing.T) {
 	}
 }
 
-// A cluster that could not begin, because somebody has one of its ports, can have others.
+// A cluster that failed to start because a port was in use can be given different ports.
 func TestPortsAreFixedOnlyOnceANodeHasBegun(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "c")
 	first, err := FreePort(3)
@@ -79,7 +79,7 @@ func TestPortsAreFixedOnlyOnceANodeHasBegun(t *testing.T) {
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a cluster that cannot begin left something: %v", err)
 	}
-	if err := l.write(); err != nil { // as clusters did that met this before
+	if err := l.write(); err != nil { // earlier versions wrote the layout before checking the ports
 		t.Fatal(err)
 	}
 	if l, err = readLayout(dir, 0, 6000); err != nil || l.First != 6000 {
