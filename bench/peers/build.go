@@ -11,18 +11,17 @@ import (
 	"strings"
 )
 
-// systems are the programs that are compared.
+// systems holds the paths of the executables under test.
 type systems struct {
 	self, quire, nats, redis, rabbit string
-	// versions are what they say of themselves.
+	// versions holds the version of each server and client library.
 	versions map[string]string
 }
 
 const natsServer = "github.com/nats-io/nats-server/v2"
 
-// build builds Quire from the checkout that this module lies in, and the nats-server
-// from the module that go.mod names, and finds the redis-server, as far as the
-// comparisons need them.
+// build builds Quire from the enclosing checkout. If the chosen comparisons need them, it also builds the
+// nats-server version in go.mod and locates the Redis and RabbitMQ servers.
 func build(ctx context.Context, dir string, chosen []comparison) (systems, error) {
 	s := systems{quire: filepath.Join(dir, "quire"), nats: filepath.Join(dir, "nats-server")}
 	var err error
@@ -69,7 +68,7 @@ func build(ctx context.Context, dir string, chosen []comparison) (systems, error
 	return s, nil
 }
 
-// quireVersion is version and commit, and whether the checkout has changes.
+// quireVersion returns the binary's version and commit, with a marker if the checkout was modified.
 func quireVersion(ctx context.Context, program string) (string, error) {
 	var v struct {
 		Version, Commit string
@@ -89,7 +88,7 @@ func quireVersion(ctx context.Context, program string) (string, error) {
 	return version, err
 }
 
-// moduleVersions are those of the peer's client libraries.
+// moduleVersions returns the versions of the peers' client libraries.
 func moduleVersions() map[string]string {
 	versions := map[string]string{}
 	info, ok := debug.ReadBuildInfo()
@@ -111,7 +110,7 @@ func moduleVersions() map[string]string {
 	return versions
 }
 
-// output runs a command in a directory and gives what it prints.
+// output runs a command in dir and returns its trimmed standard output.
 func output(ctx context.Context, dir, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir = dir

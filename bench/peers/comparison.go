@@ -11,22 +11,20 @@ import (
 	"github.com/quirelog/quire/internal/bench"
 )
 
-// comparison is one shape at one durability, against one way of the peer to do
-// it.
+// comparison is one workload at one durability setting, measured against one client mode of a peer.
 type comparison struct {
 	Shape string
-	// Always says that each write is synced before it is acknowledged;
-	// otherwise Quire syncs every second and JetStream every two minutes,
-	// which is its default.
+	// Always syncs every write before it is acknowledged. Otherwise Quire syncs every second, and JetStream at
+	// its default of every two minutes.
 	Always bool
-	// Quire are the arguments of `quire bench`, Peer is what the peer does.
+	// Quire holds the arguments of `quire bench`, and Peer is the equivalent job for the peer.
 	Quire []string
 	Peer  peerJob
-	// Writes says that the changes of keys are compared, and not the reads behind them.
+	// Writes compares the write phase of a key workload instead of the read phase.
 	Writes bool
 }
 
-// Name is how a comparison is called.
+// Name returns the comparison's name, in the form shape/durability/way.
 func (c comparison) Name() string {
 	durability := "interval"
 	if c.Always {
@@ -35,10 +33,9 @@ func (c comparison) Name() string {
 	return c.Shape + "/" + durability + "/" + c.Peer.way()
 }
 
-// The ways of JetStream are what its clients offer: one request a message; a
-// window of asynchronous ones; atomic batches; and fast batches, which are
-// acknowledged as they go. Windows and batches have the sizes at which
-// JetStream was fastest on the machine of the first comparison.
+// JetStream's publish modes: one request per message (waySync), a window of asynchronous messages (wayAsync),
+// atomic batches (wayAtomic), and incrementally acknowledged batches (wayFast). Window and batch sizes are the
+// ones that were fastest for JetStream on the original benchmark machine.
 const (
 	waySync   = "sync"
 	wayAsync  = "async"
@@ -46,10 +43,10 @@ const (
 	wayFast   = "fast"
 )
 
-// connections is how many each system's writers share where many write.
+// connections is the number of connections that concurrent writers share in each system.
 const connections = 4
 
-// comparisons are all there are.
+// comparisons returns all comparisons.
 func comparisons() (all []comparison) {
 	for _, always := range []bool{true, false} {
 		add := func(shape string, quire string, peer job) {
@@ -68,7 +65,7 @@ func comparisons() (all []comparison) {
 			add(size.shape, quire, job{Way: wayAtomic, Payload: size.payload, InFlight: 4, Connections: connections})
 			add(size.shape, quire, job{Way: wayFast, Payload: size.payload, Connections: 1})
 		}
-		// The writer of a fan-out writes in the way that is fastest.
+		// The fan-out writer uses the fastest publish mode for the durability setting.
 		writer := job{Way: wayAsync, Payload: 256, InFlight: 1024, Connections: 1, Ahead: 16_384}
 		if always {
 			writer.Way, writer.InFlight = wayAtomic, 1
@@ -81,11 +78,11 @@ func comparisons() (all []comparison) {
 	return append(append(all, keyedComparisons()...), queueComparisons()...)
 }
 
-// wayPull is how the workers of a queue of JetStream get their messages.
+// wayPull is the mode of JetStream queue workers, which use pull consumers.
 const wayPull = "pull"
 
-// queueComparisons have eight workers claim and acknowledge one record at a time, or 100. The
-// queues of RabbitMQ that are compared sync each write; JetStream's are filled in its fastest way.
+// queueComparisons returns the queue workloads, in which eight workers claim and acknowledge 1 or 100 records
+// at a time. RabbitMQ's queues sync every write. JetStream's queues are filled with its fastest publish mode.
 func queueComparisons() (all []comparison) {
 	const workers = 8
 	for _, n := range []struct {
@@ -110,8 +107,8 @@ func queueComparisons() (all []comparison) {
 	return all
 }
 
-// keyedComparisons are those with Redis: 50 connections, with 64 changes under way and
-// then 800 reads, or one at a time.
+// keyedComparisons returns the Redis workloads. They use either 50 connections with 64 concurrent writes and
+// then 800 concurrent reads, or one request at a time.
 func keyedComparisons() (all []comparison) {
 	for _, n := range []struct {
 		suffix                         string
@@ -141,7 +138,7 @@ func (c comparison) quire(ctx context.Context, sys systems, s settings, dir stri
 	return result(ctx, sys.quire, args...)
 }
 
-// quireArgs are the arguments without what differs from run to run.
+// quireArgs returns the `quire bench` arguments that are the same for every run.
 func (c comparison) quireArgs(s settings) []string {
 	args := append([]string{"bench"}, c.Quire...)
 	if !c.Always {
@@ -167,10 +164,11 @@ func (c comparison) peer(ctx context.Context, sys systems, s settings, dir strin
 	return result(ctx, sys.self, c.Peer.system(), string(text))
 }
 
-// result runs a command that prints a result.
+// result runs a benchmark command and decodes its JSON output. A run with errors or unverified data is an
+// error.
 func result(ctx context.Context, name string, args ...string) (r bench.Result, err error) {
 	cmd := exec.CommandContext(ctx, name, args...)
-	// A process that measures ends its server when it is interrupted.
+	// Use SIGTERM, so that the benchmark process stops its server before it exits.
 	cmd.Cancel = func() error { return cmd.Process.Signal(interrupt) }
 	var said strings.Builder
 	cmd.Stderr = &said

@@ -16,18 +16,18 @@ import (
 	"github.com/quirelog/quire/internal/bench"
 )
 
-// peerJob is one run of a peer. This program starts itself for it, with the name of the
-// system and the job as JSON.
+// peerJob is one benchmark run against a peer system. It runs in a child process of this program, whose
+// arguments are the system's name and the job as JSON.
 type peerJob interface {
 	system() string
-	// way is what the peer is asked to do where it can do it in several ways.
+	// way returns the client mode under test, such as "async".
 	way() string
-	// turn gives the job with what differs from run to run.
+	// turn returns a copy of the job with the per-run parameters filled in.
 	turn(turn) peerJob
 	run(context.Context) (*bench.Result, error)
 }
 
-// turn is what differs from run to run.
+// turn holds the parameters of a single run.
 type turn struct {
 	settings
 	systems systems
@@ -36,7 +36,7 @@ type turn struct {
 	dir     string
 }
 
-// once is what a job has for one run only, whatever the system.
+// once holds the per-run fields that all job types share.
 type once struct {
 	Duration time.Duration `json:"duration,omitempty"`
 	Seed     uint64        `json:"seed,omitempty"`
@@ -44,25 +44,25 @@ type once struct {
 	Dir      string        `json:"dir,omitempty"`
 }
 
-// once is that of a run with this server.
+// once returns the per-run job fields for the given server executable.
 func (t *turn) once(server string) once { return once{t.duration, t.seed, server, t.dir} }
 
 const jetstreamCommand = "jetstream"
 
-// job is one run of JetStream.
+// job is one benchmark run against JetStream.
 type job struct {
 	Way     string `json:"way"`
 	Payload int    `json:"payload_bytes"`
-	// InFlight is how many requests (sync), messages (async, for each
-	// connection) or batches (atomic) are under way.
+	// InFlight is the number of concurrent requests (sync), messages per connection (async) or batches
+	// (atomic).
 	InFlight    int    `json:"in_flight,omitempty"`
 	Connections int    `json:"connections"`
 	Subscribers int    `json:"subscribers,omitempty"`
 	Ahead       uint64 `json:"ahead,omitempty"`
-	// Workers empty a work queue, Batch messages at a time, that was filled before.
+	// Workers is the number of consumers that drain a prefilled work queue, Batch messages at a time.
 	Workers int `json:"workers,omitempty"`
 	Batch   int `json:"batch,omitempty"`
-	// Nodes is how many servers there are, and how many copies of the stream.
+	// Nodes is the number of servers and of stream replicas.
 	Nodes int `json:"nodes,omitempty"`
 
 	Always  bool   `json:"always,omitempty"`
@@ -70,9 +70,8 @@ type job struct {
 	once
 }
 
-// The stream has one subject, and the key is the beginning of the data: a
-// subject for each key, which is how JetStream would offer what a key offers,
-// costs it more.
+// The stream has a single subject, and the key is a prefix of the message data. One subject per key would be
+// the closer equivalent of Quire's keys, but is slower in JetStream.
 const (
 	streamName = "bench"
 	subject    = "bench"
@@ -99,12 +98,12 @@ func (j job) turn(t turn) peerJob {
 	return j
 }
 
-// isJob says whether the program was started for a run.
+// isJob reports whether args are those of a child process that runs a peerJob.
 func isJob(args []string) bool {
 	return len(args) == 2 && slices.Contains([]string{jetstreamCommand, redisCommand, rabbitCommand}, args[0])
 }
 
-// runJob runs the job that the text describes and prints its result.
+// runJob decodes a job from JSON, runs it and prints the result.
 func runJob(ctx context.Context, system, text string, stdout io.Writer) error {
 	var j peerJob
 	var err error
@@ -131,7 +130,7 @@ func decode[J peerJob](text string) (j J, err error) {
 	return j, err
 }
 
-// peer is a running job.
+// peer is the state of a running JetStream job.
 type peer struct {
 	job
 	servers []*server
@@ -144,16 +143,16 @@ type peer struct {
 	plan    bench.Plan
 	began   time.Time
 
-	// What follows is of a fan-out: the gate between the writer and the
-	// subscribers, when messages were sent, the times of deliveries, and how
-	// many each subscriber gets, once that is known.
+	// Fan-out state. gate limits how far the writer runs ahead of the subscribers, sentAt holds send times, and
+	// deliveries holds delivery latencies. target is the number of messages that each subscriber must receive,
+	// set when writing ends.
 	gate       *bench.Gate
 	sentAt     stamps
 	deliveries *bench.Latencies
 	target     atomic.Uint64
 }
 
-// run runs the job in a directory of its own.
+// run runs the job in a temporary directory.
 func (j job) run(ctx context.Context) (*bench.Result, error) {
 	dir, err := os.MkdirTemp(j.Dir, "jetstream-")
 	if err != nil {
@@ -168,7 +167,7 @@ func (j job) run(ctx context.Context) (*bench.Result, error) {
 	return p.measure(ctx)
 }
 
-// start starts a server with its data in dir, and connects.
+// start starts the servers with their data in dir and connects to them.
 func (j job) start(ctx context.Context, dir string) (p *peer, err error) {
 	p = &peer{job: j, times: bench.NewLatencies(), plan: bench.Plan{Workers: j.writers(), Topics: 1}}
 	p.content = bench.NewContent(j.Seed, j.Payload, keys, p.plan)
@@ -184,7 +183,7 @@ func (j job) start(ctx context.Context, dir string) (p *peer, err error) {
 	return p, nil
 }
 
-// close ends the connections and the server.
+// close closes the connections and stops the servers.
 func (p *peer) close() {
 	for _, js := range p.conns {
 		js.Conn().Close()
@@ -192,7 +191,7 @@ func (p *peer) close() {
 	stopAll(p.servers)
 }
 
-// writers is how many write, each its own records.
+// writers returns the number of concurrent writers.
 func (j job) writers() int {
 	if j.Way == waySync || j.Way == wayAtomic {
 		return j.InFlight
@@ -200,7 +199,7 @@ func (j job) writers() int {
 	return j.Connections
 }
 
-// connect makes the stream and the connections, all to the server that leads the stream.
+// connect creates the stream and opens all connections to its leader.
 func (p *peer) connect(ctx context.Context) error {
 	if err := p.dial(); err != nil {
 		return err
@@ -230,14 +229,14 @@ func (p *peer) connect(ctx context.Context) error {
 	return err
 }
 
-// create makes the stream, as soon as a new cluster has a leader for it.
+// create creates the stream, retrying until a new cluster has elected a leader.
 func (p *peer) create(ctx context.Context) (err error) {
 	retention := jetstream.LimitsPolicy
 	if p.Workers > 0 {
 		retention = jetstream.WorkQueuePolicy
 	}
 	for end := time.Now().Add(serverLimit); ctx.Err() == nil && time.Now().Before(end); {
-		// Without a leader nobody answers.
+		// Without a leader, the request gets no response.
 		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
 		p.stream, err = p.conns[0].CreateOrUpdateStream(attempt, jetstream.StreamConfig{
 			Name: streamName, Subjects: []string{subject}, Storage: jetstream.FileStorage, Replicas: max(p.Nodes, 1),
@@ -268,7 +267,7 @@ func (p *peer) dial() error {
 	return nil
 }
 
-// measure runs the load, checks it and makes the result.
+// measure runs the workload, verifies the data and returns the result.
 func (p *peer) measure(ctx context.Context) (*bench.Result, error) {
 	if p.Workers > 0 {
 		p.began = time.Now()
@@ -294,7 +293,7 @@ func (p *peer) measure(ctx context.Context) (*bench.Result, error) {
 	return r, nil
 }
 
-// measured does work, counts it, and says what the servers used for it.
+// measured runs work and returns its throughput with the servers' CPU and memory usage.
 func measured(servers []*server, payload int, work func() (operations uint64, took time.Duration, err error)) (*bench.Result, error) {
 	before, _, err := usageOf(servers)
 	if err != nil {
@@ -314,7 +313,7 @@ func measured(servers []*server, payload int, work func() (operations uint64, to
 	return r, nil
 }
 
-// work writes, and counts what is measured.
+// work runs the measured phase and returns its operation count and duration.
 func (p *peer) work(ctx context.Context) (operations uint64, took time.Duration, err error) {
 	if p.Subscribers > 0 {
 		return p.fanout(ctx)

@@ -1,15 +1,13 @@
-// Command peers measures Quire beside NATS JetStream, Redis and RabbitMQ: the same records
-// and keys, the same shape, the same machine, one system after the other and again, A B A B.
-// It builds Quire from this checkout, and the nats-server; the redis-server has to be
-// installed, and without the rabbitmq-server its part is left out. It prints one table of
-// ratios; the result for documents is written as JSON.
+// Command peers benchmarks Quire against NATS JetStream, Redis and RabbitMQ. Both systems in a comparison get
+// the same records, keys and workload on the same machine, in alternating runs (A B A B). The command builds
+// nats-server and this checkout of Quire. redis-server must be installed; the RabbitMQ comparisons are skipped
+// if rabbitmq-server is not. It prints a table of ratios and can write the full results as JSON.
 //
 //	go run . -alternations 5 -duration 5s
 //	go run . -only cache,counter
 //
-// The generators are alike: `quire bench` for Quire, and a second process of
-// this program for a peer, which makes, counts and checks the same records
-// with the same code. A run that loses a record ends the comparison.
+// The load comes from `quire bench` for Quire and from a child process of this program for a peer. Both use the
+// same code to generate, count and verify records. A lost record aborts the comparison.
 package main
 
 import (
@@ -39,7 +37,7 @@ func main() {
 	}
 }
 
-// settings are those of a comparison.
+// settings holds the command-line options.
 type settings struct {
 	alternations int
 	duration     time.Duration
@@ -89,7 +87,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	return compareAll(ctx, s, chosen, stdout, stderr)
 }
 
-// compareAll builds the systems, compares them and reports.
+// compareAll builds the systems, runs the comparisons and reports the results.
 func compareAll(ctx context.Context, s settings, chosen []comparison, stdout, stderr io.Writer) error {
 	dir, err := os.MkdirTemp(s.dir, "quire-peers-")
 	if err != nil {
@@ -103,14 +101,14 @@ func compareAll(ctx context.Context, s settings, chosen []comparison, stdout, st
 	}
 	r := newReport(dir, s, systems)
 	failed := r.compare(ctx, s, chosen, systems, stderr)
-	// What was measured before a failure is worth seeing.
+	// Print partial results even after a failure.
 	if err := r.table(stdout); err != nil || failed != nil || s.out == "" {
 		return errors.Join(failed, err)
 	}
 	return r.write(s.out)
 }
 
-// choose picks the comparisons whose name contains one of the words.
+// choose returns the comparisons whose name contains any of the comma-separated words in only.
 func choose(all []comparison, only string) (chosen []comparison) {
 	for _, c := range all {
 		for word := range strings.SplitSeq(only, ",") {
@@ -123,7 +121,7 @@ func choose(all []comparison, only string) (chosen []comparison) {
 	return chosen
 }
 
-// self is the path of this program.
+// self returns the absolute path of this executable.
 func self() (string, error) {
 	path, err := os.Executable()
 	if err != nil {

@@ -13,16 +13,16 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// lull is how long a worker that has no record waits for one, and one that has some for more.
+// idleState is how long a worker waits for the next message before it returns an empty or partial batch.
 const idleState = 10 * time.Millisecond
 
-// queueWork has workers empty a queue that has the records of a ledger.
+// queueWork drains a prefilled queue and returns the number of acknowledged messages and the time taken.
 func queueWork(ctx context.Context, load *bench.QueueLoad) (operations uint64, took time.Duration, err error) {
 	took, err = load.Work(ctx)
 	return load.Acked(), took, err
 }
 
-// queue has workers claim the messages of a work queue and acknowledge them.
+// queue runs workers that consume and acknowledge the messages of a JetStream work queue.
 func (p *peer) queue(ctx context.Context) (operations uint64, took time.Duration, err error) {
 	consumer, err := p.stream.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{
 		Durable: streamName, AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: -1,
@@ -34,12 +34,12 @@ func (p *peer) queue(ctx context.Context) (operations uint64, took time.Duration
 		Settings: bench.Settings{Batch: p.Batch, Duration: p.Duration}, Content: p.content, Ledger: p.ledger,
 	}
 	for i := range p.Workers {
-		// Each on a connection, where its acknowledgements stay in order.
+		// Bind each worker to one connection, so that its acknowledgements stay in order.
 		own, err := p.conns[i%p.Connections].Consumer(ctx, streamName, streamName)
 		if err != nil {
 			return 0, 0, err
 		}
-		// While a worker has some, as many are on their way to it.
+		// Prefetch one batch while the worker processes another.
 		messages, err := own.Messages(jetstream.PullMaxMessages(2 * p.Batch))
 		if err != nil {
 			return 0, 0, err
@@ -52,7 +52,7 @@ func (p *peer) queue(ctx context.Context) (operations uint64, took time.Duration
 	return operations, took, err
 }
 
-// natsQueue is a work queue of JetStream, as one worker reaches it.
+// natsQueue is one worker's handle on a JetStream work queue.
 type natsQueue struct {
 	consumer jetstream.Consumer
 	messages jetstream.MessagesContext
@@ -78,7 +78,8 @@ func (q *natsQueue) Claim(_ context.Context, n int) (recs []record.Record, err e
 	return recs, nil
 }
 
-// Ack waits for the answer to the last one: the server takes them in their order.
+// Ack acknowledges the claimed messages. It waits only for the last confirmation, because the server processes
+// acknowledgements in order.
 func (q *natsQueue) Ack(ctx context.Context) error {
 	last := len(q.claimed) - 1
 	for _, msg := range q.claimed[:last] {
@@ -97,14 +98,14 @@ func (q *natsQueue) Depth(ctx context.Context) (uint64, error) {
 	return info.NumPending + uint64(info.NumAckPending), nil
 }
 
-// dataOf is the data of a message: the key, and the value of a record.
+// dataOf returns a message body: the record's key followed by its value.
 func dataOf(c *bench.Content, id bench.ID, payload int) []byte {
 	data := make([]byte, bench.KeySize+payload)
 	copy(data, c.Record(id, data[bench.KeySize:]))
 	return data
 }
 
-// recordOf takes a message's data apart.
+// recordOf splits a message body into key and value.
 func recordOf(data []byte) (record.Record, error) {
 	if len(data) < bench.KeySize {
 		return record.Record{}, fmt.Errorf("a message of %d bytes", len(data))

@@ -21,24 +21,24 @@ import (
 const (
 	rabbitCommand = "rabbitmq"
 	rabbitServer  = "rabbitmq-server"
-	// rabbitScript starts the server itself. What Debian has on the path would start it as
-	// another user, in that one's directory.
+	// rabbitScript starts the server directly. Debian's wrapper on the PATH would switch to another user and
+	// that user's directory.
 	rabbitScript = "/usr/lib/rabbitmq/bin/" + rabbitServer
 	rabbitQueue  = "bench"
 )
 
-// rabbitVersion is that of the installed server, and empty if there is none. Its own tools would
-// leave a process behind if they were asked.
+// rabbitVersion returns the installed server's version, or "" if there is none. It uses the directory name,
+// because RabbitMQ's own tools leave a process running.
 func rabbitVersion() string {
 	const name = "rabbitmq_server-"
-	found, _ := filepath.Glob(filepath.Join(filepath.Dir(rabbitScript), "..", "lib", name+"*")) // the pattern is right
+	found, _ := filepath.Glob(filepath.Join(filepath.Dir(rabbitScript), "..", "lib", name+"*")) // the pattern is valid
 	if len(found) == 0 {
 		return ""
 	}
 	return strings.TrimPrefix(filepath.Base(found[0]), name)
 }
 
-// rabbitJob is one run of RabbitMQ: workers empty a quorum queue, which syncs each write.
+// rabbitJob is one benchmark run against RabbitMQ. Workers drain a quorum queue, which syncs every write.
 type rabbitJob struct {
 	Payload     int    `json:"payload_bytes"`
 	Workers     int    `json:"workers"`
@@ -61,7 +61,7 @@ func (j rabbitJob) turn(t turn) peerJob {
 	return j
 }
 
-// run runs the job in a directory of its own.
+// run runs the job in a temporary directory.
 func (j rabbitJob) run(ctx context.Context) (*bench.Result, error) {
 	dir, err := os.MkdirTemp(j.Dir, "rabbitmq-")
 	if err != nil {
@@ -104,10 +104,10 @@ func (j rabbitJob) run(ctx context.Context) (*bench.Result, error) {
 	return r, nil
 }
 
-// window is how many messages of a connection are not confirmed yet while a queue is filled.
+// window is the maximum number of unconfirmed messages per connection while filling the queue.
 const window = 1000
 
-// fill makes the queue, and writes its messages by all connections.
+// fill declares the queue and publishes the messages over all connections.
 func (j rabbitJob) fill(conns []*amqp.Connection, load *bench.QueueLoad) error {
 	var filling sync.WaitGroup
 	failed := make(chan error, len(conns))
@@ -133,7 +133,7 @@ func (j rabbitJob) fill(conns []*amqp.Connection, load *bench.QueueLoad) error {
 	return nil
 }
 
-// write writes one connection's share.
+// write publishes connection i's share of the messages.
 func (j rabbitJob) write(ch *amqp.Channel, load *bench.QueueLoad, i int) error {
 	defer ch.Close()
 	var sent []*amqp.DeferredConfirmation
@@ -162,9 +162,9 @@ func (j rabbitJob) write(ch *amqp.Channel, load *bench.QueueLoad, i int) error {
 	return confirmed(len(sent))
 }
 
-// rabbitWorker is the queue as one worker reaches it. An acknowledgement has no answer. But the
-// server sends a worker no more than it may have, so what it claims next shows that what it has
-// acknowledged is settled: the cycles are whole, if not their parts.
+// rabbitWorker is one worker's handle on the queue. AMQP acknowledgements have no response. However, the
+// prefetch limit means that the next delivery proves that the previous acknowledgement was processed. The time
+// for a full claim and ack cycle is therefore accurate, although the times of its two halves are not.
 type rabbitWorker struct {
 	conn       *amqp.Connection
 	ch         *amqp.Channel
@@ -205,8 +205,8 @@ func (w *rabbitWorker) Claim(_ context.Context, n int) (recs []record.Record, er
 
 func (w *rabbitWorker) Ack(context.Context) error { return w.last.Ack(true) }
 
-// Depth ends all workers, since the server only counts what nobody has, and waits until it has
-// taken back what they had.
+// Depth returns the number of messages left. The server does not count messages held by consumers, so Depth
+// first closes all workers and waits for their messages to be requeued.
 func (w *rabbitWorker) Depth(ctx context.Context) (uint64, error) {
 	ch, err := w.conn.Channel()
 	if err != nil {
@@ -234,10 +234,10 @@ func (w *rabbitWorker) Depth(ctx context.Context) (uint64, error) {
 	}
 }
 
-// serveRabbit starts a server with its data in dir, and the program by which such servers find
-// each other, which it does not start without.
+// serveRabbit starts a server with its data in dir. It also starts epmd, the Erlang port mapper that the server
+// requires, and returns it as names.
 func serveRabbit(ctx context.Context, program, dir string) (s, names *server, err error) {
-	port, err := fleet.FreePort(1) // and nine behind it
+	port, err := fleet.FreePort(1) // the next nine ports are free too
 	if err != nil {
 		return nil, nil, err
 	}
@@ -256,7 +256,7 @@ func serveRabbit(ctx context.Context, program, dir string) (s, names *server, er
 	cmd := exec.Command(program)
 	cmd.Env = append(env, "RABBITMQ_NODENAME=bench@localhost", "RABBITMQ_DIST_PORT="+strconv.Itoa(port+2),
 		"RABBITMQ_CONF_ENV_FILE=/dev/null", "RABBITMQ_CONFIG_FILE="+file, "RABBITMQ_ENABLED_PLUGINS_FILE="+filepath.Join(dir, "plugins"),
-		"RUNNING_UNDER_SYSTEMD=true", // no shell between this process and the server
+		"RUNNING_UNDER_SYSTEMD=true", // prevents an intermediate shell process
 		"RABBITMQ_MNESIA_BASE="+dir, "RABBITMQ_LOG_BASE="+dir, "RABBITMQ_LOGS=-",
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}")
 	s, err = start(ctx, cmd, func(line string) string {

@@ -12,10 +12,10 @@ import (
 	"github.com/quirelog/quire/internal/bench"
 )
 
-// pull is how many messages a consumer asks for at a time.
+// pull is the number of messages that a consumer requests at a time.
 const pull = 10_000
 
-// verify reads the stream and compares it.
+// verify reads the whole stream and compares it with the messages written.
 func (p *peer) verify(ctx context.Context) error {
 	info, err := p.stream.Info(ctx)
 	if err != nil {
@@ -44,7 +44,7 @@ func (p *peer) verify(ctx context.Context) error {
 	return v.Complete()
 }
 
-// check takes a message's data apart and compares it.
+// check decodes a message body and passes it to the verifier.
 func check(v *bench.Verifier, data []byte) error {
 	rec, err := recordOf(data)
 	if err != nil {
@@ -53,18 +53,17 @@ func check(v *bench.Verifier, data []byte) error {
 	return v.Check(rec.Key, rec.Value)
 }
 
-// stamps are the times at which the messages were sent that may be on their
-// way, by their numbers.
+// stamps is a ring buffer of the send times of in-flight messages, indexed by message number.
 type stamps []atomic.Int64
 
 func newStamps(n uint64) stamps { return make(stamps, 1<<bits.Len64(n)) }
 
 func (s stamps) at(n uint64) *atomic.Int64 { return &s[n&uint64(len(s)-1)] }
 
-// stamp notes when a message of a fan-out was sent.
+// stamp records the send time of a fan-out message.
 func (p *peer) stamp(id bench.ID, at time.Duration) { p.sentAt.at(id.N).Store(int64(at)) }
 
-// fanout writes while subscribers follow, and counts deliveries.
+// fanout publishes while subscribers consume, and returns the total number of deliveries.
 func (p *peer) fanout(ctx context.Context) (operations uint64, took time.Duration, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -97,7 +96,7 @@ func (p *peer) fanout(ctx context.Context) (operations uint64, took time.Duratio
 	return p.gate.Total(), took, nil
 }
 
-// follower is a subscriber.
+// follower is one subscriber in a fan-out run.
 type follower struct {
 	*peer
 	index     int
@@ -107,7 +106,7 @@ type follower struct {
 	over      chan struct{}
 }
 
-// follow makes a subscriber, on a connection of its own.
+// follow starts a subscriber on a new connection.
 func (p *peer) follow(ctx context.Context, i int, cancel context.CancelCauseFunc) (*follower, error) {
 	if err := p.dial(); err != nil {
 		return nil, err
@@ -128,10 +127,10 @@ func (p *peer) follow(ctx context.Context, i int, cancel context.CancelCauseFunc
 	return f, err
 }
 
-// sampled is one in how many deliveries is timed, as `quire bench` does.
+// sampled is the latency sampling interval: one in this many deliveries is timed, as in `quire bench`.
 const sampled = 8
 
-// take takes one message.
+// take verifies and counts a delivered message.
 func (f *follower) take(msg jetstream.Msg) {
 	if err := check(f.v, msg.Data()); err != nil {
 		f.cancel(err)
@@ -149,7 +148,7 @@ func (f *follower) take(msg jetstream.Msg) {
 	}
 }
 
-// await waits until the follower has everything.
+// await waits until the subscriber has received every message.
 func (f *follower) await(ctx context.Context) error {
 	if f.gate.Read(f.index) >= f.target.Load() {
 		return nil

@@ -21,8 +21,8 @@ const (
 	redisServer  = "redis-server"
 )
 
-// redisJob is one run of Redis: keys are changed, and then read. Its client sends what
-// many callers ask for at the same time together, as Quire's does.
+// redisJob is one benchmark run against Redis: a write phase followed by a read phase. Like Quire's client, the
+// Redis client pipelines concurrent requests.
 type redisJob struct {
 	Counters    bool `json:"counters,omitempty"`
 	Payload     int  `json:"payload_bytes"`
@@ -42,7 +42,7 @@ func (j redisJob) turn(t turn) peerJob {
 	return j
 }
 
-// run runs the job in a directory of its own.
+// run runs the job in a temporary directory.
 func (j redisJob) run(ctx context.Context) (*bench.Result, error) {
 	dir, err := os.MkdirTemp(j.Dir, "redis-")
 	if err != nil {
@@ -70,7 +70,7 @@ func (j redisJob) run(ctx context.Context) (*bench.Result, error) {
 	return measureKeyed(ctx, &load, s)
 }
 
-// measureKeyed changes and then reads keys.
+// measureKeyed runs the write phase and then the read phase.
 func measureKeyed(ctx context.Context, load *bench.KeyedLoad, s *server) (*bench.Result, error) {
 	writes, wrote, err := load.Write(ctx)
 	if err != nil {
@@ -108,7 +108,7 @@ func serveRedis(ctx context.Context, program, dir string) (*server, error) {
 	})
 }
 
-// redisKeys are those of one connection.
+// redisKeys adapts one Redis connection to the cache and counter workloads.
 type redisKeys struct{ c rueidis.Client }
 
 func (k redisKeys) Put(ctx context.Context, key, value []byte) error {
@@ -132,7 +132,7 @@ func (k redisKeys) Sum(ctx context.Context, key []byte) (int64, error) {
 	return strconv.ParseInt(text, 10, 64)
 }
 
-// none takes a key that is not there for no error.
+// none maps Redis's missing-key error to nil.
 func none(err error) error {
 	if rueidis.IsRedisNil(err) {
 		return nil

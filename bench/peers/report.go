@@ -12,8 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/bench"
 )
 
-// report is the outcome of the comparisons. Its form in JSON is kept in
-// bench/results.
+// report holds the results of all comparisons. Reports are stored as JSON in bench/results.
 type report struct {
 	Machine      bench.Machine     `json:"machine"`
 	Versions     map[string]string `json:"versions"`
@@ -26,7 +25,7 @@ type report struct {
 	dir string
 }
 
-// row is one comparison.
+// row holds the results of one comparison.
 type row struct {
 	Shape  string       `json:"shape"`
 	Always bool         `json:"sync_each_write"`
@@ -40,7 +39,7 @@ type row struct {
 	CPU    bench.Spread `json:"cpu_ratio"`
 }
 
-// side is what one run of one system measured.
+// side holds the measurements from one run of one system.
 type side struct {
 	PerSecond float64 `json:"per_second"`
 	bench.Quantiles
@@ -66,7 +65,7 @@ func newReport(dir string, s settings, sys systems) *report {
 	return r
 }
 
-// compare gives each system its turns.
+// compare runs each chosen comparison s.alternations times.
 func (r *report) compare(ctx context.Context, s settings, chosen []comparison, sys systems, progress io.Writer) error {
 	for _, c := range chosen {
 		for i := range s.alternations {
@@ -100,7 +99,7 @@ func (r *report) alternate(ctx context.Context, c comparison, sys systems, s set
 	return nil
 }
 
-// add adds a pair and sums up anew.
+// add appends a pair of runs and recomputes the ratios.
 func (w *row) add(q, p side) {
 	w.Quires, w.Peers = append(w.Quires, q), append(w.Peers, p)
 	var rate, p50, cpu []float64
@@ -119,7 +118,7 @@ func (w *row) add(q, p side) {
 	w.Ratio, w.P50, w.CPU = bench.SpreadOf(rate), bench.SpreadOf(p50), bench.SpreadOf(cpu)
 }
 
-// table prints the ratios, Quire to the peer, as a table of Markdown.
+// table prints the ratios of Quire to the peer as a Markdown table.
 func (r *report) table(out io.Writer) error {
 	fmt.Fprintf(out, "%d cores, %s %s, %s; quire %s", r.Machine.Cores, r.Machine.OS, r.Machine.Kernel, r.Machine.Filesystem, r.Versions["quire"])
 	for _, peer := range []string{"nats-server", redisServer, rabbitServer} {
@@ -146,7 +145,7 @@ func (r *report) table(out io.Writer) error {
 	return w.Flush()
 }
 
-// rate is the median of the runs' rates.
+// rate formats the median throughput of the runs.
 func rate(sides []side) string {
 	var rates []float64
 	for _, s := range sides {
@@ -155,7 +154,7 @@ func rate(sides []side) string {
 	return fmt.Sprintf("%.0f", bench.Median(rates))
 }
 
-// times writes a ratio with two digits that matter.
+// times formats a ratio with about two significant digits.
 func times(ratio float64) string {
 	switch {
 	case ratio == 0:
@@ -168,7 +167,7 @@ func times(ratio float64) string {
 	return fmt.Sprintf("%.2f×", ratio)
 }
 
-// write keeps the report in a file.
+// write saves the report to a file as JSON.
 func (r *report) write(name string) error {
 	text, err := json.MarshalIndent(r, "", "\t")
 	if err != nil {

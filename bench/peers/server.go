@@ -16,18 +16,18 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// interrupt asks a process to end cleanly.
+// interrupt is the signal that requests a graceful shutdown.
 const interrupt = syscall.SIGTERM
 
-// server is one of a peer's in a process of its own.
+// server is a running server process of a peer system.
 type server struct {
 	cmd    *exec.Cmd
 	url    string
 	exited chan struct{}
 }
 
-// config is the server's configuration: a file store on a directory, defaults
-// for everything that is not about where, and syncs.
+// config is the nats-server configuration template. It sets only the name, address, storage directory and sync
+// policy.
 const config = `server_name: %q
 listen: "127.0.0.1:-1"
 jetstream {
@@ -36,7 +36,7 @@ jetstream {
 }
 `
 
-// together makes servers a cluster.
+// together is the template for the cluster section of the configuration.
 const together = `cluster {
 	name: bench
 	listen: %q
@@ -44,10 +44,10 @@ const together = `cluster {
 }
 `
 
-// serverLimit is how long the server may take to start, and to stop.
+// serverLimit is the timeout for starting, stopping and waiting on a server.
 const serverLimit = 30 * time.Second
 
-// serveAll starts so many servers with their data in dir, as a cluster if they are several.
+// serveAll starts the given number of NATS servers with their data in dir. More than one form a cluster.
 func serveAll(ctx context.Context, program, dir string, always bool, nodes int) (servers []*server, err error) {
 	cluster := make([]string, max(nodes, 1))
 	if nodes > 1 {
@@ -68,7 +68,7 @@ func serveAll(ctx context.Context, program, dir string, always bool, nodes int) 
 
 func serverName(i int) string { return fmt.Sprint("n", i+1) }
 
-// clusters are the parts of the configurations that make servers a cluster.
+// clusters returns the cluster section of each server's configuration.
 func clusters(nodes int) (parts []string, err error) {
 	var addrs, routes []string
 	for range nodes {
@@ -76,7 +76,7 @@ func clusters(nodes int) (parts []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		defer l.Close() // only when all have theirs
+		defer l.Close() // hold the port until all are chosen, so that they differ
 		addrs = append(addrs, l.Addr().String())
 		routes = append(routes, fmt.Sprintf("%q", "nats://"+l.Addr().String()))
 	}
@@ -92,7 +92,7 @@ func stopAll(servers []*server) {
 	}
 }
 
-// serve starts a server with its data in dir.
+// serve starts one NATS server with its data in dir.
 func serve(ctx context.Context, program, dir, name, cluster string, always bool) (*server, error) {
 	sync := ""
 	if always {
@@ -118,8 +118,8 @@ func serve(ctx context.Context, program, dir, name, cluster string, always bool)
 	})
 }
 
-// start starts a server and waits until it is ready: then ready finds its address in a
-// line of its log.
+// start starts cmd and waits until it is ready. It passes each log line to ready, which returns the server's
+// address once it is up.
 func start(ctx context.Context, cmd *exec.Cmd, ready func(line string) string) (*server, error) {
 	s := &server{cmd: cmd, exited: make(chan struct{})}
 	log, err := cmd.StdoutPipe()
@@ -157,7 +157,7 @@ func start(ctx context.Context, cmd *exec.Cmd, ready func(line string) string) (
 	return nil, err
 }
 
-// stop ends the server, cleanly if it can.
+// stop shuts the server down gracefully, and kills it after serverLimit.
 func (s *server) stop() {
 	_ = s.cmd.Process.Signal(interrupt)
 	select {
@@ -168,7 +168,7 @@ func (s *server) stop() {
 	}
 }
 
-// usageOf is the CPU time and the memory that the servers have used so far.
+// usageOf returns the servers' total CPU time and resident memory.
 func usageOf(servers []*server) (cpu time.Duration, memory uint64, err error) {
 	for _, s := range servers {
 		c, m, err := s.usage()

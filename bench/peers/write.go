@@ -12,7 +12,7 @@ import (
 	"github.com/synadia-io/orbit.go/jetstreamext"
 )
 
-// writer is one of those that write, in its way.
+// writer is one JetStream publisher. It uses the publish mode selected by the job's Way.
 type writer struct {
 	*peer
 	index int
@@ -21,8 +21,8 @@ type writer struct {
 	sent  uint64
 }
 
-// write runs the writers until all have written their share or the time is
-// over. The first error ends all.
+// write runs the writers until each has met its quota or the duration has elapsed. The first error cancels all
+// of them.
 func (p *peer) write(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -59,8 +59,8 @@ func (w *writer) run(ctx context.Context) error {
 	return fmt.Errorf("there is no way %q", w.Way)
 }
 
-// next makes the next message, unless the writer has written its share. at is
-// when, since the beginning.
+// next returns the next message and its send time relative to the start of the run. ok is false when the writer
+// should stop.
 func (w *writer) next(ctx context.Context) (msg *nats.Msg, at time.Duration, ok bool) {
 	if w.sent >= w.quota || ctx.Err() != nil {
 		return nil, at, false
@@ -82,7 +82,7 @@ func (w *writer) next(ctx context.Context) (msg *nats.Msg, at time.Duration, ok 
 
 func (w *writer) acked(at time.Duration) { w.times.Add(w.index, time.Since(w.began)-at) }
 
-// sync waits for each message.
+// sync publishes one message at a time and waits for each acknowledgement.
 func (w *writer) sync(ctx context.Context) error {
 	for {
 		msg, at, ok := w.next(ctx)
@@ -96,13 +96,13 @@ func (w *writer) sync(ctx context.Context) error {
 	}
 }
 
-// flight is a message that is under way.
+// flight is a message awaiting its acknowledgement.
 type flight struct {
 	future jetstream.PubAckFuture
 	at     time.Duration
 }
 
-// async keeps a window of messages under way.
+// async publishes with a window of messages in flight.
 func (w *writer) async(ctx context.Context) error {
 	window := make(chan flight, w.InFlight)
 	done := make(chan error, 1)
@@ -115,7 +115,7 @@ func (w *writer) async(ctx context.Context) error {
 	return err
 }
 
-// fill sends into the window.
+// fill publishes messages and adds them to window, blocking while it is full.
 func (w *writer) fill(ctx context.Context, window chan<- flight) error {
 	for {
 		msg, at, ok := w.next(ctx)
@@ -145,11 +145,10 @@ func (w *writer) collect(window <-chan flight) (err error) {
 	return err
 }
 
-// atomicSize is how many messages an atomic batch has: the most that a server
-// takes.
+// atomicSize is the number of messages in an atomic batch, which is the server's maximum.
 const atomicSize = 1000
 
-// atomic writes atomic batches, one after the other.
+// atomic publishes atomic batches sequentially.
 func (w *writer) atomic(ctx context.Context) error {
 	for {
 		var batch []*nats.Msg
@@ -159,7 +158,7 @@ func (w *writer) atomic(ctx context.Context) error {
 			if !ok {
 				break
 			}
-			msg.Header = nats.Header{} // the batch's marks go there
+			msg.Header = nats.Header{} // the library writes the batch headers here
 			batch, ats = append(batch, msg), append(ats, at)
 		}
 		if len(batch) == 0 {
@@ -175,21 +174,21 @@ func (w *writer) atomic(ctx context.Context) error {
 	}
 }
 
-// The flow of fast batches.
+// Flow control for fast batches: fastFlow is the number of messages per acknowledgement, and fastOutstanding is
+// the maximum number of outstanding acknowledgements.
 const (
 	fastFlow        = 1000
 	fastOutstanding = 2
 )
 
-// fast writes one fast batch without end, whose messages are acknowledged as
-// it goes.
+// fast publishes all messages as one fast batch, which the server acknowledges incrementally.
 func (w *writer) fast(ctx context.Context) error {
 	pub, err := jetstreamext.NewFastPublisher(w.js,
 		jetstreamext.FastPublishFlowControl{Flow: fastFlow, MaxOutstandingAcks: fastOutstanding, AckTimeout: serverLimit})
 	if err != nil {
 		return err
 	}
-	var ats []time.Duration // of the messages from first on
+	var ats []time.Duration // send times of unacknowledged messages, starting at sequence first
 	first := uint64(1)
 	settle := func(through uint64) {
 		for ; first <= through && len(ats) > 0; first++ {

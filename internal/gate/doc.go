@@ -1,11 +1,9 @@
-// Package gate holds the rules of this repository as tests, so that
-// `go test ./...` is the whole gate: formatting, vet, staticcheck, the import
-// table, the purity of the cores, package comments, the page of guarantees and
-// the tables of the documents; the builds for other systems are in crossbuild.
+// Package gate enforces the repository's rules as tests, so that `go test ./...` runs all of them: formatting,
+// vet, staticcheck, the import table, the purity of the core packages, package comments, the guarantees page
+// and the tables in the documents. Builds for other platforms are checked in crossbuild.
 //
-// It has no code of its own and nothing imports it. A rule is a function from
-// the tree of files to the problems that it finds; testdata/rules has a small
-// tree for each way to break a rule, so that a rule that has gone blind is
-// noticed. The tree is read by the test itself: Go caches the result of a test
-// by the files that the test opened, and does not see what its children read.
+// The package contains only tests, and nothing imports it. Each rule is a function from the file tree to a list
+// of problems. For each way to break a rule, testdata/rules has a small tree, which shows that the rule still
+// detects it. The tests read the tree themselves, because Go's test cache tracks the files that a test opens
+// but not those that its subprocesses read.
 package gate

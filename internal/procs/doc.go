@@ -1,7 +1,7 @@
-// Package procs tells stories about clusters of real processes: brokers that are killed,
-// paused, cut off, started again, and lied to by their disks, while a producer writes.
-// Afterwards everything is read back and compared with what was acknowledged.
+// Package procs contains end-to-end tests on clusters of real processes. While clients write, brokers are
+// killed, paused, partitioned, restarted and given disk faults. Afterwards the tests read everything back and
+// compare it with the acknowledged writes.
 //
-// It has tests only. They run the program of internal/faultnode, which is the shipped
-// broker with faults; nothing in them waits for a time, but for what is to become true.
+// The package contains only tests. They run internal/faultnode, which is the production broker with fault
+// injection. The tests wait for conditions instead of sleeping for a fixed time.
 package procs

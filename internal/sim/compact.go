@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/sim/plane"
 )
 
-// compact has each range that this process leads do a little more to let the oldest segments go.
+// compact runs one compaction step on each range that this process leads.
 func (n *node) compact() {
 	for _, p := range slices.Clone(n.order) {
 		if p.Ended() == nil && p.Serves() && p.Keys() != nil && !n.s.stopped {
@@ -26,7 +26,7 @@ func (p *part) compact() {
 		c = p.lead().Compact(p.id)
 		p.compaction = c
 	}
-	p.lead().SkipGrace() // readers are to meet gaps
+	p.lead().SkipGrace() // trim immediately, so that readers encounter gaps
 	next, err := c.Next()
 	if err == nil {
 		switch next.Do {
@@ -46,11 +46,11 @@ func (p *part) compact() {
 	}
 }
 
-// copy has copies made of some batches of a segment.
+// copy rewrites the live records from a few batches of a segment to the end of the log.
 func (p *part) copy(next *leader.Step) error {
 	cr := p.n.present(next.Range)
 	if cr == nil || cr.Open != nil && cr.Open.Base < next.To {
-		return leader.ErrInterrupted // this process has not heard yet that it is sealed
+		return leader.ErrInterrupted // the seal has not reached the local catalog yet
 	}
 	g, _ := cr.Find(next.Base)
 	list, ok := p.n.readable(&g, next.To)
@@ -72,13 +72,13 @@ func (p *part) copy(next *leader.Step) error {
 	return err
 }
 
-// letGo has segments leave the log of a range before an offset, as far as all ranges that continue
-// it agree.
+// trimCompacted trims range id up to offset to, or less if another range that descends from it still needs the
+// data.
 func (p *part) letGo(id ident.RangeID, to ident.Offset) {
 	c, t := p.compaction, p.n.topic()
 	p.agree(t, p.Sharers(t, id), id, to, func(to ident.Offset) {
 		if p.compaction == c {
-			c.Trimmed(false) // it is looked at again when another segment is empty
+			c.Trimmed(false) // checked again once another segment is empty
 		}
 		if cr, ok := t.Range(id); ok {
 			p.n.trim(t, cr, leader.Before(cr, to))
@@ -86,7 +86,8 @@ func (p *part) letGo(id ident.RangeID, to ident.Offset) {
 	})
 }
 
-// agree asks the leader of one range after the other how far it needs nothing of a range.
+// safeTrimOffset asks the leader of each range in others how much of range id it no longer needs. It calls then
+// with the minimum of those offsets and to.
 func (p *part) agree(t *catalog.Topic, others []ident.RangeID, id ident.RangeID, to ident.Offset, then func(ident.Offset)) {
 	if len(others) == 0 {
 		then(to)
@@ -97,7 +98,8 @@ func (p *part) agree(t *catalog.Topic, others []ident.RangeID, id ident.RangeID,
 	})
 }
 
-// askLeader has the leader of a range answer, if there is one that has its keys or needs none.
+// askLeader runs ask on the leader of a range and passes the result to then. If no leader is serving, then is
+// never called.
 func (n *node) askLeader(t *catalog.Topic, id ident.RangeID, ask func(*part) uint64, then func(uint64)) {
 	cr, ok := t.Range(id)
 	if !ok {
@@ -122,8 +124,8 @@ func (n *node) askLeader(t *catalog.Topic, id ident.RangeID, ask func(*part) uin
 	})
 }
 
-// trim has the first so many sealed segments of a range leave the log. The last one stays while
-// what the range knows of producers may stand nowhere else.
+// trim proposes removing the first count sealed segments of a range. The last sealed segment is kept as long as
+// it may hold the only copy of the producer state.
 func (n *node) trim(t *catalog.Topic, cr *catalog.Range, count int) {
 	if count == 0 {
 		return
@@ -139,7 +141,7 @@ func (n *node) trim(t *catalog.Topic, cr *catalog.Range, count int) {
 	n.remembered(t, n.part(cr.ID).Keepers(t, cr), propose)
 }
 
-// remembered calls then if the open segments of all these ranges have a snapshot of producers.
+// ifSnapshotted calls then if the open segments of all keepers contain a producer snapshot.
 func (n *node) remembered(t *catalog.Topic, keepers []*catalog.Range, then func()) {
 	if len(keepers) == 0 {
 		then()

@@ -5,7 +5,7 @@ import (
 	"github.com/quirelog/quire/internal/sim/world"
 )
 
-// Counts show that runs met what they are for.
+// Counts records how often each kind of event occurred, so that tests can check coverage.
 type Counts struct {
 	World   world.Counts
 	Control plane.Counts
@@ -16,18 +16,18 @@ type Counts struct {
 	HandOvers                               int
 	Records, Reads, Resumed, Current, Trims int
 	Sessions, Moved, Partial                int
-	Gets, Unmet, Expired, Adds, Copied      int // of caches and counters
+	Gets, Unmet, Expired, Adds, Copied      int // caches and counters only
 	// Blocked counts the runs that ended without the final checks because a range had lost its majority.
 	Blocked int
 }
 
-// Add sums counts.
+// Add adds d to c.
 func (c *Counts) Add(d Counts) { world.Add(c, &d) }
 
-// Missing names what did not happen.
+// Missing returns the names of the events that never occurred.
 func (c *Counts) Missing() []string {
 	wanted := *c
-	wanted.Blocked = 1 // not a goal of any run
+	wanted.Blocked = 1 // runs are not expected to block
 	return world.Missing(&wanted)
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/quirelog/quire/internal/sim/world"
 )
 
-// found begins a cluster of one to five stores. Some found the control plane together,
-// the others join it, so that one voter becomes three, and three five.
+// bootstrap starts a cluster of one to five nodes and schedules its clients and faults. Some nodes bootstrap
+// the control plane and the rest join later, so that the voter set grows from one to three to five.
 func (s *sim) found() {
 	s.oracle = newOracle(s)
 	s.topic, s.name = ident.TopicID{1}, nameOf("t")
@@ -63,12 +63,12 @@ func (s *sim) found() {
 	s.Every(200*time.Millisecond, 3*time.Second, s.change)
 	s.plan()
 	s.shard()
-	if s.cfg.Type == catalog.Log { // the values of others would go
+	if s.cfg.Type == catalog.Log { // retention would drop live values of caches and counters
 		s.Every(100*time.Millisecond, 5*time.Second, s.retain)
 	}
 }
 
-// create makes the topic, once enough nodes are there.
+// create proposes the topic once enough nodes have registered.
 func (s *sim) create() {
 	if s.oracle.topic() != nil {
 		return
@@ -95,7 +95,7 @@ func (s *sim) create() {
 	})
 }
 
-// fault lets one bad thing happen, which ends after a while.
+// fault injects one random fault.
 func (s *sim) fault() {
 	if s.Calm {
 		return
@@ -115,7 +115,7 @@ func (s *sim) fault() {
 	case 8, 9, 10:
 		n.Crash("")
 	case 11:
-		for _, n := range s.nodes { // the power goes
+		for _, n := range s.nodes { // power failure
 			n.Crash("with all others")
 		}
 	case 12, 13:
@@ -135,15 +135,15 @@ func (s *sim) fault() {
 		if t := n.control.Catalog; n.Up && !n.Paused {
 			if topic, ok := t.Topic(s.topic); ok {
 				id := topic.Ranges[s.Rand.IntN(len(topic.Ranges))].ID
-				n.Input(func() { n.take(id) }) // a claim that nothing calls for
+				n.Input(func() { n.take(id) }) // an unprovoked takeover
 			}
 		}
 	}
 }
 
-// rivalry has another store claim the range of a leader that it can't reach: nothing but
-// its leases tells the first one, or a store that both reach. Those others sometimes start
-// anew just before.
+// contestLeader partitions a range's leader from another replica and makes that replica take over. The old
+// leader can find out only through lease expiry or a store that both can reach. Sometimes the other replicas
+// restart just before, so that they forget the leases they granted.
 func (s *sim) rivalry() {
 	t := s.oracle.topic()
 	if t == nil {
@@ -179,7 +179,7 @@ func (s *sim) rivalry() {
 	s.After(s.Between(20*time.Millisecond, 300*time.Millisecond), func() { rival.Input(func() { rival.take(cr.ID) }) })
 }
 
-// change has some node change the ranges of the topic, or trim them.
+// change splits, merges or rolls a random range, or makes its leader resign.
 func (s *sim) change() {
 	n := s.anybody()
 	if n == nil || s.Calm || n.Paused || n.topic() == nil {
@@ -223,14 +223,14 @@ func (s *sim) change() {
 	})
 }
 
-// retain has some node trim the topic.
+// retain applies retention on a random node.
 func (s *sim) retain() {
 	if n := s.anybody(); n != nil && !s.Calm && !n.Paused && n.topic() != nil {
 		n.Input(func() { n.retain(n.topic()) })
 	}
 }
 
-// retain retires the oldest segments of a range.
+// retain trims the oldest segments of a random range.
 func (n *node) retain(t *catalog.Topic) {
 	cr := t.Ranges[n.s.Rand.IntN(len(t.Ranges))]
 	if most := len(cr.Segments); most > 0 {
@@ -238,7 +238,7 @@ func (n *node) retain(t *catalog.Topic) {
 	}
 }
 
-// loseDisk takes a store away for ever, and the node comes back with another one.
+// loseDisk permanently destroys the node's store, if that is safe, and restarts the node with a new one.
 func (n *node) loseDisk() {
 	s := n.s
 	if n.Lost || len(s.nodes) == world.MaxMachines || !s.expendable(n) {
@@ -256,8 +256,8 @@ func (n *node) loseDisk() {
 	s.newNode(n.name).start()
 }
 
-// expendable says whether everything can do without a store: the promises hold as long
-// as a majority of the slots of a segment, and of the voters, keeps its disks.
+// expendable reports whether the cluster can survive the loss of n's disk. The guarantees hold only while a
+// majority of each segment's replicas and of the voters keep their disks.
 func (s *sim) expendable(n *node) bool {
 	if s.oracle.topic() == nil || s.lostAt > 0 && s.Now < s.lostAt.Add(20*time.Second) {
 		return false
@@ -272,7 +272,7 @@ func (s *sim) expendable(n *node) bool {
 		}
 		left, need := 0, len(k.open.Replicas)/2+1
 		if s.cfg.Seed >= firstPlanned && g.End > g.Base {
-			need = 1 // what is left of a sealed segment is copied from it
+			need = 1 // one complete replica is enough to repair a sealed segment
 		}
 		for _, id := range g.Replicas {
 			if !gone(id) && (need > 1 || s.nodeOf(id).Disk.Whole(g)) {
@@ -286,8 +286,8 @@ func (s *sim) expendable(n *node) bool {
 	return !slices.ContainsFunc(s.oracle.truth.Vnodes(), func(v *catalog.State) bool { return !s.whole(v.Vnode()) })
 }
 
-// whole says that a vnode can do without a store: all of its members are
-// there and agree about who they are.
+// vnodeHealthy reports whether vnode v can survive the loss of a store. It needs at least three voters, and all
+// members must be up and agree on the membership.
 func (s *sim) whole(v catalog.Vnode) bool {
 	var first *consensus.Membership
 	for _, o := range s.nodes {

@@ -16,12 +16,12 @@ import (
 	"github.com/quirelog/quire/internal/sim/keyhistory"
 )
 
-// bound is how long the cluster may take to make progress after the faults.
+// progressTimeout is how long the cluster has to make progress after the fault phase.
 const bound = 30 * time.Second
 
-// settle ends the faults and waits, within a bound, until every writer has appended
-// something new and all readers and cursors have come to the end. Then the log is
-// compared with what the clients know.
+// finishRun stops the faults and waits until every client has had a new record acknowledged. It then stops the
+// writes and waits for all readers and saved cursors to reach the end. Each wait is limited to progressTimeout.
+// Finally it compares the log with the responses that clients received.
 func (s *sim) settle() error {
 	s.Logf("the faults are over")
 	s.Calm = true
@@ -56,11 +56,11 @@ func (s *sim) settle() error {
 	return fmt.Errorf("no progress within %v after the faults: %s", bound, s.describe())
 }
 
-// majorityLost reports whether an open segment has no majority of usable replicas. Such a range is meant to
-// stay blocked until an operator accepts the loss (R13), so no progress can be demanded.
+// majorityLost reports whether an open segment lacks a majority of usable replicas. Such a range must stay
+// blocked until an operator accepts the loss (R13), so the run cannot require progress.
 //
-// expendable prevents this for the segments that exist when a disk is lost. It cannot for a segment that is
-// opened just afterwards with a vacant slot, by a leader that still takes the lost store for alive.
+// expendable prevents this for segments that exist when a disk is lost. It cannot protect a segment that is
+// opened just afterwards with a vacant slot, by a leader that still believes the lost store is alive.
 func (s *sim) majorityLost() bool {
 	t := s.oracle.topic()
 	return t != nil && slices.ContainsFunc(t.Ranges, func(cr *catalog.Range) bool {
@@ -81,8 +81,8 @@ func (s *sim) majorityLost() bool {
 	})
 }
 
-// fresh says whether each writer had a record acknowledged that it made after the
-// faults.
+// allClientsProgressed reports whether every writer and user has had a record acknowledged that it created
+// after the fault phase.
 func (s *sim) fresh() bool {
 	done := map[int]bool{}
 	for _, f := range s.oracle.facts[s.oracle.goal:] {
@@ -93,7 +93,8 @@ func (s *sim) fresh() bool {
 	return len(done) == len(s.writers)+len(s.users)
 }
 
-// stop has the writers make nothing new, and all cursors that are left read on.
+// stop stops the creation of records and makes all readers catch up, including a new reader for each saved
+// cursor.
 func (s *sim) stop() {
 	s.stopped = true
 	for _, c := range s.oracle.issues {
@@ -109,7 +110,7 @@ func (s *sim) stop() {
 	}
 }
 
-// read says whether nothing is open, and all readers are at the end.
+// quiescent reports whether no requests are pending, all readers are at the end and the cluster is idle.
 func (s *sim) read() bool { return s.unread() == "" }
 
 func (s *sim) unread() string {
@@ -131,8 +132,8 @@ func (s *sim) unread() string {
 	return cmp.Or(s.retrying(), s.unsettledVnode())
 }
 
-// crippled says whether a segment of a range is not on all of its stores: one of them is
-// gone, or nobody has brought it there yet. Its leader does not give that up.
+// underReplicated reports whether a segment of the range has a lost, damaged or lagging replica. The leader
+// keeps retrying such a replica, so the range never becomes idle.
 func (s *sim) crippled(id ident.RangeID) bool {
 	for _, k := range s.oracle.segments {
 		if k.rng == id && slices.ContainsFunc(k.open.Replicas, func(id ident.StoreID) bool {
@@ -149,8 +150,8 @@ func (s *sim) crippled(id ident.RangeID) bool {
 	return false
 }
 
-// retrying names a part in a range for which time still counts, or that takes itself for
-// the leader and is not: an idle range costs nothing.
+// retrying describes a range that still needs ticks, or that wrongly believes it is the leader. It returns ""
+// if there is none. This checks that idle ranges do no work.
 func (s *sim) retrying() string {
 	for _, n := range s.nodes {
 		if !n.Up {
@@ -167,7 +168,7 @@ func (s *sim) retrying() string {
 	return ""
 }
 
-// behind says what a reader has not read, if there is anything.
+// behind describes a range that r has not finished, or returns "" if r is at the end.
 func (r *reader) behind() string {
 	o := r.s.oracle
 	for _, cr := range o.topic().Ranges {
@@ -182,9 +183,9 @@ func (r *reader) behind() string {
 	return ""
 }
 
-// history goes over the log in the order in which it is read: each record that was
-// acknowledged is there once, none is there twice, none that was refused, and those of
-// a key stand in the order in which they were acknowledged (I1, I7).
+// history scans the whole log in read order. It checks that every acknowledged record is present, that no
+// record is duplicated, that no rejected record is present, and that the records of each key are in
+// acknowledgement order (I1, I7).
 func (o *oracle) history() {
 	h := history{o: o, found: make([]bool, len(o.facts)), keys: map[string]*line{}, numbers: map[string]number{}, values: keyhistory.New()}
 	var list []*known
@@ -228,13 +229,13 @@ type history struct {
 	reader  batch.Reader
 }
 
-// line is what stands in the log of one key so far.
+// keyOrder tracks the most recently sent record of a key among those scanned so far.
 type line struct {
-	sent quorum.Instant // the latest first sending
+	sent quorum.Instant // when that record was first sent
 	by   *fact
 }
 
-// number is the last one of a producer in a key.
+// producerSeq is the last session and sequence number of a producer for one key.
 type number struct{ session, sequence uint64 }
 
 func (h *history) batch(k *known, b []byte) {
@@ -247,7 +248,7 @@ func (h *history) batch(k *known, b []byte) {
 			h.o.s.check(h.values.AddCopy(at, v))
 			continue
 		}
-		id := v.Sequence - 1 // of a user's change, which may have no value
+		id := v.Sequence - 1 // a user's change may have no value, so its ID is in the sequence number
 		if v.Kind == batch.Value {
 			id = binary.BigEndian.Uint64(v.Value)
 		}
@@ -297,14 +298,14 @@ func (h *history) record(rng ident.RangeID, at ident.Offset, f *fact) {
 	h.numbers[name] = now
 }
 
-// check stops the run at a broken promise.
+// check fails the run if err is not nil.
 func (s *sim) check(err error) {
 	if err != nil {
 		s.Fail("%v", err)
 	}
 }
 
-// describe says how things stand, for a run that does not come to its end.
+// describe summarizes the cluster's state for a run that made no progress.
 func (s *sim) describe() string {
 	out := s.unread()
 	for _, w := range s.writers {

@@ -11,27 +11,27 @@ import (
 	"github.com/quirelog/quire/internal/sim/keyhistory"
 )
 
-// refusedByLog says that the log takes nothing now.
+// refusedByLog reports whether err means that the log currently accepts no appends.
 func refusedByLog(err error) bool {
 	return errors.Is(err, quorum.ErrFrozen) || errors.Is(err, quorum.ErrNotLeader) || errors.Is(err, quorum.ErrOverloaded) ||
 		errors.Is(err, quorum.ErrNoRoom) || errors.Is(err, quorum.ErrFailed)
 }
 
-// keep wants something to go well as long as all rules are kept.
+// failIfRulesIntact fails the run on a non-nil err, unless the run has a rule disabled.
 func (s *sim) keep(err error) {
 	if err != nil && s.kept() {
 		s.Fail("K: %v", err)
 	}
 }
 
-// lookup is a get on its way.
+// lookup is a get in flight.
 type lookup struct {
 	key    string
-	until  quorum.Instant // by the true time, after which nobody waits
+	until  quorum.Instant // deadline in true time
 	answer func(keyhistory.Answer)
 }
 
-// get looks a key up, or has the leader of its range do so.
+// get serves q locally or forwards it to the leader of the key's range, and retries until the deadline.
 func (n *node) get(q *lookup) {
 	t := n.topic()
 	if t == nil || n.s.Now > q.until {
@@ -54,8 +54,8 @@ func (n *node) get(q *lookup) {
 	}
 }
 
-// get answers for a range that this process leads. What it has looked up has to be current when it
-// was: under the lease, or by a quorum (R9).
+// get serves q from a range that this process leads. It returns false if the caller should retry. To be
+// linearizable, it reads the key first and then confirms leadership with the lease or a quorum (R9).
 func (p *part) get(q *lookup) bool {
 	n := p.n
 	if p.Keys() == nil || p.Ended() != nil || p.core.State() != quorum.Serving {

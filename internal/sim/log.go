@@ -10,12 +10,12 @@ import (
 	"github.com/quirelog/quire/internal/sim/world"
 )
 
-// segments are the logs of the topic's ranges as a process can read them: leader.Segments.
+// segments implements leader.Segments by reading from the simulated disks that a node can reach.
 type segments struct{ n *node }
 
 var errUnreadable = errors.New("no copy can be read")
 
-// End is of leader.Segments.
+// End implements leader.Segments.
 func (l segments) End(in *catalog.Range, g *catalog.OpenSegment) ident.Offset {
 	if in.Open != nil && in.Open.ID == g.ID {
 		end, _ := l.n.reach(in)
@@ -29,7 +29,7 @@ func (l segments) End(in *catalog.Range, g *catalog.OpenSegment) ident.Offset {
 	return g.Base
 }
 
-// Read is of leader.Segments.
+// Read implements leader.Segments.
 func (l segments) Read(_ *catalog.Range, g *catalog.OpenSegment, from, to ident.Offset) iter.Seq2[[][]byte, error] {
 	return func(yield func([][]byte, error) bool) {
 		if from >= to {
@@ -48,8 +48,8 @@ func (l segments) Read(_ *catalog.Range, g *catalog.OpenSegment, from, to ident.
 	}
 }
 
-// readable gives the batches of a segment that begin before an offset, from this store or from
-// another one that can be reached.
+// readable returns the batches of g that start before end, from the local disk or a reachable replica. It
+// returns false if no undamaged replica extends to end.
 func (n *node) readable(g *catalog.OpenSegment, end ident.Offset) ([]world.Batch, bool) {
 	has := func(o *node) ([]world.Batch, bool) {
 		c := o.Disk.Copy(g.ID)

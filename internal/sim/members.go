@@ -13,8 +13,8 @@ import (
 	"github.com/quirelog/quire/internal/sim/plane"
 )
 
-// members is who is alive: what this process has heard, and what the leader of the
-// control plane says. Until that has said something, everybody is.
+// members is a process's liveness state: when it last received a message from each store, and the live set
+// announced by the root leader. All stores count as alive until the first announcement.
 type members struct {
 	heard    map[ident.StoreID]quorum.Instant
 	live     map[ident.StoreID]bool
@@ -26,8 +26,7 @@ func (n *node) alive(s ident.StoreID) bool {
 	return s == n.store || n.members.live == nil || n.members.live[s]
 }
 
-// renew asks all other processes for leases, which tells them as well that this one
-// lives.
+// renew requests lease renewals from all other processes. The requests also serve as heartbeats.
 func (n *node) renew() {
 	for _, to := range n.s.nodes {
 		if to == n || to.Lost {
@@ -55,20 +54,20 @@ func (n *node) renew() {
 	}
 }
 
-// enter makes this process the one that is registered for its store. A store that is
-// no member yet has another one do it.
+// register registers this process as the current incarnation of its store. A store that is not a member of the
+// root group asks another node to propose the registration.
 func (n *node) enter() {
 	if n.members.entering {
 		return
 	}
 	by := n
 	if !n.control.Joined() || n.control.Leader(catalog.Root).IsZero() && n.s.Chance(2) {
-		by = n.s.anybody() // it is no member yet, or none any more and does not know
+		by = n.s.anybody() // not a member yet, or removed without knowing it
 	} else if known, ok := n.control.Catalog.Root().Node(n.store); ok && known.Process == n.owner().Process {
 		return
 	} else if m, err := n.control.Membership(catalog.Root); err == nil {
 		if _, in := m.Find(n.store); !in {
-			by = n.s.anybody() // it has left the group, and hears of no other leader
+			by = n.s.anybody() // removed from the group, so it will not learn of a new leader
 		}
 	}
 	if by == nil {
@@ -80,13 +79,13 @@ func (n *node) enter() {
 	n.Carry(by.Machine, func() { by.admit(self) })
 }
 
-// registered says whether this process knows that its store is one of the cluster's.
+// registered reports whether this store is in the local catalog's node list.
 func (n *node) registered() bool {
 	_, ok := n.control.Catalog.Root().Node(n.store)
 	return ok
 }
 
-// anybody is a process that may be a member.
+// randomMember returns a random running node that believes it is in the root group, or nil.
 func (s *sim) anybody() *node {
 	up := slices.DeleteFunc(slices.Clone(s.nodes), func(n *node) bool {
 		return !n.Up || n.control == nil || !n.control.Joined()
@@ -97,7 +96,7 @@ func (s *sim) anybody() *node {
 	return up[s.Rand.IntN(len(up))]
 }
 
-// admit registers a node.
+// admit proposes the registration of a node.
 func (n *node) admit(self catalog.Node) {
 	put := catalog.PutNode{Node: self}
 	if known, ok := n.control.Catalog.Root().Node(self.Store); ok {
@@ -105,13 +104,14 @@ func (n *node) admit(self catalog.Node) {
 	}
 	for _, o := range n.control.Catalog.Root().Nodes() {
 		if o.Name == self.Name && o.Store != self.Store && !o.Lost && !n.alive(o.Store) {
-			put.Replaces = o.Store // it has lost its disk, and comes back as another store
+			put.Replaces = o.Store // the node lost its disk and is rejoining with a new store ID
 		}
 	}
 	n.control.Propose(put, func(plane.Outcome) {})
 }
 
-// maintain has the leader say who is alive, and change the members of the control plane.
+// maintain announces the live set and adjusts the root group's membership. It does nothing unless this process
+// is the root leader.
 func (n *node) maintain() {
 	if !n.control.Leading(catalog.Root) {
 		return
@@ -155,13 +155,14 @@ func names(stores []ident.StoreID) (list []int) {
 	return list
 }
 
-// place chooses the slots of a segment that a store is to write.
+// place chooses the replicas of a new segment with the given writer.
 func (n *node) place(t *catalog.Topic, id ident.RangeID, version uint64, writer ident.StoreID) []ident.StoreID {
 	nodes := n.control.Catalog.Root().Nodes()
 	return reconcile.Place(nodes, n.alive, reconcile.LayoutOf(t.Settings, max(reconcile.Remaining(nodes), 1)), uint64(id)<<32^version, writer)
 }
 
-// tidy deletes what the catalog has retired, and says so (D7).
+// deleteRetired deletes the segments that the catalog has retired on this store, and confirms their deletion
+// (D7).
 func (n *node) tidy() {
 	if n.s.rule == ruleRetired {
 		n.tidyByAbsence()
@@ -193,7 +194,8 @@ func (n *node) tidy() {
 	})
 }
 
-// tidyByAbsence deletes what the catalog does not have, as far as it is known here.
+// deleteUnlisted replaces deleteRetired when ruleRetired is disabled. It wrongly deletes any unsealed replica
+// that the local catalog does not list as open.
 func (n *node) tidyByAbsence() {
 	t := n.topic()
 	if t == nil {
@@ -209,7 +211,7 @@ func (n *node) tidyByAbsence() {
 	}
 }
 
-// forget deletes a copy.
+// forget deletes a replica, and fails the run if the segment is still assigned to this store.
 func (n *node) forget(id ident.SegmentID) {
 	if g := n.s.oracle.segment(id); n.Disk.Copy(id) != nil && g != nil && g.On(n.store) {
 		n.s.Fail("I17: n%d deletes %v, which it is to hold", n.Number, id)

@@ -14,27 +14,27 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// node is a store and the process that drives it.
+// node is a simulated broker: a store and the process that runs on it.
 type node struct {
 	*world.Machine
 	s     *sim
 	name  string
 	store ident.StoreID
 	group *plane.Disk
-	bad   bool // a copy of it is damaged
+	bad   bool // one of its replicas was damaged
 
-	// The process, while it is up.
+	// State of the current process.
 	leases  *quorum.Leases
 	control *plane.Member
 	members members
 	parts   map[ident.RangeID]*part
-	order   []*part // by the time at which they were needed
+	order   []*part // in creation order, for deterministic iteration
 	dirty   []*part
-	seen    *catalog.Topic // as this process has looked at it last
-	routes  leader.Routes  // of seen
+	seen    *catalog.Topic // the topic as last processed by follow
+	routes  leader.Routes  // derived from seen
 	waiting *leader.Budget
-	topics  int // in its catalog when it looked last
-	endings int // changes of ranges that go on
+	topics  int // topic count at the last checkTopics
+	endings int // splits and merges in progress
 	read    *stream.State
 }
 
@@ -103,7 +103,7 @@ func (n *node) start() {
 	n.Input(n.enter)
 }
 
-// process does what the cores say, until they say nothing more.
+// process handles the output of all state machines until there is none left.
 func (n *node) process() {
 	for rounds := 0; len(n.dirty) > 0 || n.control.Busy(); rounds++ {
 		if rounds > 1000 {
@@ -121,7 +121,7 @@ func (n *node) process() {
 	}
 }
 
-// tick tells the parts for which time counts the time.
+// tick advances time for the ranges that are not idle.
 func (n *node) tick() {
 	for _, p := range n.order {
 		if !p.core.Resting() {
@@ -134,7 +134,7 @@ func (n *node) tick() {
 	}
 }
 
-// keepUp has this process follow the keys of a range that another one leads, now and then.
+// keepUp occasionally updates a follower's key index from the log.
 func (p *part) keepUp() {
 	if p.n.s.cfg.Type == catalog.Log || !p.n.s.Chance(8) {
 		return
@@ -145,20 +145,20 @@ func (p *part) keepUp() {
 	}
 	if end, ok := p.core.Readable(cr.Open.ID); ok && p.follower.Behind(cr, end) {
 		x := p.Recovery(p.n.topic(), segments{p.n}, nil)
-		_ = p.follower.Follow(&x, end, nil) // it is tried again
+		_ = p.follower.Follow(&x, end, nil) // retried on a later tick
 	}
 }
 
-// maxWaiting bounds the bytes of what waits for a leader in one process.
+// maxWaiting is the maximum size in bytes of the appends waiting for a leader in one process.
 const maxWaiting = 32 << 10
 
-// topic is the topic as this process has it from the catalog, or nil.
+// topic returns the topic from the local catalog, or nil.
 func (n *node) topic() *catalog.Topic {
 	t, _ := n.control.Catalog.Topic(n.s.topic)
 	return t
 }
 
-// present is a range as this process has it from the catalog.
+// catalogRange returns a range from the local catalog, or nil.
 func (n *node) present(id ident.RangeID) *catalog.Range {
 	if t := n.topic(); t != nil {
 		if cr, ok := t.Range(id); ok {

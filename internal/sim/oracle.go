@@ -11,24 +11,25 @@ import (
 	"github.com/quirelog/quire/internal/sim/world"
 )
 
-// oracle sees everything at once, and stops the run when a promise is broken.
+// oracle has a global view of the cluster and stops the run when an invariant is violated.
 type oracle struct {
 	s *sim
-	// truth is the catalog as all members have to have it; logs are the commands of its vnodes.
+	// truth is the reference catalog that all members must converge to. logs holds the applied entries of each
+	// vnode.
 	truth   *plane.Catalog
 	logs    [catalog.MaxVnodes][]logged
 	leaders map[term]ident.StoreID
-	// offers is the chain behind each batch that was ever offered, and where that ends,
-	// by where it begins (I2).
+	// offers holds the end offset and chain checksum of every batch ever written or sent to a replica, by start
+	// position. It detects the reuse of an offset (I2).
 	offers map[place]offer
-	// segments are those of the topic, by their ids.
+	// segments holds every segment that the topic has had.
 	segments map[ident.SegmentID]*known
-	// ranges are what was seen of each.
+	// ranges holds the observed state of each range.
 	ranges map[ident.RangeID]*seen
 	facts  []*fact
 	issues []issued
-	ops    []*keyhistory.Op // with an answer
-	goal   int              // a record after this one is fresh
+	ops    []*keyhistory.Op // key operations that got a response
+	goal   int              // index of the first record created after the fault phase
 
 	rollBytes uint64
 }
@@ -43,21 +44,22 @@ type offer struct {
 	chain uint64
 }
 
-// known is what there is to know of a segment.
+// segmentState is the oracle's view of a segment.
 type known struct {
 	open   catalog.OpenSegment
 	rng    ident.RangeID
 	sealed bool
-	end    ident.Offset // committed or read up to, and sealed at
-	// batches are there once it is sealed.
+	end    ident.Offset // highest offset committed or read; the final end once sealed
+	// batches is set when the segment is sealed.
 	batches []world.Batch
 }
 
-// seen is what was seen of a range.
+// rangeState is the oracle's view of a range.
 type seen struct {
-	names   map[ident.Offset]uint64 // the chain behind each committed end (I16)
+	names   map[ident.Offset]uint64 // chain checksum at each committed end offset (I16)
 	writers map[ident.Epoch]catalog.Owner
-	// end is how far it was committed, acked what was acknowledged or currently read.
+	// end is the highest committed offset. acked is the highest offset that was acknowledged or returned by a
+	// linearizable read.
 	end, acked ident.Offset
 	ended      bool
 }
@@ -83,10 +85,10 @@ func (o *oracle) of(id ident.RangeID) *seen {
 	return r
 }
 
-// changed looks at what a command did to the topic.
+// changed checks and records the effect of a catalog command on the topic.
 func (o *oracle) changed(before, now *catalog.Topic) {
 	if before == nil || len(before.Ranges) != len(now.Ranges) {
-		if err := o.truth.Of(now.Name).Check(); err != nil { // the key ranges tile the keyspace (I6)
+		if err := o.truth.Of(now.Name).Check(); err != nil { // the key ranges must cover the keyspace without overlap (I6)
 			o.s.Fail("I6: %v", err)
 		}
 	}
@@ -137,7 +139,8 @@ func (o *oracle) count(before, now *catalog.Topic) {
 	}
 }
 
-// sealed: a segment ends once, at or past all that was seen, on a majority.
+// checkSeal verifies that a newly sealed segment includes every offset observed so far, is durable on a
+// majority and matches the seal's checksum.
 func (o *oracle) sealed(was, r *catalog.Range) {
 	k := o.segments[was.Open.ID]
 	seal := catalog.EmptySeal(*was.Open)
@@ -162,7 +165,7 @@ func (o *oracle) sealed(was, r *catalog.Range) {
 	v.end = max(v.end, seal.End)
 }
 
-// copyOf finds the batches of a segment up to an offset on any disk.
+// copyOf returns a segment's batches up to end from any intact replica, or nil if there is none.
 func (o *oracle) copyOf(k *known, end ident.Offset) []world.Batch {
 	for _, id := range k.open.Replicas {
 		if id.IsZero() || o.s.nodeOf(id).Lost {
@@ -181,15 +184,15 @@ func (o *oracle) copyOf(k *known, end ident.Offset) []world.Batch {
 	return nil
 }
 
-// onMajority: what counts as committed is on a majority of the slots (I1). A store that
-// was lost since counts, and one whose copy was damaged.
+// checkMajority verifies that a segment is durable up to end on a majority of its replica slots (I1). Replicas
+// that were later lost or damaged still count.
 func (o *oracle) onMajority(k *known, end ident.Offset, how string) {
 	got := 0
 	for _, id := range k.open.Replicas {
 		if id.IsZero() {
 			continue
 		}
-		if o.s.nodeOf(id).Disk.Has(k.open.ID, end) { // on stable storage (I19)
+		if o.s.nodeOf(id).Disk.Has(k.open.ID, end) { // synced, not merely written (I19)
 			got++
 		}
 	}
@@ -203,10 +206,10 @@ func (o *oracle) isOpen(id ident.SegmentID) bool {
 	return k != nil && !k.sealed
 }
 
-// has says whether a segment is the topic's.
+// has reports whether the segment is still part of the topic.
 func (o *oracle) has(id ident.SegmentID) bool { return o.segment(id) != nil }
 
-// segment is one that the topic has, nil if it has none of the id. Of an open one there is no seal.
+// segment returns the topic's segment with the given ID, or nil. An open segment is returned with a zero seal.
 func (o *oracle) segment(id ident.SegmentID) *catalog.SealedSegment {
 	k := o.segments[id]
 	if k == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/quirelog/quire/internal/sim/plane"
 )
 
-// part is what a process has in one range: the replication and the leader, driven over the disk,
-// the network and the clock of the simulation, as internal/replica and internal/node drive them.
+// rangeDriver connects one range's quorum and leader state machines to the simulated disk, network and clock of
+// a process. In production, internal/replica and internal/topics do this.
 type part struct {
 	*leader.Range
 	n     *node
@@ -20,7 +20,8 @@ type part struct {
 	core  *quorum.Range
 	dirty bool
 	read  map[uint64]func(quorum.Read)
-	// known: the process has heard of the range. Before, only other stores talk of it.
+	// known reports whether the range was in the local catalog when its leader state was created. Replication
+	// messages can arrive before that.
 	known bool
 
 	follower   leader.Follower
@@ -54,14 +55,16 @@ func (n *node) part(id ident.RangeID) *part {
 	return p
 }
 
-// begins makes the leader of a range, with its key range if the catalog has it.
+// initLeader creates the leader state machine. cr supplies the key range, and is nil if the range is not in the
+// local catalog yet.
 func (p *part) begins(cr *catalog.Range) {
 	p.known = cr != nil
 	p.Range = leader.New(p.n.s.leaderConfig(p, cr))
 	p.Attach(replication{p})
 }
 
-// step gives the core for an input, and has what follows from that done.
+// step returns the quorum state machine and marks the range dirty, so that the output of the caller's next call
+// on it gets processed.
 func (p *part) step() *quorum.Range {
 	if !p.dirty {
 		p.dirty = true
@@ -70,7 +73,7 @@ func (p *part) step() *quorum.Range {
 	return p.core
 }
 
-// lead gives the leader for an input, and has what follows from that done.
+// lead is like step, but returns the leader state machine.
 func (p *part) lead() *leader.Range {
 	p.step()
 	if !p.known {
@@ -79,7 +82,8 @@ func (p *part) lead() *leader.Range {
 	return p.Range
 }
 
-// observe tells the core how the catalog sealed what is open here.
+// observe passes the catalog's seals for locally open segments, and the range's start offset, to the quorum
+// state machine.
 func (p *part) observe(cr *catalog.Range) {
 	for _, id := range slices.Clone(p.n.Disk.Open(p.id)) {
 		i, ok := slices.BinarySearchFunc(cr.Segments, id, func(g catalog.SealedSegment, id ident.SegmentID) int {
@@ -92,7 +96,7 @@ func (p *part) observe(cr *catalog.Range) {
 	p.core.Trimmed(cr.Start)
 }
 
-// process does what the two say, until they say nothing more.
+// process handles the output of both state machines until neither has any left.
 func (p *part) process() {
 	for rounds := 0; ; rounds++ {
 		if rounds > 1000 {
@@ -176,7 +180,7 @@ func (p *part) send(m *quorum.Message) {
 		to.part(m.Range).step().Step(to.Clock(), &m)
 	})
 	if m.Kind == quorum.Fenced && m.Refusal == quorum.OK && !s.Calm && s.Chance(10) {
-		// What a store has promised is worth what it remembers of it.
+		// Crash right after a promise, to check that the promise was durable.
 		n, life := p.n, p.n.Life
 		s.After(s.Between(0, 3*millisecond), func() {
 			if n.Life == life {
@@ -186,7 +190,7 @@ func (p *part) send(m *quorum.Message) {
 	}
 }
 
-// load reads batches for another store.
+// load reads batches from disk for sending to another replica.
 func (p *part) load(l quorum.Load) {
 	var out [][]byte
 	if g := p.n.Disk.Copy(l.Segment); g != nil && !g.Damaged {
@@ -201,7 +205,7 @@ func (p *part) load(l quorum.Load) {
 	p.n.Soon(p.n.s.Between(0, millisecond), func() { p.step().Loaded(p.n.Clock(), l.ID, out) })
 }
 
-// propose has the command made that seals the open segment.
+// propose submits the catalog command that seals the open segment.
 func (p *part) propose(q quorum.Proposal) {
 	n := p.n
 	n.s.Logf("n%d: proposes %v of %v: epoch %d version %d %v end %d", n.Number, q.Kind, p.id, q.Epoch, q.Version, q.Open, q.Seal.End)
@@ -229,7 +233,7 @@ func (p *part) propose(q quorum.Proposal) {
 	n.control.Propose(cmd, func(o plane.Outcome) { p.decided(q.Serial, o) })
 }
 
-// decided tells the core what became of a proposal.
+// reportOutcome passes the outcome of a proposal to the quorum state machine.
 func (p *part) decided(serial uint64, o plane.Outcome) {
 	out := quorum.Outcome{Serial: serial}
 	cr := p.n.present(p.id)
@@ -242,7 +246,8 @@ func (p *part) decided(serial uint64, o plane.Outcome) {
 	p.step().Outcome(p.n.Clock(), out)
 }
 
-// look reads the range in the catalog. Without an answer the core asks again.
+// readCatalog reads the range from the catalog linearizably. If the read fails, the quorum state machine
+// requests it again.
 func (p *part) look() {
 	p.n.control.Look(p.n.s.name, func(ok bool) {
 		if cr := p.n.present(p.id); ok && cr != nil {

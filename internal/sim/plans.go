@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/internal/sim/plane"
 )
 
-// firstPlanned is the first seed with what people plan, and with copies that are made good: leaders that hand over,
-// nodes that are drained. Seeds before it keep the histories for which they stand in tests.
+// firstPlanned is the lowest seed whose run includes planned operations (leadership transfers and node drains)
+// and replica repair. Lower seeds omit them, so that the seeds pinned in tests replay unchanged.
 const firstPlanned = 1_000_000
 
 func (s *sim) plan() {
@@ -24,14 +24,14 @@ func (s *sim) plan() {
 	s.Every(time.Second, 10*time.Second, func() { s.somewhere((*node).drain) })
 }
 
-// somewhere has a node do something that is about the topic.
+// onRandomNode runs do on a random node, provided that it is not paused and knows the topic.
 func (s *sim) somewhere(do func(*node, *catalog.Topic)) {
 	if n := s.anybody(); n != nil && !n.Paused && n.topic() != nil {
 		n.Input(func() { do(n, n.topic()) })
 	}
 }
 
-// drain has a node give away what it has, or ends that.
+// drain starts draining a random node, or stops the drain in progress.
 func (n *node) drain(*catalog.Topic) {
 	nodes := n.control.Catalog.Root().Nodes()
 	at := slices.IndexFunc(nodes, func(o *catalog.Node) bool { return o.Draining })
@@ -43,7 +43,7 @@ func (n *node) drain(*catalog.Topic) {
 	}
 }
 
-// assign has other stores hold a sealed segment, if that is due.
+// assign proposes a new replica set for one sealed segment, if the planner wants a change.
 func (n *node) assign(t *catalog.Topic) {
 	nodes := n.control.Catalog.Root().Nodes()
 	l := reconcile.LayoutOf(t.Settings, max(reconcile.Remaining(nodes), 1))
@@ -60,7 +60,7 @@ func (n *node) assign(t *catalog.Topic) {
 	}
 }
 
-// heal copies a sealed segment that this store is to have, and has not.
+// heal repairs one sealed segment that is assigned to this store but is missing or incomplete.
 func (n *node) heal(t *catalog.Topic) {
 	cr := t.Ranges[n.s.Rand.IntN(len(t.Ranges))]
 	for i := range cr.Segments {
@@ -84,7 +84,7 @@ func (n *node) heal(t *catalog.Topic) {
 	}
 }
 
-// handOver has the leader of a range hand it over, as one does that is about to stop.
+// handOver makes the leader of a random range transfer leadership, as in a graceful shutdown.
 func (s *sim) handOver() {
 	t := s.oracle.topic()
 	if s.Calm || t == nil {

@@ -13,7 +13,7 @@ import (
 
 const millisecond = time.Millisecond
 
-// request is one append of a client: a batch, or a change of a key.
+// request is a client's append: either a batch or a write to one key.
 type request struct {
 	id     uint64
 	batch  []byte
@@ -21,31 +21,31 @@ type request struct {
 	answer func(reply)
 }
 
-// code says what became of an append.
+// code is the outcome of an append.
 type code uint8
 
 const (
 	appended  code = iota
-	repeated       // all of it was there already
-	refused        // nothing was appended; try again
-	unknown        // perhaps it was, or will be
-	moved          // its producer has to cut it
-	order          // something before it is missing
-	partial        // some of it is there already
-	fencedOff      // there is a newer session
-	unmet          // a condition does not hold
+	repeated       // the whole batch is a duplicate
+	refused        // nothing was appended; safe to retry
+	unknown        // ambiguous: it may have been appended, or may be later
+	moved          // the ranges changed; the producer must split the batch
+	order          // an earlier sequence number is missing
+	partial        // part of the batch is a duplicate
+	fencedOff      // a newer session exists
+	unmet          // the write's condition failed
 )
 
 func (c code) String() string {
 	return [...]string{"appended", "repeated", "refused", "unknown", "moved", "out of order", "partly there", "fenced", "unmet"}[c]
 }
 
-// reply is the answer to an append, as its client understands it.
+// reply is the client's view of the response to an append.
 type reply struct {
 	code  code
-	known []uint64 // partial: the sequences that are there or settled
-	// version is that of the key: the new one, or the one which a condition has met. sum is
-	// that of a counter.
+	known []uint64 // for partial: the sequence numbers already appended or resolved
+	// version is the key's new version, or its current version if the condition failed. sum is the counter's
+	// value.
 	version keytable.Version
 	sum     int64
 }
@@ -74,7 +74,7 @@ func replyOf(res leader.Result, err error) reply {
 	return r
 }
 
-// accept makes an append of what a client or another node has sent.
+// accept validates a batch or key write from a client or another node and converts it to a leader.Append.
 func (n *node) accept(b []byte, w *leader.KeyWrite, done func(leader.Result, error)) leader.Append {
 	if w != nil {
 		return w.Append(n.Clock(), done)
@@ -84,7 +84,7 @@ func (n *node) accept(b []byte, w *leader.KeyWrite, done func(leader.Result, err
 	return a
 }
 
-// produce takes an append of a client.
+// produce handles a client's append request.
 func (n *node) produce(q *request) {
 	if n.seen == nil {
 		q.answer(reply{code: refused})
@@ -96,7 +96,7 @@ func (n *node) produce(q *request) {
 	}))
 }
 
-// append hands an append to the ranges that have its keys.
+// append routes a to the ranges that own its keys.
 func (n *node) append(a leader.Append) {
 	parts, err := n.routes.Route(&a, n.s.Rand.Uint64()>>1)
 	if err != nil {
@@ -109,7 +109,8 @@ func (n *node) append(a leader.Append) {
 	}
 }
 
-// took looks after an append that a range has not taken.
+// handleSubmitError handles the result of submitting a to a range. It reroutes a if the range has moved and
+// rejects it on any other error.
 func (n *node) took(p *part, a *leader.Append, err error) {
 	switch {
 	case errors.Is(err, leader.ErrMoved):
@@ -124,9 +125,10 @@ func (n *node) refuse(a *leader.Append, err error) {
 	n.conclude(nil, &refused)
 }
 
-// conclude answers an append, which a range has made unless it was refused before.
+// complete delivers the result of an append and reports new acknowledgements to the oracle. p is the local
+// range that produced the result, or nil if there is none.
 func (n *node) conclude(p *part, a *leader.Answer) {
-	version := a.Result.Version // of a refusal as well
+	version := a.Result.Version // rejections carry a version too
 	res, err, due := a.Conclude()
 	if err == nil && due && !res.Repeated && !a.Own && p != nil {
 		n.s.oracle.acknowledged(p, a.Batch)
@@ -136,11 +138,11 @@ func (n *node) conclude(p *part, a *leader.Answer) {
 	}
 }
 
-// again has an append wait for a leader once more.
+// requeue queues a until the range has a leader again.
 func (p *part) again(a leader.Append) { p.n.took(p, &a, p.lead().Wait(a)) }
 
-// forward hands an append to the node that leads its range. The connection may break before the
-// answer comes.
+// forward sends a to the node that leads its range. If no response arrives in time, the connection counts as
+// broken and the outcome is unknown.
 func (p *part) forward(to ident.StoreID, a leader.Append) {
 	n, s, o := p.n, p.n.s, p.n.s.nodeOf(to)
 	over := false
@@ -151,7 +153,7 @@ func (p *part) forward(to ident.StoreID, a leader.Append) {
 		}
 	}
 	if !n.Reaches(o.Machine) || o.Lost {
-		n.Soon(leader.Retry, func() { answered(leader.Result{}, leader.ErrNoLeader) }) // there is no connection
+		n.Soon(leader.Retry, func() { answered(leader.Result{}, leader.ErrNoLeader) }) // no connection
 		return
 	}
 	raw, write := bytes.Clone(a.Batch), sent(a.Write)
@@ -165,7 +167,7 @@ func (p *part) forward(to ident.StoreID, a leader.Append) {
 	})
 }
 
-// sent is a change as a message has it, which may outlive its append.
+// cloneWrite copies w for use in a message, which may outlive the append.
 func sent(w *leader.KeyWrite) *leader.KeyWrite {
 	if w == nil {
 		return nil
@@ -176,7 +178,7 @@ func sent(w *leader.KeyWrite) *leader.KeyWrite {
 	return w
 }
 
-// serve appends for another node.
+// serve handles an append forwarded by another node.
 func (n *node) serve(id ident.RangeID, raw []byte, w *leader.KeyWrite, done func(leader.Result, error)) {
 	if cr := n.present(id); n.seen == nil || cr == nil || cr.Open == nil {
 		done(leader.Result{}, leader.ErrNotLeader)
@@ -188,8 +190,8 @@ func (n *node) serve(id ident.RangeID, raw []byte, w *leader.KeyWrite, done func
 	}
 }
 
-// forwarded takes the answer of another node. What had no effect there waits for the next leader,
-// and so does what would be recognized if it had.
+// onForwardResponse handles the response to a forwarded append. The append is requeued for the next leader if
+// it had no effect, or if its outcome is unknown but a retry would be deduplicated.
 func (p *part) forwarded(a leader.Append, res leader.Result, err error) {
 	code := status.CodeOf(err)
 	if code == status.Unavailable || code == status.Unknown && a.Producer() != nil {

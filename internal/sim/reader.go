@@ -16,27 +16,27 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// reader reads the topic with a cursor, at any node, and checks that it gets each
-// record once and in order.
+// reader is a client that follows the topic with a cursor, through random nodes. It checks that it receives
+// each record exactly once and in order.
 type reader struct {
 	s      *sim
 	number int
 	token  string
 	busy   bool
-	// serial numbers the fetches; an answer that comes too late is dropped.
+	// serial identifies the current fetch, so that late responses can be dropped.
 	serial int
-	// at is how far it has read each range.
+	// at is the next offset to read in each range.
 	at map[ident.RangeID]ident.Offset
 }
 
-// issued is a cursor that a reader has had, and how far it had read.
+// savedCursor is a cursor token and the reader's offsets at the time it was issued.
 type issued struct {
 	token string
 	at    map[ident.RangeID]ident.Offset
 }
 
-// stretch is a part of one range that was read, or that is gone (then with how many
-// users' records were lost).
+// readSpan is a contiguous part of one range in a fetch response. If gap is set, the span was trimmed and lost
+// is the number of user records in it.
 type stretch struct {
 	rng      ident.RangeID
 	from, to ident.Offset
@@ -45,12 +45,12 @@ type stretch struct {
 	lost     uint64
 }
 
-// delivery is the answer to a fetch.
+// delivery is a fetch response.
 type delivery struct {
 	parts []stretch
 	token string
 	end   bool
-	// start is where a reader without a cursor begins.
+	// start is the initial position of a reader that sent no cursor.
 	start []lineage.Entry
 }
 
@@ -63,7 +63,7 @@ func (s *sim) newReader(from *issued) *reader {
 	return r
 }
 
-// fetch reads on, at any node.
+// fetch requests the next records from a random node.
 func (r *reader) fetch() {
 	s := r.s
 	n := s.anybody()
@@ -93,8 +93,8 @@ func (r *reader) fetch() {
 	})
 }
 
-// take checks what was read: it goes on where the reader was, and a range begins when
-// those before it are read to their ends (I7, I8).
+// onDelivery checks a response and advances the reader. Each span must start at the reader's offset, and a
+// range may be read only after its parents are finished (I7, I8).
 func (r *reader) take(d *delivery) {
 	s := r.s
 	s.counts.Reads++
@@ -118,11 +118,11 @@ func (r *reader) take(d *delivery) {
 	}
 }
 
-// fetch reads from a cursor on, as far as this node knows the topic.
+// fetch serves a read from a cursor, using this node's view of the topic.
 func (n *node) fetch(token string, done func(delivery)) {
 	t := n.topic()
 	if t == nil {
-		return // it has no catalog yet
+		return // the topic is not in the local catalog yet
 	}
 	d, err := n.readOn(t, token)
 	if err == nil {
@@ -138,7 +138,7 @@ func (n *node) fetch(token string, done func(delivery)) {
 	if n.s.rule == ruleNegative {
 		n.s.Fail("I8: n%d says that a cursor is none, and it is: %v", n.Number, err)
 	}
-	n.control.Look(n.s.name, func(ok bool) { // only a new look may say no (S3)
+	n.control.Look(n.s.name, func(ok bool) { // the local catalog may be stale; reject only after a linearizable read (S3)
 		if !ok {
 			return
 		}
@@ -149,7 +149,8 @@ func (n *node) fetch(token string, done func(delivery)) {
 	})
 }
 
-// learn has the ranges get leaders, which know how far they may be read.
+// wakeLeaders triggers leader discovery for every open range, because only a leader can establish the commit
+// offset.
 func (n *node) learn(t *catalog.Topic) {
 	for _, cr := range t.Ranges {
 		if cr.Open == nil {
@@ -164,7 +165,7 @@ func (n *node) learn(t *catalog.Topic) {
 	}
 }
 
-// find has a range that this process knows of find its leader.
+// find starts leader discovery for a range, if it is in the local catalog.
 func (n *node) find(id ident.RangeID) {
 	if n.present(id) != nil {
 		n.part(id).lead().Find()
@@ -197,7 +198,7 @@ func (n *node) readOn(t *catalog.Topic, token string) (d delivery, err error) {
 		for k := range c.Entries {
 			e := &c.Entries[(first+k)%len(c.Entries)]
 			if !g.Readable(e) && n.s.rule != ruleParents {
-				continue // it waits for its range's other parent
+				continue // blocked until the range's other parent is finished
 			}
 			cr, ok := t.Range(e.Place.Range)
 			if !ok {
@@ -213,8 +214,8 @@ func (n *node) readOn(t *catalog.Topic, token string) (d delivery, err error) {
 	}
 }
 
-// readRange reads on in one range. It says whether it got on, and whether it came to
-// the end of what there is.
+// readRange appends the next spans of one range to d. It reports whether the position advanced and whether it
+// reached the end of the available data.
 func (n *node) readRange(cr *catalog.Range, at *lineage.Place, d *delivery, budget *int) (went, end bool) {
 	if at.Offset < cr.Start {
 		d.parts = append(d.parts, stretch{
@@ -244,7 +245,7 @@ func (n *node) readRange(cr *catalog.Range, at *lineage.Place, d *delivery, budg
 		}
 		if last := &list[len(list)-1]; last.End > last.Base+1 && last.End > p.from+1 && n.s.Chance(4) {
 			if h, _ := batch.ParseHeader(last.Bytes); h.Kind == batch.Data {
-				at.Offset-- // it stops within a batch
+				at.Offset-- // stop in the middle of a batch
 			}
 		}
 		p.to = at.Offset
@@ -254,7 +255,7 @@ func (n *node) readRange(cr *catalog.Range, at *lineage.Place, d *delivery, budg
 	return went, false
 }
 
-// readSegment gives committed batches of a segment from an offset on.
+// readSegment returns the committed batches of a segment, starting with the one that contains at.
 func (n *node) readSegment(cr *catalog.Range, g *catalog.OpenSegment, at ident.Offset) ([]world.Batch, bool) {
 	end, ok := ident.Offset(0), false
 	if cr.Open != nil && g.ID == cr.Open.ID {
@@ -278,8 +279,9 @@ func (n *node) readSegment(cr *catalog.Range, g *catalog.OpenSegment, at ident.O
 	return list, true
 }
 
-// reach is how far an open segment may be read here: the leader knows it, and the
-// others what they have of what they were told (R8).
+// readableEnd returns the offset up to which this node may serve the open segment. On the leader this is the
+// commit offset. On a follower it is limited to data that is both known to be committed and stored locally
+// (R8).
 func (n *node) reach(cr *catalog.Range) (ident.Offset, bool) {
 	p := n.part(cr.ID)
 	if open, t, ok := p.core.Committed(); ok && open.ID == cr.Open.ID {
@@ -288,8 +290,8 @@ func (n *node) reach(cr *catalog.Range) (ident.Offset, bool) {
 	return p.core.Readable(cr.Open.ID)
 }
 
-// readCurrent reads how far a range reaches now, under the lease or by a quorum: all
-// that was acknowledged before has to be there (R9).
+// readCurrent performs a linearizable read of a range's commit offset, using the lease or a quorum. The result
+// must cover everything acknowledged before the read started (R9).
 func (s *sim) readCurrent() {
 	t := s.oracle.topic()
 	n := s.nodes[s.Rand.IntN(len(s.nodes))]

@@ -8,9 +8,10 @@ import (
 	"github.com/quirelog/quire/internal/sim/keyhistory"
 )
 
-// What the oracle wants of a log that is compacted.
+// This file contains the oracle's checks for compaction.
 
-// remains checks that what is left of the log says of each key what all of it did (K3, K5).
+// checkCompacted verifies that replaying the compacted log yields the same state for every key as the full
+// history (K3, K5).
 func (o *oracle) remains(h *keyhistory.History) {
 	if o.s.cfg.Type == catalog.Log {
 		return
@@ -41,8 +42,8 @@ func (o *oracle) remains(h *keyhistory.History) {
 	}
 }
 
-// needs checks that the record which a leader answers with is in the log (K5).
-// An expired value may stay in the index after its record is gone, but no response uses it.
+// checkNotTrimmed verifies that the record behind a leader's response is still in the log (K5). An expired
+// value may stay in the index after its record is gone, but no response uses it.
 func (o *oracle) needs(p *part, key []byte, f *leader.Found) {
 	e := p.Keys().Get(key)
 	at := p.Keys().PlaceOf(&e)
@@ -51,7 +52,7 @@ func (o *oracle) needs(p *part, key []byte, f *leader.Found) {
 	}
 }
 
-// left are the segments of a range that have not left the log.
+// retained returns the segments of a range that have not been trimmed.
 func (o *oracle) left(cr *catalog.Range) (list []*known) {
 	for i := range cr.Segments {
 		list = append(list, o.segments[cr.Segments[i].ID])
@@ -62,7 +63,7 @@ func (o *oracle) left(cr *catalog.Range) (list []*known) {
 	return list
 }
 
-// says compares what an index has of a key with its last record.
+// checkIndexEntry compares a key's entry in the index with its last record.
 func (o *oracle) says(k *leader.KeyIndex, key string, last *keyhistory.Value) {
 	if k.Counter.Index != nil {
 		if got := k.Counter.Get([]byte(key)); got.Sum != last.Sum || got.Version != last.Version {

@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/sim/plane"
 )
 
-// follow takes over what the catalog has changed: how segments ended, and the ranges
-// that continue others, to which what waits goes on with what is known of producers and keys.
+// follow applies catalog changes to the local ranges. It reports seals and trims, passes producer and key state
+// on to new child ranges, and moves queued appends from ended ranges to their children.
 func (n *node) follow() {
 	t := n.topic()
 	if t == n.seen || t == nil {
@@ -23,7 +23,7 @@ func (n *node) follow() {
 		if cr, ok := t.Range(p.id); ok {
 			p.observe(cr)
 		} else {
-			p.core.Trimmed(math.MaxInt64) // forgotten
+			p.core.Trimmed(math.MaxInt64) // the range is no longer in the catalog
 		}
 	}
 	routes := leader.RoutesOf(t)
@@ -56,7 +56,7 @@ func (n *node) follow() {
 	}
 }
 
-// inherit gives a new range what its parents know here.
+// inherit passes the local state of cr's parents to cr.
 func (n *node) inherit(t *catalog.Topic, cr *catalog.Range) bool {
 	var known leader.Parents
 	for _, id := range cr.Parents {
@@ -68,20 +68,20 @@ func (n *node) inherit(t *catalog.Topic, cr *catalog.Range) bool {
 	return n.part(cr.ID).lead().Inherit(&known, cr)
 }
 
-// ending is one try to end ranges by a command (R4, S1): this process comes to lead them, freezes
-// them and proposes the command, and when the outcome is known what waited goes on, in the new
+// splitMergeJob is one attempt to split or merge ranges (R4, S1). The process acquires leadership of the
+// ranges, freezes them and proposes the command. Once the outcome is known, queued appends continue in the new
 // ranges or in the old ones.
 type ending struct {
 	n         *node
 	parts     []*part
-	at        ident.Position // of a split
+	at        ident.Position // split position
 	until     quorum.Instant
 	before    []*catalog.Range
 	proposals []quorum.Proposal
 	over      bool
 }
 
-// split ends a range at a position, and merge two neighbours.
+// split starts splitting a range at a position.
 func (n *node) split(id ident.RangeID, at ident.Position) { n.reshape(at, id) }
 
 func (n *node) merge(left, right ident.RangeID) { n.reshape(0, left, right) }
@@ -98,7 +98,7 @@ func (n *node) reshape(at ident.Position, ids ...ident.RangeID) {
 	e.serve()
 }
 
-// serve waits until this process leads all the ranges.
+// awaitLeadership retries until this process leads all the ranges, and then freezes them.
 func (e *ending) serve() {
 	ready := true
 	for _, p := range e.parts {
@@ -128,7 +128,7 @@ func (e *ending) finish() {
 	}
 }
 
-// freeze stops the next range's appends, until all are frozen.
+// freeze freezes the ranges one at a time, and then proposes the command.
 func (e *ending) freeze() {
 	i := len(e.proposals)
 	if i == len(e.parts) {
@@ -149,7 +149,7 @@ func (e *ending) freeze() {
 	}
 }
 
-// giveUp has what is frozen go on.
+// abort cancels the job and unfreezes its ranges.
 func (e *ending) giveUp() {
 	if e.over {
 		return

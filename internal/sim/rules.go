@@ -10,9 +10,9 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// rule is one of the protocol's rules that a run does not keep, to see that the simulation notices:
-// here those of clients, disks and the control plane. Those of the replication and of the leader are
-// taken away in internal/quorum and internal/leader, for which the build tag guards is needed.
+// rule identifies a protocol rule that a run disables, to show that the simulation detects the resulting bug.
+// This type covers the rules of clients, disks and the control plane. Replication and leader rules are disabled
+// inside internal/quorum and internal/leader, which requires the guards build tag.
 type rule uint8
 
 const (
@@ -34,7 +34,7 @@ const (
 	ownRules
 )
 
-// named are the rules of this package as docs/rules.md has them.
+// ruleNames maps this package's rules to their names in docs/rules.md.
 var named = [ownRules]string{
 	ruleSession:  "P each run of a producer has a session of its own",
 	ruleFloor:    "P a floor passes only what is settled",
@@ -52,17 +52,17 @@ var named = [ownRules]string{
 	ruleChild:    "C3 a look that finds a split goes on at the child",
 }
 
-// taken is a rule of another package that is taken away there.
+// externalRule is a rule that is disabled through another package's configuration.
 type taken struct {
 	name string
-	// topic is the type of the topics that need it; a log if it is 0.
+	// topic is the topic type that exercises the rule. Zero means a log.
 	topic  catalog.TopicType
 	rng    func(*quorum.Config)
 	leases func(*quorum.LeaseConfig)
 	lead   func(*leader.Config)
 }
 
-// Rules are the names of the rules that can be taken away.
+// Rules returns the names of the rules that can be disabled in this build.
 func Rules() []string {
 	names := slices.Clone(named[1:])
 	for i := range elsewhereTaken {
@@ -71,10 +71,10 @@ func Rules() []string {
 	return names
 }
 
-// NeedsTag says whether a rule can only be taken away with the build tag guards.
+// NeedsTag reports whether disabling the named rule requires the guards build tag.
 func NeedsTag(name string) bool { return name != "" && !slices.Contains(named[:], name) }
 
-// breakRule has a run not keep a rule.
+// breakRule disables the named rule for this run.
 func (s *sim) breakRule(name string) error {
 	if name == "" {
 		return nil
@@ -93,7 +93,7 @@ func (s *sim) breakRule(name string) error {
 	return nil
 }
 
-// kept says that the rules are kept, so that what can't happen must not.
+// rulesIntact reports whether the run has all rules enabled, in which case internal errors count as violations.
 func (s *sim) kept() bool { return s.cfg.Broken == "" }
 
 func (s *sim) leaseConfig(self catalog.Owner) quorum.LeaseConfig {

@@ -8,8 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// elsewhereTaken are the rules of other packages. Those of internal/quorum have the names that its
-// own table has.
+// externalRules lists the rules that can be disabled in other packages. The rules of internal/quorum have the
+// same names as in that package's own simulation.
 var elsewhereTaken = []taken{
 	ofLeader(leader.RuleRetry, catalog.Log, "P a retry is recognized"),
 	ofLeader(leader.RulePartial, catalog.Log, "P a batch of which a part is there is refused"),

@@ -2,5 +2,5 @@
 
 package sim
 
-// elsewhereTaken are the rules of other packages. Without the build tag guards they keep all.
+// externalRules is empty without the guards build tag, because other packages cannot disable their rules then.
 var elsewhereTaken []taken

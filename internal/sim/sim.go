@@ -1,17 +1,21 @@
-// Package sim runs whole clusters in one goroutine, all that happens drawn from one
-// seed. It drives the code that ships: quorum replicates the ranges and leader leads them,
-// with all that it knows of producers and keys; consensus has the catalog, lineage orders
-// what readers get, reconcile places segments and votes. Around them are a network that delays, loses, repeats and reorders and that is
-// cut one way or both, disks that lose what is not synced, fail, fill and hang, clocks that
-// drift and jump, and processes that crash, pause, and return with their disk or without.
+// Package sim is a deterministic simulation of whole clusters. A run uses one goroutine and derives every event
+// from one seed, so it can be replayed exactly.
 //
-// What always holds: a run of a seed is the same each time, and an oracle that sees
-// everything at once stops it when an invariant is broken. At the end the faults
-// cease, the cluster has to make progress within a bound, and the whole log is
-// compared with what clients were told, key by key. What is only here is the world (disks,
-// network, clocks, faults), the clients and the oracle.
+// The simulation drives the production state machines: quorum replicates ranges, leader deduplicates writes and
+// indexes keys, consensus replicates the catalog, lineage orders reads, and reconcile places segments and
+// voters. Only the environment, the clients and the oracle are specific to the simulation. The network delays,
+// drops, duplicates and reorders messages, and partitions in one or both directions. Disks lose unsynced
+// writes, fail, fill up and hang. Clocks drift and jump. Processes crash, pause, and restart with or without
+// their disk.
 //
-// Only tests and internal/sim/cmd use it.
+// A run has two phases. In the first, clients read and write while faults are injected. An oracle with a global
+// view checks the invariants of docs/rules.md after each step and stops the run at the first violation. In the
+// second phase the faults stop and the cluster must make progress within a time limit. The oracle then compares
+// the whole log, key by key, with the responses that clients received.
+//
+// To show that these checks can detect a bug, a run can disable one protocol rule; see [Config] and [Rules].
+//
+// Only tests and internal/sim/cmd use this package.
 package sim
 
 import (
@@ -26,21 +30,21 @@ import (
 	"github.com/quirelog/quire/internal/sim/world"
 )
 
-// Config says what to run.
+// Config describes one simulation run.
 type Config struct {
 	Seed uint64
-	// Faults is for how long there are faults, in simulated time. Default 60 s.
+	// Faults is the length of the fault phase in simulated time. The default is 60 s.
 	Faults time.Duration
-	// Broken is the name of a rule that is not kept; see Rules.
+	// Broken is the name of a protocol rule to disable; see Rules.
 	Broken string
-	// Type is that of the topic: caches and counters are read and written by key beside
-	// all else. Default is a log, or what the rule in Broken is about.
+	// Type is the topic's type. Caches and counters get key reads and writes in addition to the normal
+	// workload. The default is the type that the rule in Broken needs, or else a log.
 	Type catalog.TopicType
-	// Trace has the last events kept for the error.
+	// Trace records the most recent events in the Violation.
 	Trace bool
 }
 
-// Violation is a broken promise.
+// Violation is the error returned when a run breaks an invariant or fails to make progress.
 type Violation struct {
 	Seed  uint64
 	What  string
@@ -49,29 +53,30 @@ type Violation struct {
 
 func (v *Violation) Error() string { return fmt.Sprintf("seed %d: %s", v.Seed, v.What) }
 
-// timing is how fast things go in a run. Short times make more happen in a second,
-// the product's own are tried as well.
+// timing holds the protocol intervals of a run. Most runs use short intervals to fit more events into a
+// simulated second; the others use production values.
 type timing struct {
 	heartbeat, retry time.Duration
 	raftTick         time.Duration
-	lease            time.Duration // how often they are renewed
-	dead             time.Duration // silence after which a node is taken for dead
+	lease            time.Duration // lease renewal interval
+	dead             time.Duration // silence after which a node is considered dead
 }
 
 type sim struct {
 	*world.World
 	cfg   Config
 	rule  rule
-	taken taken // a rule of another package that is not kept
+	taken taken // the disabled rule, if it belongs to another package
 
 	nodes   []*node
 	timing  timing
 	topic   ident.TopicID
 	name    catalog.Name
-	lostAt  quorum.Instant // when a disk was lost last
-	stopped bool           // nothing new is appended
+	lostAt  quorum.Instant // time of the most recent disk loss
+	stopped bool           // clients have stopped creating records
 
-	// old, until a time, is a leader that another one may have followed.
+	// old is a leader that may have been deposed without knowing it. Clients favor it until about oldUntil, to
+	// provoke stale reads.
 	old      *node
 	oldUntil quorum.Instant
 
@@ -82,7 +87,7 @@ type sim struct {
 	counts  Counts
 }
 
-// Run lets a cluster live. An error about it is a *Violation.
+// Run simulates one cluster and returns its event counts. If the cluster misbehaves, the error is a *Violation.
 func Run(cfg Config) (Counts, error) {
 	if cfg.Faults == 0 {
 		cfg.Faults = time.Minute
@@ -101,7 +106,7 @@ func newSim(cfg Config) *sim {
 	return s
 }
 
-// live is the whole life of a cluster: faults, then calm.
+// simulate runs the fault phase and then the final checks. It converts errors and panics into a *Violation.
 func (s *sim) live(faults time.Duration) (err error) {
 	s.cfg.Type = cmp.Or(s.cfg.Type, catalog.Log)
 	defer func() {

@@ -10,16 +10,16 @@ import (
 	"github.com/quirelog/quire/internal/sim/keyhistory"
 )
 
-// user is a client that reads and writes by key, one request at a time.
+// user is a client of a cache or counter topic. It has at most one request in flight.
 type user struct {
 	s      *sim
 	number int
 	op     *keyhistory.Op
-	// known are the versions that it has heard of last, which its conditions name.
+	// known is the last version received for each key, for use in conditional writes.
 	known map[string]keytable.Version
 }
 
-// userKeys are few, so that users meet.
+// userKeys is the number of keys. It is small so that users contend.
 const userKeys = 4
 
 func (s *sim) newUser() {
@@ -35,7 +35,7 @@ func (u *user) act() {
 		return
 	}
 	if s.old != nil && s.Now < s.oldUntil.Add(4*time.Second) && s.old.Up && s.Chance(2) {
-		n = s.old // a client stays with whom it knows
+		n = s.old // clients tend to stay with the node they know
 	}
 	op := &keyhistory.Op{User: u.number, Key: "user's " + keyOf(s.Rand.IntN(userKeys)), Began: s.Now}
 	u.op = op
@@ -54,7 +54,7 @@ func (u *user) act() {
 	s.Ask(n.Machine, func() { n.produce(q) })
 }
 
-// change makes an add, or a put or a delete with or without a condition.
+// change generates an add for a counter, or an optionally conditional put or delete for a cache.
 func (u *user) change(key string) *fact {
 	s := u.s
 	f := &fact{id: uint64(len(s.oracle.facts)), writer: 100 + u.number, key: key, at: keyspace.PositionOf([]byte(key)), sent: s.Now}
@@ -77,8 +77,8 @@ func (u *user) change(key string) *fact {
 	return f
 }
 
-// writeOf is a change as a client sends it. The number says which fact it is: a delta and a delete
-// have no value.
+// writeOf builds the request for a change. The sequence number encodes the record's ID, because adds and
+// deletes have no value that could carry it.
 func writeOf(f *fact, user int) *leader.KeyWrite {
 	w := f.change
 	out := &leader.KeyWrite{
@@ -96,10 +96,11 @@ func writeOf(f *fact, user int) *leader.KeyWrite {
 	return out
 }
 
-// userMark tells users from other producers.
+// userMark is the first byte of a user's producer ID. It distinguishes users from writers.
 const userMark = 0x55
 
-// over has the user go on, whatever became of what it asked.
+// finish ends op so that the user can send its next request. It returns false if op has already completed or
+// timed out.
 func (u *user) over(op *keyhistory.Op) bool {
 	if u.op != op {
 		return false
@@ -108,7 +109,7 @@ func (u *user) over(op *keyhistory.Op) bool {
 	return true
 }
 
-// heard takes the answer to a get.
+// onGetResponse records the response to a get.
 func (u *user) heard(op *keyhistory.Op, a keyhistory.Answer) {
 	if u.over(op) {
 		u.s.counts.Gets++
@@ -116,7 +117,7 @@ func (u *user) heard(op *keyhistory.Op, a keyhistory.Answer) {
 	}
 }
 
-// answered takes the answer to a change.
+// onChangeResponse records the response to a put, delete or add.
 func (u *user) answered(op *keyhistory.Op, f *fact, r reply) {
 	s := u.s
 	if !u.over(op) {
@@ -129,7 +130,7 @@ func (u *user) answered(op *keyhistory.Op, f *fact, r reply) {
 			s.counts.Adds++
 		}
 		if r.version == (keytable.Version{}) {
-			return // nobody knows any more which it was
+			return // the original version is no longer known
 		}
 	case unmet:
 		s.counts.Unmet++

@@ -11,12 +11,14 @@ import (
 	"github.com/quirelog/quire/internal/sim/plane"
 )
 
-// firstSharded is the first seed in which vnodes are split, see firstPlanned.
+// firstSharded is the lowest seed whose run splits vnodes. Lower seeds replay unchanged, for the reason given
+// at firstPlanned.
 const firstSharded = 2_000_000
 
 func (s *sim) sharded() bool { return s.cfg.Seed >= firstSharded }
 
-// logEntries is how many entries the log of a vnode has before it is cut. With few of them members miss splits.
+// logEntries returns the length at which a vnode's Raft log is compacted. Sharded runs use a short log, so that
+// lagging members miss the split entry and must catch up from a snapshot.
 func (s *sim) logEntries() int {
 	if s.sharded() {
 		return 4
@@ -28,7 +30,7 @@ func nameOf(topic string) catalog.Name {
 	return catalog.Name{Tenant: catalog.DefaultTenant, Namespace: catalog.DefaultNamespace, Topic: topic}
 }
 
-// shard has the vnode of the topic split again and again, while further topics are created.
+// shard schedules repeated splits of the topic's vnode, concurrent with the creation of other topics.
 func (s *sim) shard() {
 	if !s.sharded() {
 		return
@@ -45,7 +47,8 @@ func (n *node) splitVnode(t *catalog.Topic) {
 	}
 }
 
-// createAnother creates a topic that nobody uses, under a name that others may want too.
+// createAnother creates an unused topic under a name that may collide with other creations, and checks that the
+// response matches the catalog.
 func (n *node) createAnother(*catalog.Topic) {
 	s := n.s
 	if s.Calm {
@@ -62,7 +65,8 @@ func (n *node) createAnother(*catalog.Topic) {
 	})
 }
 
-// checkTopics: none is deleted, so that a process never sees fewer than before, nor more than there are.
+// checkTopics verifies that the number of topics visible to this process never decreases and never exceeds the
+// true number. The simulation deletes no topics.
 func (n *node) checkTopics() {
 	now := n.control.Catalog.Len()
 	if all := n.s.oracle.truth.Len(); n.s.sharded() && (now < n.topics || now > all) {
@@ -71,7 +75,8 @@ func (n *node) checkTopics() {
 	n.topics = now
 }
 
-// maintainVnodes has those that this process leads follow the root.
+// maintainVnodes brings the state and membership of the vnodes that this process leads in line with the root
+// vnode.
 func (n *node) maintainVnodes() {
 	for _, state := range n.control.Catalog.Vnodes() {
 		v := state.Vnode()
@@ -102,7 +107,8 @@ func (n *node) vnodeMembers(v catalog.Vnode) (consensus.Change, bool) {
 	return reconcile.VnodeMembers(m, root, n.alive)
 }
 
-// unsettledVnode names one that has something left to do, or that some process does not follow.
+// unsettledVnode describes a vnode that has pending work or that a running process lags on. It returns "" if
+// all vnodes have converged.
 func (s *sim) unsettledVnode() string {
 	truth := s.oracle.truth
 	for _, state := range truth.Vnodes() {

@@ -7,19 +7,19 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// offered: an offset that was offered once is never given to another batch (I2).
+// checkOffer verifies that no other batch was ever written or sent at the same offset of the segment (I2).
 func (o *oracle) offered(n *node, id ident.SegmentID, b []byte) {
 	h, err := batch.ParseHeader(b)
 	o.s.Must(err)
 	p, f := place{id, h.Base}, offer{h.End(), batch.NextChain(b)}
-	// What the only store of a segment has refused was offered to nobody.
+	// With a single replica, a rejected write leaves no trace, so its offset may be reused.
 	if was, ok := o.offers[p]; ok && was != f && len(o.segments[id].open.Replicas) > 1 {
 		o.s.Fail("I2: n%d offers offset %d of %v twice: up to %d, and up to %d", n.Number, h.Base, id, was.end, f.end)
 	}
 	o.offers[p] = f
 }
 
-// sees checks what a process shows of a range after each of its steps.
+// checkRange verifies the offsets that a process exposes for a range. It runs after every step.
 func (o *oracle) sees(p *part) {
 	if open, t, ok := p.core.Committed(); ok && t.End > open.Base {
 		o.shows(p, open.ID, t.End, "committed")
@@ -58,8 +58,8 @@ func (o *oracle) shows(p *part, id ident.SegmentID, end ident.Offset, how string
 	v.end = max(v.end, end)
 }
 
-// acknowledged: only what is committed is said to be. A leader may have learned of the
-// commit and of its end at once, and shows none of it any more.
+// checkAck verifies that an acknowledged batch is committed. A leader can learn of a commit and lose leadership
+// in the same step, in which case checkRange never saw that commit and it is checked here.
 func (o *oracle) acknowledged(p *part, b []byte) {
 	h, err := batch.ParseHeader(b)
 	o.s.Must(err)
@@ -93,8 +93,8 @@ func (o *oracle) told(c code) {
 	}
 }
 
-// floor is what a read that begins now has to see of a range; nothing is enough of one
-// that has ended.
+// floor returns the lowest offset that a linearizable read starting now may return. For a range that has ended
+// it returns the maximum offset, because no read may succeed.
 func (o *oracle) floor(id ident.RangeID) ident.Offset {
 	if v := o.of(id); !v.ended {
 		return v.acked
@@ -111,7 +111,7 @@ func (o *oracle) current(p *part, at, floor ident.Offset) {
 	v.acked = max(v.acked, at)
 }
 
-// issue keeps some of the cursors that readers had.
+// saveCursor keeps a random sample of the readers' cursors, to be resumed at the end of the run.
 func (o *oracle) issue(c issued) {
 	const most = 12
 	if len(o.issues) < most {
@@ -121,8 +121,8 @@ func (o *oracle) issue(c issued) {
 	}
 }
 
-// reads: what a reader gets is committed, the same for all, and comes after what was
-// before it.
+// checkRead verifies that a span is committed, is the same for all readers and comes after its parent ranges.
+// For a gap it checks the number of lost records.
 func (o *oracle) reads(r *reader, p *stretch) {
 	t := o.topic()
 	cr, ok := t.Range(p.rng)
@@ -162,7 +162,7 @@ func (o *oracle) reads(r *reader, p *stretch) {
 	o.s.counts.Records += int(p.to - p.from)
 }
 
-// users counts the users' records between two offsets of a range.
+// users returns the number of user records between two offsets of a range.
 func (o *oracle) users(id ident.RangeID, from, to ident.Offset) (n uint64) {
 	for _, k := range o.segments {
 		if k.rng != id {

@@ -9,19 +9,19 @@ import (
 	"github.com/quirelog/quire/internal/sim/plane"
 )
 
-// logged is an entry of a vnode's log.
+// logEntry is an entry of a vnode's Raft log.
 type logged struct {
 	term uint64
 	data []byte
 }
 
-// term is one of a group.
+// term identifies one term of one Raft group.
 type term struct {
 	group  consensus.GroupID
 	number uint64
 }
 
-// Leads is of plane.Witness: a term has one leader.
+// Leads implements plane.Witness. It checks that each term has at most one leader.
 func (o *oracle) Leads(m *plane.Member, r *consensus.Role) {
 	if !r.Leading {
 		return
@@ -32,10 +32,10 @@ func (o *oracle) Leads(m *plane.Member, r *consensus.Role) {
 	o.leaders[term{r.Group, r.Term}] = m.Store()
 }
 
-// Applies is of plane.Witness: all members apply the same entries. The first one to apply an entry
-// shows what it changes.
+// Applies implements plane.Witness. It checks that all members apply the same entry at each index. The first
+// time an entry is applied anywhere, the oracle applies it to its own catalog and checks the resulting change.
 func (o *oracle) Applies(m *plane.Member, v catalog.Vnode, e *consensus.Entry) {
-	const first = 2 // behind the founding
+	const first = 2 // index 1 bootstraps the group
 	i := int(e.Index) - first
 	if i < len(o.logs[v]) {
 		if l := &o.logs[v][i]; l.term != e.Term || !bytes.Equal(l.data, e.Data) {
@@ -61,7 +61,8 @@ func (o *oracle) Applies(m *plane.Member, v catalog.Vnode, e *consensus.Entry) {
 	}
 }
 
-// Looks is of plane.Witness: a linearizable look has seen all that was applied anywhere before it.
+// BeginRead implements plane.Witness. The returned function checks that a linearizable read observes every
+// entry that any member applied before the read started.
 func (o *oracle) Looks(m *plane.Member, name catalog.Name) (looked func()) {
 	v := o.truth.Of(name).Vnode()
 	floor := len(o.logs[v])
@@ -75,7 +76,7 @@ func (o *oracle) Looks(m *plane.Member, name catalog.Name) (looked func()) {
 	}
 }
 
-// agree: all members have the same catalog in the end.
+// checkCatalogsAgree verifies that members at the latest index have the same catalog as the oracle.
 func (o *oracle) agree() {
 	for _, state := range o.truth.Vnodes() {
 		o.s.Must(state.Check())

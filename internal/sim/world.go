@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// replication is the core of a part as its leader calls it: leader.Log.
+// replication adapts a rangeDriver's quorum state machine to the log interface that the leader uses.
 type replication struct{ p *part }
 
 func (l replication) State() quorum.State             { return l.p.core.State() }
@@ -37,7 +37,7 @@ func (l replication) Claim(v quorum.View) error {
 	return l.p.step().Claim(l.p.n.Clock(), v)
 }
 
-// surroundings are a process as the leaders of its ranges see it: leader.World.
+// leaderEnv implements the environment interface of package leader for a simulated process.
 type surroundings struct{ p *part }
 
 func (w surroundings) Topic() *catalog.Topic {
@@ -56,7 +56,8 @@ func (w surroundings) Level() int                    { return catalog.Level }
 func (w surroundings) Refusal() error                { return nil }
 func (w surroundings) Limit(string)                  {}
 
-// Room is of leader.World. A store says that it is full before its log is, most times.
+// This disk space check usually rejects a write to a full disk up front. Sometimes it lets the write through,
+// to exercise the failure in the log.
 func (w surroundings) Room(int) error {
 	if w.p.n.Disk.Full && !w.p.Shared() && w.p.n.s.Rand.IntN(8) > 0 {
 		return status.New(status.DiskFull, "the disk is full")
@@ -64,17 +65,16 @@ func (w surroundings) Room(int) error {
 	return nil
 }
 
-// Failure is of leader.World.
 func (w surroundings) Failure() error { return status.New(status.StoreFailed, "the store has failed") }
 
-// Fault is of leader.World.
+// An internal error in the leader fails the run, unless a rule is disabled.
 func (w surroundings) Fault(what string, err error) {
 	if w.p.n.s.kept() {
 		w.p.n.s.Fail("n%d: %v: %s: %v", w.p.n.Number, w.p.id, what, err)
 	}
 }
 
-// begin begins what a leader wants done.
+// startWork starts the asynchronous work that the leader has requested.
 func (p *part) begin(w *leader.Work) {
 	n, s := p.n, p.n.s
 	if w.Recover != 0 {
@@ -104,7 +104,7 @@ func (p *part) begin(w *leader.Work) {
 	}
 }
 
-// recover reads what a new leader has to know from the logs.
+// recover rebuilds a new leader's producer state and key index from the log, and retries on failure.
 func (p *part) recover(epoch ident.Epoch) {
 	x := p.Recovery(surroundings{p}.Topic(), segments{p.n}, nil)
 	var known leader.Known
@@ -120,7 +120,7 @@ func (p *part) recover(epoch ident.Epoch) {
 	}
 }
 
-// leave has another process take a range whose leader has no quorum (R1).
+// leave asks another live replica to take over a range that this process can no longer lead (R1).
 func (p *part) leave() {
 	cr := p.n.present(p.id)
 	if cr == nil || cr.Open == nil {
@@ -135,7 +135,7 @@ func (p *part) leave() {
 	}
 }
 
-// take has this process claim a range.
+// acquireLeadership makes this process try to become the leader of a range.
 func (n *node) take(id ident.RangeID) {
 	if cr := n.present(id); cr != nil && cr.Open != nil && n.registered() {
 		n.part(id).lead().Claim()

@@ -16,35 +16,35 @@ import (
 	"github.com/quirelog/quire/internal/sim/plane"
 )
 
-// fact is a record that a client made, and what it knows of it.
+// trackedRecord is a record that a client created, with the client's knowledge of its outcome.
 type fact struct {
 	id       uint64
 	writer   int
-	session  uint64 // zero of a plain writer
+	session  uint64 // zero for a non-idempotent writer
 	sequence uint64
 	key      string
 	at       ident.Position
-	sent     quorum.Instant // when it first left the client, or zero
+	sent     quorum.Instant // time of the first send, or zero
 	tried    quorum.Instant
-	acked    quorum.Instant     // when the client heard of it, or zero
-	given    bool               // the client has given it up: it may be in the log
-	never    bool               // the client was told that it is not in the log
-	change   *keyhistory.Change // of a key of a cache or a counter
+	acked    quorum.Instant     // time at which the acknowledgement arrived, or zero
+	given    bool               // the client stopped retrying; the record may be in the log
+	never    bool               // rejected, so the record must not be in the log
+	change   *keyhistory.Change // set for a write to a cache or counter
 }
 
 func (f *fact) settled() bool { return f.acked > 0 || f.given }
 
-// writer is a client that appends. One that numbers its records sends them again until
-// it hears that they are there; a plain one sends each once.
+// writer is a producer. An idempotent writer retries its records until they are acknowledged. A plain writer
+// sends each record once.
 type writer struct {
 	s       *sim
 	number  int
 	id      batch.ProducerID
 	session uint64
 	opening bool
-	next    uint64 // the last sequence given
+	next    uint64 // last sequence number assigned
 	open    []*fact
-	// view is which key ranges the client believes in. They tile the keyspace.
+	// view is the client's possibly stale list of key ranges. They cover the keyspace without overlap.
 	view    []keyspace.KeyRange
 	builder *batch.Builder
 	pending int
@@ -78,7 +78,7 @@ func (w *writer) make(key string) *fact {
 
 func valueOf(f *fact) []byte { return binary.BigEndian.AppendUint64(nil, f.id) }
 
-// appendPlain sends a batch of one key, once.
+// appendPlain sends a batch of records with one key, without retries.
 func (w *writer) appendPlain() {
 	s := w.s
 	if w.pending > 6 || s.stopped || s.oracle.topic() == nil {
@@ -121,7 +121,7 @@ func (w *writer) appendPlain() {
 	s.After(15*time.Second, func() { done(reply{code: unknown}) })
 }
 
-// appendNumbered makes records and sends some of those that have no answer.
+// appendIdempotent creates new records and sends or retries some of the unacknowledged ones.
 func (w *writer) appendNumbered() {
 	s := w.s
 	switch {
@@ -137,7 +137,7 @@ func (w *writer) appendNumbered() {
 		}
 	}
 	if !s.Calm && s.Chance(200) {
-		for _, f := range w.open { // it gives up some of what is open, and goes on
+		for _, f := range w.open { // abandon some of the unacknowledged records
 			f.given = f.given || f.acked == 0 && s.Chance(2)
 		}
 	}
@@ -165,7 +165,7 @@ func (w *writer) produce() {
 	w.open = append(w.open, f)
 }
 
-// openSession has the catalog give out the next session. What was open is given up.
+// openSession requests a new session from the catalog. When it starts, unacknowledged records are abandoned.
 func (w *writer) openSession() {
 	s := w.s
 	n := s.anybody()
@@ -207,7 +207,7 @@ func (w *writer) begin(session uint64) {
 	}
 }
 
-// unsettled are the records of a key range that are open.
+// unsettled returns the records in keyRange that are neither acknowledged nor abandoned.
 func (w *writer) unsettled(keyRange keyspace.KeyRange) (open []*fact) {
 	for _, f := range w.open {
 		if keyRange.Contains(f.at) && !f.settled() {
@@ -217,8 +217,8 @@ func (w *writer) unsettled(keyRange keyspace.KeyRange) (open []*fact) {
 	return open
 }
 
-// prev is the last sequence of the key range before one that may still come: what was given
-// up above the floor counts.
+// prev returns the highest unacknowledged sequence number in keyRange below first, or floor if that is higher.
+// Abandoned records count, because they may still arrive.
 func (w *writer) prev(keyRange keyspace.KeyRange, floor, first uint64) uint64 {
 	prev := floor
 	for _, f := range w.open {
@@ -229,8 +229,8 @@ func (w *writer) prev(keyRange keyspace.KeyRange, floor, first uint64) uint64 {
 	return prev
 }
 
-// send sends records of a key range that wait for an answer for long, or were never sent.
-// A batch does not reach across a sequence that was given up above the floor.
+// send sends a batch of records in keyRange that are new or due for a retry, and reports whether there were
+// any. A batch never spans an abandoned sequence number above the floor.
 func (w *writer) send(keyRange keyspace.KeyRange) bool {
 	s := w.s
 	for len(w.open) > 0 && w.open[0].settled() {
@@ -310,8 +310,8 @@ func (w *writer) answered(session uint64, list []*fact, r reply) {
 	}
 }
 
-// refresh learns the ranges there are. Where ranges were merged the client keeps to the
-// former key ranges until what is outstanding there is settled.
+// refresh updates the writer's view of the key ranges. After a merge, the writer keeps the old boundaries until
+// the range has no outstanding records.
 func (w *writer) refresh() {
 	n := w.s.anybody()
 	if n == nil || n.topic() == nil {

@@ -6,16 +6,17 @@ import (
 	"github.com/quirelog/quire/internal/catalog"
 )
 
-// zones is how many there are in a run that has any.
+// zones is the number of availability zones in a zoned run.
 const zones = 3
 
-// zoned says whether the topic demands copies in three zones: half of the topics that are
-// read by key do, where there are as many.
+// zoned reports whether the topic requires replicas in three zones. This holds for caches and counters with an
+// even seed and at least three nodes.
 func (s *sim) zoned() bool {
 	return s.cfg.Type != catalog.Log && s.cfg.Seed%2 == 0 && len(s.nodes) >= zones
 }
 
-// zoneOf is where a node stands. One that comes back with another disk stands there as well.
+// zoneOf returns a node's zone attribute. The zone depends only on the name, so a node stays in its zone when
+// its disk is replaced.
 func (s *sim) zoneOf(name string) map[string]string {
 	if !s.zoned() {
 		return nil
@@ -23,8 +24,8 @@ func (s *sim) zoneOf(name string) map[string]string {
 	return map[string]string{"zone": string('a' + rune(name[0]-'a')%zones)}
 }
 
-// spread: no zone has two copies of a segment, whoever is dead, so that what is acknowledged
-// is in two of them.
+// checkZoneSpread verifies that a new segment has at most one replica per zone, even while nodes are down, so
+// that every acknowledged record is in at least two zones.
 func (o *oracle) spread(open *catalog.OpenSegment) {
 	if !o.s.zoned() {
 		return
@@ -36,7 +37,7 @@ func (o *oracle) spread(open *catalog.OpenSegment) {
 		}
 	}
 	nodes, lost := o.truth.Root().Nodes(), 0
-	for _, n := range nodes { // a copy on a store that was lost since is in its zone
+	for _, n := range nodes { // a replica on a store that was lost later still counts for its zone
 		if n.Lost && slices.Contains(open.Replicas, n.Store) {
 			lost++
 		}

@@ -1,5 +1,5 @@
-// Command cmd runs simulated clusters from seeds. A seed that finds a broken promise is
-// printed with the command that replays it with its trace.
+// Command cmd runs the cluster simulation for a sequence of seeds. For each failing seed it prints a command
+// that replays the run with a trace.
 package main
 
 import (
@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/sim"
 )
 
-// job is what to run.
+// job holds the command-line options.
 type job struct {
 	cfg         sim.Config
 	from, seeds uint64
@@ -43,13 +43,13 @@ func main() {
 		}
 		return
 	}
-	debug.SetGCPercent(800) // a run is short and keeps little
+	debug.SetGCPercent(800) // runs are short and have a small live heap
 	if !j.run() {
 		os.Exit(1)
 	}
 }
 
-// run says whether all promises were kept.
+// run simulates the seeds and reports whether all of them passed.
 func (j *job) run() bool {
 	began := time.Now()
 	var sum sim.Counts

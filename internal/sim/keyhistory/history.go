@@ -1,5 +1,5 @@
-// Package keyhistory judges what clients of a cache or a counter were told: whether all of it can have
-// happened one after the other, and is what the log has.
+// Package keyhistory checks that the responses of a cache or counter topic are linearizable and consistent with
+// the log.
 package keyhistory
 
 import (
@@ -16,50 +16,50 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Change is one that a client has sent.
+// Change is a write that a client sent.
 type Change struct {
 	ID   uint64
 	Key  string
 	Sent quorum.Instant
-	// Of a cache: a put, or a delete.
+	// Remove, TTL and Cond describe a cache put or delete.
 	Remove bool
 	TTL    time.Duration
 	Cond   cache.Condition
-	// Of a counter.
+	// Delta is the amount added to a counter.
 	Delta int64
 }
 
-// History is what the log has of all keys, in its order.
+// History holds the records of each key in log order.
 type History struct {
 	keys map[string][]Value
-	// others are the newest versions of the keys that only writers of streams write.
+	// others holds the latest version of each key that only stream producers write.
 	others map[string]keytable.Version
-	// clocks are the log clocks of the ranges.
+	// clocks holds each range's log clock, which is its highest append time so far.
 	clocks map[ident.RangeID]ident.Timestamp
 }
 
-// Value is a record of a key in the log.
+// Value is one record of a key in the log.
 type Value struct {
 	Version keytable.Version
-	// Live says that a reader finds it, if nothing comes after it.
+	// Live reports whether a get finds this value, assuming it is the key's last record.
 	Live bool
-	// Sum is that of the deltas up to this one.
+	// Sum is the total of the deltas up to and including this record.
 	Sum int64
 
 	change *Change
-	expiry ident.Timestamp // as users see it; zero of none
-	// expired says that the log has come to that before the next record of the key.
+	expiry ident.Timestamp // rounded as clients see it; zero if there is no TTL
+	// expired is set if the log clock reached expiry before the key's next record.
 	expired bool
-	// sent is when the last of the records up to this one was.
+	// sent is the latest send time of this record and all earlier ones of the key.
 	sent quorum.Instant
 }
 
-// New is the history of an empty log.
+// New returns an empty History.
 func New() *History {
 	return &History{keys: map[string][]Value{}, others: map[string]keytable.Version{}, clocks: map[ident.RangeID]ident.Timestamp{}}
 }
 
-// Pass has the log of a range come to a time, by which values of its keys expire (I20).
+// AdvanceClock advances a range's log clock to at and expires the values that are due (I20).
 func (h *History) Pass(t *catalog.Topic, id ident.RangeID, at ident.Timestamp) {
 	cr, ok := t.Range(id)
 	if !ok {
@@ -77,11 +77,11 @@ func (h *History) Pass(t *catalog.Topic, id ident.RangeID, at ident.Timestamp) {
 	}
 }
 
-// Add takes a record. It has a higher version than those before it (K1), and its condition
-// held when it was appended (K7).
+// Add appends a record to its key's history. It returns an error unless the version is higher than all earlier
+// ones (K1) and the write's condition held at that point in the log (K7).
 func (h *History) Add(c *Change, version keytable.Version, r *batch.View) error {
 	list := h.keys[c.Key]
-	var before keytable.Version // of a value
+	var before keytable.Version // zero if the key has no live value
 	next := Value{Version: version, Live: !c.Remove, change: c, sent: c.Sent, Sum: c.Delta}
 	if n := len(list); n > 0 {
 		last := &list[n-1]
@@ -98,17 +98,18 @@ func (h *History) Add(c *Change, version keytable.Version, r *batch.View) error 
 		return fmt.Errorf("K7: record %d of %s was appended if %+v, and the key has %v", c.ID, c.Key, w, before)
 	}
 	if r.Expiry > 0 {
-		const step = 100_000 // expiries are rounded up
+		const step = 100_000 // expiry times are rounded up to 100 ms
 		next.expiry = (r.Expiry + step - 1) / step * step
 	}
 	h.keys[c.Key] = append(list, next)
 	return nil
 }
 
-// AddOther takes a record of a key that only writers of streams write.
+// AddOther records the version of a key that only stream producers write.
 func (h *History) AddOther(key string, version keytable.Version) { h.others[key] = version }
 
-// AddCopy takes a copy: it says what the key has when it is appended (K2, K4).
+// AddCopy checks a record rewritten by compaction. It must match the key's state at the point where it was
+// appended (K2, K4).
 func (h *History) AddCopy(b *batch.Header, r *batch.View) error {
 	last := Value{Version: h.others[string(r.Key)]}
 	if list := h.keys[string(r.Key)]; len(list) > 0 {
@@ -123,7 +124,8 @@ func (h *History) AddCopy(b *batch.Header, r *batch.View) error {
 	return nil
 }
 
-// Each gives the last record of each key, first those that users write; others have no sum.
+// Each visits the last record of every key. It calls users for keys written through Add, and then others for
+// keys written through AddOther, which have no sum.
 func (h *History) Each(users, others func(key string, last *Value)) {
 	for key, list := range h.keys {
 		users(key, &list[len(list)-1])

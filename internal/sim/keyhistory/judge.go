@@ -11,19 +11,19 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// Answer is what a client hears of a key: the version of the value, if there is one, or the sum with
-// the version of its last delta.
+// Answer is the state of a key as returned to a client: the version of its value, if any, or a counter's sum
+// and the version of its last delta.
 type Answer struct {
 	Found   bool
 	Version keytable.Version
 	Sum     int64
 }
 
-// Op is a request of a client, and what it heard.
+// Op is a completed client request and its response.
 type Op struct {
 	User         int
 	Key          string
-	Change       *Change // nil of a get
+	Change       *Change // nil for a get
 	Began, Ended quorum.Instant
 	Answer
 }
@@ -37,19 +37,19 @@ func (op *Op) String() string {
 		time.Duration(op.Began), time.Duration(op.Ended), op.Answer)
 }
 
-// moment is a state of a key that somebody was told: that behind its record n-1 is 2n, and
-// 2n+1 when that record has expired.
+// observation is a key's state as returned to a client, with the time of the response. States are numbered: 2n
+// is the state after the key's nth record, and 2n+1 the state after that record has expired.
 type moment struct {
 	ended quorum.Instant
 	state int
 }
 
-// Judge says whether what users heard of each key can have happened one after the other,
-// each between its call and its answer: nobody is told a state that is older than what
-// somebody had been told before he asked. It counts those who were told that a value had expired.
+// CheckLinearizable verifies that ops are linearizable for each key, using the log as the order of writes. In
+// particular, no operation may return a state older than one that was returned before it started. expired is
+// the number of operations that observed an expired value. It sorts ops by end time.
 func (h *History) Judge(ops []*Op) (expired int, err error) {
 	slices.SortStableFunc(ops, func(a, b *Op) int { return cmp.Compare(a.Ended, b.Ended) })
-	told := map[string][]moment{} // rising in both
+	told := map[string][]moment{} // ascending in both time and state
 	for _, op := range ops {
 		known, least := told[op.Key], 0
 		if n := sort.Search(len(known), func(i int) bool { return known[i].ended >= op.Began }); n > 0 {
@@ -70,8 +70,8 @@ func (h *History) Judge(ops []*Op) (expired int, err error) {
 	return expired, nil
 }
 
-// check says whether a client may have been told of a state, when the key had come to another one
-// before he asked.
+// check returns an error if op may not return state, given that state least had been observed before op
+// started.
 func (h *History) check(op *Op, state, least int) error {
 	switch list := h.keys[op.Key]; {
 	case state < 0:
@@ -86,8 +86,8 @@ func (h *History) check(op *Op, state, least int) error {
 	return nil
 }
 
-// state finds the state that an answer tells of, the first one from least on if the key had
-// no value; -1 if there is none.
+// state returns the number of the state that op observed, or -1 if there is no such state. If op found no
+// value, it returns the first matching state at or after least.
 func (h *History) state(op *Op, least int) int {
 	list := h.keys[op.Key]
 	if op.Version != (keytable.Version{}) {

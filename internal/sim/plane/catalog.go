@@ -10,30 +10,30 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-// Catalog is the catalog as the state machines of the control plane's groups.
+// Catalog wraps catalog.Catalog as the state machines of the control plane's Raft groups.
 type Catalog struct {
 	*catalog.Catalog
 	applied [catalog.MaxVnodes]applied
 }
 
-// applied is how far a vnode is, with the tokens of its last commands (C2).
+// applied holds a vnode's applied index and the tokens of its recent commands, which deduplicate retries (C2).
 type applied struct {
 	index  uint64
 	tokens map[consensus.Token]bool
 	oldest []consensus.Token
 }
 
-// maxTokens bounds the tokens that are remembered.
+// maxTokens is the number of command tokens remembered per vnode.
 const maxTokens = 4096
 
-// NewCatalog is that before the first command.
+// NewCatalog returns an empty catalog.
 func NewCatalog() *Catalog { return &Catalog{Catalog: catalog.NewCatalog(catalog.New())} }
 
-// Index is that of the last entry that a vnode has applied.
+// Index returns the index of the last entry applied to vnode v.
 func (c *Catalog) Index(v catalog.Vnode) uint64 { return c.applied[v].index }
 
-// Apply carries out an entry. It is not fresh if it was applied before. With agree a command compares
-// nothing.
+// Apply applies a committed entry. fresh is false if the entry is a duplicate or not a command. If skipCompare
+// is set, grants and rolls bypass their compare-and-set check.
 func (c *Catalog) Apply(v catalog.Vnode, e *consensus.Entry, agree bool) (res catalog.Result, fresh bool, err error) {
 	a := &c.applied[v]
 	a.index = e.Index
@@ -64,7 +64,8 @@ func (a *applied) remember(t consensus.Token) {
 	a.oldest = append(a.oldest, t)
 }
 
-// agree is a command that has what is there when it is applied.
+// bypassCompare overwrites the expected state in a Grant or Roll with the current state, so that its comparison
+// always succeeds.
 func (c *Catalog) agree(cmd catalog.Command) catalog.Command {
 	switch cmd := cmd.(type) {
 	case catalog.Grant:
@@ -90,7 +91,7 @@ func (c *Catalog) open(topic ident.TopicID, id ident.RangeID) *catalog.Range {
 	return nil
 }
 
-// Encode is a vnode as a snapshot.
+// Encode returns a snapshot of vnode v.
 func (c *Catalog) Encode(v catalog.Vnode) []byte {
 	a := &c.applied[v]
 	b := binary.AppendUvarint(nil, a.index)
@@ -105,7 +106,7 @@ func (c *Catalog) Encode(v catalog.Vnode) []byte {
 	return b
 }
 
-// restore takes over the snapshot of a vnode at an index. That of a root which was just founded is empty.
+// restore installs a snapshot of vnode v taken at index. A newly bootstrapped root has an empty snapshot.
 func (c *Catalog) restore(v catalog.Vnode, index uint64, b []byte) error {
 	c.applied[v] = applied{index: index}
 	if len(b) == 0 {
@@ -116,7 +117,7 @@ func (c *Catalog) restore(v catalog.Vnode, index uint64, b []byte) error {
 		b = b[n:]
 		return v
 	}
-	number() // the index
+	number() // skip the index
 	for range number() {
 		c.applied[v].remember(consensus.Token(b[:16]))
 		b = b[16:]

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// command is a command of the catalog on its way. All tries have one token.
+// command is a catalog command in flight. All its retries use the same token.
 type command struct {
 	c     *Member
 	cmd   catalog.Command
@@ -22,10 +22,10 @@ type command struct {
 	tried quorum.Instant
 }
 
-// Outcome is what became of a command.
+// Outcome is the result of a proposed command. Known is false if the proposal timed out.
 type Outcome struct {
 	Result catalog.Result
-	Err    error // of the catalog
+	Err    error // the catalog's rejection, if any
 	Known  bool
 }
 
@@ -34,8 +34,8 @@ const (
 	tryAgain = 150 * time.Millisecond
 )
 
-// Propose has a command applied, whoever leads, and gives the answer that the catalog
-// has here.
+// Propose sends cmd to the leader of its vnode, with retries. It calls done when the command is rejected up
+// front, is applied locally, or times out.
 func (c *Member) Propose(cmd catalog.Command, done func(Outcome)) {
 	w := c.m.World
 	data, err := catalog.MarshalCommand(cmd)
@@ -46,14 +46,14 @@ func (c *Member) Propose(cmd catalog.Command, done func(Outcome)) {
 	}
 	t := &command{c: c, cmd: cmd, vnode: c.Catalog.Route(cmd), data: data, done: done, until: c.m.Clock().Add(patience)}
 	if !w.Calm && w.Chance(6) {
-		t.until = c.m.Clock().Add(w.Between(0, 200*time.Millisecond)) // its answer is not waited for
+		t.until = c.m.Clock().Add(w.Between(0, 200*time.Millisecond)) // time out early, so that the outcome is often unknown
 	}
 	t.token = c.token()
 	c.commands[t.token] = t
 	t.try()
 }
 
-// waiting are the commands without an answer, in one order.
+// waiting returns the pending commands in a deterministic order.
 func (c *Member) waiting() []*command {
 	if len(c.commands) == 0 {
 		return nil
@@ -82,7 +82,7 @@ func (t *command) try() {
 	id := control.GroupOf(t.vnode)
 	switch leader := c.Leader(t.vnode); {
 	case c.Leading(t.vnode):
-		_ = c.host.Propose(id, t.token, t.data) // it is tried again
+		_ = c.host.Propose(id, t.token, t.data) // retried by Tick
 	case !leader.IsZero():
 		c.m.Carry(c.cfg.Peer(leader).m, func() { _ = c.cfg.Peer(leader).host.Propose(id, t.token, t.data) })
 	}
@@ -93,21 +93,21 @@ func (t *command) refused() { t.tried = 0 }
 func (t *command) finish(o Outcome) {
 	delete(t.c.commands, t.token)
 	if o.Err != nil && t.c.Catalog.Route(t.cmd) != t.vnode {
-		t.c.Propose(t.cmd, t.done) // its vnode was split a moment before
+		t.c.Propose(t.cmd, t.done) // its vnode has just been split
 		return
 	}
 	t.done(o)
 }
 
-// barrier waits until this process has seen all that was acknowledged before.
+// barrier is a pending linearizable read, which waits for the local state machine to reach the read index.
 type barrier struct {
 	vnode catalog.Vnode
-	index uint64 // from which on it may be answered, or zero
+	index uint64 // the read index, or zero until it is known
 	done  func(ok bool)
 }
 
-// Look reads linearizably: when told is called with true, what the catalog here has of a name is as new
-// as the call.
+// Sync waits for a linearizable read of the vnode that owns name. If told is called with true, the local
+// catalog reflects every change to name that was committed before the call.
 func (c *Member) Look(name catalog.Name, told func(ok bool)) {
 	looked := c.cfg.Witness.Looks(c, name)
 	v := c.Catalog.Of(name).Vnode()
@@ -123,7 +123,7 @@ func (c *Member) Look(name catalog.Name, told func(ok bool)) {
 	})
 }
 
-// LookAt is Look for one vnode.
+// SyncVnode is like Sync, but for a given vnode. It does not follow splits.
 func (c *Member) LookAt(v catalog.Vnode, done func(ok bool)) {
 	if c.cfg.Broken.Barrier {
 		done(true)
@@ -140,7 +140,7 @@ func (c *Member) LookAt(v catalog.Vnode, done func(ok bool)) {
 func (c *Member) answer(a consensus.Read) {
 	b := c.reads[a.ID]
 	if b == nil {
-		return // it was of a peer that is no more
+		return // the read belonged to a peer that was removed
 	}
 	if a.Err != nil {
 		delete(c.reads, a.ID)
@@ -151,7 +151,7 @@ func (c *Member) answer(a consensus.Read) {
 	c.serve()
 }
 
-// serve answers the reads whose index is applied.
+// serve completes the reads whose index has been applied.
 func (c *Member) serve() {
 	if len(c.reads) == 0 {
 		return

@@ -11,19 +11,19 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// Disk is what is on disk of the groups.
+// Disk is the durable state of a store's Raft groups, indexed by vnode.
 type Disk [catalog.MaxVnodes]stored
 
-// stored is what is on disk of one: the state machine and the log behind it. Self is zero if there is nothing.
+// stored is the durable state of one group: a snapshot and the log after it. Self is zero if nothing is stored.
 type stored struct {
 	consensus.State
 	data []byte
 }
 
-// Found makes the disk that of a store which founds the root's group with others.
+// Bootstrap initializes the disk for an initial member of the root group.
 func (d *Disk) Found(state consensus.State) { *d = Disk{catalog.Root: {State: state}} }
 
-// load begins the groups that the disk has.
+// load restores the groups stored on disk.
 func (c *Member) load() {
 	for v := range catalog.Vnode(catalog.MaxVnodes) {
 		d := &c.cfg.Disk[v]
@@ -34,7 +34,7 @@ func (c *Member) load() {
 	}
 }
 
-// persist hands the disk what is to be durable, and installs snapshots.
+// persist installs received snapshots and queues the Ready's Raft state for writing.
 func (c *Member) persist(r *consensus.Ready) {
 	persist, number := slices.Clone(r.Persist), r.Batch
 	for i, p := range persist {
@@ -77,7 +77,8 @@ func (d *stored) persist(p consensus.Persist) {
 	}
 }
 
-// unstored says that a group is only in its parent's log so far. A broker stores all groups when it cuts one.
+// unstored reports whether a forked group so far exists only in its parent's log, which must then not be
+// compacted. A real broker avoids this by storing all groups whenever it compacts one.
 func (c *Member) unstored() bool {
 	return slices.ContainsFunc(c.host.Groups(), func(id consensus.GroupID) bool {
 		s, err := c.host.Durable(id, c.Catalog.Index(control.VnodeOf(id)))
@@ -85,7 +86,7 @@ func (c *Member) unstored() bool {
 	})
 }
 
-// compact stores the state machine of a vnode and cuts its log.
+// compact stores a snapshot of vnode v and truncates its log.
 func (c *Member) compact(v catalog.Vnode) {
 	id, at := control.GroupOf(v), c.Catalog.Index(v)
 	if c.storing || at == 0 || c.unstored() {

@@ -1,6 +1,5 @@
-// Package plane is a process's part in the control plane of a simulated cluster: internal/consensus,
-// with the catalog as its state machine, over the disk, the network and the clock of
-// internal/sim/world.
+// Package plane simulates the control plane. Each process runs internal/consensus, with the catalog as its
+// state machine, on the disk, network and clock of internal/sim/world.
 package plane
 
 import (
@@ -14,25 +13,26 @@ import (
 	"github.com/quirelog/quire/internal/sim/world"
 )
 
-// Rules are those that are not kept.
+// Rules selects the protocol rules to disable. Setting a field disables the rule described next to it.
 type Rules struct {
-	Compare  bool // a command compares what its proposer has read
-	Barrier  bool // a look at the catalog is linearizable
-	Context  bool // a context of a read is used once
-	ForkOnce bool // a group is forked once
-	Child    bool // a look that finds a split goes on at the child
+	Compare  bool // commands are compare-and-set on the state that the proposer read
+	Barrier  bool // catalog reads are linearizable
+	Context  bool // a ReadIndex context is never reused
+	ForkOnce bool // a Raft group is forked only once
+	Child    bool // a read that finds its vnode split is retried on the child
 }
 
-// Witness sees what all processes do, and stops the run when a promise is broken.
+// Witness observes all members and stops the run when an invariant is violated.
 type Witness interface {
-	// Leads is called before the member takes over who leads.
+	// Leads is called before a member records a change of role.
 	Leads(*Member, *consensus.Role)
 	Applies(*Member, catalog.Vnode, *consensus.Entry)
-	// Looks is told of a look at a name when it begins, and looked when it is answered.
+	// BeginRead is called when a linearizable read of a name starts. The returned function is called when the
+	// read succeeds.
 	Looks(*Member, catalog.Name) (looked func())
 }
 
-// Config says whose a member is.
+// Config configures a Member.
 type Config struct {
 	Store   ident.StoreID
 	Machine *world.Machine
@@ -40,16 +40,16 @@ type Config struct {
 	Broken  Rules
 	Witness Witness
 	Counts  *Counts
-	// Entries is how many a log has before it is cut.
+	// Entries is the length above which a Raft log is compacted.
 	Entries int
-	// Peer is the member of another store, as its process has it now.
+	// Peer returns the Member of another store's current process.
 	Peer func(ident.StoreID) *Member
 }
 
-// Counts show that runs met what they are for.
+// Counts records how often each kind of event occurred, so that tests can check coverage.
 type Counts struct{ Elections, Snapshots, Forks int }
 
-// Member is this process's part in the control plane.
+// Member is one process's instance of the control plane.
 type Member struct {
 	cfg  Config
 	m    *world.Machine
@@ -61,23 +61,23 @@ type Member struct {
 	commands map[consensus.Token]*command
 	reads    map[uint64]*barrier
 	readID   uint64
-	storing  bool // the log is being cut
+	storing  bool // a log compaction is in progress
 }
 
-// group is what a process is in the group of a vnode.
+// group is a process's state in one vnode's Raft group.
 type group struct {
-	self  consensus.PeerID // zero if it is no member
+	self  consensus.PeerID // zero if not a member
 	role  consensus.Role
-	began consensus.Meta // where it was forked
+	began consensus.Meta // log position at which the group was forked
 }
 
-// New begins the part of a process with what is on its disk.
+// New starts a Member from the state on its disk.
 func New(cfg Config) *Member {
 	c := &Member{cfg: cfg, m: cfg.Machine, Catalog: NewCatalog(), commands: map[consensus.Token]*command{}, reads: map[uint64]*barrier{}}
 	w := c.m.World
 	seed := w.Rand.Uint64()
 	if cfg.Broken.Context {
-		seed = 1 // the same contexts of reads in each life
+		seed = 1 // reuse the same ReadIndex contexts after each restart
 	}
 	host, err := consensus.New(consensus.Config{
 		Store: cfg.Store, Random: rand.NewPCG(seed, 1), MaxChunkBytes: 8 << 10, MaxMessageBytes: 64 << 10, Parent: control.ParentGroup,
@@ -88,34 +88,35 @@ func New(cfg Config) *Member {
 	return c
 }
 
-// Store is whose member this is.
+// Store returns the ID of the member's store.
 func (c *Member) Store() ident.StoreID { return c.cfg.Store }
 
 func (c *Member) String() string { return fmt.Sprintf("n%d", c.m.Number) }
 
-// Joined says that this process is in the root's group, as far as it knows.
+// Joined reports whether this process believes that it is a member of the root group.
 func (c *Member) Joined() bool { return c.groups[catalog.Root].self != 0 }
 
-// Leader is that of a vnode, as far as this process knows.
+// Leader returns the last known leader of vnode v.
 func (c *Member) Leader(v catalog.Vnode) ident.StoreID { return c.groups[v].role.Store }
 
-// Leading says whether that is this process.
+// Leading reports whether this process leads vnode v.
 func (c *Member) Leading(v catalog.Vnode) bool { return c.groups[v].role.Leading }
 
-// Membership is that of a vnode, as far as this process knows.
+// Membership returns the local view of vnode v's membership.
 func (c *Member) Membership(v catalog.Vnode) (consensus.Membership, error) {
 	return c.host.Members(control.GroupOf(v))
 }
 
-// Change proposes another membership, and says whether it may come about.
+// Change proposes a membership change and reports whether the proposal was accepted. It may still fail to
+// commit.
 func (c *Member) Change(v catalog.Vnode, change consensus.Change) bool {
 	return c.host.ChangeMembers(control.GroupOf(v), c.token(), change) == nil
 }
 
-// Prefer has another voter lead a vnode, if it can.
+// Prefer tries to transfer leadership of vnode v to another voter.
 func (c *Member) Prefer(v catalog.Vnode, to ident.StoreID) { _ = c.host.Prefer(control.GroupOf(v), to) }
 
-// token draws one.
+// token returns a random command token.
 func (c *Member) token() (t consensus.Token) {
 	for i := range t {
 		t[i] = byte(c.m.World.Rand.Uint32())
@@ -123,7 +124,7 @@ func (c *Member) token() (t consensus.Token) {
 	return t
 }
 
-// Tick counts the time.
+// Tick advances the Raft clock, retries pending commands and occasionally compacts long logs.
 func (c *Member) Tick() {
 	c.host.Tick()
 	for _, t := range c.waiting() {
@@ -136,10 +137,10 @@ func (c *Member) Tick() {
 	}
 }
 
-// Busy says that there is something to do in Process.
+// Busy reports whether Process has work to do.
 func (c *Member) Busy() bool { return c.host.HasReady() }
 
-// Process does what the host says.
+// Process handles the consensus host's output until there is none left.
 func (c *Member) Process() {
 	w := c.m.World
 	for c.host.HasReady() {
@@ -196,7 +197,7 @@ func (c *Member) send(m consensus.Message) {
 
 func (c *Member) apply(v catalog.Vnode, e *consensus.Entry) {
 	if e.Index <= c.Catalog.Index(v) {
-		return // a snapshot has it
+		return // already covered by a snapshot
 	}
 	c.cfg.Witness.Applies(c, v, e)
 	res, fresh, err := c.Catalog.Apply(v, e, c.cfg.Broken.Compare)
@@ -210,7 +211,7 @@ func (c *Member) apply(v catalog.Vnode, e *consensus.Entry) {
 	c.serve()
 }
 
-// fork begins the group of a vnode that an entry has split off.
+// fork starts the Raft group of a child vnode created by the split at the given entry.
 func (c *Member) fork(child *catalog.State, entry uint64) {
 	w, v := c.m.World, child.Vnode()
 	if c.cfg.Broken.ForkOnce && c.groups[v].self != 0 {
@@ -226,17 +227,17 @@ func (c *Member) fork(child *catalog.State, entry uint64) {
 	}
 }
 
-// stranger becomes the member that the leader has added.
+// joinGroup joins a group whose leader has added this store as a new peer.
 func (c *Member) stranger(x consensus.Stranger) {
 	w, v := c.m.World, control.VnodeOf(x.Group)
 	switch self := c.groups[v].self; {
 	case self >= x.Self:
-		return // it has become that since the message came
+		return // already joined since the message arrived
 	case self != 0:
 		w.Must(c.host.Remove(x.Group))
 	}
 	w.Logf("n%d: joins vnode %d as peer %d, by n%d", c.m.Number, v, x.Self, x.From[0]-1)
 	c.groups[v].self = x.Self
-	c.Catalog.applied[v].index = 0 // what it knows is seen until the leader's snapshot comes
+	c.Catalog.applied[v].index = 0 // the old state stays readable until the leader's snapshot arrives
 	w.Must(c.host.Join(x.Group, x.Self))
 }

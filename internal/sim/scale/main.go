@@ -1,5 +1,6 @@
-// Command scale fills a catalog with many topics, ranges, segments and nodes by the commands that brokers propose, has
-// the planners look at it, and prints what each of them costs. docs/scaling.md has its figures.
+// Command scale measures the memory and time that a large catalog costs. It creates nodes, topics, ranges and
+// segments with the same commands that brokers propose, and then runs the planners over the result.
+// docs/scaling.md reports the figures.
 package main
 
 import (
@@ -17,13 +18,13 @@ import (
 	"github.com/quirelog/quire/internal/reconcile"
 )
 
-// cluster is one without brokers: a catalog and its planners.
+// cluster is a catalog and its planners, without any brokers.
 type cluster struct {
 	state  *catalog.Catalog
 	nodes  []*catalog.Node
 	topics []ident.TopicID
 	drawn  uint64
-	// splits are how long those of vnodes took.
+	// splits holds the duration of each vnode split.
 	splits []time.Duration
 }
 
@@ -33,7 +34,7 @@ func main() {
 	segments := flag.Int("segments", 1, "how many sealed segments each range has")
 	nodes := flag.Int("nodes", catalog.MaxNodes, "how many nodes")
 	flag.Parse()
-	debug.SetGCPercent(40) // the default size keeps 7 GiB
+	debug.SetGCPercent(40) // the live heap is 7 GiB with the default flags
 	c := &cluster{state: catalog.NewCatalog(catalog.New())}
 	if err := c.run(*topics, *ranges, *segments, *nodes); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -77,12 +78,12 @@ func (c *cluster) run(topics, ranges, segments, nodes int) error {
 	return c.plans()
 }
 
-// apply has the vnode of a command apply it.
+// apply applies cmd to the vnode that owns it.
 func (c *cluster) apply(cmd catalog.Command) (catalog.Result, error) {
 	return c.state.Apply(c.state.Route(cmd), cmd)
 }
 
-// grow splits the vnodes that have become large, as the leader of the root has them be.
+// grow splits oversized vnodes, as the leader of the root vnode would.
 func (c *cluster) grow() error {
 	for _, v := range reconcile.Outgrown(c.state, reconcile.VnodeTopics) {
 		began := time.Now()
@@ -96,7 +97,7 @@ func (c *cluster) grow() error {
 	return nil
 }
 
-// heap is what is in use.
+// heap runs a garbage collection and returns the live heap size in bytes.
 func heap() int64 {
 	var m runtime.MemStats
 	runtime.GC()
@@ -123,7 +124,7 @@ func (c *cluster) node(i int) error {
 
 func always(ident.StoreID) bool { return true }
 
-// place chooses the stores of a segment.
+// place chooses the replicas of a segment.
 func (c *cluster) place(key uint64, first ident.StoreID) []ident.StoreID {
 	return reconcile.Place(c.nodes, always, reconcile.LayoutOf(catalog.DefaultSettings(), len(c.nodes)), key, first)
 }
@@ -140,7 +141,7 @@ func (c *cluster) topic(i int) error {
 	return err
 }
 
-// open are the ranges of a topic that take records.
+// open returns a topic and its unsealed ranges.
 func (c *cluster) open(topic int) (t *catalog.Topic, open []*catalog.Range) {
 	t, _ = c.state.Topic(c.topics[topic])
 	for _, r := range t.Ranges {
@@ -151,7 +152,7 @@ func (c *cluster) open(topic int) (t *catalog.Topic, open []*catalog.Range) {
 	return t, open
 }
 
-// full is the end of a segment that has records.
+// full returns the seal of a segment with 1000 records.
 func full(open *catalog.OpenSegment) catalog.Seal {
 	return catalog.Seal{End: open.Base + 1000, Digest: 1, Users: 1000, Bytes: 1 << 30, LastTime: 1}
 }
@@ -185,7 +186,7 @@ func (c *cluster) roll(topic, which int) error {
 	return err
 }
 
-// plans has the planners look at everything.
+// plans times snapshots and the planners' scans of the whole catalog, and prints the results.
 func (c *cluster) plans() error {
 	led, missing, bytes := 0, 0, 0
 	took := func(what string, f func()) {

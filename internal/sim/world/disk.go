@@ -9,32 +9,32 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// Disk is what a machine has on stable storage, and what is on its way there. Writes become durable
-// in rounds, in their order.
+// Disk is a machine's stable storage and its queue of pending writes. Writes become durable in submission
+// order, in group commits.
 type Disk struct {
-	// Hang is until when nothing becomes durable. A Full disk refuses what needs space, a Failing one
-	// all.
+	// No write completes before the time in Hang. A Full disk rejects writes that need space, and a Failing
+	// disk fails every write.
 	Hang          quorum.Instant
 	Full, Failing bool
-	// Careless: what a crash has left in the page cache is not made durable when the process starts,
-	// and the next crash may take it.
+	// SkipRecoverySync simulates a bug: writes that survived a crash in the page cache are not synced at
+	// startup, so the next crash loses them.
 	Careless bool
 
 	m       *Machine
 	store   storage
 	waiting []op
-	round   int // how many of waiting the running round has
+	round   int // number of waiting writes in the current group commit
 
-	// refused: appends to a segment up to a place in the order are refused, since one
-	// before them was.
+	// refused holds, per segment, the submission number up to which appends are rejected because an earlier
+	// append was.
 	refused map[ident.SegmentID]uint64
 	order   uint64
-	// soft is from where on segments are only in the page cache. It stays empty unless the disk is
-	// Careless.
+	// unsyncedFrom holds, per segment, the offset from which data is only in the page cache. It is empty unless
+	// SkipRecoverySync is set.
 	soft map[ident.SegmentID]ident.Offset
 }
 
-// op is one write. told is called in the process that made it.
+// op is a queued write. do applies it, and told delivers the result to the process that submitted it.
 type op struct {
 	do   func() quorum.Done
 	told func(quorum.Done)
@@ -44,7 +44,8 @@ func newDisk(m *Machine) *Disk {
 	return &Disk{m: m, store: newStorage(), refused: map[ident.SegmentID]uint64{}, soft: map[ident.SegmentID]ident.Offset{}}
 }
 
-// Submit has something written.
+// Submit queues a write. do applies it during a group commit, and told receives the result unless the process
+// has crashed.
 func (d *Disk) Submit(do func() quorum.Done, told func(quorum.Done)) {
 	d.order++
 	d.waiting = append(d.waiting, op{do, told})
@@ -66,7 +67,7 @@ func (d *Disk) begin() {
 	d.m.Later(cost, d.finish)
 }
 
-// finish ends a round.
+// finish completes the current group commit and starts the next.
 func (d *Disk) finish() {
 	round := d.waiting[:d.round]
 	d.waiting = d.waiting[d.round:]
@@ -90,7 +91,7 @@ func (d *Disk) finish() {
 		life := d.m.Life
 		d.m.World.After(0, func() {
 			if d.m.Life == life {
-				d.m.Crash("since its disk failed") // the process ends (D5)
+				d.m.Crash("since its disk failed") // a failed sync is fatal (D5)
 			}
 		})
 		return
@@ -100,11 +101,11 @@ func (d *Disk) finish() {
 	}
 }
 
-// lose is what a crash does: some of what is on its way gets there.
+// crash applies a random prefix of the pending writes and discards the rest.
 func (d *Disk) lose() {
 	for id, end := range d.soft {
 		if g := d.store.segments[id]; g != nil {
-			g.shorten(end) // nobody has synced it since
+			g.shorten(end) // not synced since the previous crash
 		}
 	}
 	clear(d.soft)

@@ -6,15 +6,14 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// occasion is something that happens at a time; of equal times the one that was
-// planned first comes first.
+// event is a scheduled callback. Events with the same time run in the order in which they were scheduled.
 type occasion struct {
 	at     quorum.Instant
 	number uint64
 	do     func()
 }
 
-// events is a heap of what is to happen.
+// events is a min-heap of scheduled events.
 type events []occasion
 
 func (e events) less(i, j int) bool {
@@ -57,18 +56,18 @@ func (e *events) pop() occasion {
 	}
 }
 
-// After has something happen.
+// After schedules do to run after d of simulated time.
 func (w *World) After(d time.Duration, do func()) {
 	w.queue.push(occasion{w.Now.Add(d), w.Unique(), do})
 }
 
-// Unique is a number that was never given before.
+// Unique returns a number that is unique within the run.
 func (w *World) Unique() uint64 {
 	w.number++
 	return w.number
 }
 
-// Every has something happen again and again.
+// Every runs do repeatedly, at random intervals between least and most.
 func (w *World) Every(least, most time.Duration, do func()) {
 	w.After(w.Between(least, most), func() {
 		do()
@@ -76,7 +75,7 @@ func (w *World) Every(least, most time.Duration, do func()) {
 	})
 }
 
-// Run lets the time pass.
+// Run executes all events due by until and advances the clock to that time.
 func (w *World) Run(until quorum.Instant) {
 	for len(w.queue) > 0 && w.queue[0].at <= until {
 		o := w.queue.pop()
@@ -87,10 +86,10 @@ func (w *World) Run(until quorum.Instant) {
 	w.Now = until
 }
 
-// Between draws a time.
+// Between returns a random duration between least and most, inclusive.
 func (w *World) Between(least, most time.Duration) time.Duration {
 	return least + time.Duration(w.Rand.Int64N(int64(most-least)+1))
 }
 
-// Chance says yes once in n times.
+// Chance returns true with probability 1/n.
 func (w *World) Chance(n int) bool { return w.Rand.IntN(n) == 0 }

@@ -8,13 +8,14 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// Whole says whether the disk has all of a sealed segment, as its seal says.
+// HasComplete reports whether the disk has an undamaged replica of g that matches its seal.
 func (d *Disk) Whole(g *catalog.SealedSegment) bool {
 	c := d.store.segments[g.ID]
 	return c != nil && !c.Damaged && c.Tail.End == g.End && c.Tail.Chain == g.Digest
 }
 
-// CopyFrom copies a sealed segment from another disk, if that has all of it when it is this one's turn.
+// CopyFrom queues a repair that copies sealed segment g from another disk. The repair is skipped if, when it
+// runs, the source is incomplete, d is full or already has the segment, or wanted returns false.
 func (d *Disk) CopyFrom(from *Disk, rng ident.RangeID, g *catalog.SealedSegment, wanted func() bool) {
 	d.Submit(func() quorum.Done {
 		if d.Full || !wanted() || d.Whole(g) || !from.Whole(g) {

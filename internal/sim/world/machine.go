@@ -7,26 +7,26 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// Machine is a disk and the process that has it.
+// Machine is a simulated host with one disk and at most one running process.
 type Machine struct {
 	World  *World
 	Number int
 	Disk   *Disk
-	Lost   bool // the disk is gone for ever
+	Lost   bool // the disk is permanently lost
 
-	// The process, while it is up.
+	// State of the current process. Life identifies its incarnation.
 	Up, Paused bool
 	Life       int
-	Wall       ident.Timestamp // by how much its time of day is wrong
+	Wall       ident.Timestamp // wall clock error
 	backlog    []func()
-	offset     quorum.Instant // of its clock, which began anywhere
+	offset     quorum.Instant // arbitrary origin of the monotonic clock
 	rate       float64
 
 	start, settle func()
 }
 
-// NewMachine adds a machine, which is off. Its process is begun by start, which calls Begin, and
-// does what follows from an input in settle.
+// NewMachine adds a machine with no running process. The machine calls start to restart its process after a
+// crash; start must call Begin. It calls settle after each input so that the process can do the resulting work.
 func (w *World) NewMachine(start, settle func()) *Machine {
 	m := &Machine{World: w, Number: w.machines, start: start, settle: settle}
 	m.Disk = newDisk(m)
@@ -34,7 +34,7 @@ func (w *World) NewMachine(start, settle func()) *Machine {
 	return m
 }
 
-// Begin starts a process.
+// Begin starts a new process incarnation, with a new clock origin and drift rate.
 func (m *Machine) Begin() {
 	w := m.World
 	w.lives++
@@ -43,17 +43,18 @@ func (m *Machine) Begin() {
 	m.offset = quorum.Instant(w.Rand.Int64N(int64(time.Hour)))
 }
 
-// Clock is what the process measures time by: it does not go quite right.
+// Clock returns the process's monotonic time, which drifts by up to 4.5%.
 func (m *Machine) Clock() quorum.Instant {
 	return m.offset + quorum.Instant(float64(m.World.Now)*m.rate)
 }
 
-// Day is the time of day, as the process sees it.
+// WallClock returns the process's wall clock time.
 func (m *Machine) Day() ident.Timestamp {
 	return 1e15 + ident.Timestamp(m.World.Now/1000) + m.Wall
 }
 
-// Again does something of this life regularly.
+// Periodic runs do about once per interval until the current process exits. Ticks are skipped while the process
+// is paused.
 func (m *Machine) Again(every time.Duration, do func()) {
 	m.Later(m.World.Between(every*9/10, every*11/10), func() {
 		if !m.Paused {
@@ -63,7 +64,7 @@ func (m *Machine) Again(every time.Duration, do func()) {
 	})
 }
 
-// Later has something happen if the process still lives then.
+// Later runs do after d, unless the current process has exited by then.
 func (m *Machine) Later(d time.Duration, do func()) {
 	life := m.Life
 	m.World.After(d, func() {
@@ -73,10 +74,11 @@ func (m *Machine) Later(d time.Duration, do func()) {
 	})
 }
 
-// Soon gives this life an input in a while.
+// InputAfter passes do to Input after d, unless the current process has exited by then.
 func (m *Machine) Soon(d time.Duration, do func()) { m.Later(d, func() { m.Input(do) }) }
 
-// Input gives the process something, when it runs, and does what follows from it.
+// Input runs do in the process, followed by the resulting work. The input is dropped if the process is down,
+// and queued up to a limit if it is paused.
 func (m *Machine) Input(do func()) {
 	switch {
 	case !m.Up:
@@ -90,7 +92,7 @@ func (m *Machine) Input(do func()) {
 	}
 }
 
-// Crash ends the process, and soon starts another one.
+// Crash kills the process and schedules a restart.
 func (m *Machine) Crash(why string) {
 	if !m.Up {
 		return
@@ -112,7 +114,7 @@ func (m *Machine) Crash(why string) {
 	})
 }
 
-// Pause stops the process for a while.
+// Pause suspends the process for d.
 func (m *Machine) Pause(d time.Duration) {
 	if !m.Up || m.Paused {
 		return
@@ -123,7 +125,7 @@ func (m *Machine) Pause(d time.Duration) {
 	m.Later(d, m.Resume)
 }
 
-// Resume ends a pause.
+// Resume continues a paused process and delivers its queued inputs.
 func (m *Machine) Resume() {
 	if !m.Up || !m.Paused {
 		return
@@ -137,5 +139,5 @@ func (m *Machine) Resume() {
 	}
 }
 
-// Replace gives the machine an empty disk.
+// Replace swaps the machine's disk for an empty one.
 func (m *Machine) Replace() { m.Disk = newDisk(m) }

@@ -2,8 +2,7 @@ package world
 
 import "time"
 
-// Send puts a message to another machine on the network, which delays, loses, repeats and
-// reorders.
+// Send sends an unreliable message to another machine. It may be delayed, dropped, duplicated or reordered.
 func (m *Machine) Send(to *Machine, deliver func()) {
 	copies := 1
 	if w := m.World; !w.Calm {
@@ -19,7 +18,8 @@ func (m *Machine) Send(to *Machine, deliver func()) {
 	}
 }
 
-// Carry delivers once, or not at all if the way is cut.
+// SendOnce delivers a message after a random delay, without duplication. The message is lost only if the link
+// is blocked or the receiver cannot accept input.
 func (m *Machine) Carry(to *Machine, deliver func()) {
 	w := m.World
 	w.After(w.latency(), func() {
@@ -29,7 +29,8 @@ func (m *Machine) Carry(to *Machine, deliver func()) {
 	})
 }
 
-// Call has another process answer, and tells this one if it still lives then.
+// Call performs an RPC. It runs ask on the other machine, and runs the function that ask passes to answer back
+// on m, unless m's process has restarted in between.
 func (m *Machine) Call(to *Machine, ask func(answer func(then func()))) {
 	life := m.Life
 	m.Carry(to, func() {
@@ -43,7 +44,7 @@ func (m *Machine) Call(to *Machine, ask func(answer func(then func()))) {
 	})
 }
 
-// Reaches says that two machines have a connection.
+// Reaches reports whether the link between two machines is open in both directions.
 func (m *Machine) Reaches(to *Machine) bool {
 	block := &m.World.block
 	return !block[m.Number][to.Number] && !block[to.Number][m.Number]
@@ -56,7 +57,7 @@ func (w *World) latency() time.Duration {
 	return w.Between(200*time.Microsecond, 2*time.Millisecond)
 }
 
-// Ask brings what a client says to a machine, once or not at all.
+// SendRequest delivers a client's request to a machine at most once.
 func (w *World) Ask(to *Machine, deliver func()) {
 	if !w.Calm && w.Chance(60) {
 		return
@@ -64,7 +65,7 @@ func (w *World) Ask(to *Machine, deliver func()) {
 	w.After(w.latency(), func() { to.Input(deliver) })
 }
 
-// Tell brings an answer to a client, or loses it.
+// SendResponse delivers a response to a client at most once.
 func (w *World) Tell(deliver func()) {
 	if !w.Calm && w.Chance(40) {
 		return
@@ -72,7 +73,7 @@ func (w *World) Tell(deliver func()) {
 	w.After(w.latency(), deliver)
 }
 
-// Partition cuts the machines in two, one way or both.
+// Partition splits the machines into two random sets and blocks traffic between them in one or both directions.
 func (w *World) Partition() {
 	w.Heal()
 	w.Counts.Cuts++
@@ -88,7 +89,8 @@ func (w *World) Partition() {
 	w.Logf("partition %b both=%v", side&(1<<w.machines-1), both)
 }
 
-// Snip cuts single ways, so that two machines may reach a third and not each other.
+// PartitionLinks blocks random individual links, so that two machines may both reach a third but not each
+// other.
 func (w *World) Snip() {
 	w.Heal()
 	w.Counts.Cuts++
@@ -103,7 +105,7 @@ func (w *World) Snip() {
 	}
 }
 
-// Isolate cuts one machine off from all others.
+// Isolate disconnects m from all other machines.
 func (m *Machine) Isolate() {
 	w := m.World
 	w.Heal()
@@ -116,12 +118,13 @@ func (m *Machine) Isolate() {
 	w.Logf("n%d: is cut off", m.Number)
 }
 
-// CutFrom cuts the ways between two machines.
+// CutFrom blocks the link between m and o in both directions.
 func (m *Machine) CutFrom(o *Machine) {
 	m.World.block[m.Number][o.Number], m.World.block[o.Number][m.Number] = true, true
 }
 
-// Heal ends what is cut, and soon has what is cut next end as well.
+// Heal unblocks all links. It also schedules a second heal within 8 seconds, which limits the duration of a
+// partition that the caller creates next. A later Heal cancels that timer.
 func (w *World) Heal() {
 	w.block = [MaxMachines][MaxMachines]bool{}
 	w.cuts++

@@ -10,15 +10,15 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// storage is the ranges' part of a disk.
+// storage is the range data on a disk: promised epochs and segment replicas.
 type storage struct {
 	promises map[ident.RangeID]ident.Epoch
 	segments map[ident.SegmentID]*Copy
-	// open are the segments of a range that are not sealed here.
+	// open lists, per range, the segments not yet sealed on this disk.
 	open map[ident.RangeID][]ident.SegmentID
 }
 
-// Copy is a store's copy of a segment.
+// Copy is one store's replica of a segment.
 type Copy struct {
 	Batches []Batch
 	Tail    quorum.Tail
@@ -29,7 +29,7 @@ type Copy struct {
 	sealed bool
 }
 
-// Batch is one of a log, and what is often asked of it.
+// Batch is an encoded batch with its offsets already parsed.
 type Batch struct {
 	Base, End ident.Offset
 	Bytes     []byte
@@ -42,12 +42,12 @@ func newStorage() storage {
 	}
 }
 
-// startOf is the tail of an empty segment.
+// startOf returns the tail of g when it is empty.
 func startOf(g *quorum.Segment) quorum.Tail {
 	return quorum.Tail{End: g.Base, Chain: g.Chain, LastTime: g.NotBefore}
 }
 
-// behind is the tail behind a batch.
+// tailAfter returns the tail that results from appending batch b to t.
 func behind(t quorum.Tail, h *batch.Header, b []byte) quorum.Tail {
 	return quorum.Tail{
 		End: h.End(), Users: t.Users + h.UserRecords(), Bytes: t.Bytes + uint64(len(b)),
@@ -55,7 +55,7 @@ func behind(t quorum.Tail, h *batch.Header, b []byte) quorum.Tail {
 	}
 }
 
-// Write has a write of a range performed.
+// Write queues w for a range and calls told with the result.
 func (d *Disk) Write(rng ident.RangeID, w *quorum.Write, told func(quorum.Done)) {
 	order := d.order + 1
 	d.Submit(func() quorum.Done { return d.write(rng, w, order) }, told)
@@ -111,7 +111,7 @@ func (d *Disk) append(g *Copy, w *quorum.Write, order uint64) quorum.Done {
 	h, err := batch.ParseHeader(w.Batch)
 	d.m.World.Must(err)
 	if d.refused[id] > 0 && h.Base > g.Tail.End {
-		return quorum.NoRoom // handed in before the process knew of the first refusal
+		return quorum.NoRoom // submitted before the process learned of the first rejection
 	}
 	if g.sealed {
 		d.m.World.Fail("I4: n%d: sealed %v grows", d.m.Number, id)
@@ -137,7 +137,7 @@ func (d *Disk) cut(g *Copy, w *quorum.Write) quorum.Done {
 	return quorum.Durable
 }
 
-// shorten discards the batches that reach past an offset.
+// shorten discards the batches that extend beyond end.
 func (g *Copy) shorten(end ident.Offset) {
 	n := 0
 	g.Tail = startOf(&g.seg)
@@ -148,7 +148,7 @@ func (g *Copy) shorten(end ident.Offset) {
 	g.Batches = slices.Clip(g.Batches[:n])
 }
 
-// From gives the batches from one on that begins at an offset or later.
+// From returns the batches that contain offsets at or after at.
 func (g *Copy) From(at ident.Offset) []Batch {
 	i, _ := slices.BinarySearchFunc(g.Batches, at, func(b Batch, at ident.Offset) int {
 		if b.End <= at {
@@ -159,20 +159,21 @@ func (g *Copy) From(at ident.Offset) []Batch {
 	return g.Batches[i:]
 }
 
-// Copy is that of a segment, or nil.
+// Copy returns the local replica of a segment, or nil.
 func (d *Disk) Copy(id ident.SegmentID) *Copy { return d.store.segments[id] }
 
-// Open are the segments of a range that are not sealed here.
+// Open returns the segments of a range that are not yet sealed on this disk.
 func (d *Disk) Open(rng ident.RangeID) []ident.SegmentID { return d.store.open[rng] }
 
-// Has says that a copy reaches an offset and is on stable storage as far, or is damaged.
+// Has reports whether the replica of a segment is durable up to end. A damaged replica also counts, since it
+// may have lost data after acknowledging it.
 func (d *Disk) Has(id ident.SegmentID, end ident.Offset) bool {
 	g := d.store.segments[id]
 	soft, cached := d.soft[id]
 	return g != nil && (g.Tail.End >= end && (!cached || soft >= end) || g.Damaged)
 }
 
-// Forget deletes a copy.
+// Forget deletes the local replica of a segment.
 func (d *Disk) Forget(id ident.SegmentID) {
 	if g := d.store.segments[id]; g != nil {
 		d.store.close(g)
@@ -180,8 +181,8 @@ func (d *Disk) Forget(id ident.SegmentID) {
 	}
 }
 
-// Of is what the store knows of a range when it starts. Who writes a segment and
-// where else it is does not stand on a disk.
+// Of returns the state of a range that a store recovers at startup. A segment's writer and replica set are not
+// stored on disk, so they are left empty.
 func (d *Disk) Of(rng ident.RangeID) quorum.Disk {
 	st := &d.store
 	out := quorum.Disk{Promise: st.promises[rng]}
@@ -199,8 +200,8 @@ func (d *Disk) Of(rng ident.RangeID) quorum.Disk {
 	return out
 }
 
-// Damage loses the end of a copy, in a way that is noticed. It is one that takes appends, as open
-// says.
+// Damage truncates one unsealed, non-empty replica for which open returns true, and marks it as damaged. It
+// reports whether there was such a replica.
 func (d *Disk) Damage(open func(ident.SegmentID) bool) bool {
 	for _, id := range slices.Sorted(maps.Keys(d.store.segments)) {
 		g := d.store.segments[id]

@@ -6,9 +6,10 @@ import (
 	"strings"
 )
 
-// A tally is a struct of numbers and of other tallies: what a run has met.
+// The helpers in this file work on tallies: structs of int counters, possibly nested, that record the events of
+// a run.
 
-// number is one of a tally.
+// number is one named counter in a tally.
 type number struct {
 	name  string
 	value reflect.Value
@@ -26,7 +27,7 @@ func numbers(v reflect.Value) (list []number) {
 	return list
 }
 
-// Add adds a tally to another one of its kind.
+// Add adds each counter in more to the same counter in to.
 func Add[T any](to, more *T) {
 	from := numbers(reflect.ValueOf(more).Elem())
 	for i, n := range numbers(reflect.ValueOf(to).Elem()) {
@@ -34,7 +35,7 @@ func Add[T any](to, more *T) {
 	}
 }
 
-// Missing names what a tally has none of.
+// Missing returns the names of the counters in t that are zero.
 func Missing[T any](t *T) (names []string) {
 	for _, n := range numbers(reflect.ValueOf(t).Elem()) {
 		if n.value.Int() == 0 {
@@ -44,7 +45,7 @@ func Missing[T any](t *T) (names []string) {
 	return names
 }
 
-// Text lists the numbers of a tally.
+// Text formats the counters in t as a comma-separated list.
 func Text[T any](t *T) string {
 	var b strings.Builder
 	for _, n := range numbers(reflect.ValueOf(t).Elem()) {

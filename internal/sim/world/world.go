@@ -1,7 +1,10 @@
-// Package world is where a simulated cluster lives: time, chance, a network that delays, loses,
-// repeats and reorders and that is cut one way or both, and machines with clocks that drift, disks
-// that lose what is not synced, and processes that crash and pause. All happens in one goroutine and
-// is drawn from one seed, so that a run of it is the same each time.
+// Package world is the environment of a simulated cluster: virtual time, randomness, a network and machines.
+// The network delays, drops, duplicates and reorders messages, and partitions in one or both directions.
+// Machines have drifting clocks, disks that lose unsynced writes, and processes that crash and pause.
+//
+// Everything runs as callbacks on one goroutine, ordered by virtual time, and all randomness comes from one
+// seed. A run is therefore reproducible, provided that callers use no other clock or random source and do not
+// depend on map order.
 package world
 
 import (
@@ -12,17 +15,17 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-// MaxMachines bounds the machines of one world.
+// MaxMachines is the maximum number of machines in a World.
 const MaxMachines = 16
 
-// World is one of them.
+// World is the event queue, clock and network of one simulation run.
 type World struct {
 	Rand *rand.Rand
-	Now  quorum.Instant // the true time, which nobody in here can read
-	// Calm ends the faults of the network and of the disks.
+	Now  quorum.Instant // true time; simulated processes see only their machine's clock
+	// Calm turns off random message loss, duplication and latency spikes in the network and the disks.
 	Calm   bool
 	Counts Counts
-	// Trace has the last events, if Tracing is set.
+	// Trace holds the most recent events if Tracing is set.
 	Tracing bool
 	Trace   []string
 
@@ -30,27 +33,27 @@ type World struct {
 	number   uint64
 	lives    int
 	machines int
-	block    [MaxMachines][MaxMachines]bool // from, to
-	cuts     int                            // numbers the states of the network
+	block    [MaxMachines][MaxMachines]bool // blocked links, indexed by sender and receiver
+	cuts     int                            // generation of the partition state
 }
 
-// Counts show that runs met what they are for.
+// Counts records how often each kind of event occurred, so that tests can check coverage.
 type Counts struct{ Steps, Crashes, Pauses, Cuts, NoRoom, DiskFailures, Healed int }
 
-// New makes a world without machines.
+// New returns a World with no machines.
 func New(seed uint64) *World { return &World{Rand: rand.New(rand.NewPCG(seed, 4))} }
 
-// Broken is what Fail panics with.
+// Broken is the panic value of Fail. It describes the violated invariant.
 type Broken string
 
-// Fail stops the run, since a promise is broken.
+// Fail reports an invariant violation by panicking with a Broken value.
 func (w *World) Fail(format string, args ...any) {
 	what := fmt.Sprintf(format, args...)
 	w.Logf("BROKEN %s", what)
 	panic(Broken(what))
 }
 
-// Must stops the run at an error that can't be.
+// Must panics if err is not nil. Use it for errors that should be impossible.
 func (w *World) Must(err error) {
 	if err != nil {
 		panic(err)
