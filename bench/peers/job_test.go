@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/bench"
 )
 
-// TestEachWayWritesAndChecks runs JetStream for a moment in each of its ways.
+// TestEachWayWritesAndChecks briefly runs each JetStream mode.
 func TestEachWayWritesAndChecks(t *testing.T) {
 	dir := t.TempDir()
 	program := filepath.Join(dir, "nats-server")
@@ -20,7 +20,7 @@ func TestEachWayWritesAndChecks(t *testing.T) {
 	for _, c := range comparisons() {
 		j, ok := c.Peer.(job)
 		if !ok || c.Shape == "batched-4k" {
-			continue // another system, or as batched
+			continue // not JetStream, or the same code path as "batched"
 		}
 		j.Always, j.Records, j.Seed, j.Server, j.Dir = c.Always, 1500, 7, program, dir
 		t.Run(c.Name(), func(t *testing.T) {
@@ -57,8 +57,8 @@ func TestKeysOfRedisAreComparedToo(t *testing.T) {
 	}
 }
 
-// TestQueuesOfRabbitMQAreComparedToo runs where a rabbitmq-server is installed, as a comparison does:
-// it brings a whole Erlang with it, and begins to run when it is installed.
+// TestQueuesOfRabbitMQAreComparedToo is skipped unless rabbitmq-server is installed. The package is optional
+// because it pulls in Erlang and starts a service on installation.
 func TestQueuesOfRabbitMQAreComparedToo(t *testing.T) {
 	if rabbitVersion() == "" {
 		t.Skipf("%s is not installed", rabbitServer)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestMain lets the test start itself as a generator, as the program does.
+// TestMain lets the test binary run as a load generator child process, like the real program.
 func TestMain(m *testing.M) {
 	if isJob(os.Args[1:]) {
 		main()

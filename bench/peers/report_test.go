@@ -9,8 +9,7 @@ import (
 func TestRatiosAreThoseOfPairs(t *testing.T) {
 	us := func(v float64) *float64 { return &v }
 	var w row
-	// The machine is slow in the second pair: the ratio of the medians would
-	// say something else.
+	// The machine is slow during the second pair. Dividing the medians would give a different result.
 	for _, pair := range [][2]float64{{100, 10}, {30, 2}, {90, 10}} {
 		w.add(side{PerSecond: pair[0], Quantiles: bench.Quantiles{P50: 1}, CPU: us(2)},
 			side{PerSecond: pair[1], Quantiles: bench.Quantiles{P50: 4}, CPU: us(8)})

@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// maxMap is how long ARCHITECTURE.md may be, in lines: a map that must be
-// studied is no map.
+// maxArchitectureLines is the maximum length of ARCHITECTURE.md, which should stay a quick overview.
 const maxMap = 150
 
 func TestReadmeNamesTheTwoCommands(t *testing.T) {
@@ -48,13 +47,13 @@ func TestEveryDependencyHasItsReason(t *testing.T) {
 	report(t, dependencyProblems(repository(t)))
 }
 
-// dependencyRow is a row of that table: modules, then their reason.
+// dependencyRow matches a row of the dependency table: the modules, followed by the reason for using them.
 var (
 	dependencyRow = regexp.MustCompile("(?m)^\\| (`[a-z0-9.]+\\.[a-z]+/[^|]+) \\| *[^ |]")
 	quoted        = regexp.MustCompile("`([^`]+)`")
 )
 
-// requirement is a module in go.mod.
+// requirement matches a required module in go.mod.
 var requirement = regexp.MustCompile(`(?m)^\s*(?:require )?([a-z0-9.]+\.[a-z]+/\S+) v`)
 
 func dependencyProblems(t *tree) (problems []string) {
@@ -88,7 +87,7 @@ func dependencyProblems(t *tree) (problems []string) {
 	return problems
 }
 
-// moduleOf is the longest of the modules that holds the package.
+// moduleOf returns the longest module path that contains pkg, or "".
 func moduleOf(pkg string, modules []string) (best string) {
 	for _, m := range modules {
 		if (pkg == m || strings.HasPrefix(pkg, m+"/")) && len(m) > len(best) {
@@ -98,7 +97,7 @@ func moduleOf(pkg string, modules []string) (best string) {
 	return best
 }
 
-// link is a link of a document to a file of the tree.
+// link matches a Markdown link to a file in the repository.
 var link = regexp.MustCompile(`\]\(([^)#: ]+)(?:#[^)]*)?\)`)
 
 func TestDocumentsLinkToWhatExists(t *testing.T) {
@@ -120,7 +119,7 @@ func linkProblems(t *tree) (problems []string) {
 	return problems
 }
 
-// has says whether there is a file or a directory of that name.
+// has reports whether the tree contains a file or directory with the given path.
 func (t *tree) has(name string) bool {
 	for p := range t.files {
 		if p == name || strings.HasPrefix(p, name+"/") {
@@ -130,15 +129,15 @@ func (t *tree) has(name string) bool {
 	return false
 }
 
-// documentName is the name of a document in a comment.
+// documentName matches a reference to a document in a comment.
 var documentName = regexp.MustCompile(`\b(?:docs/[\w./-]+\.md|[A-Z]{4,}\.md)\b`)
 
 func TestCommentsNameDocumentsThatExist(t *testing.T) {
 	report(t, documentNameProblems(repository(t)))
 }
 
-// documentNameProblems finds comments that send the reader to a document that
-// is not there: beside the source, at the root or under docs.
+// documentNameProblems finds comments that refer to a missing document. Names are resolved against the
+// repository root and the source file's directory.
 func documentNameProblems(t *tree) (problems []string) {
 	for _, s := range t.ofModule() {
 		if s.generated {

@@ -12,16 +12,16 @@ import (
 	"time"
 )
 
-// measureVariable has the figures of docs/performance.md measured again, which takes ten minutes of an idle
-// machine. With -update they are written.
+// measureVariable is the environment variable that makes the test remeasure the figures in docs/performance.md.
+// This takes ten minutes on an idle machine. Add -update to rewrite the page.
 const measureVariable = "QUIRE_FIGURES"
 
 const figuresFile = "bench/results/figures.jsonl"
 
-// runs is how often each figure is measured.
+// runs is the number of measurements per figure.
 const runs = 3
 
-// figure is a row of the table: a number that `quire bench` prints, and one that says how that is to its
+// figure is a row of the performance table: a metric from `quire bench` and, optionally, its ratio to a
 // baseline.
 type figure struct {
 	what, command   string
@@ -30,7 +30,7 @@ type figure struct {
 	ratio, baseline string
 }
 
-// figures are in the order of the table. Rows of the same command are measured together.
+// figures lists the rows in table order. Adjacent rows with the same command share their runs.
 var figures = []figure{
 	{"write one record at a time, p50", "produce --unbatched --duration 3s", "p50_us", duration, "p50_to_answered_sync", "a sync that is answered over TCP"},
 	{"write, 64 in flight", "produce --unbatched --in-flight 64 --duration 3s", "per_second", rate, "rate_to_answered", "a minimal server"},
@@ -54,7 +54,7 @@ var figures = []figure{
 	{"start after kill -9 with 2 GiB, to the first record", "recovery --bytes 2GiB --cold", "first_record_us", duration, "", ""},
 }
 
-// measurement is a line of the file.
+// measurement is one line of figuresFile.
 type measurement struct {
 	Command string         `json:"command"`
 	Result  map[string]any `json:"result"`
@@ -120,7 +120,7 @@ func measureFigures(t *testing.T) {
 	}
 }
 
-// spread is the median of a number, with the least and the greatest.
+// spread formats the median, minimum and maximum of a metric.
 func spread(results []map[string]any, name string, unit func(float64) string) string {
 	var all []float64
 	for _, r := range results {

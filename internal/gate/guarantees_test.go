@@ -12,28 +12,28 @@ import (
 
 const guaranteesPage = "docs/guarantees.md"
 
-// A promise is one section of the page of guarantees: a heading that begins
-// with its id, a sentence, and its proofs as a list.
+// A promise is one section of the guarantees page: a heading that starts with its ID, a statement, and a list
+// of proofs.
 type promise struct {
 	id, sentence string
 	line         int
 	proofs       []proof
 }
 
-// A proof is a test that shows a promise, and maybe the mutant (a patch that
-// takes the promise away) that the test must notice.
+// A proof is a test that demonstrates a guarantee. It may name a mutant, a patch that breaks the guarantee and
+// must make the test fail.
 type proof struct {
-	// pkg is the package's directory, "." for the root; test its function; sub
-	// the subtest, if one is meant.
+	// pkg is the package directory ("." for the root), test is the function name, and sub is an optional
+	// subtest.
 	pkg, test, sub string
-	// unit says that the test does not come through a public door.
+	// unit is set if the test does not go through a user-facing interface.
 	unit   bool
 	mutant string
 	line   int
 }
 
-// doors are the packages whose tests see the broker as its users do. A test
-// elsewhere is marked as a unit test on the page.
+// blackBoxPackages lists the packages whose tests use the broker as users do. Tests in any other package must
+// be marked as unit tests on the page.
 var doors = []string{".", "client", "internal/cli", "internal/daemon", "internal/demo", "internal/front/http", "internal/front/native", "internal/front/redis", "internal/procs"}
 
 var (
@@ -42,19 +42,19 @@ var (
 	proofName      = regexp.MustCompile(`^([a-z0-9/_.]+)\.((?:Test|Fuzz|Example)\w*)(?:/([\w.-]+))?$`)
 )
 
-// TestEveryGuaranteeHasItsTest holds the page of guarantees to its word: a
-// promise without a test is not made.
+// TestEveryGuaranteeHasItsTest checks that every documented guarantee cites an existing test and a mutant.
 func TestEveryGuaranteeHasItsTest(t *testing.T) {
 	report(t, guaranteeProblems(repository(t)))
 }
 
-// ruleID is the id of a rule or a promise in a text, and ruleRow a row of the page of rules that defines some.
+// ruleID matches the ID of a rule or guarantee. ruleRow matches a table row in docs/rules.md that defines IDs.
 var (
 	ruleID  = regexp.MustCompile(`\b[BCDIKLPQRS][0-9]{1,2}\b`)
 	ruleRow = regexp.MustCompile(`(?m)^\| ([A-Z][0-9]+(?:, [A-Z][0-9]+)*) \|`)
 )
 
-// TestEveryRuleIsDefined: what a comment, a message or a document calls by an id stands on one of two pages.
+// TestEveryRuleIsDefined checks that every ID cited in a comment or document is defined on the rules page or
+// the guarantees page.
 func TestEveryRuleIsDefined(t *testing.T) {
 	tree := repository(t)
 	defined := map[string]bool{"P50": true, "P99": true} // quantiles
@@ -88,7 +88,7 @@ func TestEveryRuleIsDefined(t *testing.T) {
 	}
 }
 
-// TestThreatsNameTheirTests: what stops an attack is shown by a test that is there.
+// TestThreatsNameTheirTests checks that the tests cited in docs/security.md exist.
 func TestThreatsNameTheirTests(t *testing.T) {
 	const page = "docs/security.md"
 	tree := repository(t)
@@ -111,7 +111,7 @@ func TestThreatsNameTheirTests(t *testing.T) {
 	}
 }
 
-// parseGuarantees reads the page.
+// parseGuarantees parses the guarantees page.
 func parseGuarantees(page string) (promises []promise, problems []string) {
 	var p *promise
 	for i, line := range strings.Split(page, "\n") {
@@ -205,7 +205,7 @@ func guaranteeProblems(t *tree) []string {
 	return problems
 }
 
-// proves says why a proof proves nothing, or "".
+// proofProblem returns the reason why p is not a valid proof, or "" if it is valid.
 func (t *tree) proves(p proof) string {
 	for _, s := range t.sources {
 		if s.dir != p.pkg || !s.test {
@@ -242,7 +242,7 @@ func skips(f *ast.FuncDecl) (found bool) {
 	return found
 }
 
-// hasOutput says whether f has the comment that makes an example a test.
+// hasOutput reports whether example f has an Output comment, without which go test does not run it.
 func (s *source) hasOutput(f *ast.FuncDecl) bool {
 	for _, c := range s.file.Comments {
 		text := strings.ToLower(c.Text())
@@ -253,10 +253,10 @@ func (s *source) hasOutput(f *ast.FuncDecl) bool {
 	return false
 }
 
-// systemFile is a name that keeps a file out of the builds for other systems.
+// systemFile matches test file names with an OS or architecture suffix.
 var systemFile = regexp.MustCompile(`_(linux|darwin|windows|freebsd|amd64|arm64)_test\.go$`)
 
-// constrained says whether something keeps the file out of the builds of .ci/run.
+// constrained reports whether a build constraint could exclude the file from the builds of .ci/run.
 func constrained(s *source) bool {
 	if systemFile.MatchString(s.path) {
 		return true

@@ -14,13 +14,12 @@ func TestTestsNeitherSleepNorSkip(t *testing.T) {
 	report(t, testHabitProblems(repository(t)))
 }
 
-// scriptHabit finds the lines of a testscript that wait, skip, or end it early:
-// stop is a command of testscript's own, and what follows it is not tried.
+// scriptHabit matches testscript lines that sleep, skip or stop. The built-in stop command passes the test
+// without running the rest of the script.
 var scriptHabit = regexp.MustCompile(`(?m)^\s*(\[[^]]*\]\s*)*(exec\s+sleep|skip|stop)\b`)
 
-// testHabitProblems finds tests that wait for the wall clock or can be skipped.
-// In a bubble of testing/synctest the clock is a fake one, and sleeping moves
-// it: there it is allowed, and in functions that only bubbles use.
+// testHabitProblems finds tests that sleep or can be skipped. Sleeping is allowed inside a testing/synctest
+// bubble, where it only advances a fake clock, and in functions used only from bubbles.
 func testHabitProblems(t *tree) (problems []string) {
 	for _, sources := range t.packages() {
 		h := &habits{t: t, uses: map[string][]use{}}
@@ -48,24 +47,23 @@ func testHabitProblems(t *tree) (problems []string) {
 	return problems
 }
 
-// habits is what the tests of one package do.
+// habits collects the sleeps, skips and function references in one package's tests.
 type habits struct {
 	t        *tree
 	problems []string
 	sleeps   []use
-	// uses are the places that name a function, by its name. Methods of one
-	// name count as one.
+	// uses maps a name to the places that refer to it. Methods with the same name are not distinguished.
 	uses map[string][]use
 }
 
-// use is a place inside a function.
+// use is a position in a function, and whether it is inside a synctest bubble.
 type use struct {
 	in     string
 	at     token.Pos
 	bubble bool
 }
 
-// read goes through the functions of a test file.
+// read scans the functions of a test file.
 func (h *habits) read(s source) {
 	for _, d := range s.file.Decls {
 		f, ok := d.(*ast.FuncDecl)
@@ -107,7 +105,7 @@ func (h *habits) read(s source) {
 	}
 }
 
-// inBubbles says whether a function is used, and by bubbles only.
+// inBubbles reports whether function is used at least once, and only from synctest bubbles.
 func (h *habits) inBubbles(function string, callers []string) bool {
 	if slices.Contains(callers, function) {
 		return true
@@ -118,7 +116,7 @@ func (h *habits) inBubbles(function string, callers []string) bool {
 	})
 }
 
-// isSkip recognises the methods that skip a test, on whatever they are called.
+// isSkip reports whether sel looks like a method that skips a test. It uses no type information.
 func isSkip(sel *ast.SelectorExpr) bool {
 	switch sel.Sel.Name {
 	case "SkipNow", "Skipf":
@@ -130,8 +128,8 @@ func isSkip(sel *ast.SelectorExpr) bool {
 	return false
 }
 
-// rapidParameters are the functions within f, or f itself, that take a *rapid.T:
-// to skip there gives back a draw that does not fit, and skips no test.
+// rapidParameters returns the functions in f, including f itself, that take a *rapid.T. There, Skip discards an
+// unsuitable input and does not skip the test.
 func rapidParameters(s *source, f *ast.FuncDecl) (functions []ast.Node) {
 	takesRapid := func(t *ast.FuncType) bool {
 		return slices.ContainsFunc(t.Params.List, func(p *ast.Field) bool {
@@ -163,7 +161,7 @@ func rapidParameters(s *source, f *ast.FuncDecl) (functions []ast.Node) {
 	return functions
 }
 
-// covers says whether one of the nodes holds the place.
+// covers reports whether any of the nodes contains p.
 func covers(nodes []ast.Node, p token.Pos) bool {
 	return slices.ContainsFunc(nodes, func(n ast.Node) bool { return n.Pos() <= p && p < n.End() })
 }

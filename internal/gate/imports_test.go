@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// importTable is the order of the packages: a package imports only from
-// earlier rows, never from its own row. A package that is not here fails, so
-// that its row is a decision. ARCHITECTURE.md says what each row is for.
+// importTable defines the package layers. A package may import only from earlier rows, not from its own. An
+// unlisted package fails the test, so that every new package is assigned a layer deliberately. ARCHITECTURE.md
+// describes the rows.
 var importTable = [][]string{
 	{"record", "status", "internal/ident", "internal/tasks"},
 	{"internal/keyspace", "internal/varint", "internal/jsonl", "internal/faultfs", "internal/catalog/catalogpb", "internal/wire/quirev1", "internal/peer/peerpb", "internal/access", "internal/transport", "internal/provider", "internal/readtoken"},
@@ -32,13 +32,11 @@ var importTable = [][]string{
 	{"internal/gate"},
 }
 
-// lastForTests is the last row that test files may import, whatever their own
-// row is: tests show behaviour through a public door, and the last of those is
-// the embedded broker of the root package. What stands above it are programs.
+// lastForTests names the highest row that tests in any package may import. Tests should exercise user-facing
+// interfaces, and the highest of those is the embedded broker in the root package. The later rows are programs.
 const lastForTests = "."
 
-// faultPackages make a disk, a clock or a network lie. Only tests and the
-// programs named here may contain them.
+// faultPackages maps each fault injection package to its allowed importers. Tests may always import them.
 var faultPackages = map[string][]string{
 	"internal/faultfs":   {"internal/faultnode"},
 	"internal/faultnode": {"internal/faultnode/cmd"},
@@ -54,7 +52,7 @@ func TestNoShippedProgramContainsFaultInjection(t *testing.T) {
 	report(t, faultProblems(repository(t)))
 }
 
-// rowOf is the row of a package in the table, or -1.
+// rowOf returns the row of pkg in importTable, or -1.
 func rowOf(pkg string) int {
 	return slices.IndexFunc(importTable, func(row []string) bool { return slices.Contains(row, pkg) })
 }
@@ -85,8 +83,7 @@ func importProblems(t *tree) (problems []string) {
 	return problems
 }
 
-// internalImports are the packages of this module that s imports, by their
-// directories.
+// internalImports returns the directories of the packages that s imports from this module.
 func (s *source) internalImports() (dirs []string) {
 	for _, imp := range s.imports() {
 		if imp == module {
@@ -98,7 +95,7 @@ func (s *source) internalImports() (dirs []string) {
 	return dirs
 }
 
-// imports are the import paths of s.
+// imports returns the import paths of s.
 func (s *source) imports() (paths []string) {
 	for _, spec := range s.file.Imports {
 		paths = append(paths, strings.Trim(spec.Path.Value, `"`))
@@ -137,7 +134,7 @@ func faultProblems(t *tree) (problems []string) {
 	return problems
 }
 
-// reachable are the packages of this module that a program is built of.
+// reachable returns from and its transitive non-test imports within this module.
 func reachable(pkgs map[string][]source, from string) []string {
 	seen := map[string]bool{}
 	var visit func(string)

@@ -15,11 +15,12 @@ import (
 	"testing"
 )
 
-// partVariable names a part of the mutants, as 2/3 for the second of three: CI tries another one each time.
+// partVariable is the environment variable that selects a shard of the mutants, such as 2/3 for the second of
+// three. CI rotates through the shards.
 const partVariable = "QUIRE_MUTANTS"
 
-// TestMutantsAreKilled tries the mutants: the test that a promise names has to
-// fail when the promise is taken away. Each costs a build.
+// TestMutantsAreKilled checks that the test cited for each guarantee fails when the guarantee's mutant is
+// applied. Each mutant needs its own build.
 func TestMutantsAreKilled(t *testing.T) {
 	tree := repository(t)
 	promises, _ := parseGuarantees(string(tree.files[guaranteesPage]))
@@ -39,15 +40,15 @@ func TestMutantsAreKilled(t *testing.T) {
 				continue
 			}
 			t.Run(p.id+"/"+pr.mutant, func(t *testing.T) {
-				t.Parallel() // to compile and link keeps one processor busy at a time
+				t.Parallel() // a build uses only about one CPU
 				kill(t, tree, pr)
 			})
 		}
 	}
 }
 
-// kill runs the proof's test against its mutant and wants it to fail. The tree
-// stays as it is: the compiler sees the mutant through an overlay.
+// kill runs the proof's test against its mutant and expects it to fail. The mutant is applied through a build
+// overlay, so the working tree is not modified.
 func kill(t *testing.T, tree *tree, p proof) {
 	text, ok := tree.files[mutantPath(p.mutant)]
 	if !ok {
@@ -64,11 +65,12 @@ func kill(t *testing.T, tree *tree, p proof) {
 	}
 	args := []string{"test", "-tags=ci", "-overlay=" + overlay, "-count=1", "-vet=off", "-timeout=3m", "-run=" + pattern, "./" + p.pkg}
 	if tree.importedByTests(p.pkg, "pgregory.net/rapid") {
-		// A property that fails now and then has to fail here, and nobody reads by what.
+		// Run enough checks to make a rare failure reliable. The counterexample is not needed, so skip
+		// shrinking.
 		args = append(args, "-rapid.checks=5000", "-rapid.shrinktime=0s", "-rapid.nofailfile")
 	}
 	if p.pkg == "internal/procs" {
-		// Whether a story meets what is wrong may be a matter of moments.
+		// Whether a multi-process test hits the bug can depend on timing, so repeat it.
 		args = append(args, "-count=5", "-failfast")
 	}
 	cmd := exec.CommandContext(t.Context(), "go", args...)
@@ -88,14 +90,14 @@ func kill(t *testing.T, tree *tree, p proof) {
 	}
 }
 
-// importedByTests says whether a package's tests import another one.
+// importedByTests reports whether the tests of pkg import the given package.
 func (t *tree) importedByTests(pkg, imported string) bool {
 	return slices.ContainsFunc(t.packages()[pkg], func(s source) bool {
 		return s.test && slices.Contains(s.imports(), imported)
 	})
 }
 
-// writeOverlay writes the changed files and the list that the go command reads.
+// writeOverlay writes the changed files and an overlay file for the go command, and returns the overlay's path.
 func writeOverlay(t *testing.T, changed map[string][]byte) string {
 	t.Helper()
 	dir := t.TempDir()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// What takes a minute, and `.ci/run lint` does.
+// The tests in this file take about a minute. `.ci/run lint` runs them.
 
 func TestVetIsSilent(t *testing.T) {
 	t.Parallel()
@@ -21,7 +21,7 @@ func TestStaticcheckIsSilent(t *testing.T) {
 	tool(t, "staticcheck", "-tags=ci", "-checks", strings.Join(staticChecks, ","), "./...")
 }
 
-// staticChecks are all of staticcheck's but those that fight with the house
-// style: package comments have their own rule here, a doc comment need not
-// begin with its name, and a name is written as its field writes it.
+// staticChecks enables all staticcheck checks except quick fixes and those that conflict with this repository's
+// style. Package comments have their own rule here, doc comments need not start with the name, and initialisms
+// follow the usage of their domain.
 var staticChecks = []string{"all", "-ST1000", "-ST1020", "-ST1021", "-ST1022", "-ST1003", "-QF*"}

@@ -15,18 +15,18 @@ import (
 
 const modelPage = "model/README.md"
 
-// A modelCheck is a row of the tables of the model's page.
+// A modelCheck is one table row in model/README.md.
 type modelCheck struct {
-	// kind is the heading that the row stands under.
+	// kind is the heading of the row's section.
 	kind string
-	// name is the switch, or the name of a configuration.
+	// name is the name of a preprocessor switch or of a configuration.
 	name string
-	// model is the file, defines are its bounds.
+	// model is the Promela file, and defines holds the -D flags that set its bounds.
 	model   string
 	defines []string
-	// want is the invariant that breaks, or empty.
+	// want is the invariant that is expected to fail, or empty.
 	want string
-	// number is how many states there are, or how many steps the trail has.
+	// number is the expected state count, or the length of the counterexample.
 	number string
 	row    string
 }
@@ -38,7 +38,7 @@ const (
 	modelReaches = "What must be reachable"
 )
 
-// parseModel reads the tables. Where the command stands tells the columns apart.
+// parseModel parses the page's tables. The section heading determines the column layout.
 func parseModel(page string) (checks []modelCheck, problems []string) {
 	kind := ""
 	for line := range strings.Lines(page) {
@@ -86,11 +86,11 @@ func parseModel(page string) (checks []modelCheck, problems []string) {
 	return checks, problems
 }
 
-// modelSwitch is the name of a switch in the sources of the model.
+// modelSwitch matches a preprocessor switch in the model's sources.
 var modelSwitch = regexp.MustCompile(`\b(?:NO_[A-Z]\d\w*|REACH_\w+)\b`)
 
-// TestModelPageHasEverySwitch holds the tables and the sources of the model together;
-// running it needs spin, which is no requirement of the plain test command.
+// TestModelPageHasEverySwitch checks that the tables and the model's sources list the same switches. Unlike
+// running the model, this does not need spin.
 func TestModelPageHasEverySwitch(t *testing.T) {
 	tree := repository(t)
 	checks, problems := parseModel(string(tree.files[modelPage]))
@@ -123,8 +123,8 @@ func TestModelPageHasEverySwitch(t *testing.T) {
 	}
 }
 
-// TestModel runs every row of the model's page with QUIRE_MODEL=1: the model holds in
-// each configuration, and breaks as the page says without each rule.
+// TestModel runs every row of the model's page if QUIRE_MODEL=1. The model must pass in each configuration, and
+// fail as documented when a rule is removed.
 func TestModel(t *testing.T) {
 	tree := repository(t)
 	checks, problems := parseModel(string(tree.files[modelPage]))
@@ -136,7 +136,7 @@ func TestModel(t *testing.T) {
 	t.Run("all", func(t *testing.T) {
 		for i, c := range checks {
 			t.Run(c.name, func(t *testing.T) {
-				// The large ones run one after another, for the sake of memory.
+				// The large configurations run sequentially to limit memory use.
 				if c.kind != modelHolds {
 					t.Parallel()
 				}
@@ -154,7 +154,7 @@ var (
 	modelStates = regexp.MustCompile(`(\d+) states, stored`)
 )
 
-// checkModel runs one row and gives the number that belongs into it.
+// checkModel runs one row and returns the number for its last column.
 func checkModel(t *testing.T, tree *tree, c modelCheck) (number string) {
 	t.Helper()
 	out := runModel(t, tree, c)
@@ -181,9 +181,9 @@ func checkModel(t *testing.T, tree *tree, c modelCheck) (number string) {
 	return number
 }
 
-// runModel gives what the verifier of one row says. What has to break is searched by
-// breadth, for the shortest trail; what must be reachable is found soonest by depth.
-// Only for a million states and more does it pay to have the compiler optimize.
+// runModel builds and runs the verifier for one row and returns its output. Expected violations use
+// breadth-first search, which finds the shortest counterexample. Reachability checks are faster with
+// depth-first search. Compiler optimization pays off only from a million states.
 func runModel(t *testing.T, tree *tree, c modelCheck) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -213,7 +213,7 @@ func runModel(t *testing.T, tree *tree, c modelCheck) string {
 	return run(filepath.Join(dir, "pan"), "-E", "-n", "-m10000")
 }
 
-// writeModelNumbers writes what was counted into the last column.
+// writeModelNumbers writes the measured numbers into the last column of the tables.
 func writeModelNumbers(t *testing.T, page string, checks []modelCheck, numbers []string) {
 	t.Helper()
 	for i, c := range checks {
@@ -228,7 +228,7 @@ func writeModelNumbers(t *testing.T, page string, checks []modelCheck, numbers [
 	}
 }
 
-// grouped writes a number with a comma every three digits.
+// grouped formats a number with thousands separators.
 func grouped(digits string) string {
 	n, err := strconv.Atoi(digits)
 	if err != nil || n < 1000 {

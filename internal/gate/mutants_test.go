@@ -9,13 +9,12 @@ import (
 	"testing"
 )
 
-// mutantsDir has one patch a mutant: a small change that takes a promise away.
+// mutantsDir holds one patch per mutant. A mutant is a small change that breaks a guarantee.
 const mutantsDir = "internal/gate/testdata/mutants"
 
 func mutantPath(name string) string { return mutantsDir + "/" + name + ".patch" }
 
-// TestMutantsStillApply keeps the mutants fit for use: each is a change of the
-// sources as they are now, and the changed sources parse.
+// TestMutantsStillApply checks that each mutant applies to the current sources and that the result parses.
 func TestMutantsStillApply(t *testing.T) {
 	tree := repository(t)
 	for name, content := range tree.files {
@@ -28,7 +27,7 @@ func TestMutantsStillApply(t *testing.T) {
 	}
 }
 
-// mutate applies a mutant and gives the files that it changes.
+// mutate applies a mutant and returns the changed files.
 func mutate(t *tree, text string) (map[string][]byte, error) {
 	p, err := parsePatch(text)
 	if err != nil {

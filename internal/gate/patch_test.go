@@ -7,21 +7,20 @@ import (
 	"testing"
 )
 
-// A patch is a unified diff of files that exist before and after it.
+// A patch is a unified diff that modifies existing files. It cannot create or delete any.
 type patch []filePatch
 
-// filePatch is what a patch does to one file.
+// filePatch holds the changes to one file.
 type filePatch struct {
 	path  string
 	hunks []hunk
 }
 
-// hunk replaces neighbouring lines. Its line numbers are not kept: the lines
-// themselves say where it belongs, so that a patch survives edits elsewhere.
+// hunk replaces a block of consecutive lines. It is located by content instead of line numbers, so that a patch
+// survives edits elsewhere in the file.
 type hunk struct{ before, after string }
 
-// parsePatch reads a unified diff. What stands before the first file is a
-// remark.
+// parsePatch parses a unified diff. Text before the first file header is ignored.
 func parsePatch(text string) (patch, error) {
 	var p patch
 	var inHunk bool
@@ -66,7 +65,7 @@ func parsePatch(text string) (patch, error) {
 	return p, nil
 }
 
-// apply gives the files that p changes, as they are after it.
+// apply returns the new contents of the files that p changes. It does not modify files.
 func (p patch) apply(files map[string][]byte) (map[string][]byte, error) {
 	changed := map[string][]byte{}
 	for _, f := range p {

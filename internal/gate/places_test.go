@@ -10,20 +10,20 @@ import (
 	"unicode"
 )
 
-// places are the words for where the broker keeps a record. A client needs a
-// topic, a key and a cursor, and none of these.
+// places lists the terms for internal storage locations. They must not appear in the public API, where clients
+// use only topics, keys and cursors.
 var places = []string{"partition", "offset", "range", "epoch", "segment", "position", "shard", "lineage"}
 
-// operatorTypes are the types of the client, and the messages of the protocol,
-// that show an operator where records are kept.
+// operatorTypes lists the client types and protocol messages that may expose storage locations, because they
+// are meant for operators.
 var operatorTypes = []string{
 	"Description", "RangeInfo", "SegmentInfo", // client
 	"Range", "Segment", "DescribeTopicResponse", // proto
 	"TopicHealth", "Vnode", // both
 }
 
-// TestNoDataPlaneNameTellsAPlace holds the client, the embedded broker, the
-// records and the messages to the words that users know.
+// TestNoDataPlaneNameTellsAPlace checks that names in the public packages and the protocol do not expose
+// storage locations.
 func TestNoDataPlaneNameTellsAPlace(t *testing.T) {
 	report(t, placeProblems(repository(t)))
 }
@@ -56,8 +56,7 @@ func placeProblems(t *tree) (problems []string) {
 	return problems
 }
 
-// checkNames hands the names that a declaration makes visible to check, with
-// the type that owns them.
+// checkNames calls check for each name that spec declares, with the name of the type that it belongs to.
 func checkNames(spec ast.Spec, check func(n *ast.Ident, owner string)) {
 	switch spec := spec.(type) {
 	case *ast.TypeSpec:
@@ -72,8 +71,8 @@ func checkNames(spec ast.Spec, check func(n *ast.Ident, owner string)) {
 			}
 		}
 	case *ast.ValueSpec:
-		// A code is an outcome rather than a place: range_moved asks for a
-		// retry, which the client makes by itself.
+		// RangeMoved is exempt. It is an error code that the client handles by retrying, and identifies no
+		// location.
 		for _, n := range spec.Names {
 			if n.Name != "RangeMoved" {
 				check(n, "")
@@ -82,8 +81,7 @@ func checkNames(spec ast.Spec, check func(n *ast.Ident, owner string)) {
 	}
 }
 
-// message is the beginning of a message in a file of protobuf, field a line
-// that has a field's name.
+// message matches the start of a protobuf message, and field matches a field declaration.
 var (
 	message = regexp.MustCompile(`^message (\w+) \{`)
 	field   = regexp.MustCompile(`^\s+(?:repeated |map<[^>]*> )?[\w.]* ?(\w+) = \d+;`)
@@ -105,7 +103,7 @@ func messageProblems(name, text string) (problems []string) {
 	return problems
 }
 
-// placeIn is the word for a place in a name of Go or of protobuf, or "".
+// placeIn returns the entry of places that occurs as a word in a Go or protobuf name, or "".
 func placeIn(name string) string {
 	var words strings.Builder
 	for _, r := range name {

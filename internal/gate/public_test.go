@@ -15,7 +15,7 @@ func TestPublicSignaturesNameNoInternalType(t *testing.T) {
 	report(t, signatureProblems(repository(t)))
 }
 
-// public are the sources that users of the module import.
+// public returns the non-test sources of the packages that users can import.
 func (t *tree) public() (sources []source) {
 	for _, s := range t.ofModule() {
 		if s.test || strings.HasPrefix(s.dir, "internal") || strings.HasPrefix(s.dir, "cmd/") {
@@ -26,8 +26,8 @@ func (t *tree) public() (sources []source) {
 	return sources
 }
 
-// documentedProblems wants a comment at each exported name of a public
-// package; a group of constants or variables may share one.
+// documentedProblems requires a comment on each exported name in a public package. A group of constants or
+// variables may share one.
 func documentedProblems(t *tree) (problems []string) {
 	missing := func(n ast.Node, name string) {
 		problems = append(problems, fmt.Sprintf("%s: %s has no comment", t.at(n.Pos()), name))
@@ -58,10 +58,10 @@ func documentedProblems(t *tree) (problems []string) {
 	return problems
 }
 
-// wellKnown are methods whose interface says it all.
+// wellKnown lists standard interface methods, which need no comment.
 var wellKnown = map[string]bool{"String": true, "Error": true, "Unwrap": true}
 
-// exported says whether users can call d: a method counts if its type does.
+// exported reports whether users can call d. A method counts only if its receiver type is exported too.
 func exported(d *ast.FuncDecl) bool {
 	if !d.Name.IsExported() {
 		return false
@@ -86,7 +86,7 @@ func exported(d *ast.FuncDecl) bool {
 	}
 }
 
-// signatureProblems finds what is exported and can't be named outside.
+// signatureProblems finds exported declarations that refer to internal packages.
 func signatureProblems(t *tree) (problems []string) {
 	for _, s := range t.public() {
 		check := func(what string, n ast.Node) {
@@ -119,8 +119,7 @@ func signatureProblems(t *tree) (problems []string) {
 	return problems
 }
 
-// checkSpecs hands the visible parts of exported types, constants and
-// variables to check.
+// checkSpecs calls check on the publicly visible types in d's exported declarations.
 func checkSpecs(d *ast.GenDecl, check func(string, ast.Node)) {
 	for _, spec := range d.Specs {
 		switch spec := spec.(type) {

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// pureCores are the packages that decide: deterministic, with time inside
-// their input. They start no goroutine and see no clock, file, socket, random
-// source or environment, so that a whole cluster can be run from one seed.
+// pureCores lists the packages that must be deterministic and take time as an input. They may not start
+// goroutines or use clocks, files, sockets, random sources or the environment, so that a whole cluster can be
+// simulated from one seed.
 var pureCores = []string{
 	"record", "status", "internal/keyspace", "internal/varint", "internal/batch", "internal/lineage", "internal/catalog",
 	"internal/catalog/catalogpb", "internal/producers", "internal/consensus", "internal/quorum", "internal/reconcile", "internal/leader",
@@ -18,16 +18,15 @@ var pureCores = []string{
 	"internal/redisstream", "internal/access", "internal/readtoken",
 }
 
-// impureImports are what a core does not import; a name that ends in / stands
-// for all below it.
+// impureImports lists the packages that a core must not import. An entry that ends in a slash matches all
+// packages below it.
 var impureImports = []string{
 	"os", "os/", "net", "net/", "io/ioutil", "path/filepath", "syscall", "runtime", "runtime/", "plugin",
 	"math/rand", "math/rand/", "crypto/rand", "log", "log/", "embed", "golang.org/x/sys/",
 	"github.com/cockroachdb/pebble/",
 }
 
-// impureNames are what a core does not call of the packages that it may
-// import.
+// impureNames lists the names that a core must not use from otherwise allowed packages.
 var impureNames = map[string][]string{
 	"time":                     {"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker", "Local"},
 	module + "/internal/ident": {"NewIncarnation"},
@@ -81,12 +80,11 @@ func impure(imp string) bool {
 	})
 }
 
-// jitterers may draw from the global source: they spread the retries of many
-// processes, and nothing else depends on what they draw.
+// jitterers lists the packages that may use the global random source. They use it only for retry jitter.
 var jitterers = []string{"client"}
 
-// randomnessProblems finds the random sources that no test can seed. The ones
-// of crypto/rand are for identities and stay.
+// randomnessProblems finds random sources that a test cannot seed. crypto/rand is allowed, because it generates
+// identifiers.
 func randomnessProblems(t *tree) (problems []string) {
 	for _, s := range t.ofModule() {
 		if slices.Contains(s.imports(), "math/rand") {
@@ -108,12 +106,11 @@ func randomnessProblems(t *tree) (problems []string) {
 	return problems
 }
 
-// randTypes are the names of math/rand/v2 that are no functions on the global
-// source.
+// randTypes lists the types in math/rand/v2, to distinguish them from functions that use the global source.
 var randTypes = map[string]bool{"Rand": true, "Source": true, "PCG": true, "ChaCha8": true, "Zipf": true}
 
-// qualified resolves pkg.Name to its import path; ok is false for a field, a
-// method or a local name that looks like one.
+// qualified resolves a selector pkg.Name to its import path and name. ok is false if the left side is not the
+// name of an import.
 func (s *source) qualified(sel *ast.SelectorExpr) (pkg, name string, ok bool) {
 	id, ok := sel.X.(*ast.Ident)
 	if !ok {

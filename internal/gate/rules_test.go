@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// rules are the rules by the names that testdata/rules uses.
+// rules maps the names used in testdata/rules to their checks.
 var rules = map[string]func(*tree) []string{
 	"imports":      importProblems,
 	"faults":       faultProblems,
@@ -26,9 +26,9 @@ var rules = map[string]func(*tree) []string{
 	"places":       placeProblems,
 }
 
-// TestRulesSeeWhatBreaksThem gives each rule a tree that breaks it. An archive
-// begins with the name of its rule, then one line for each problem that must
-// be found: a part of its text. Where no line follows, none may be found.
+// TestRulesDetectViolations runs each rule on fixtures that break it. An archive starts with the rule's name,
+// followed by one line per expected problem with a substring of its message. Without such lines, the rule must
+// report nothing.
 func TestRulesSeeWhatBreaksThem(t *testing.T) {
 	names, err := filepath.Glob("testdata/rules/*.txtar")
 	if err != nil || len(names) == 0 {
@@ -66,8 +66,7 @@ func TestRulesSeeWhatBreaksThem(t *testing.T) {
 	}
 }
 
-// readArchive reads an archive in the txtar format: a comment, then files,
-// each after a line -- NAME --.
+// readArchive parses a txtar archive: a comment followed by files, each introduced by a line "-- NAME --".
 func readArchive(t *testing.T, name string) (comment string, files map[string][]byte) {
 	t.Helper()
 	content, err := os.ReadFile(name)

@@ -17,18 +17,18 @@ import (
 	"time"
 )
 
-// step is a command of a document and what it prints.
+// step is a shell command in a document, with its expected output.
 type step struct {
 	command string
 	output  []string
-	// from and to are the lines of the output in the document.
+	// from and to delimit the output's lines in the document.
 	from, to int
 }
 
-// TestDocumentsTellTheTruth repeats what the README and the pages under docs show of a terminal, each in
-// a directory of its own, and compares what the commands print. Times, addresses and cursors differ from
-// run to run; a cursor that a command printed is the one that a later command is given. With -update it
-// writes what they print.
+// TestDocumentSessionsMatchOutput replays the terminal sessions in the README and under docs, each in its own
+// directory, and compares the output. Times, addresses and cursors are ignored in the comparison. Where a
+// command uses a cursor printed earlier, the cursor from this run is substituted. With -update, the test writes
+// the actual output to the documents.
 func TestDocumentsTellTheTruth(t *testing.T) {
 	pages := 0
 	program := filepath.Join(t.TempDir(), "quire")
@@ -56,7 +56,7 @@ func TestDocumentsTellTheTruth(t *testing.T) {
 	}
 }
 
-// parseSteps takes the commands out of the indented blocks of a document, in which they stand behind a $.
+// parseSteps extracts the commands, marked by a $ prompt, from a document's indented blocks.
 func parseSteps(lines []string) (steps []step) {
 	fenced, session := false, false
 	for i, line := range lines {
@@ -79,7 +79,7 @@ func parseSteps(lines []string) (steps []step) {
 	return steps
 }
 
-// write puts what the commands have printed into the document.
+// write updates the document with the commands' actual output.
 func (r *reader) write(lines []string, steps []step) {
 	for _, s := range slices.Backward(steps) {
 		output := make([]string, len(s.output))
@@ -99,7 +99,7 @@ func (r *reader) write(lines []string, steps []step) {
 	}
 }
 
-// program is a Go program in a document: a fenced block that begins with its name as a comment.
+// program matches a Go program in a document: a fenced block whose first line is a comment with the file name.
 var program = regexp.MustCompile("(?s)```go\n// (\\w+\\.go)\n(package main\n.*?)\n```")
 
 func programsOf(page string) map[string]string {
@@ -110,7 +110,8 @@ func programsOf(page string) map[string]string {
 	return programs
 }
 
-// TestGoInDocumentsIsTested: what a document shows of Go is a program that runs there, or a part of a test.
+// TestGoInDocumentsIsTested checks that each Go snippet in a document is either a complete program or an
+// excerpt from a test.
 func TestGoInDocumentsIsTested(t *testing.T) {
 	tree := repository(t)
 	var tests strings.Builder
@@ -131,16 +132,16 @@ func TestGoInDocumentsIsTested(t *testing.T) {
 	}
 }
 
-// reader follows a document in a directory of its own.
+// sessionRunner runs a document's commands in a temporary directory.
 type reader struct {
 	t         *testing.T
 	page, dir string
 	programs  map[string]string
-	// address is that of the broker, which listens where there is room.
+	// address is the broker's address, on a free port.
 	address string
-	// background are the processes that run, the last one is $!.
+	// background holds the running background processes. The last one is $!.
 	background []*exec.Cmd
-	// tokens are the cursors and receipts of the document, and those of this run.
+	// tokens maps the cursors and receipts in the document to their values in this run.
 	tokens map[string]string
 }
 
@@ -164,10 +165,10 @@ func newReader(t *testing.T, page, program string, programs map[string]string) *
 	return r
 }
 
-// patience bounds what a command takes.
+// commandTimeout is the time limit for one command.
 const patience = 30 * time.Second
 
-// kills are the commands that end the process which was started last.
+// kills maps the supported kill commands to the signal sent to the latest background process.
 var kills = map[string]os.Signal{"kill -9 $!": os.Kill, "kill -INT $!": os.Interrupt, "kill $!": syscall.SIGTERM}
 
 func (r *reader) do(s *step) {
@@ -225,7 +226,7 @@ func (r *reader) start(args ...string) *bufio.Scanner {
 	return bufio.NewScanner(stderr)
 }
 
-// serve starts the broker and gives the line that says that it is ready.
+// serve starts the broker and returns its ready line.
 func (r *reader) serve(command string) []string {
 	lines := r.start(strings.Fields(command)...)
 	var said []string
@@ -240,7 +241,7 @@ func (r *reader) serve(command string) []string {
 	return nil
 }
 
-// cluster starts brokers as processes of their own, where there is room, and gives a line for each.
+// cluster starts a three-process cluster on free ports and returns one output line per broker.
 func (r *reader) cluster(command string) (said []string) {
 	args := append(strings.Fields(command), "--listen-from", fmt.Sprint(freePorts(r.t, 30)))
 	cmd := exec.Command(args[0], args[1:]...)
@@ -265,7 +266,7 @@ func (r *reader) cluster(command string) (said []string) {
 	return said
 }
 
-// freePorts finds so many ports in a row that nobody uses.
+// freePorts returns the first of n consecutive free ports.
 func freePorts(t *testing.T, n int) int {
 	t.Helper()
 	for first := 20_000; first < 60_000; first += n {
@@ -284,7 +285,7 @@ func freePorts(t *testing.T, n int) int {
 	return 0
 }
 
-// goRun builds a program of the document within the module, and starts it.
+// goRun builds one of the document's programs against this module and starts it.
 func (r *reader) goRun(file string) {
 	text, ok := r.programs[file]
 	if !ok {
@@ -299,7 +300,8 @@ func (r *reader) goRun(file string) {
 	r.start(built)
 }
 
-// kill ends the process that was started last. One that is asked to end does so well.
+// kill signals the latest background process and waits for it. Unless the signal is SIGKILL, the process must
+// exit successfully.
 func (r *reader) kill(signal os.Signal) {
 	last := len(r.background) - 1
 	cmd := r.background[last]
@@ -310,7 +312,7 @@ func (r *reader) kill(signal os.Signal) {
 	}
 }
 
-// shell runs a command and gives the lines that it prints on either stream.
+// shell runs a command and returns its combined output as lines.
 func (r *reader) shell(command string) []string {
 	for page, now := range r.tokens {
 		command = strings.ReplaceAll(command, page, now)
@@ -331,10 +333,10 @@ func (r *reader) shell(command string) []string {
 	return strings.Split(strings.TrimRight(string(out), "\n"), "\n")
 }
 
-// opaque is a cursor or a receipt, as it is printed.
+// opaque matches a printed cursor or receipt.
 var opaque = regexp.MustCompile(`\b(c[A-Za-z0-9_-]{30,}|r[A-Za-z0-9_-]{14,})`)
 
-// unsteady is what differs from run to run.
+// unsteady matches output that varies between runs.
 var unsteady = regexp.MustCompile(opaque.String() + `|127\.0\.0\.1:\d+|pid=\d+|seconds=[0-9.]+|\d{4}-\d\d-\d\dT[0-9:.]+Z|\b[0-9a-f]{32}\b| \d+\.\d$`)
 
 func steady(line string) string { return unsteady.ReplaceAllString(line, "…") }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// maxLines is the length of a file that asks whether it is still one idea.
+// maxLines is the maximum length of a handwritten source file.
 const maxLines = 700
 
 func TestEveryPackageHasItsComment(t *testing.T) {
@@ -23,8 +23,8 @@ func TestFilesAreShortAndFinished(t *testing.T) {
 	report(t, textProblems(repository(t)))
 }
 
-// packageCommentProblems wants a comment for each package that a person wrote,
-// in the form that go doc shows: "Package x …", "Command x …" for a program.
+// packageCommentProblems requires each handwritten package to have a comment that starts with "Package x", or
+// "Command x" for a program.
 func packageCommentProblems(t *tree) (problems []string) {
 	for dir, sources := range t.packages() {
 		var found, code bool
@@ -52,7 +52,7 @@ func packageCommentProblems(t *tree) (problems []string) {
 	return problems
 }
 
-// initProblems finds init functions: what a program does begins in main.
+// initProblems finds init functions. All initialization must be reachable from main.
 func initProblems(t *tree) (problems []string) {
 	for _, s := range t.ofModule() {
 		for _, d := range s.file.Decls {
@@ -64,15 +64,14 @@ func initProblems(t *tree) (problems []string) {
 	return problems
 }
 
-// unfinished are the words that mark work left lying. They are put together
-// here so that this file does not hold them.
+// unfinished matches the usual markers for unfinished work. The words are split so that this file does not
+// match.
 var unfinished = regexp.MustCompile(`\b(TO` + `DO|FIX` + `ME|XX` + `X|HA` + `CK)\b`)
 
-// machinePath are the beginnings of paths that exist on one machine only.
+// machinePath matches absolute paths that are specific to one machine.
 var machinePath = regexp.MustCompile(`(?:^|[^A-Za-z0-9_.])(/(?:wo` + `rk|ro` + `ot|ho` + `me)/)`)
 
-// textProblems finds files that are too long for one idea, work left lying and
-// paths of the machine that somebody wrote them on.
+// textProblems finds overlong files, markers for unfinished work and machine-specific paths.
 func textProblems(t *tree) (problems []string) {
 	for _, s := range t.ofModule() {
 		if n := strings.Count(string(s.text), "\n"); n > maxLines && !s.generated {

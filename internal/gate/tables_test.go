@@ -25,7 +25,7 @@ func TestErrorsPageIsTheStatusTable(t *testing.T) {
 	checkTable(t, "docs/errors.md", "codes", errorTable(status.Table()))
 }
 
-// errorTable writes the status table as the page of errors shows it.
+// errorTable renders the status table for docs/errors.md.
 func errorTable(rows []status.Row) string {
 	var b strings.Builder
 	b.WriteString("| code | what happened | what to do | again? | outcome | exit |\n|---|---|---|---|---|---|\n")
@@ -55,7 +55,7 @@ func TestLimitsPageHasTheSettings(t *testing.T) {
 	checkTable(t, "docs/limits.md", "settings", settingsTable(catalog.SettingsTable()))
 }
 
-// settingsTable writes the settings of a topic as the page of limits shows them.
+// settingsTable renders the topic settings for docs/limits.md.
 func settingsTable(rows []catalog.Setting) string {
 	var b strings.Builder
 	b.WriteString("| setting | default | allowed | meaning |\n|---|---|---|---|\n")
@@ -69,7 +69,7 @@ func TestLimitsPageHasTheBoundsOfRecords(t *testing.T) {
 	checkTable(t, "docs/limits.md", "records", recordTable())
 }
 
-// recordTable writes the bounds of records and batches.
+// recordTable renders the limits on records and batches.
 func recordTable() string {
 	var b strings.Builder
 	b.WriteString("| what | limit | beyond it |\n|---|---|---|\n")
@@ -89,8 +89,7 @@ func TestLimitsPageHasTheBoundsOfConnections(t *testing.T) {
 	checkTable(t, "docs/limits.md", "connections", connectionTable())
 }
 
-// connectionTable writes the bounds that a client meets, from the packages
-// that hold them.
+// connectionTable renders the limits that a client can hit, using the constants that enforce them.
 func connectionTable() string {
 	var b strings.Builder
 	b.WriteString("| what | limit | beyond it |\n|---|---|---|\n")
@@ -110,7 +109,7 @@ func connectionTable() string {
 	return b.String()
 }
 
-// size writes a number of bytes in the largest unit that divides it.
+// size formats a byte count in the largest unit that divides it evenly.
 func size(n int) string {
 	switch {
 	case n%(1<<20) == 0:
@@ -121,8 +120,8 @@ func size(n int) string {
 	return fmt.Sprintf("%d bytes", n)
 }
 
-// checkTable compares the part of a document between the marks of that name
-// with what the code says. With -update it writes the part.
+// checkTable compares want with the section of document between the begin and end markers for name. With
+// -update it rewrites the section.
 func checkTable(t *testing.T, document, name, want string) {
 	t.Helper()
 	file := filepath.Join(root(), filepath.FromSlash(document))

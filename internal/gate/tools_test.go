@@ -23,15 +23,15 @@ func TestSourcesAreFormatted(t *testing.T) {
 	}
 }
 
-// tool runs a program of the tools module over the tree. The tools live in a
-// module of their own so that the product's list of dependencies stays honest.
+// tool runs a program from the tools module. The tools have their own module so that they do not appear among
+// the product's dependencies.
 func tool(t *testing.T, args ...string) string {
 	t.Helper()
 	return run(t, nil, "go", slices.Concat([]string{"tool", "-modfile=tools/go.mod"}, args)...)
 }
 
-// run runs a program at the root of the repository and fails the test with
-// what it said if it does not end well. It gives what it wrote to stdout.
+// run runs a program in the repository root and returns its standard output. If the program fails, the test
+// fails with its output.
 func run(t *testing.T, env []string, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)

@@ -20,15 +20,13 @@ import (
 
 const module = "github.com/quirelog/quire"
 
-// rulesDir has trees that break the rules on purpose; they are no part of the
-// tree that the rules hold for.
+// rulesDir holds fixtures that break the rules on purpose. It is excluded from the checks.
 const rulesDir = "internal/gate/testdata/rules"
 
-// A tree is the files of the repository by their slash-separated path from
-// its root.
+// A tree holds the repository's files, keyed by slash-separated path from the root.
 type tree struct {
 	files map[string][]byte
-	// sources are the Go files, in the order of their paths.
+	// sources holds the Go files, sorted by path.
 	sources []source
 	fset    *token.FileSet
 }
@@ -38,15 +36,15 @@ type source struct {
 	path string
 	// dir is the package's directory, "." for the root.
 	dir string
-	// test says that the file is compiled into tests only.
+	// test is set for _test.go files.
 	test bool
-	// generated says that a program wrote it.
+	// generated is set for generated code.
 	generated bool
 	text      []byte
 	file      *ast.File
 }
 
-// at gives a place in a form that editors can follow.
+// at formats p as file:line.
 func (t *tree) at(p token.Pos) string {
 	pos := t.fset.Position(p)
 	return fmt.Sprintf("%s:%d", pos.Filename, pos.Line)
@@ -71,15 +69,15 @@ func newTree(files map[string][]byte) (*tree, error) {
 	return t, nil
 }
 
-// ofModule are the sources of the product's own module; tools, bench/peers and the tests of
-// Redis clients are modules of their own.
+// ofModule returns the sources of the main module. It excludes tools, bench/peers and the Redis client tests,
+// which are separate modules.
 func (t *tree) ofModule() []source {
 	return slices.DeleteFunc(slices.Clone(t.sources), func(s source) bool {
 		return strings.HasPrefix(s.path, "tools/") || strings.HasPrefix(s.path, "bench/") || strings.HasPrefix(s.path, "clients/")
 	})
 }
 
-// packages are the sources of the product's module by directory.
+// packages returns the main module's sources, grouped by directory.
 func (t *tree) packages() map[string][]source {
 	pkgs := map[string][]source{}
 	for _, s := range t.ofModule() {
@@ -88,10 +86,10 @@ func (t *tree) packages() map[string][]source {
 	return pkgs
 }
 
-// root is the directory of the repository.
+// root returns the path of the repository root.
 func root() string { return filepath.Join("..", "..") }
 
-// repository reads the tree once for all tests.
+// repository returns the repository's tree, which is read once and shared by all tests.
 func repository(tb testing.TB) *tree {
 	tb.Helper()
 	t, err := readRepository()
@@ -133,11 +131,11 @@ var readRepository = sync.OnceValues(func() (*tree, error) {
 	return newTree(files)
 })
 
-// overlayVariable names the overlay of the mutant under which a test of this
-// package runs: the compiler sees it anyway, and the rules are to see it too.
+// overlayVariable is the environment variable with the path of a mutant's build overlay. It lets the rules,
+// which read files from disk, see the same sources as the compiler.
 const overlayVariable = "QUIRE_GATE_OVERLAY"
 
-// applyOverlay puts the files of an overlay in the place of those of the tree.
+// applyOverlay replaces entries in files with their versions from the overlay, if there is one.
 func applyOverlay(files map[string][]byte) error {
 	name := os.Getenv(overlayVariable)
 	if name == "" {
@@ -167,8 +165,8 @@ func applyOverlay(files map[string][]byte) error {
 	return nil
 }
 
-// ignored says what is no part of the tree: what .gitignore names too, and
-// the trees that break the rules.
+// ignored reports whether a path is excluded from the tree. This covers the entries of .gitignore and the rule
+// fixtures.
 func ignored(rel string) bool {
 	switch rel {
 	case ".git", "quire", "quire-data", rulesDir, "clients/typescript/node_modules", "clients/typescript/dist", "clients/conformance/node_modules",
@@ -182,7 +180,7 @@ func ignored(rel string) bool {
 	return false
 }
 
-// isText says whether content is meant for people.
+// isText reports whether content has no NUL bytes.
 func isText(content []byte) bool { return !bytes.ContainsRune(content, 0) }
 
 // report fails the test once for each problem.

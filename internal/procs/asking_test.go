@@ -14,15 +14,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The topics that are asked, and how often a client asks one of them.
+// cacheTopic and counterTopic are the topics of a keyWorkload. requestInterval is the time between one client's
+// requests.
 const (
 	cacheTopic   = "cache"
 	counterTopic = "counter"
 	askEvery     = 4 * time.Millisecond
 )
 
-// askers are clients that write and read a few keys of a cache and of a counter, and
-// remember what they heard.
+// keyWorkload runs clients that read and write a few keys of a cache and a counter, and records their history.
 type askers struct {
 	t       testing.TB
 	began   time.Time
@@ -31,18 +31,17 @@ type askers struct {
 
 	mu       sync.Mutex
 	history  map[string][]porcupine.Operation // by topic
-	writes   map[string]int                   // those that were made
+	writes   map[string]int                   // successful writes by topic
 	failures map[status.Code]int
-	more     chan struct{} // closed and replaced by each write
+	more     chan struct{} // closed and replaced after each successful write
 }
 
-// ask creates the topics, whose ranges a node is the leader of, and has a client at each
-// node ask them.
+// startKeyWorkload creates both topics, led by primary, and starts one client per topic on each node.
 func (c *cluster) ask(primary *machine) *askers {
 	c.t.Helper()
 	cl := c.dial(primary)
 	for _, typ := range []string{cacheTopic, counterTopic} {
-		// Segments are small, so that they are rolled meanwhile.
+		// Use small segments, so that they roll during the test.
 		cfg := client.TopicConfig{Type: typ, Settings: map[string]string{"segment-bytes": "65536"}}
 		if _, err := cl.CreateTopic(c.t.Context(), typ, cfg); err != nil {
 			c.t.Fatal(err)
@@ -71,7 +70,7 @@ func (c *cluster) ask(primary *machine) *askers {
 	return a
 }
 
-// asker is one client of one of the topics, which asks one question after the other.
+// keyClient sends sequential requests to one of the topics.
 type asker struct {
 	*askers
 	name, topic string
@@ -79,7 +78,7 @@ type asker struct {
 	counter     *client.Counter
 	rand        *rand.Rand
 	asked       int
-	versions    map[string]string // that it has read last, by key
+	versions    map[string]string // last version read, by key
 }
 
 func (k *asker) run(ctx context.Context) {
@@ -100,7 +99,7 @@ func (k *asker) run(ctx context.Context) {
 	}
 }
 
-// question draws the next one.
+// nextRequest generates a random request.
 func (k *asker) question() question {
 	k.asked++
 	q := question{key: fmt.Sprint("k", k.rand.IntN(3))}
@@ -151,7 +150,7 @@ func (k *asker) send(ctx context.Context, q *question) (a reply, err error) {
 	return a, err
 }
 
-// note remembers a question, unless its answer says nothing.
+// note adds an operation to the history, unless it failed in a way that reveals nothing about the key.
 func (k *asker) note(q *question, from time.Duration, a *reply, err error) {
 	to := time.Since(k.began)
 	k.mu.Lock()
@@ -183,7 +182,7 @@ func (k *asker) note(q *question, from time.Duration, a *reply, err error) {
 	}
 }
 
-// goOn waits until some writes more are made in both topics.
+// awaitProgress waits for 60 more successful writes to each topic.
 func (a *askers) goOn() {
 	a.t.Helper()
 	const some = 60
@@ -204,7 +203,7 @@ func (a *askers) goOn() {
 	}
 }
 
-// end stops the clients, and checks what they heard.
+// end stops the clients and checks that the history is linearizable.
 func (a *askers) end() {
 	a.t.Helper()
 	a.stopped()

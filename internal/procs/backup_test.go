@@ -18,9 +18,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A cluster is backed up while it is written to, read and split. In the one that is made of the backup, a
-// reader, a group and a queue go on where they were when it began, and lack no record; caches have their
-// versions, and counters their sums.
+// This test backs up a cluster during writes, reads and splits. In the restored cluster, a reader, a group and
+// a queue must resume from their positions at the start of the backup without missing a record. Caches must
+// keep their versions and counters their sums.
 func TestABackupUnderLoadGoesOnElsewhere(t *testing.T) {
 	old := threeNodes(t)
 	cl := old.dial()
@@ -43,7 +43,7 @@ func TestABackupUnderLoadGoesOnElsewhere(t *testing.T) {
 		before = append(before, g.sofar())
 	}
 	dir, data := backup.In(vfs.Default, t.TempDir()), filepath.Join(t.TempDir(), "data")
-	for range 2 { // the second one goes on with the first
+	for range 2 { // the second backup is incremental
 		if err := cl.SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
@@ -101,7 +101,7 @@ func TestABackupUnderLoadGoesOnElsewhere(t *testing.T) {
 			}
 		}
 	}
-	// The nodes that came later have copies of all.
+	// The nodes that joined after the restore must get replicas of everything.
 	c.status("nothing is missing", func(s *client.ClusterStatus) bool { return s.UnhealthyTopics == 0 })
 	c.nodes[0].Kill()
 	left, _ := readOn(t, c.dial(c.nodes[1:]...), client.Start())
@@ -121,7 +121,7 @@ func TestABackupUnderLoadGoesOnElsewhere(t *testing.T) {
 	}
 }
 
-// fillKeys writes to a cache and a counter, and says which versions and sums they have.
+// fillKeys writes to a cache and a counter, and returns the resulting versions and sums.
 func (c *cluster) fillKeys() (versions map[string]string, sums map[string]int64) {
 	c.t.Helper()
 	cl := c.dial()
@@ -146,7 +146,7 @@ func (c *cluster) fillKeys() (versions map[string]string, sums map[string]int64)
 	return versions, sums
 }
 
-// readOn reads what there is from a place on, and gives the cursor behind it.
+// readToEnd reads all available records starting at from, and returns them with the final cursor.
 func readOn(t *testing.T, cl *client.Client, from client.From) (map[string]bool, string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -167,11 +167,11 @@ func readOn(t *testing.T, cl *client.Client, from client.From) (map[string]bool,
 
 func nameOf(r *record.Record) string { return fmt.Sprintf("%s/%s", r.Key, r.Value) }
 
-// taker takes the records of a topic that is shared, and remembers those that it was done with.
+// sharedReader consumes a topic as a group member or queue worker, and tracks the records that it completed.
 type taker struct {
 	t    *testing.T
 	name string
-	// take takes some, and says that they are done. ready says whether there are none left.
+	// take fetches some records and commits or acknowledges them. ready reports whether no records are left.
 	take  func(context.Context) ([]record.Record, error)
 	ready func(context.Context) bool
 
@@ -179,7 +179,8 @@ type taker struct {
 	over sync.WaitGroup
 	mu   sync.Mutex
 	done map[string]bool
-	// maybe are those whose lease was over, or whose coordinator was another one: some of them are done.
+	// maybe holds records from acknowledgements that failed because a lease expired or the coordinator changed.
+	// Some of them may have been completed.
 	maybe map[string]bool
 }
 
@@ -228,7 +229,7 @@ func takeAsQueue(t *testing.T, cl *client.Client) *taker {
 	}
 }
 
-// run takes records until end.
+// run consumes records in the background until end is called.
 func (g *taker) run() {
 	ctx, stop := context.WithCancel(g.t.Context())
 	g.stop = stop
@@ -257,22 +258,22 @@ func (g *taker) end() {
 	g.over.Wait()
 }
 
-// sofar are the records that it was done with.
+// completed returns a copy of the set of completed records.
 func (g *taker) sofar() map[string]bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return maps.Clone(g.done)
 }
 
-// goesOn waits until it was done with some hundred.
+// awaitProgress waits until 300 more records are completed.
 func (g *taker) goesOn() {
 	g.t.Helper()
 	want := len(g.sofar()) + 300
 	eventually(g.t, "the "+g.name+" goes on", func() bool { return len(g.sofar()) >= want })
 }
 
-// The broker that a backup is made through is killed in the middle of it. The backup goes on at another one, and
-// has all that was acknowledged.
+// This test kills the broker that serves a backup while the backup is running. The backup must continue through
+// another broker and contain every acknowledged record.
 func TestABackupGoesOnAtAnotherBroker(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
@@ -284,7 +285,7 @@ func TestABackupGoesOnAtAnotherBroker(t *testing.T) {
 		}
 		want[nameOf(&r)] = true
 		if i%10 == 9 {
-			c.reassign("t") // which begins new segments
+			c.reassign("t") // rolls the segments
 		}
 	}
 	dir, data := backup.In(vfs.Default, t.TempDir()), filepath.Join(t.TempDir(), "data")
@@ -309,7 +310,7 @@ func TestABackupGoesOnAtAnotherBroker(t *testing.T) {
 	}
 }
 
-// reassign has new segments begin.
+// reassign reassigns the topic, which starts new segments.
 func (c *cluster) reassign(topic string) {
 	c.t.Helper()
 	if err := c.dial(c.nodes[1]).ReassignTopic(c.t.Context(), topic); err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// refuses starts a node that must end by itself, and say why.
+// expectStartFails starts a node and expects it to exit with an error that contains why.
 func (c *cluster) refuses(m *machine, why string) {
 	c.t.Helper()
 	m.launch()
@@ -27,7 +27,7 @@ func (c *cluster) refuses(m *machine, why string) {
 	}
 }
 
-// A node is taken in with the secret, and with a name that no other one has.
+// A node may join only with the cluster's secret and a unique name.
 func TestStrangersAreNotTakenIn(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -42,7 +42,7 @@ func TestStrangersAreNotTakenIn(t *testing.T) {
 	c.status("the one node is all there is", whole(1))
 }
 
-// The directory of a node has one process at a time.
+// Only one process at a time may use a data directory.
 func TestASecondProcessOnADirectoryIsRefused(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -51,7 +51,7 @@ func TestASecondProcessOnADirectoryIsRefused(t *testing.T) {
 	c.refuses(m, "(data_locked)")
 }
 
-// A node that comes back with an empty disk takes the place of the one it was.
+// A node that returns with an empty disk replaces its former self.
 func TestANodeReturnsWithAnEmptyDisk(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[2])
@@ -77,7 +77,7 @@ func TestANodeReturnsWithAnEmptyDisk(t *testing.T) {
 	l.check(c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 }
 
-// Whoever speaks something else on the port for nodes is cut off, and harms nobody.
+// A connection that sends garbage to the peer port must be closed without affecting the cluster.
 func TestGarbageOnThePeerPort(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
@@ -103,7 +103,7 @@ func TestGarbageOnThePeerPort(t *testing.T) {
 	l.check(c.dial())
 }
 
-// A node of another cluster at the address of one that is down is not taken for it.
+// A node of another cluster that reuses a dead node's address must not be mistaken for that node.
 func TestANodeOfAnotherClusterIsNotTaken(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])

@@ -18,10 +18,10 @@ import (
 	"github.com/quirelog/quire/internal/fleet"
 )
 
-// patience bounds what a story waits for. The machine may stand still for a while.
+// waitTimeout limits each wait in a test. It is generous because the machine may stall.
 const patience = time.Minute
 
-// asNode has this program be a broker.
+// asNode is the environment variable that makes the test binary run as a broker.
 const asNode = "QUIRE_FAULTNODE"
 
 func TestMain(m *testing.M) {
@@ -31,28 +31,28 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// cluster is a cluster of processes.
+// cluster is a set of broker processes.
 type cluster struct {
 	t     testing.TB
 	dir   string
 	nodes []*machine
 }
 
-// machine is a node, with what stays when its process ends.
+// machine is a node's directory, addresses and current process. It persists across restarts.
 type machine struct {
 	t                           testing.TB
 	name, data, log             string
 	listen, http, peer, control string
-	redis                       string // unused unless extra names it
-	// join and extra are flags of its next process.
+	redis                       string // unused unless passed in extra
+	// join and extra are the flags for the next start.
 	join  string
 	extra []string
-	// released, if not empty, is the program that the node runs, instead of today's broker.
+	// released is the path of a released binary to run instead of the current code, or empty.
 	released string
 	*fleet.Process
 }
 
-// threeNodes is a cluster of three that know each other, for a test beside others.
+// threeNodes marks the test as parallel and starts a healthy three-node cluster.
 func threeNodes(t *testing.T) *cluster {
 	t.Helper()
 	t.Parallel()
@@ -61,14 +61,14 @@ func threeNodes(t *testing.T) *cluster {
 	return c
 }
 
-// restart starts nodes that have ended, and waits until the cluster is whole again.
+// restart starts stopped nodes and waits until all three nodes are healthy.
 func (c *cluster) restart(nodes ...*machine) {
 	c.t.Helper()
 	c.start(nodes...)
 	c.status("three nodes again", whole(3))
 }
 
-// newCluster starts so many nodes.
+// newCluster starts a cluster of n nodes.
 func newCluster(t testing.TB, n int) *cluster {
 	t.Helper()
 	c := &cluster{t: t, dir: t.TempDir()}
@@ -76,7 +76,7 @@ func newCluster(t testing.TB, n int) *cluster {
 	return c
 }
 
-// add starts more nodes, at the same time.
+// add starts n more nodes concurrently.
 func (c *cluster) add(n int) {
 	c.t.Helper()
 	from := len(c.nodes)
@@ -86,7 +86,7 @@ func (c *cluster) add(n int) {
 	c.start(c.nodes[from:]...)
 }
 
-// prepare makes a node that is not started yet.
+// prepare adds a node without starting it.
 func (c *cluster) prepare(name string) *machine {
 	m := &machine{t: c.t, name: name, data: filepath.Join(c.dir, name)}
 	m.log = m.data + ".log"
@@ -148,7 +148,7 @@ func (c *cluster) start(nodes ...*machine) {
 	}
 }
 
-// pause stops a process where it is, resume lets it go on.
+// pause suspends the process with SIGSTOP.
 func (m *machine) pause() { m.signal(syscall.SIGSTOP) }
 
 func (m *machine) resume() { m.signal(syscall.SIGCONT) }
@@ -160,7 +160,7 @@ func (m *machine) signal(s os.Signal) {
 	}
 }
 
-// fault has a fault hold; see internal/faultnode.
+// fault sends a fault injection command to the node; see internal/faultnode.
 func (m *machine) fault(line string) {
 	m.t.Helper()
 	c, err := net.Dial("tcp", m.control)
@@ -174,7 +174,7 @@ func (m *machine) fault(line string) {
 	}
 }
 
-// killAll ends all processes at the same time, the hard way.
+// killAll kills all processes at once with SIGKILL.
 func (c *cluster) killAll() {
 	var all sync.WaitGroup
 	for _, m := range c.nodes {
@@ -183,7 +183,7 @@ func (c *cluster) killAll() {
 	all.Wait()
 }
 
-// dial gives a client of some nodes, all if none is named, that does not give up soon.
+// dial returns a client with a long reconnect timeout for the given nodes, or for all nodes if none are given.
 func (c *cluster) dial(nodes ...*machine) *client.Client {
 	c.t.Helper()
 	if len(nodes) == 0 {
@@ -201,7 +201,7 @@ func (c *cluster) dial(nodes ...*machine) *client.Client {
 	return cl
 }
 
-// create makes a topic whose ranges a node is the leader of.
+// create creates a topic that is led by primary.
 func (c *cluster) create(topic string, primary *machine) {
 	c.t.Helper()
 	if _, err := c.dial(primary).CreateTopic(c.t.Context(), topic, client.TopicConfig{}); err != nil {
@@ -209,7 +209,7 @@ func (c *cluster) create(topic string, primary *machine) {
 	}
 }
 
-// eventually waits until something is true.
+// eventually polls f until it returns true, and fails the test after waitTimeout.
 func eventually(t testing.TB, what string, f func() bool) {
 	t.Helper()
 	deadline := time.After(patience)
@@ -224,7 +224,7 @@ func eventually(t testing.TB, what string, f func() bool) {
 	}
 }
 
-// status waits until the cluster is as f wants it, as all of its running nodes see it.
+// status waits until the cluster status satisfies f.
 func (c *cluster) status(what string, f func(*client.ClusterStatus) bool) {
 	c.t.Helper()
 	cl := c.dial()
@@ -234,7 +234,8 @@ func (c *cluster) status(what string, f func(*client.ClusterStatus) bool) {
 	})
 }
 
-// whole says that all nodes are alive, and that three of them vote.
+// allAlive returns a predicate that holds when the cluster has a leader, exactly the given number of nodes, all
+// alive, and the desired number of voters.
 func whole(nodes int) func(*client.ClusterStatus) bool {
 	return func(s *client.ClusterStatus) bool {
 		alive, voters := 0, 0

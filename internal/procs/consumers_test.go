@@ -14,21 +14,23 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// The topic that is shared by its readers, and how often each node's producer writes to it.
+// sharedTopic is the topic that groups and queues consume. writeEvery is the interval between the writes of
+// each node's producer.
 const (
 	sharedTopic = "shared"
 	writeEvery  = 4 * time.Millisecond
 )
 
-// loan is a record that a consumer was given, and what it said of it. Times are since the
-// beginning.
+// delivery is one delivery of a record to a consumer, and the consumer's response to it. Times are relative to
+// the start of the workload.
 type loan struct {
-	// term names who coordinated the queue, of all who ever did.
+	// term uniquely identifies the coordinator's tenure.
 	term    string
 	attempt int
-	// The claim, and what it asked for.
+	// from and to are the start and end of the claim request. lease is the requested lease duration.
 	from, to, lease time.Duration
-	// The verdict, if there was one. It is acked or nacked, and outcome says if it was taken.
+	// verdict is the ack or nack, if any, and outcome is whether the broker accepted it. sentAt and repliedAt
+	// are the start and end of that request.
 	verdict     verdict
 	outcome     outcome
 	said, heard time.Duration
@@ -42,21 +44,21 @@ const (
 	nacked
 )
 
-// consumers are clients at all nodes that work on a queue. They settle most records, give
-// some back, forget some, and remember what they heard.
+// consumers is a set of queue workers on all nodes. They ack most records, nack some and let some leases
+// expire. They record every delivery.
 type consumers struct {
 	*progress
 	order   string
 	stopped context.CancelFunc
 	over    sync.WaitGroup
-	// diligent ones settle everything.
+	// ackAll makes the workers acknowledge every record.
 	diligent atomic.Bool
 
 	loans map[string][]*loan       // by record
-	terms map[string]time.Duration // when each was heard of first
+	terms map[string]time.Duration // when each term was first seen
 }
 
-// share creates a topic whose ranges a node is the leader of, and has each node written to.
+// startSharedTopic creates sharedTopic, led by primary, and starts a producer at each node.
 func (c *cluster) share(primary *machine) (loads []*load) {
 	c.t.Helper()
 	cfg := client.TopicConfig{Settings: map[string]string{"segment-bytes": "65536"}}
@@ -69,12 +71,11 @@ func (c *cluster) share(primary *machine) (loads []*load) {
 	return loads
 }
 
-// consume has two clients at each node work on a queue that a node coordinates. Its order is "key"
-// or "none".
+// consume starts two workers per node on a queue with the given coordinator. order is "key" or "none".
 func (c *cluster) consume(coordinator *machine, order string) *consumers {
 	c.t.Helper()
 	w := &consumers{progress: c.progress(coordinator), order: order, loans: map[string][]*loan{}, terms: map[string]time.Duration{}}
-	// What lapses comes back, however often.
+	// Redeliver records without limit instead of dead-lettering them.
 	forever := map[string]string{"max-attempts": "0", "order": order}
 	if _, err := c.dial(coordinator).Queue(sharedTopic, "q").Set(c.t.Context(), forever); err != nil {
 		c.t.Fatal(err)
@@ -94,7 +95,7 @@ func (c *cluster) consume(coordinator *machine, order string) *consumers {
 	return w
 }
 
-// consumer is one client, which claims so many records at a time at most.
+// consumer is one queue worker. It claims up to most records at a time.
 type consumer struct {
 	*consumers
 	queue *client.Queue
@@ -123,7 +124,7 @@ func (w *consumer) run(ctx context.Context) {
 	}
 }
 
-// note remembers a record that was claimed.
+// note records the delivery of a claimed record.
 func (w *consumers) note(j *client.Job, l loan) *loan {
 	seal, err := base64.RawURLEncoding.DecodeString(j.Receipt[1:])
 	if err != nil || len(seal) < 8 {
@@ -141,7 +142,7 @@ func (w *consumers) note(j *client.Job, l loan) *loan {
 	return &l
 }
 
-// settle says something of several records.
+// settle acks or nacks the given deliveries and records the outcome.
 func (w *consumer) settle(ctx context.Context, v verdict, loans map[string]*loan) {
 	if len(loans) == 0 {
 		return
@@ -180,8 +181,8 @@ func (w *consumer) settle(ctx context.Context, v verdict, loans map[string]*loan
 	w.count(settled)
 }
 
-// during has a fault happen, waits until the consumers go on, and says how long the queue had
-// nobody who coordinates it, if that was another one before.
+// during injects a fault and waits for the consumers to make progress. If the coordinator changed, it logs the
+// failover time.
 func (w *consumers) during(fault func()) {
 	w.t.Helper()
 	began := time.Since(w.began)
@@ -196,7 +197,7 @@ func (w *consumers) during(fault func()) {
 	}
 }
 
-// end has the rest of the queue worked on, stops the clients, and checks what they heard.
+// end drains the queue, stops the workers and checks the recorded deliveries.
 func (w *consumers) end(cl *client.Client) {
 	w.t.Helper()
 	for _, l := range w.loads {
@@ -246,8 +247,8 @@ func (w *consumers) end(cl *client.Client) {
 	}
 }
 
-// follows says whether a record was handed out only after another one was settled. A verdict that
-// was refused may be that of a coordinator who took it, and died before it answered.
+// follows reports whether every delivery of a record happened after an ack was sent for the previous record. A
+// rejected ack counts too, because a coordinator may have applied it and died before responding.
 func follows(before, loans []*loan) bool {
 	for _, b := range loans {
 		if !slices.ContainsFunc(before, func(a *loan) bool { return a.verdict == acked && a.said < b.to }) {
@@ -264,7 +265,8 @@ func history(loans []*loan) (text string) {
 	return text
 }
 
-// judge says what is wrong about the loans of a record.
+// checkDeliveries returns an error if a record was redelivered after its ack or during a lease, or if its
+// attempt numbers did not increase.
 func (w *consumers) judge(loans []*loan) error {
 	for _, a := range loans {
 		for _, b := range loans {

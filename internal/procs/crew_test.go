@@ -15,46 +15,47 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// session is that of members, whose names are unique.
+// session is the session timeout of the group's members.
 const session = 2 * time.Second
 
-// crew are the members of a group, and what they were given and have committed.
+// groupWorkload runs the members of a consumer group and tracks what they received and committed.
 type crew struct {
 	*progress
 	c    *cluster
 	over sync.WaitGroup
 
-	// here are those who are to be members.
+	// here holds the expected members by name.
 	here  map[string]*hand
 	names int
-	// given says when each number of a key was given to somebody first, and to whom.
+	// given holds the first delivery of each record, by key and sequence number.
 	given map[string]map[int]gift
-	// skipped are numbers that nobody had been given when a later one of the key was.
+	// skipped lists records that had not been delivered when a later record of their key was.
 	skipped   []string
-	committed map[string]time.Duration // by record, when that was answered
+	committed map[string]time.Duration // time of the commit response, by record
 	again     int
 }
 
-// gift is a record that a member was given.
+// firstDelivery records which member first received a record, and when.
 type gift struct {
 	member string
 	at     time.Duration
 }
 
-// hand is one of the crew.
+// groupMember is one member of a groupWorkload.
 type hand struct {
 	*crew
 	name   string
 	client *client.Client
 	member *client.Member
 	rand   *rand.Rand
-	// leave has it leave, vanish has it end before it commits what it is given next.
+	// leave makes the member commit and leave the group. vanish makes it stop after its next poll, without
+	// committing.
 	leave, vanish      context.CancelFunc
 	leaving, vanishing context.Context
 	ended              chan struct{}
 }
 
-// crew creates the shared topic, has it written to, and has a member at each node read it.
+// startGroup creates the shared topic and its producers, and starts group members on every node.
 func (c *cluster) crew(coordinator *machine) *crew {
 	c.t.Helper()
 	g := &crew{
@@ -70,7 +71,7 @@ func (c *cluster) crew(coordinator *machine) *crew {
 	return g
 }
 
-// join has a client of a node become a member.
+// join adds a member that connects through m.
 func (g *crew) join(m *machine) *hand {
 	g.t.Helper()
 	g.names++
@@ -98,7 +99,7 @@ func (g *crew) join(m *machine) *hand {
 
 func (h *hand) run(ctx context.Context) {
 	defer close(h.ended)
-	var polled []record.Record // and not committed yet
+	var polled []record.Record // not yet committed
 	for ctx.Err() == nil {
 		from := time.Since(h.began)
 		recs, err := h.member.PollMax(ctx, 1+h.rand.IntN(40))
@@ -112,7 +113,7 @@ func (h *hand) run(ctx context.Context) {
 		}
 		leaving := h.leaving.Err() != nil
 		if !leaving && h.rand.IntN(4) == 0 {
-			polled = nil // the next poll commits them, unless this member is none any more
+			polled = nil // the next poll commits them, unless the member has been evicted
 			continue
 		}
 		if err := h.member.Commit(ctx); err != nil {
@@ -128,7 +129,8 @@ func (h *hand) run(ctx context.Context) {
 	}
 }
 
-// take notes what was given in a poll.
+// take records the result of a poll that started at from. It fails the test if a record was committed before
+// then.
 func (h *hand) take(recs []record.Record, from time.Duration) {
 	now := time.Since(h.began)
 	h.mu.Lock()
@@ -174,14 +176,14 @@ func (h *hand) commit(recs []record.Record) {
 	h.count(fresh)
 }
 
-// failed notes an error, unless the member was ended.
+// failed records an error, unless the member has been stopped.
 func (h *hand) failed(ctx context.Context, what string, err error) {
 	if ctx.Err() == nil {
 		h.progress.failed(what+" of "+h.name, err)
 	}
 }
 
-// leaves has a member leave, vanishes has its program end.
+// leaveGracefully makes h leave the group and waits until it has stopped.
 func (g *crew) activeRanges(h *hand) {
 	h.leave()
 	g.gone(h)
@@ -205,8 +207,8 @@ func (g *crew) gone(h *hand) {
 	delete(g.here, h.name)
 }
 
-// end waits until the members have read everything, and each has a share, and checks what they were
-// given.
+// end waits until the group has no lag and every member has an assignment. It then checks that every
+// acknowledged record was delivered in key order.
 func (g *crew) end(cl *client.Client) {
 	g.t.Helper()
 	for _, l := range g.loads {
@@ -239,7 +241,7 @@ func (g *crew) end(cl *client.Client) {
 	}
 }
 
-// shared says whether all who are to be members are, and each has something to read.
+// allAssigned reports whether the group has exactly the expected members, each with an assignment.
 func (g *crew) shared(members []client.MemberInfo) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

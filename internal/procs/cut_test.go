@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A busy queue comes to be served by all three nodes, without a command. Each of them is killed and gets a part
-// again. No record is in two hands, none is forgotten, and each key keeps its order.
+// A busy queue must shard itself across all three nodes automatically. Each node is killed and must get a shard
+// again after its restart. No record may be leased twice at once or lost, and each key must stay in order.
 func TestABusyQueueIsServedByAllNodes(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, dir: t.TempDir()}
@@ -25,7 +25,7 @@ func TestABusyQueueIsServedByAllNodes(t *testing.T) {
 		})
 		w.goOn()
 	}
-	w.diligent.Store(true) // a lease that lapses would stop its key, and the load with it
+	w.diligent.Store(true) // an expired lease would block its key and reduce the load
 	spread()
 	w.diligent.Store(false)
 	for _, m := range c.nodes {

@@ -14,8 +14,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Writers at all nodes append to one key, each what follows from the version that it knows,
-// while leaders are killed. Every record follows from the one before it.
+// Writers on all nodes append conditionally to one key while leaders are killed. Each record contains the
+// version that its writer expected, which must be the version of the preceding record.
 func TestWhatIsAppendedFollowsAmongKills(t *testing.T) {
 	c := threeNodes(t)
 	const topic = "accounts"
@@ -88,7 +88,7 @@ func TestWhatIsAppendedFollowsAmongKills(t *testing.T) {
 	}
 }
 
-// newest is the version of the last record of a key.
+// newest returns the version of a key's last record.
 func newest(ctx context.Context, cl *client.Client, topic string, key []byte) (version string, err error) {
 	reading, err := cl.Read(ctx, topic, client.Start(), client.Key(key))
 	if err != nil {

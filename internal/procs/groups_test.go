@@ -15,8 +15,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Nodes are killed: everything is read, each key in its order,
-// and nothing again that was committed.
+// While nodes are killed, a group must receive every record in key order and never receive a committed record
+// again.
 func TestGroupsAmongKills(t *testing.T) {
 	c := threeNodes(t)
 	g := c.crew(c.nodes[0])
@@ -30,7 +30,7 @@ func TestGroupsAmongKills(t *testing.T) {
 	g.end(c.dial())
 }
 
-// Everything stops at once and is started again.
+// This test repeatedly kills all nodes at once and restarts them.
 func TestGroupsAfterAPowerCut(t *testing.T) {
 	c := threeNodes(t)
 	g := c.crew(c.nodes[0])
@@ -43,7 +43,7 @@ func TestGroupsAfterAPowerCut(t *testing.T) {
 	g.end(c.dial())
 }
 
-// Members join, leave, and end without a word while nodes are killed.
+// Members join, leave and crash while nodes are killed.
 func TestGroupsWhoseMembersComeAndGo(t *testing.T) {
 	c := threeNodes(t)
 	g := c.crew(c.nodes[0])
@@ -61,7 +61,7 @@ func TestGroupsWhoseMembersComeAndGo(t *testing.T) {
 	g.end(c.dial())
 }
 
-// A coordinator that was paused wakes up.
+// The coordinator is paused and later resumes.
 func TestGroupsWhenACoordinatorWakesUp(t *testing.T) {
 	c := threeNodes(t)
 	g := c.crew(c.nodes[0])
@@ -76,7 +76,7 @@ func TestGroupsWhenACoordinatorWakesUp(t *testing.T) {
 	g.end(c.dial())
 }
 
-// A coordinator is cut off from the others, and members still ask it.
+// The coordinator is partitioned from the other nodes, but members can still reach it.
 func TestGroupsWhenACoordinatorIsCutOff(t *testing.T) {
 	c := threeNodes(t)
 	g := c.crew(c.nodes[0])
@@ -93,7 +93,7 @@ func TestGroupsWhenACoordinatorIsCutOff(t *testing.T) {
 	g.end(c.dial())
 }
 
-// The topic of a group is split and merged while nodes are killed.
+// The group's topic is split and merged while nodes are killed.
 func TestGroupsAmongSplits(t *testing.T) {
 	c := threeNodes(t)
 	g := c.crew(c.nodes[0])
@@ -112,8 +112,9 @@ func TestGroupsAmongSplits(t *testing.T) {
 	g.end(cl)
 }
 
-// A member that is cut off from the group is not given what others have read since, though its
-// node has it. It reaches no other node: its client would go on there, and it would be a member still.
+// A partitioned member must not receive records that other members have consumed since, even though its node
+// stores them. The member can dial only that node; otherwise its client would fail over and it would stay in
+// the group.
 func TestAMemberIsCutOffFromItsGroup(t *testing.T) {
 	c := threeNodes(t)
 	c.create(sharedTopic, c.nodes[0])
@@ -169,12 +170,12 @@ func TestAMemberIsCutOffFromItsGroup(t *testing.T) {
 	read(join(c.nodes[0]), records, records)
 	soon, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	_ = poll(soon, lost, 1) // it may say that the group cannot be asked
+	_ = poll(soon, lost, 1) // may fail because the coordinator is unreachable
 	c.heal()
 	read(lost, 1, records)
 }
 
-// Members come and go all the time, while ranges are split and merged.
+// Members continually join and leave while ranges are split and merged.
 func TestGroupsAmongChanges(t *testing.T) {
 	c := threeNodes(t)
 	g := c.crew(c.nodes[0])

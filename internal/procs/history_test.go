@@ -10,12 +10,12 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// A history is what clients asked of keys, when, and what they heard. It is linearizable
-// if each question can be given one moment between its beginning and its answer, so that
-// all answers are those of one broker that never fails. A write whose outcome is unknown
-// may have any later moment, also one after everything else.
+// A history lists the clients' key operations with their start times, end times and responses. It is
+// linearizable if each operation can be assigned an instant between its start and end, such that the responses
+// match a sequential execution. A write with an unknown outcome may take effect at any later instant, including
+// after all other operations.
 
-// verb is what is asked of a key.
+// verb is the type of a key operation.
 type verb uint8
 
 const (
@@ -28,33 +28,33 @@ const (
 
 func (v verb) String() string { return [...]string{"get", "put", "remove", "add", "sum"}[v] }
 
-// question is what a client asks.
+// keyRequest is the input of a key operation.
 type question struct {
 	key  string
 	verb verb
-	// value is that of a put, each of its own. absent and version are conditions.
+	// value is the unique value of a put. absent and version are the write's conditions.
 	value, version string
 	absent         bool
 	delta          int64
 }
 
-// reply is what it hears. A read without an answer says nothing, and neither does a write
-// that had no effect, unless that is because of its condition: these are left out.
+// reply is the output of a key operation. The history omits failed reads and writes that had no effect, except
+// for writes whose condition failed.
 type reply struct {
 	outcome outcome
-	// value is that of a get, empty if the key has none; version that of either.
+	// value is the result of a get, or empty if the key is absent. version is the version read or written.
 	value, version string
 	sum            int64
 }
 
-// content is what a key has. The version of a value is not known if that of its put was
-// not heard, until somebody reads it.
+// content is the model's state for one key. If a put's response was lost, the version is unknown until a get
+// returns it.
 type content struct {
 	value, version string
 	sum            int64
 }
 
-// next gives the content of a key after a question, and whether the reply is right.
+// next reports whether a is a valid response to q in state c, and returns the resulting state.
 func (c content) next(q *question, a *reply) (bool, content) {
 	switch q.verb {
 	case get:
@@ -78,7 +78,7 @@ func (c content) next(q *question, a *reply) (bool, content) {
 	return a.outcome == unknown, c
 }
 
-// asked is a question with its answer.
+// newOperation builds a history entry. An operation with an unknown outcome never ends.
 func asked(q question, from time.Duration, a reply, to time.Duration) porcupine.Operation {
 	if a.outcome == unknown {
 		to = math.MaxInt64
@@ -104,20 +104,20 @@ var keyModel = porcupine.Model{
 	Step: func(state, q, a any) (bool, any) { return state.(content).next(q.(*question), a.(*reply)) },
 }
 
-// linearizable says why a history is not, or nothing.
+// linearizable returns an error if the history is not linearizable or the check times out.
 func linearizable(all []porcupine.Operation) error {
 	const limit = 30 * time.Second
 	for _, part := range keyModel.Partition(all) {
 		if porcupine.CheckOperationsTimeout(keyModel, part, limit) == porcupine.Ok {
 			continue
 		}
-		res, info := porcupine.CheckOperationsVerbose(keyModel, part, limit) // that takes longer
+		res, info := porcupine.CheckOperationsVerbose(keyModel, part, limit) // slower, so used only after a failure
 		return fmt.Errorf("the history of a key is not linearizable (%s), of %d questions:\n%s", res, len(part), stuck(part, &info))
 	}
 	return nil
 }
 
-// stuck tells what comes around the place behind which no order can be found.
+// stuck formats the operations around the end of the longest linearizable prefix.
 func stuck(part []porcupine.Operation, info *porcupine.LinearizationInfo) string {
 	longest := 0
 	for _, partial := range info.PartialLinearizations()[0] {

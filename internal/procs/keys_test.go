@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Caches and counters are as if there were one broker that never fails, while whoever is
-// their leader is killed, also if the next one's clock is an hour behind.
+// Caches and counters must stay linearizable when their leader is killed, even if the next leader's clock is an
+// hour behind.
 func TestKeysAreLinearizableAmongKills(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -31,8 +31,8 @@ func TestKeysAreLinearizableAmongKills(t *testing.T) {
 	a.end()
 }
 
-// A leader that was paused and wakes up neither tells old values nor takes writes that
-// the next one does not have.
+// A leader that resumes after a pause must neither serve stale values nor acknowledge writes that its successor
+// lacks.
 func TestKeysAreLinearizableWhenAPrimaryWakesUp(t *testing.T) {
 	c := threeNodes(t)
 	a := c.ask(c.nodes[0])
@@ -48,7 +48,7 @@ func TestKeysAreLinearizableWhenAPrimaryWakesUp(t *testing.T) {
 	a.end()
 }
 
-// A leader that is cut off from the others is still asked by clients.
+// The leader is partitioned from the other nodes, but clients can still reach it.
 func TestKeysAreLinearizableWhenAPrimaryIsCutOff(t *testing.T) {
 	c := threeNodes(t)
 	a := c.ask(c.nodes[0])
@@ -65,7 +65,7 @@ func TestKeysAreLinearizableWhenAPrimaryIsCutOff(t *testing.T) {
 	a.end()
 }
 
-// Ranges are split and merged while nodes are killed. A watch is told each change.
+// Ranges are split and merged while nodes are killed. A watch must receive every change.
 func TestKeysAreLinearizableAmongSplits(t *testing.T) {
 	c := threeNodes(t)
 	a := c.ask(c.nodes[0])
@@ -86,8 +86,7 @@ func TestKeysAreLinearizableAmongSplits(t *testing.T) {
 	w.end(since)
 }
 
-// reshape changes the ranges of both topics. A change that is cut off by a kill may have
-// to be asked for again.
+// reshape applies a split or merge to both topics. It retries, because a kill may interrupt the change.
 func (a *askers) reshape(change func(context.Context, string, []byte) error) {
 	a.t.Helper()
 	for _, topic := range []string{cacheTopic, counterTopic} {
@@ -98,8 +97,7 @@ func (a *askers) reshape(change func(context.Context, string, []byte) error) {
 	}
 }
 
-// Who has seen a value expired does not see it again, also when the next leader's clock
-// is an hour behind.
+// A value that was observed as expired must not reappear, even if the next leader's clock is an hour behind.
 func TestWhatHasExpiredStaysSo(t *testing.T) {
 	c := threeNodes(t)
 	if _, err := c.dial(c.nodes[0]).CreateTopic(t.Context(), "c", client.TopicConfig{Type: "cache"}); err != nil {
@@ -144,8 +142,8 @@ func TestWhatHasExpiredStaysSo(t *testing.T) {
 	}
 }
 
-// Both topics are compacted all the time, while ranges are split and merged and nodes are
-// killed. At the end their logs have little that is dead.
+// Both topics are compacted continuously during splits, merges and kills. At the end, their logs must contain
+// little reclaimable data.
 func TestKeysAreLinearizableAmongCompactions(t *testing.T) {
 	c := threeNodes(t)
 	a := c.ask(c.nodes[0])
@@ -160,7 +158,7 @@ func TestKeysAreLinearizableAmongCompactions(t *testing.T) {
 		defer next.Stop()
 		for ctx.Err() == nil {
 			for _, topic := range []string{cacheTopic, counterTopic} {
-				_ = cl.CompactTopic(ctx, topic) // without a leader it cannot be
+				_ = cl.CompactTopic(ctx, topic) // fails while there is no leader
 			}
 			select {
 			case <-next.C:

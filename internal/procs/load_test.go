@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// outcome is what a producer heard of a record.
+// outcome is the result of a write as seen by the client.
 type outcome uint8
 
 const (
@@ -24,8 +24,7 @@ const (
 	unknown
 )
 
-// load writes records of a few keys, numbered for each key, and remembers what became of
-// them.
+// load is a producer workload. It writes records with per-key sequence numbers and tracks their outcomes.
 type load struct {
 	t        testing.TB
 	topic    string
@@ -33,31 +32,31 @@ type load struct {
 	producer *client.Producer
 	stopped  context.CancelFunc
 	over     chan struct{}
-	// pace has something for each record.
+	// pace must deliver one value for each record to be sent.
 	pace <-chan time.Time
 
 	mu sync.Mutex
-	// sent are the outcomes by key and number.
+	// sent holds the outcomes by key and sequence number.
 	sent   map[string][]outcome
 	counts [4]int
 	errs   []error
-	more   chan struct{} // closed and replaced by each outcome
+	more   chan struct{} // closed and replaced after each outcome
 }
 
-// keys is how many keys a load has, window how many of its records are on their way.
+// keys is the number of keys in a load. window is its maximum number of records in flight.
 const (
 	keys   = 16
 	window = 64
 )
 
-// write begins a load whose keys begin with a name.
+// write starts an unthrottled load whose keys have name as their prefix.
 func write(t *testing.T, cl *client.Client, topic, name string) *load {
 	atOnce := make(chan time.Time)
 	close(atOnce)
 	return trickle(t, cl, topic, name, atOnce)
 }
 
-// trickle is write at a pace.
+// trickle is like write, but sends one record per value received from pace.
 func trickle(t testing.TB, cl *client.Client, topic, name string, pace <-chan time.Time) *load {
 	ctx, stop := context.WithCancel(t.Context())
 	l := &load{
@@ -116,7 +115,7 @@ func (l *load) settle(key string, n int, err error) {
 	l.more = make(chan struct{})
 }
 
-// goesOn waits until a few hundred records more are acknowledged.
+// awaitProgress waits until a few hundred more records are acknowledged.
 func (l *load) goesOn() {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
@@ -136,7 +135,7 @@ func (l *load) goesOn() {
 	}
 }
 
-// end stops the load, and fails if a record was not acknowledged.
+// end stops the load and fails the test if any record was not acknowledged.
 func (l *load) end() {
 	l.t.Helper()
 	l.finish()
@@ -145,7 +144,7 @@ func (l *load) end() {
 	}
 }
 
-// finish stops the load; some of it may have failed.
+// finish stops the load and tolerates failed writes.
 func (l *load) finish() {
 	l.t.Helper()
 	l.stopped()
@@ -157,8 +156,8 @@ func (l *load) finish() {
 	}
 }
 
-// check reads the topic through each of some clients, and compares: each record that was
-// acknowledged is there once, in the order of its key, and nothing that was refused.
+// check reads the topic through each client. Every acknowledged record must appear exactly once and in key
+// order, and no rejected record may appear.
 func (l *load) check(clients ...*client.Client) {
 	l.t.Helper()
 	for i, cl := range clients {
@@ -175,14 +174,14 @@ func (l *load) compare(cl *client.Client) error {
 	if err != nil {
 		return err
 	}
-	next := map[string]int{} // by key, the number after the last one that was read
+	next := map[string]int{} // next expected sequence number per key
 	for rec, err := range reading.All() {
 		if err != nil {
 			return err
 		}
 		key := string(rec.Key)
 		if l.sent[key] == nil {
-			continue // it is of somebody else
+			continue // written by another load
 		}
 		n, err := strconv.Atoi(string(rec.Value))
 		if err != nil || n >= len(l.sent[key]) {
@@ -207,7 +206,7 @@ func (l *load) compare(cl *client.Client) error {
 	return nil
 }
 
-// skipped says whether records are missing that were acknowledged.
+// skipped returns an error if any record of key in [from, to) was acknowledged.
 func (l *load) skipped(key string, from, to int) error {
 	var lost []string
 	for n := from; n < to; n++ {

@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-// cut has nothing pass from one node to another, on the connections of either.
+// cut blocks traffic in one direction between two nodes, regardless of which node opened the connection.
 func (c *cluster) cut(from, to *machine) {
 	c.t.Helper()
 	from.fault("peer " + to.peer + " mute")
 	to.fault("peer " + from.peer + " deaf")
 }
 
-// heal has everything pass again.
+// heal removes all partitions.
 func (c *cluster) heal() {
 	c.t.Helper()
 	for _, m := range c.nodes {
@@ -21,8 +21,8 @@ func (c *cluster) heal() {
 	}
 }
 
-// The leader is cut off from the others, both ways, then so that it only hears, then so
-// that it is only heard. Clients reach all of them.
+// The leader is partitioned from the other nodes: first in both directions, then outbound only, then inbound
+// only. Clients can still reach all nodes.
 func TestAPrimaryIsCutOff(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
@@ -41,7 +41,7 @@ func TestAPrimaryIsCutOff(t *testing.T) {
 		l.goesOn()
 		c.heal()
 		c.status("three nodes again", whole(3))
-		// It is the leader again, if it is not still.
+		// Make p the leader again if it lost leadership.
 		if err := c.dial(p).ReassignTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
@@ -51,7 +51,7 @@ func TestAPrimaryIsCutOff(t *testing.T) {
 	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 }
 
-// Clocks that are an hour apart disturb nothing, also when one that is behind takes over.
+// Clock skew of an hour must be harmless, even when a node with a slow clock becomes the leader.
 func TestClocksAnHourApart(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)

@@ -10,32 +10,32 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// progress is how much those who share a topic are done with, and what has failed.
+// progress counts the completed records and the errors of a group or queue workload.
 type progress struct {
 	t     testing.TB
 	began time.Time
 	loads []*load
 
-	mu       sync.Mutex // also of what else they note
+	mu       sync.Mutex // also guards the fields of embedding types
 	done     int
-	more     chan struct{} // closed and replaced when more is done
+	more     chan struct{} // closed and replaced whenever done is updated
 	failures map[status.Code]int
 }
 
-// progress creates the shared topic, which is written to, and begins to count.
+// progress creates the shared topic, starts its producers and returns a new tracker.
 func (c *cluster) progress(primary *machine) *progress {
 	c.t.Helper()
 	return &progress{t: c.t, loads: c.share(primary), began: time.Now(), more: make(chan struct{}), failures: map[status.Code]int{}}
 }
 
-// count counts records that are done with. The caller has the lock.
+// count adds n completed records. The caller must hold p.mu.
 func (p *progress) count(n int) {
 	p.done += n
 	close(p.more)
 	p.more = make(chan struct{})
 }
 
-// failed notes an error, which is one of the test if no fault explains it.
+// failed counts err, and fails the test if an injected fault cannot explain it.
 func (p *progress) failed(what string, err error) {
 	if err == nil {
 		return
@@ -50,7 +50,7 @@ func (p *progress) failed(what string, err error) {
 	}
 }
 
-// goOn waits until some records more are done with.
+// awaitProgress waits until 300 more records are completed.
 func (p *progress) goOn() {
 	p.t.Helper()
 	const some = 300

@@ -17,8 +17,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Whoever coordinates a queue is killed: what was settled stays so, nobody gets a record that
-// another one has, and none is forgotten.
+// While coordinators are killed, acknowledged records must stay acknowledged, no record may be leased to two
+// consumers at once, and no record may be lost.
 func TestQueuesAmongKills(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -35,7 +35,7 @@ func TestQueuesAmongKills(t *testing.T) {
 	w.end(c.dial())
 }
 
-// Everything stops at once and is started again.
+// This test repeatedly kills all nodes at once and restarts them.
 func TestQueuesAfterAPowerCut(t *testing.T) {
 	c := threeNodes(t)
 	w := c.consume(c.nodes[0], "key")
@@ -48,8 +48,8 @@ func TestQueuesAfterAPowerCut(t *testing.T) {
 	w.end(c.dial())
 }
 
-// A coordinator that was paused and wakes up hands out nothing that is another one's by then,
-// and settles nothing that the next one does not know of.
+// A coordinator that resumes after a pause must neither deliver records that are now leased elsewhere nor
+// accept acks that its successor does not see.
 func TestQueuesWhenACoordinatorWakesUp(t *testing.T) {
 	c := threeNodes(t)
 	w := c.consume(c.nodes[0], "none")
@@ -64,7 +64,7 @@ func TestQueuesWhenACoordinatorWakesUp(t *testing.T) {
 	w.end(c.dial())
 }
 
-// A coordinator that is cut off from the others is still asked by consumers.
+// The coordinator is partitioned from the other nodes, but consumers can still reach it.
 func TestQueuesWhenACoordinatorIsCutOff(t *testing.T) {
 	c := threeNodes(t)
 	w := c.consume(c.nodes[0], "none")
@@ -81,8 +81,8 @@ func TestQueuesWhenACoordinatorIsCutOff(t *testing.T) {
 	w.end(c.dial())
 }
 
-// The topic of a queue is split and merged while its coordinators are killed. The records of a key
-// are handed out one after the other.
+// The queue's topic is split and merged while coordinators are killed. The records of each key must be
+// delivered one at a time, in order.
 func TestQueuesAmongSplits(t *testing.T) {
 	c := threeNodes(t)
 	w := c.consume(c.nodes[0], "key")
@@ -101,8 +101,7 @@ func TestQueuesAmongSplits(t *testing.T) {
 	w.end(cl)
 }
 
-// reshape changes the ranges of the shared topic. A change that is cut off by a kill may have
-// to be asked for again.
+// reshape applies a split or merge to the shared topic. It retries, because a kill may interrupt the change.
 func (c *cluster) reshape(change func(context.Context, string, []byte) error) {
 	c.t.Helper()
 	eventually(c.t, "a split or merge", func() bool {
@@ -111,8 +110,8 @@ func (c *cluster) reshape(change func(context.Context, string, []byte) error) {
 	})
 }
 
-// Records that nobody can work on become dead letters, each once, and are appended again once
-// when that is asked for, while whoever coordinates the queue is killed.
+// While coordinators are killed, records that exhaust their attempts must be dead-lettered exactly once and
+// redriven exactly once.
 func TestDeadLettersAmongKills(t *testing.T) {
 	c := threeNodes(t)
 	cl := c.dial()
@@ -169,7 +168,7 @@ func TestDeadLettersAmongKills(t *testing.T) {
 		})
 		killed.Wait()
 		c.restart(m)
-		next := c.nodes[round+1] // which coordinates by now
+		next := c.nodes[round+1] // the current coordinator
 		c.letters(queue, want, next)
 		if round == 0 {
 			if err := cl.SplitTopic(t.Context(), sharedTopic, nil); err != nil {
@@ -180,7 +179,7 @@ func TestDeadLettersAmongKills(t *testing.T) {
 	}
 }
 
-// letters checks which dead letters a queue has, and has them appended again while a node is killed.
+// checkRedrive verifies the queue's dead letters, and redrives them while a node is killed.
 func (c *cluster) letters(queue *client.Queue, want map[string]int, kill *machine) {
 	t := c.t
 	t.Helper()
@@ -198,7 +197,7 @@ func (c *cluster) letters(queue *client.Queue, want map[string]int, kill *machin
 	}
 	var killed sync.WaitGroup
 	killed.Go(kill.Kill)
-	// An answer that is lost may be followed by one that they are no dead letters any more.
+	// If a response is lost, the retry may find that the dead letters are already gone.
 	if err := queue.Redrive(t.Context(), ids...); err != nil && status.CodeOf(err) != status.KeyNotFound {
 		t.Fatal(err)
 	}
@@ -223,8 +222,8 @@ func (c *cluster) letters(queue *client.Queue, want map[string]int, kill *machin
 	}
 }
 
-// A record that was given back for a moment comes back soon, also when the next coordinator's
-// clock is an hour behind.
+// A record nacked with a short delay must be redelivered soon, even if the next coordinator's clock is an hour
+// behind.
 func TestADelayIsOneForAllClocks(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -259,8 +258,8 @@ func TestADelayIsOneForAllClocks(t *testing.T) {
 	}
 }
 
-// Consumers wait for longer than nodes wait for each other, at any node: there was nothing, and
-// that is no error.
+// A claim on an empty queue may wait longer than the timeout between nodes. On any node, it must return no
+// records and no error.
 func TestConsumersWaitAtAnEmptyQueue(t *testing.T) {
 	c := threeNodes(t)
 	c.create(sharedTopic, c.nodes[0])
@@ -278,8 +277,8 @@ func TestConsumersWaitAtAnEmptyQueue(t *testing.T) {
 	waiting.Wait()
 }
 
-// Consumers that have given up waiting, or whose program has ended, are given nothing: the next
-// record is for the one who is there.
+// A consumer that cancelled its claim or disconnected must not be assigned records. The next record goes to an
+// active consumer as its first attempt.
 func TestConsumersWhoHaveGoneAreGivenNothing(t *testing.T) {
 	c := threeNodes(t)
 	c.create(sharedTopic, c.nodes[0])
@@ -310,8 +309,8 @@ func TestConsumersWhoHaveGoneAreGivenNothing(t *testing.T) {
 	}
 }
 
-// A dead letter that was thrown away does not come back with the next coordinator, which may have
-// to write the rest of them.
+// A discarded dead letter must not reappear after a failover, even if the new coordinator has to finish writing
+// the other dead letters.
 func TestDeadLettersThatWereDiscardedStayAway(t *testing.T) {
 	c := threeNodes(t)
 	c.create(sharedTopic, c.nodes[0])
@@ -370,8 +369,8 @@ func TestDeadLettersThatWereDiscardedStayAway(t *testing.T) {
 	}
 }
 
-// An ack is sent again because no quorum could hear of the first one: a record of the schedule is
-// settled by it as any other, also for the next coordinator.
+// An ack of a scheduled record fails for lack of a quorum and is retried. The retry must complete the record
+// durably, so that the next coordinator does not redeliver it.
 func TestAScheduledRecordIsAckedAgain(t *testing.T) {
 	c := threeNodes(t)
 	c.create(sharedTopic, c.nodes[0])

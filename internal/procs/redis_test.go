@@ -17,15 +17,16 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// redisClient speaks to one node as clients of Redis do, and remembers what it was told.
+// redisClient is a minimal RESP client for one node. It records the responses to its writes.
 type redisClient struct {
 	name, addr string
 	conn       net.Conn
 	in         *bufio.Reader
 
 	mu sync.Mutex
-	// made counts the rounds of which all was answered. sets and adds are what was, with the ids of entries; counts are the
-	// answers to INCR, and unknown how many had none.
+	// made counts the rounds in which every command succeeded. sets holds the acknowledged SET keys, and adds
+	// maps acknowledged XADD values to their entry IDs. counts holds the INCR results, and unknown counts the
+	// INCRs with an ambiguous outcome.
 	made    int
 	sets    []string
 	adds    map[string]string
@@ -33,10 +34,10 @@ type redisClient struct {
 	unknown int
 }
 
-// errNoEffect says that a command was not carried out, and will not be.
+// errNoEffect means that a command was not executed and never will be.
 var errNoEffect = errors.New("the command had no effect")
 
-// do sends a command and gives its answer, the items of an array one after the other.
+// do sends a command and returns its response, with arrays flattened.
 func (r *redisClient) do(args ...string) ([]string, error) {
 	if r.conn == nil {
 		conn, err := net.Dial("tcp", r.addr)
@@ -82,7 +83,7 @@ func (r *redisClient) answer(items []string) ([]string, error) {
 	case '$':
 		text := ""
 		if n >= 0 {
-			text, err = r.in.ReadString('\n') // no value of this test has a line end
+			text, err = r.in.ReadString('\n') // values in this test contain no newlines
 		}
 		return append(items, strings.TrimSuffix(text, "\r\n")), err
 	case '*':
@@ -96,7 +97,7 @@ func (r *redisClient) answer(items []string) ([]string, error) {
 	return append(items, line[1:]), nil
 }
 
-// write makes writes of each kind until ctx ends.
+// write sends SET, INCR and XADD in a loop until ctx is done.
 func (r *redisClient) write(ctx context.Context) {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
@@ -130,8 +131,8 @@ func (r *redisClient) write(ctx context.Context) {
 	}
 }
 
-// What clients of Redis were told is there when leaders are killed: no string and no entry is lost, and no increment is
-// lost or counted twice.
+// Acknowledged Redis writes must survive leader kills. No string or stream entry may be lost, and no increment
+// may be lost or applied twice.
 func TestRedisClientsLoseNothingAmongKills(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, dir: t.TempDir()}
@@ -147,7 +148,7 @@ func TestRedisClientsLoseNothingAmongKills(t *testing.T) {
 		}
 	}
 	c.start(c.nodes...)
-	// The first node may have made the topics before the others were there.
+	// The first node may have created the topics before the others joined.
 	healthy := func(s *client.ClusterStatus) bool { return whole(3)(s) && s.UnhealthyTopics == 0 }
 	c.status("three nodes with copies of all", healthy)
 	for _, r := range clients {
@@ -183,7 +184,7 @@ func TestRedisClientsLoseNothingAmongKills(t *testing.T) {
 	checkRedis(t, clients)
 }
 
-// checkRedis compares what clients were told with what is there.
+// checkRedis compares the clients' recorded responses with the stored data.
 func checkRedis(t *testing.T, clients []*redisClient) {
 	asker := &redisClient{addr: clients[0].addr}
 	ask := func(args ...string) (items []string) {
@@ -195,7 +196,7 @@ func checkRedis(t *testing.T, clients []*redisClient) {
 		})
 		return items
 	}
-	entries := map[string]string{} // values to ids
+	entries := map[string]string{} // value to entry ID
 	list := ask("xrange", "stream", "-", "+")
 	for i := 0; i+2 < len(list); i += 3 {
 		if entries[list[i+2]] != "" {

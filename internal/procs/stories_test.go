@@ -9,8 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Whoever is killed comes back, and the next one is killed: the leader and each of its
-// followers.
+// This test kills and restarts each node in turn, starting with the leader.
 func TestKilledNodesLoseNothing(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
@@ -26,8 +25,7 @@ func TestKilledNodesLoseNothing(t *testing.T) {
 	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 }
 
-// A client that never tries again does not notice that a follower is killed, paused, or
-// has a disk that hangs.
+// A client that does not retry must see no errors when a follower is killed, is paused or has a hung disk.
 func TestAFollowerThatFailsIsNotNoticed(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
@@ -55,13 +53,12 @@ func TestAFollowerThatFailsIsNotNoticed(t *testing.T) {
 	some()
 }
 
-// A paused leader is replaced. When it wakes up, what it acknowledges is in the log of
-// the one that has the range by then.
+// A paused leader is replaced. Any write that it acknowledges after resuming must be in the new leader's log.
 func TestAPausedPrimaryWakesUp(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
 	l := write(t, c.dial(c.nodes[1], c.nodes[2]), "t", "k")
-	own := write(t, c.dial(c.nodes[0]), "t", "own") // some of it waits in the sockets of the paused one
+	own := write(t, c.dial(c.nodes[0]), "t", "own") // some of these writes wait in the paused node's sockets
 	for _, m := range []*machine{c.nodes[0], c.nodes[1]} {
 		l.goesOn()
 		own.goesOn()
@@ -78,7 +75,7 @@ func TestAPausedPrimaryWakesUp(t *testing.T) {
 	own.check(c.dial())
 }
 
-// Everything stops at once and is started again.
+// This test repeatedly kills all nodes at once and restarts them.
 func TestAPowerCutOfAllNodesLosesNothing(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[1])
@@ -93,8 +90,8 @@ func TestAPowerCutOfAllNodesLosesNothing(t *testing.T) {
 	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 }
 
-// With one node of three nothing is acknowledged, and that is said in time. With the
-// second one it goes on by itself.
+// With one of three nodes running, writes must fail promptly. They must resume automatically when a second node
+// returns.
 func TestAQuorumIsLostAndRegained(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
@@ -110,8 +107,8 @@ func TestAQuorumIsLostAndRegained(t *testing.T) {
 	l.end()
 }
 
-// Without a majority of the control plane nothing is created or rolled, but what has its
-// quorum goes on, here a topic with one copy. Its segments grow until they can be rolled.
+// Without a control plane majority, topics cannot be created and segments cannot roll. A range that still has
+// its own quorum, here a single replica, must keep accepting writes. Its segment grows until it can roll again.
 func TestTopicsGoOnWithoutAControlPlane(t *testing.T) {
 	c := threeNodes(t)
 	cl := c.dial(c.nodes[0])
@@ -148,7 +145,7 @@ func TestTopicsGoOnWithoutAControlPlane(t *testing.T) {
 	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]))
 }
 
-// One node becomes three while it is written to. All of its topic becomes redundant.
+// A single node grows to three under write load. The whole topic, including old data, must become replicated.
 func TestAClusterGrowsFromOneNodeToThree(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -187,7 +184,7 @@ func TestSplitsAndMergesAmongKills(t *testing.T) {
 	l := write(t, cl, "t", "k")
 	change := func(f func() error) {
 		t.Helper()
-		// A change that is cut off by a kill may have to be asked for again.
+		// A split or merge that is interrupted by a kill may need a retry.
 		eventually(t, "a split or merge", func() bool {
 			err := f()
 			return err == nil || status.CodeOf(err) == status.InvalidArgument
@@ -208,8 +205,8 @@ func TestSplitsAndMergesAmongKills(t *testing.T) {
 	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 }
 
-// A disk that hangs does not count. With one of three the others acknowledge, be it that
-// of the leader; with two nobody does, until one goes on.
+// A hung disk must not count toward the quorum. Writes succeed with one of three disks hung, even the leader's.
+// With two hung, they stall until one recovers.
 func TestADiskThatHangsDoesNotCount(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
@@ -227,7 +224,7 @@ func TestADiskThatHangsDoesNotCount(t *testing.T) {
 	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 }
 
-// refused has one record written without a second try, which must not be acknowledged.
+// expectWriteFails writes one record without retries and expects one of the given error codes.
 func (c *cluster) refused(topic string, codes ...status.Code) {
 	c.t.Helper()
 	_, err := c.dial(c.nodes[0]).Produce(c.t.Context(), topic, record.Record{Key: []byte("refused"), Value: []byte("v")})

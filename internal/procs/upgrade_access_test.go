@@ -30,7 +30,8 @@ func releasedLevel(t *testing.T, cl *client.Client) int {
 	return 3
 }
 
-// releasedData is Redis data, a Durable Stream and idempotent writes that grow by one step in each round.
+// releasedData is a workload of Redis data, a Durable Stream and idempotent writes. Each round adds one item to
+// each.
 type releasedData struct {
 	c      *cluster
 	rounds int

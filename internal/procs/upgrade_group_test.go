@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// The members of a group go on while a released cluster goes over to this build node by node, and its
-// topic is split and merged. What the old nodes cannot read is not committed before they have gone.
+// A group must keep consuming during a rolling upgrade from a released build, while its topic is split and
+// merged. No state that the old nodes cannot read may be committed until they are gone.
 func TestAGroupOutlivesAnUpgrade(t *testing.T) {
 	released := os.Getenv("QUIRE_RELEASED")
 	if released == "" {
@@ -42,7 +42,7 @@ func TestAGroupOutlivesAnUpgrade(t *testing.T) {
 		g.goOn()
 		c.reshape(merge)
 	}
-	for range 3 { // there may be one range left, which all of them share
+	for range 3 { // may leave a single range that all members share
 		c.reshape(merge)
 	}
 	g.goOn()

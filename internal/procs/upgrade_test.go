@@ -14,9 +14,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A cluster of a released build, the program that QUIRE_RELEASED names, goes over to this one
-// node by node, while everybody works, and then to TLS between its nodes. What the old nodes do not
-// know is refused until all of them have gone.
+// This test performs a rolling upgrade under load from the binary in QUIRE_RELEASED to the current build, and
+// then enables TLS between the nodes. New features must be rejected until the last old node is gone.
 func TestAReleasedClusterIsUpgradedUnderLoad(t *testing.T) {
 	released := os.Getenv("QUIRE_RELEASED")
 	if released == "" {
@@ -50,7 +49,7 @@ func TestAReleasedClusterIsUpgradedUnderLoad(t *testing.T) {
 	}
 	l := write(t, cl, "t", "k")
 	rounds := 0
-	// everybody does what the released nodes know as well.
+	// everybody exercises, through each node, the features that the released build also supports.
 	everybody := func() {
 		t.Helper()
 		rounds++
@@ -89,7 +88,7 @@ func TestAReleasedClusterIsUpgradedUnderLoad(t *testing.T) {
 		m.released, m.extra = "", []string{"--secret", secret}
 		c.restart(m)
 		everybody()
-		if i == len(c.nodes)-1 || level > 1 { // later releases know the setting and vnodes
+		if i == len(c.nodes)-1 || level > 1 { // later releases support the setting and vnodes
 			continue
 		}
 		_, err := c.dial(m).CreateTopic(ctx, "new", client.TopicConfig{Settings: map[string]string{"duplicate-window": "1m"}})
@@ -108,7 +107,7 @@ func TestAReleasedClusterIsUpgradedUnderLoad(t *testing.T) {
 	must("a new setting", err)
 	must("further vnodes", cl.GrowVnodes(ctx, 4))
 	everybody()
-	// Then its nodes go over to TLS between each other, in the same way.
+	// Enable TLS between the nodes with another rolling restart.
 	for _, m := range c.nodes {
 		if err := m.Stop(patience); err != nil {
 			t.Fatal(err)

@@ -10,7 +10,8 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// The whole cluster is killed while its catalog grows, again and again. Producers go on, and each topic is there once.
+// All nodes are repeatedly killed while the catalog is adding vnodes. Producers must continue, and each topic
+// must exist exactly once.
 func TestVnodesGrowThroughKillsOfAllNodes(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[1])
@@ -24,7 +25,7 @@ func TestVnodesGrowThroughKillsOfAllNodes(t *testing.T) {
 			want = append(want, name)
 		}
 		var growing sync.WaitGroup
-		growing.Go(func() { _ = cl.GrowVnodes(ctx, to) }) // the end shows what came of it
+		growing.Go(func() { _ = cl.GrowVnodes(ctx, to) }) // the result is checked below
 		for began, deadline := false, time.Now().Add(patience); !began && time.Now().Before(deadline); {
 			s, _ := cl.ClusterStatus(ctx)
 			began = len(s.Vnodes) > to/2

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/reading/keytable"
 )
 
-// watcher watches the cache that is asked, from the values on that are there.
+// watcher watches the cache of a keyWorkload, starting with its existing values.
 type watcher struct {
 	a    *askers
 	cl   *client.Client
@@ -17,13 +17,13 @@ type watcher struct {
 	over sync.WaitGroup
 
 	mu      sync.Mutex
-	listed  bool // the values are told
+	listed  bool // the initial values have been received
 	changes map[string][]client.Change
 	last    map[string]keytable.Version
 	more    chan struct{}
 }
 
-// watch begins to watch, and returns when it was told the values.
+// watch starts a watcher and waits until it has received the initial values.
 func (a *askers) watch(cl *client.Client) *watcher {
 	a.t.Helper()
 	ctx, stop := context.WithCancel(a.t.Context())
@@ -48,7 +48,7 @@ func (a *askers) watch(cl *client.Client) *watcher {
 	return w
 }
 
-// take notes a change. Those of a key come in the order of their versions.
+// take records a change and checks that each key's versions increase.
 func (w *watcher) take(c *client.Change) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -70,7 +70,7 @@ func (w *watcher) take(c *client.Change) {
 	w.more = make(chan struct{})
 }
 
-// until waits for what the watch has told.
+// until waits until f returns true. It calls f with w.mu held, after each change.
 func (w *watcher) until(what string, f func() bool) {
 	w.a.t.Helper()
 	ctx, cancel := context.WithTimeout(w.a.t.Context(), patience)
@@ -90,8 +90,8 @@ func (w *watcher) until(what string, f func() bool) {
 	}
 }
 
-// end compares what was told with what the clients wrote since a moment, when the watch
-// had begun. They have ended.
+// end checks that the watch delivered every successful write that started at or after since. The clients must
+// have stopped.
 func (w *watcher) end(since int64) {
 	t := w.a.t
 	t.Helper()

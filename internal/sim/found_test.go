@@ -26,7 +26,7 @@ func TestLongRunRegressions(t *testing.T) {
 	}
 }
 
-// Seeds that have found something among many thousands, and what that was.
+// Each of these seeds once exposed the bug described next to it.
 func TestWhatOnceWasFound(t *testing.T) {
 	for _, c := range []struct {
 		seed  uint64

@@ -12,10 +12,11 @@ import (
 	"testing"
 )
 
-// searchVariable has the seeds of all guards looked for again, and written.
+// searchVariable is the environment variable that makes the test search for new seeds for all rules and write
+// them out.
 const searchVariable = "QUIRE_SIM_SEARCH"
 
-// searched is how many seeds may pass before a rule that is not kept is noticed.
+// searched is the maximum number of seeds tried for each disabled rule.
 const searched = 1000
 
 const (
@@ -23,8 +24,8 @@ const (
 	evidence  = "../../docs/rules.md"
 )
 
-// elsewhere are rules that the simulation does not need, or not within so many seeds, and
-// what shows them instead.
+// elsewhere lists the rules whose removal this simulation does not detect within the search limit, each with
+// the test that covers it instead.
 var elsewhere = map[string]string{
 	"C5 a context of a read is used once":               "consensus.TestContextsOfReadsAreNeverUsedTwice",
 	"R4 how the segment ended is read from the catalog": "the simulation of internal/quorum",
@@ -33,11 +34,11 @@ var elsewhere = map[string]string{
 	"R9 a refusal is current":                           "leader.TestARefusalWithoutALeaseWaitsForACommit",
 }
 
-// guard is a rule, and the first seed that notices when it is not kept.
+// guard is a rule and the first seed that fails when the rule is disabled.
 type guard struct {
 	rule   string
 	seed   uint64
-	broken string // what was seen to be broken first
+	broken string // the first invariant violated
 }
 
 func TestEachRuleIsNeeded(t *testing.T) {
@@ -92,7 +93,7 @@ func lookFor(t *testing.T, rules []string) (found []guard) {
 
 var namedFirst = regexp.MustCompile(`^seed \d+: (I\d+|[RSPCK]\d*):`)
 
-// invariant names what an error says is broken.
+// invariant returns the name of the invariant that err reports as violated.
 func invariant(err error) string {
 	if m := namedFirst.FindStringSubmatch(err.Error()); m != nil {
 		return m[1]
@@ -123,8 +124,8 @@ func readGuards(t *testing.T) (list []guard) {
 	return list
 }
 
-// holdTable compares the table of guards in docs/rules.md, or writes both it and the
-// file of seeds.
+// checkGuardTable compares list with the table in docs/rules.md. If they differ and write is set, it rewrites
+// the table and the seed file.
 func holdTable(t *testing.T, list []guard, write bool) {
 	var file, table bytes.Buffer
 	table.WriteString("| rule | seed | broken |\n|---|---|---|\n")

@@ -8,8 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/catalog"
 )
 
-// shortFaults let the tests stay below a minute on one core; internal/sim/cmd runs any
-// number of seeds.
+// shortFaults is a fault phase short enough to keep the tests under a minute on one core. Use internal/sim/cmd
+// for longer searches.
 const shortFaults = 15 * time.Second
 
 func TestAClusterKeepsItsPromisesUnderFaults(t *testing.T) {
