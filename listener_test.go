@@ -7,7 +7,7 @@ import (
 )
 
 // This test only validates the addresses and does not listen on them.
-func TestOtherHostsReachABrokerOnlyIfThatIsMeant(t *testing.T) {
+func TestNonLoopbackListenerRequiresInsecure(t *testing.T) {
 	for _, addr := range []string{":4600", "0.0.0.0:4600", "[::]:4600"} {
 		var closed, opened config
 		WithListener(addr)(&closed)

@@ -54,7 +54,7 @@ func ExampleWithListener() {
 	// Output: orders
 }
 
-func TestABrokerListensWhereItIsToldAndOnlyThen(t *testing.T) {
+func TestBrokerListensOnlyWithListener(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -99,12 +99,12 @@ func (b *Broker) Done() <-chan struct{} { return b.node.Done() }
 func (b *Broker) Err() error { return b.node.Err() }
 
 // drainTimeout is how long Close waits for requests in flight.
-const drainTime = 10 * time.Second
+const drainTimeout = 10 * time.Second
 
 // Close waits up to 10 seconds for requests in flight, stops the broker and releases the data directory. It is
 // idempotent.
 func (b *Broker) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), drainTime)
+	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	_ = b.server.Shutdown(ctx) // connections that do not drain in time are closed
 	b.coordinator.Close()

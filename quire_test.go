@@ -71,7 +71,7 @@ func mustOpen(t *testing.T, dir string) (*quire.Broker, *client.Client) {
 }
 
 // A cursor stays valid when an embedded broker is reopened on the same directory.
-func TestAnEmbeddedBrokerKeepsRecordsAndCursors(t *testing.T) {
+func TestEmbeddedBrokerKeepsRecordsAndCursors(t *testing.T) {
 	dir, ctx := t.TempDir(), context.Background()
 	b, c := mustOpen(t, dir)
 	if _, err := c.CreateTopic(ctx, "t", client.TopicConfig{}); err != nil {
@@ -106,7 +106,7 @@ func TestAnEmbeddedBrokerKeepsRecordsAndCursors(t *testing.T) {
 	}
 }
 
-func TestADirectoryIsOpenOnce(t *testing.T) {
+func TestOpenLocksDirectory(t *testing.T) {
 	dir := t.TempDir()
 	b, _ := mustOpen(t, dir)
 	_, err := quire.Open(dir)
@@ -125,7 +125,7 @@ func TestADirectoryIsOpenOnce(t *testing.T) {
 }
 
 // After the broker is closed, both single calls and long-running operations fail instead of waiting for it.
-func TestClosingTheBrokerEndsItsClients(t *testing.T) {
+func TestBrokerCloseEndsClients(t *testing.T) {
 	b, c := mustOpen(t, t.TempDir())
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()

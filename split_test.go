@@ -12,7 +12,7 @@ import (
 )
 
 // A producer adapts to a split. Every record is written once and in key order, and callbacks run in Send order.
-func TestAProducerGoesOnWhileItsTopicIsSplit(t *testing.T) {
+func TestProducerContinuesDuringSplit(t *testing.T) {
 	b, err := quire.Open(t.TempDir())
 	if err != nil {
 		t.Fatal(err)

@@ -51,7 +51,7 @@ type AccessToken struct {
 //
 // The URL lists this client's addresses and the addresses of other nodes, so it keeps working while a node is
 // down.
-func (c *Client) Grant(ctx context.Context, a Access, life time.Duration) (url string, asked bool, err error) {
+func (c *Client) Grant(ctx context.Context, a Access, life time.Duration) (url string, authRequired bool, err error) {
 	m, err := c.access(ctx, &quirev1.AccessRequest{
 		Action: quirev1.AccessRequest_ACTION_CREATE, Name: a.Name, Role: a.Role, Allow: a.Allow, Roles: a.Roles, External: a.External,
 		ExpiresS: uint64(max(life, 0) / time.Second), Tenant: a.Tenant, Quota: a.Quota,
@@ -106,7 +106,7 @@ func (c *Client) ExplainAccess(ctx context.Context, name, right, topic string) (
 // Authority returns the cluster's CA certificate in PEM format, for programs that need it as a file. It fails
 // with [status.NotSupported] if the connection does not use TLS.
 func (c *Client) Authority(ctx context.Context) ([]byte, error) {
-	p := patienceOf(ctx)
+	p := newRetryState(ctx)
 	cn, err := c.link.get(ctx, &p)
 	if err != nil {
 		return nil, err
@@ -125,7 +125,7 @@ func (c *Client) access(ctx context.Context, req *quirev1.AccessRequest, doing s
 		level = 3
 	}
 	_, err := c.do(ctx, call{
-		typ: wire.TypeAccessRequest, req: req, want: wire.TypeAccessResponse, resp: resp, level: level, doing: doing,
+		typ: wire.TypeAccessRequest, req: req, want: wire.TypeAccessResponse, resp: resp, level: level, op: doing,
 	})
 	return resp, err
 }

@@ -12,7 +12,7 @@ import (
 // Addresses advertised by a broker may be unreachable or belong to another server, so each advertisement
 // replaces the previous one.
 type addresses struct {
-	given []string
+	seeds []string
 	// order lists each address once, with the most recently failed ones last.
 	order []string
 	// cluster is the ID of the cluster that advertised the non-seed addresses.
@@ -20,7 +20,7 @@ type addresses struct {
 }
 
 func newAddresses(given []string) addresses {
-	a := addresses{given: given}
+	a := addresses{seeds: given}
 	a.add(given)
 	return a
 }
@@ -28,17 +28,17 @@ func newAddresses(given []string) addresses {
 // learn replaces the advertised addresses with the ones in m. It shuffles them so that the clients of a failed
 // broker spread over the remaining brokers.
 func (a *addresses) learn(m *quirev1.Brokers) {
-	var told []string
+	var advertised []string
 	if a.cluster = m.GetCluster(); a.cluster != "" {
 		others := m.Others[:min(len(m.Others), wire.MaxBrokers)]
-		told = append(slices.Clone(others), m.Self)
+		advertised = append(slices.Clone(others), m.Self)
 	}
-	told = slices.DeleteFunc(told, func(addr string) bool { return addr == "" || len(addr) > wire.MaxAddr })
-	rand.Shuffle(len(told), func(i, j int) { told[i], told[j] = told[j], told[i] })
+	advertised = slices.DeleteFunc(advertised, func(addr string) bool { return addr == "" || len(addr) > wire.MaxAddr })
+	rand.Shuffle(len(advertised), func(i, j int) { advertised[i], advertised[j] = advertised[j], advertised[i] })
 	a.order = slices.DeleteFunc(a.order, func(addr string) bool {
-		return !a.isGiven(addr) && !slices.Contains(told, addr)
+		return !a.isSeed(addr) && !slices.Contains(advertised, addr)
 	})
-	a.add(told)
+	a.add(advertised)
 }
 
 func (a *addresses) add(more []string) {
@@ -49,16 +49,16 @@ func (a *addresses) add(more []string) {
 	}
 }
 
-func (a *addresses) isGiven(addr string) bool { return slices.Contains(a.given, addr) }
+func (a *addresses) isSeed(addr string) bool { return slices.Contains(a.seeds, addr) }
 
 // deprioritize moves the failed addresses to the end of the list.
-func (a *addresses) postpone(failed []string) {
+func (a *addresses) deprioritize(failed []string) {
 	isFailed := func(addr string) bool { return slices.Contains(failed, addr) }
 	last := slices.DeleteFunc(slices.Clone(a.order), func(addr string) bool { return !isFailed(addr) })
 	a.order = append(slices.DeleteFunc(a.order, isFailed), last...)
 }
 
 // hasOther reports whether the list contains an address other than the given ones.
-func (a *addresses) beside(these []string) bool {
+func (a *addresses) hasOther(these []string) bool {
 	return slices.ContainsFunc(a.order, func(addr string) bool { return !slices.Contains(these, addr) })
 }

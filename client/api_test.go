@@ -12,7 +12,7 @@ import (
 )
 
 // The public API must not use types that users cannot import.
-func TestNoExportedSignatureMentionsAnInternalPackage(t *testing.T) {
+func TestPublicAPIHasNoInternalTypes(t *testing.T) {
 	entries, err := os.ReadDir(".")
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func TestNoExportedSignatureMentionsAnInternalPackage(t *testing.T) {
 		}
 		internal := internalNames(t, f)
 		for _, decl := range f.Decls {
-			for _, node := range shown(decl) {
+			for _, node := range publicNodes(decl) {
 				exported++
 				ast.Inspect(node, func(n ast.Node) bool {
 					if sel, ok := n.(*ast.SelectorExpr); ok {
@@ -70,7 +70,7 @@ func internalNames(t *testing.T, f *ast.File) map[string]bool {
 // publicNodes returns the parts of a declaration that users see: signatures, exported fields of exported types,
 // and the types of exported variables. A constant's value may come from any package, as long as its type is a
 // basic one.
-func shown(decl ast.Decl) (nodes []ast.Node) {
+func publicNodes(decl ast.Decl) (nodes []ast.Node) {
 	switch d := decl.(type) {
 	case *ast.FuncDecl:
 		if d.Name.IsExported() && (d.Recv == nil || exportedType(d.Recv.List[0].Type)) {
@@ -81,7 +81,7 @@ func shown(decl ast.Decl) (nodes []ast.Node) {
 			switch s := spec.(type) {
 			case *ast.TypeSpec:
 				if s.Name.IsExported() {
-					nodes = append(nodes, shownType(s.Type)...)
+					nodes = append(nodes, publicTypeNodes(s.Type)...)
 				}
 			case *ast.ValueSpec:
 				if s.Names[0].IsExported() && (s.Type != nil || d.Tok == token.VAR) {
@@ -94,7 +94,7 @@ func shown(decl ast.Decl) (nodes []ast.Node) {
 }
 
 // publicTypeNodes omits the unexported members of a struct or interface.
-func shownType(t ast.Expr) (nodes []ast.Node) {
+func publicTypeNodes(t ast.Expr) (nodes []ast.Node) {
 	var fields *ast.FieldList
 	switch t := t.(type) {
 	case *ast.StructType:

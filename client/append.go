@@ -37,10 +37,10 @@ func (c *Client) Append(ctx context.Context, topic string, recs []record.Record,
 			typ:     wire.TypeProduceRequest,
 			req:     &quirev1.ProduceRequest{Topic: topic, IfAbsent: p.m.IfAbsent, IfVersion: p.m.IfVersion},
 			payload: payload, level: levelOfRecords(recs),
-			want:  wire.TypeProduceResponse,
-			resp:  &resp,
-			final: true,
-			doing: "appending to " + topic + "; the records may have been written",
+			want:           wire.TypeProduceResponse,
+			resp:           &resp,
+			conditionFinal: true,
+			op:             "appending to " + topic + "; the records may have been written",
 		}, err
 	})
 	c.reportShortWindow(topic, resp.ShortWindowUs)

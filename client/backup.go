@@ -28,13 +28,13 @@ const maxBackupChunk = 1 << 20
 func (c *Client) BackupCatalog(ctx context.Context, topic, after string) (BackupCatalog, error) {
 	var resp quirev1.BackupCatalogResponse
 	_, err := c.do(ctx, call{
-		typ:   wire.TypeBackupCatalogRequest,
-		req:   &quirev1.BackupCatalogRequest{Topic: topic, After: after},
-		want:  wire.TypeBackupCatalogResponse,
-		resp:  &resp,
-		level: 2,
-		again: always,
-		doing: "asking what is to be backed up",
+		typ:     wire.TypeBackupCatalogRequest,
+		req:     &quirev1.BackupCatalogRequest{Topic: topic, After: after},
+		want:    wire.TypeBackupCatalogResponse,
+		resp:    &resp,
+		level:   2,
+		retries: unlimitedRetries,
+		op:      "asking what is to be backed up",
 	})
 	if err != nil {
 		return BackupCatalog{}, err
@@ -75,13 +75,13 @@ type BackupRecords struct {
 func (c *Client) BackupRecords(ctx context.Context, p BackupPart) (BackupRecords, error) {
 	var resp quirev1.BackupRecordsResponse
 	_, err := c.do(ctx, call{
-		typ:   wire.TypeBackupRecordsRequest,
-		req:   &quirev1.BackupRecordsRequest{Topic: p.Topic, Log: p.Log, File: p.File, From: p.From, End: p.End},
-		want:  wire.TypeBackupRecordsResponse,
-		resp:  &resp,
-		level: 2,
-		again: always,
-		doing: "reading what is to be backed up",
+		typ:     wire.TypeBackupRecordsRequest,
+		req:     &quirev1.BackupRecordsRequest{Topic: p.Topic, Log: p.Log, File: p.File, From: p.From, End: p.End},
+		want:    wire.TypeBackupRecordsResponse,
+		resp:    &resp,
+		level:   2,
+		retries: unlimitedRetries,
+		op:      "reading what is to be backed up",
 	})
 	return BackupRecords{resp.Gone, resp.End, resp.Batches, resp.Lost}, err
 }
@@ -92,13 +92,13 @@ func (c *Client) BackupRecords(ctx context.Context, p BackupPart) (BackupRecords
 func (c *Client) BackupAccess(ctx context.Context, after string) (page []byte, next string, err error) {
 	var resp quirev1.AccessResponse
 	_, err = c.do(ctx, call{
-		typ:   wire.TypeAccessRequest,
-		req:   &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_EXPORT, Name: after},
-		want:  wire.TypeAccessResponse,
-		resp:  &resp,
-		level: 4,
-		again: always,
-		doing: "reading tenants and identities for a backup",
+		typ:     wire.TypeAccessRequest,
+		req:     &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_EXPORT, Name: after},
+		want:    wire.TypeAccessResponse,
+		resp:    &resp,
+		level:   4,
+		retries: unlimitedRetries,
+		op:      "reading tenants and identities for a backup",
 	})
 	return resp.Export, resp.Next, err
 }
@@ -127,7 +127,7 @@ func (c *Client) putBackupKey(ctx context.Context, key []byte) error {
 		want:  wire.TypeAccessResponse,
 		resp:  new(quirev1.AccessResponse),
 		level: 4,
-		doing: "changing the backup key",
+		op:    "changing the backup key",
 	})
 	return err
 }

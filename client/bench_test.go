@@ -116,7 +116,7 @@ func BenchmarkSendToRanges(b *testing.B) {
 				cuts[i] = uint64(i+1) * (math.MaxUint64/uint64(ranges) + 1)
 			}
 			p.mu.Lock()
-			p.learn(cuts)
+			p.setBoundaries(cuts)
 			p.mu.Unlock()
 			r := benchRecord()
 			random := rand.New(rand.NewPCG(1, 2))

@@ -21,7 +21,7 @@ func background(f func() error) <-chan error {
 	return done
 }
 
-func TestALongPollBlocksNobody(t *testing.T) {
+func TestLongPollDoesNotBlockOtherRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -50,7 +50,7 @@ func TestALongPollBlocksNobody(t *testing.T) {
 	})
 }
 
-func TestALateAnswerLeavesTheCallersMemoryAlone(t *testing.T) {
+func TestLateResponseIsDiscarded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -59,7 +59,7 @@ func TestALateAnswerLeavesTheCallersMemoryAlone(t *testing.T) {
 		done := background(func() error {
 			_, err := c.do(ctx, call{
 				typ: wire.TypeWriteKeyRequest, req: &quirev1.WriteKeyRequest{}, want: wire.TypeWriteKeyResponse, resp: &resp,
-				doing: "writing to %s", topic: "visits",
+				op: "writing to %s", topic: "visits",
 			})
 			return err
 		})
@@ -75,7 +75,7 @@ func TestALateAnswerLeavesTheCallersMemoryAlone(t *testing.T) {
 	})
 }
 
-func TestACanceledLongPollIsCanceledAtTheBroker(t *testing.T) {
+func TestLongPollCancellationReachesBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -105,7 +105,7 @@ func TestACanceledLongPollIsCanceledAtTheBroker(t *testing.T) {
 	})
 }
 
-func TestADeadlineEndsARequestWithTimeout(t *testing.T) {
+func TestRequestDeadlineReturnsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -124,7 +124,7 @@ func TestADeadlineEndsARequestWithTimeout(t *testing.T) {
 	})
 }
 
-func TestAReadIsRepeatedWhenTheConnectionBreaks(t *testing.T) {
+func TestReadIsRetriedAfterDisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -144,7 +144,7 @@ func TestAReadIsRepeatedWhenTheConnectionBreaks(t *testing.T) {
 	})
 }
 
-func TestAWriteThatWasSentAndNotAnsweredIsUnknown(t *testing.T) {
+func TestUnacknowledgedWriteIsUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -162,7 +162,7 @@ func TestAWriteThatWasSentAndNotAnsweredIsUnknown(t *testing.T) {
 	})
 }
 
-func TestAWriteThatWasNotSentWholeIsSentAgain(t *testing.T) {
+func TestPartiallySentWriteIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -185,7 +185,7 @@ func TestAWriteThatWasNotSentWholeIsSentAgain(t *testing.T) {
 	})
 }
 
-func TestAWriteThatAStoppingBrokerDidNotBeginIsSentAgain(t *testing.T) {
+func TestWriteIsRetriedAfterGracefulClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -206,7 +206,7 @@ func TestAWriteThatAStoppingBrokerDidNotBeginIsSentAgain(t *testing.T) {
 	})
 }
 
-func TestAWriteIsRepeatedAsOftenAsItMay(t *testing.T) {
+func TestWriteRetriesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client(WithProduceRetries(2))
@@ -223,7 +223,7 @@ func TestAWriteIsRepeatedAsOftenAsItMay(t *testing.T) {
 	})
 }
 
-func TestAWriteThatMayHaveBeenMadeStaysUnknown(t *testing.T) {
+func TestAmbiguousWriteStaysUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client(WithProduceRetries(1))
@@ -245,7 +245,7 @@ func TestAWriteThatMayHaveBeenMadeStaysUnknown(t *testing.T) {
 	})
 }
 
-func TestAnOverloadedBrokerIsAskedAgainAFewTimes(t *testing.T) {
+func TestOverloadedBrokerIsRetriedBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -255,7 +255,7 @@ func TestAnOverloadedBrokerIsAskedAgainAFewTimes(t *testing.T) {
 		})
 		p := n.accept()
 		begin := time.Now()
-		for range refusedTries {
+		for range maxRejectedTries {
 			id, _ := p.produce()
 			p.refuse(id, status.Overloaded, "busy")
 		}
@@ -266,7 +266,7 @@ func TestAnOverloadedBrokerIsAskedAgainAFewTimes(t *testing.T) {
 	})
 }
 
-func TestABrokerThatCannotServeYetIsAskedUntilItDoes(t *testing.T) {
+func TestUnavailableBrokerIsRetriedUntilReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -288,7 +288,7 @@ func TestABrokerThatCannotServeYetIsAskedUntilItDoes(t *testing.T) {
 	})
 }
 
-func TestOtherRefusalsAreReportedAtOnce(t *testing.T) {
+func TestPermanentRejectionsAreNotRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -305,7 +305,7 @@ func TestOtherRefusalsAreReportedAtOnce(t *testing.T) {
 	})
 }
 
-func TestNoMoreRequestsAreInFlightThanTheBrokerAllows(t *testing.T) {
+func TestInFlightLimitIsRespected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.MaxInFlight = 2
@@ -342,7 +342,7 @@ func TestNoMoreRequestsAreInFlightThanTheBrokerAllows(t *testing.T) {
 	})
 }
 
-func TestARequestThatWaitsForItsTurnCanBeCanceledAndMovesToTheNextConnection(t *testing.T) {
+func TestQueuedRequestCancelsOrMovesToNextConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.MaxInFlight = 1
@@ -372,7 +372,7 @@ func TestARequestThatWaitsForItsTurnCanBeCanceledAndMovesToTheNextConnection(t *
 	})
 }
 
-func TestAnAnswerOutOfTheBlueEndsTheConnection(t *testing.T) {
+func TestUnsolicitedResponseClosesConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -391,7 +391,7 @@ func TestAnAnswerOutOfTheBlueEndsTheConnection(t *testing.T) {
 	})
 }
 
-func TestABrokerThatStopsReadingIsGivenUp(t *testing.T) {
+func TestStalledWriteClosesConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -413,7 +413,7 @@ func TestABrokerThatStopsReadingIsGivenUp(t *testing.T) {
 	})
 }
 
-func TestWhatIsOverTheLimitsIsRefusedBeforeItIsSent(t *testing.T) {
+func TestOversizedBatchIsRejectedLocally(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newNetwork(t).client() // no broker accepts the connection
 		for _, test := range []struct {

@@ -69,9 +69,9 @@ func (k *Cache) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Change, erro
 			return
 		}
 		defer sub.Close()
-		ctx = lasting(ctx, 0) // the initial read waits through outages, like the watch
-		told := map[string]keytable.Version{}
-		if w.Retained && !k.retained(ctx, &w, told, yield) {
+		ctx = withLongRunning(ctx, 0) // the initial read waits through outages, like the watch
+		seen := map[string]keytable.Version{}
+		if w.Retained && !k.retained(ctx, &w, seen, yield) {
 			return
 		}
 		for rec, err := range sub.All() {
@@ -81,8 +81,8 @@ func (k *Cache) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Change, erro
 				}
 				continue
 			}
-			version, kind := sub.walker.present()
-			if old, ok := told[string(rec.Key)]; ok && version.Compare(old) <= 0 {
+			version, kind := sub.walker.current()
+			if old, ok := seen[string(rec.Key)]; ok && version.Compare(old) <= 0 {
 				continue // already covered by the initial values
 			}
 			c := Change{Item: Item{Key: rec.Key, Value: rec.Value, Version: version.String(), Written: rec.AppendTime}}
@@ -98,7 +98,7 @@ func (k *Cache) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Change, erro
 }
 
 // retained yields the current values and records their versions. It reports whether the watch should continue.
-func (k *Cache) retained(ctx context.Context, w *WatchConfig, told map[string]keytable.Version, yield func(Change, error) bool) bool {
+func (k *Cache) retained(ctx context.Context, w *WatchConfig, seen map[string]keytable.Version, yield func(Change, error) bool) bool {
 	if !yield(Change{Kind: ResyncBegin}, nil) {
 		return false
 	}
@@ -107,7 +107,7 @@ func (k *Cache) retained(ctx context.Context, w *WatchConfig, told map[string]ke
 		if err != nil {
 			return yield(Change{}, status.New(status.ProtocolViolation, "a version of the broker's: %w", err))
 		}
-		told[string(item.Key)] = version
+		seen[string(item.Key)] = version
 		return yield(Change{Item: item}, nil)
 	}
 	if w.Key != nil {
@@ -132,7 +132,7 @@ func (k *Cache) retained(ctx context.Context, w *WatchConfig, told map[string]ke
 }
 
 // current returns the version and kind of the record most recently returned by next.
-func (w *walker) present() (keytable.Version, batch.RecordKind) {
+func (w *walker) current() (keytable.Version, batch.RecordKind) {
 	v := w.reader.Record()
 	return keytable.VersionOf(w.reader.Header(), v), v.Kind
 }

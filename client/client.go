@@ -12,15 +12,15 @@ import (
 // A Client multiplexes its requests over one connection. It opens additional connections when more than 512
 // long-running requests (subscriptions, group members and long polls) are active.
 type Client struct {
-	cfg   *config
-	link  *link
-	waits waits
+	cfg       *config
+	link      *link
+	longPolls longPollPool
 
 	// ctx is canceled by Close, which stops all tasks.
-	ctx    context.Context
-	cancel context.CancelFunc
-	tasks  *tasks.Group
-	signer signer
+	ctx       context.Context
+	cancel    context.CancelFunc
+	tasks     *tasks.Group
+	sequencer sequencer
 
 	throttle throttle
 }
@@ -46,11 +46,11 @@ func Dial(ctx context.Context, addr string, opts ...Option) (*Client, error) {
 	c := &Client{cfg: cfg, tasks: new(tasks.Group)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.link = newLink(c.ctx, cfg, c.tasks)
-	c.waits = waits{links: []*link{c.link}, taken: []int{0}}
+	c.longPolls = longPollPool{links: []*link{c.link}, taken: []int{0}}
 	if cfg.lazy {
 		return c, nil
 	}
-	if err := c.link.once(ctx); err != nil {
+	if err := c.link.connectOnce(ctx); err != nil {
 		_ = c.Close()
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func Dial(ctx context.Context, addr string, opts ...Option) (*Client, error) {
 // for the client's goroutines to exit, so it must not be called from a producer callback. Further calls do
 // nothing.
 func (c *Client) Close() error {
-	c.signer.farewell(c.ctx, c.link)
+	c.sequencer.releaseSession(c.ctx, c.link)
 	c.cancel()
 	c.tasks.Stop()
 	return nil

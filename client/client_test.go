@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestDialFailsAtOnceWhenNobodyIsThere(t *testing.T) {
+func TestDialFailsFastWithoutBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.refuse = func(string) error { return errors.New("connection refused") }
@@ -71,7 +71,7 @@ func TestDialTriesEachAddress(t *testing.T) {
 	})
 }
 
-func TestDialHasALimitForEachAddress(t *testing.T) {
+func TestDialTimesOutPerAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t) // dials succeed, but the handshake never completes
 		begin := time.Now()
@@ -90,7 +90,7 @@ func TestDialHasALimitForEachAddress(t *testing.T) {
 	})
 }
 
-func TestDialRefusesWhatIsNoBroker(t *testing.T) {
+func TestDialRejectsNonBroker(t *testing.T) {
 	for _, test := range []struct {
 		name   string
 		answer func(b *peer, id uint64)
@@ -135,7 +135,7 @@ func TestDialRefusesWhatIsNoBroker(t *testing.T) {
 	}
 }
 
-func TestARequestFailsWithAReasonWhenNoBrokerAnswersForLong(t *testing.T) {
+func TestRequestFailsAfterReconnectTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		rounds := 0
@@ -158,7 +158,7 @@ func TestARequestFailsWithAReasonWhenNoBrokerAnswersForLong(t *testing.T) {
 	})
 }
 
-func TestWithoutAReconnectTimeoutTheContextDecides(t *testing.T) {
+func TestZeroReconnectTimeoutDefersToContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.refuse = func(string) error { return errors.New("connection refused") }
@@ -172,7 +172,7 @@ func TestWithoutAReconnectTimeoutTheContextDecides(t *testing.T) {
 	})
 }
 
-func TestNobodyDialsWhileNobodyAsks(t *testing.T) {
+func TestIdleClientDoesNotDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -194,7 +194,7 @@ func TestNobodyDialsWhileNobodyAsks(t *testing.T) {
 	})
 }
 
-func TestCloseEndsWhatIsUnderWayAndWhatComes(t *testing.T) {
+func TestCloseFailsPendingAndLaterRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -229,7 +229,7 @@ func TestCloseEndsWhatIsUnderWayAndWhatComes(t *testing.T) {
 	})
 }
 
-func TestCloseEndsADialThatHangs(t *testing.T) {
+func TestCloseAbortsBlockedDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hang := func(ctx context.Context, _, _ string) (net.Conn, error) {
 			<-ctx.Done()
@@ -253,7 +253,7 @@ func TestCloseEndsADialThatHangs(t *testing.T) {
 	})
 }
 
-func TestDialRefusesOptionsOutOfBounds(t *testing.T) {
+func TestDialRejectsInvalidOptions(t *testing.T) {
 	for _, test := range []struct {
 		addr string
 		opt  Option

@@ -12,7 +12,7 @@ import (
 )
 
 // Close returns even without a broker, and reports for each record whether it may have been written.
-func TestCloseGivesUpWithoutABroker(t *testing.T) {
+func TestProducerCloseTimesOutWithoutBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t)
 		p := s.n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(1))
@@ -37,7 +37,7 @@ func TestCloseGivesUpWithoutABroker(t *testing.T) {
 
 // Close also stops waiting for an unresponsive broker. It keeps waiting while responses arrive or data is still
 // being sent.
-func TestCloseWaitsWhileRecordsAreAnswered(t *testing.T) {
+func TestProducerCloseWaitsWhileMakingProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(1))

@@ -96,13 +96,13 @@ func (c *Client) RemoveNodeAndLose(ctx context.Context, name string) error {
 func (c *Client) removeNode(ctx context.Context, req *quirev1.RemoveNodeRequest) error {
 	var resp quirev1.RemoveNodeResponse
 	_, err := c.do(ctx, call{
-		typ:   wire.TypeRemoveNodeRequest,
-		req:   req,
-		want:  wire.TypeRemoveNodeResponse,
-		resp:  &resp,
-		level: 2,
-		again: always,
-		doing: "removing node " + req.Name,
+		typ:     wire.TypeRemoveNodeRequest,
+		req:     req,
+		want:    wire.TypeRemoveNodeResponse,
+		resp:    &resp,
+		level:   2,
+		retries: unlimitedRetries,
+		op:      "removing node " + req.Name,
 	})
 	return err
 }
@@ -132,7 +132,7 @@ func (c *Client) CancelRebalance(ctx context.Context) error {
 func (c *Client) plan(ctx context.Context, req *quirev1.PlanRequest, doing string) error {
 	var resp quirev1.PlanResponse
 	_, err := c.do(ctx, call{
-		typ: wire.TypePlanRequest, req: req, want: wire.TypePlanResponse, resp: &resp, level: 2, again: always, doing: doing,
+		typ: wire.TypePlanRequest, req: req, want: wire.TypePlanResponse, resp: &resp, level: 2, retries: unlimitedRetries, op: doing,
 	})
 	return err
 }
@@ -141,12 +141,12 @@ func (c *Client) plan(ctx context.Context, req *quirev1.PlanRequest, doing strin
 func (c *Client) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	var m quirev1.ClusterStatusResponse
 	_, err := c.do(ctx, call{
-		typ:   wire.TypeClusterStatusRequest,
-		req:   &quirev1.ClusterStatusRequest{},
-		want:  wire.TypeClusterStatusResponse,
-		resp:  &m,
-		again: always,
-		doing: "asking for the status of the cluster",
+		typ:     wire.TypeClusterStatusRequest,
+		req:     &quirev1.ClusterStatusRequest{},
+		want:    wire.TypeClusterStatusResponse,
+		resp:    &m,
+		retries: unlimitedRetries,
+		op:      "asking for the status of the cluster",
 	})
 	s := ClusterStatus{
 		Cluster: m.Cluster, Led: m.Led, VotersWanted: int(m.VotersWanted),

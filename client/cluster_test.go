@@ -73,7 +73,7 @@ func (p *peer) pong() {
 	p.send(wire.TypePingResponse, p.next(wire.TypePingRequest).ID, &quirev1.PingResponse{})
 }
 
-func TestAClientOfOneAddressSurvivesTheLossOfItsBroker(t *testing.T) {
+func TestClientFailsOverToAdvertisedBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.Brokers = clusterOf("a:1", "b:2")
@@ -102,7 +102,7 @@ func TestAClientOfOneAddressSurvivesTheLossOfItsBroker(t *testing.T) {
 }
 
 // An advertised address may belong to an unrelated broker on the client's network.
-func TestABrokerOfAnotherClusterIsNotTaken(t *testing.T) {
+func TestBrokerOfOtherClusterIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.Brokers = clusterOf("", "127.0.0.1:4600")
@@ -122,7 +122,7 @@ func TestABrokerOfAnotherClusterIsNotTaken(t *testing.T) {
 	})
 }
 
-func TestAnAddressThatLeadsNowhereCostsLittle(t *testing.T) {
+func TestUnreachableAddressDelaysDialBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -137,7 +137,7 @@ func TestAnAddressThatLeadsNowhereCostsLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		for _, cost := range []time.Duration{2 * nextAfter, 0} { // the second dial starts with the working address
+		for _, cost := range []time.Duration{2 * dialStagger, 0} { // the second dial starts with the working address
 			begin := time.Now()
 			read := reads(t, c)
 			p := n.accept()
@@ -150,7 +150,7 @@ func TestAnAddressThatLeadsNowhereCostsLittle(t *testing.T) {
 }
 
 // An unreachable advertised address must not delay reconnecting to a seed broker that is restarting.
-func TestAWrongAddressKeepsNobodyFromTheRightOne(t *testing.T) {
+func TestBadAdvertisedAddressDoesNotBlockSeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.Brokers = clusterOf("", "nowhere:1")
@@ -176,13 +176,13 @@ func TestAWrongAddressKeepsNobodyFromTheRightOne(t *testing.T) {
 		synctest.Wait()
 		down.Store(false)
 		n.accept().serveRead(read)
-		if took := time.Since(begin); took > 3*toldTimeout/2 {
+		if took := time.Since(begin); took > 3*advertisedDialTimeout/2 {
 			t.Errorf("it took %v", took)
 		}
 	})
 }
 
-func TestASilentBrokerIsLeftForAnother(t *testing.T) {
+func TestSilentBrokerTriggersFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.Pings = true
@@ -208,7 +208,7 @@ func TestASilentBrokerIsLeftForAnother(t *testing.T) {
 	})
 }
 
-func TestALongPollOwesNothingWhilePingsAreAnswered(t *testing.T) {
+func TestLongPollSurvivesWhilePingsSucceed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.Pings = true
@@ -238,7 +238,7 @@ func TestALongPollOwesNothingWhilePingsAreAnswered(t *testing.T) {
 	})
 }
 
-func TestABrokerThatKnowsNoPingsMayBeSilent(t *testing.T) {
+func TestSilentBrokerWithoutPingsIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		read := reads(t, n.client())
@@ -253,7 +253,7 @@ func TestABrokerThatKnowsNoPingsMayBeSilent(t *testing.T) {
 }
 
 // A slow network is not a dead broker, even if sending a batch takes longer than the silence timeout.
-func TestABrokerThatTakesABatchSlowlyIsNotLeft(t *testing.T) {
+func TestSlowUploadDoesNotTriggerFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.Pings = true
@@ -266,7 +266,7 @@ func TestABrokerThatTakesABatchSlowlyIsNotLeft(t *testing.T) {
 		p.r = wire.NewReader(slow{p.nc}, wire.MaxFrame)
 		begin := time.Now()
 		id, _ := p.produce()
-		if took := time.Since(begin); took < 2*leaveAfter*beat {
+		if took := time.Since(begin); took < 2*disconnectAfter*tickInterval {
 			t.Fatalf("it took only %v", took)
 		}
 		p.ack(id)
@@ -284,7 +284,7 @@ func (s slow) Read(b []byte) (int, error) {
 	return s.Conn.Read(b[:min(len(b), 64<<10)])
 }
 
-func TestABrokerThatRefusesEverythingIsLeftForAnother(t *testing.T) {
+func TestUnavailableBrokerTriggersFailover(t *testing.T) {
 	for name, begin := range map[string]func(*testing.T, *Client) <-chan error{
 		"read": reads,
 		"write": func(t *testing.T, c *Client) <-chan error {
@@ -318,7 +318,7 @@ func TestABrokerThatRefusesEverythingIsLeftForAnother(t *testing.T) {
 				for f, err := p.r.Next(); err == nil; f, err = p.r.Next() {
 					p.refuse(f.ID, code, "cut off")
 				}
-				if took := time.Since(since); took < uselessAfter || took > uselessAfter+time.Second {
+				if took := time.Since(since); took < failoverAfter || took > failoverAfter+time.Second {
 					t.Errorf("left after %v", took)
 				}
 				p = n.accept()
@@ -342,7 +342,7 @@ func TestABrokerThatRefusesEverythingIsLeftForAnother(t *testing.T) {
 
 // A broker that has lost its cluster may not know the outcome of a request. Producers and idempotent calls
 // retry in that case.
-func TestWhatABrokerDoesNotKnowIsSentAgainWhereThatIsSafe(t *testing.T) {
+func TestUnknownOutcomeIsRetriedWhenSafe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -382,7 +382,7 @@ func TestWhatABrokerDoesNotKnowIsSentAgainWhereThatIsSafe(t *testing.T) {
 }
 
 // The client keeps a broker that serves some requests, or that is the only one known.
-func TestABrokerThatServesSomethingIsKept(t *testing.T) {
+func TestPartlyAvailableBrokerIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.Brokers = clusterOf("a:1", "b:2")
@@ -406,7 +406,7 @@ func TestABrokerThatServesSomethingIsKept(t *testing.T) {
 }
 
 // Most failovers take less than 3 seconds, and the client must resume soon afterwards.
-func TestAFailoverIsNoticedSoon(t *testing.T) {
+func TestClientResumesSoonAfterFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		read := reads(t, n.client())
@@ -423,7 +423,7 @@ func TestAFailoverIsNoticedSoon(t *testing.T) {
 	})
 }
 
-func TestTheAddressesOfAClientAreBounded(t *testing.T) {
+func TestAddressListIsBounded(t *testing.T) {
 	a := newAddresses([]string{"a:1", "b:2", "a:1"})
 	for round := range 3 {
 		m := clusterOf("b:2", "", string(make([]byte, wire.MaxAddr+1)))
@@ -432,7 +432,7 @@ func TestTheAddressesOfAClientAreBounded(t *testing.T) {
 		}
 		a.learn(m)
 		want(t, len(a.order), 2+wire.MaxBrokers-2)
-		a.postpone([]string{"a:1"})
+		a.deprioritize([]string{"a:1"})
 		want(t, a.order[len(a.order)-1], "a:1")
 	}
 	a.learn(nil) // a standalone broker

@@ -7,12 +7,12 @@ import "slices"
 func (p *Producer) complete(stopped <-chan struct{}) {
 	var c completion
 	for {
-		for c.some(p) {
+		for c.runCallbacks(p) {
 		}
 		select {
-		case <-p.settledAny:
+		case <-p.wakeCompleter:
 		case <-stopped:
-			for c.some(p) {
+			for c.runCallbacks(p) {
 			}
 			return
 		}
@@ -21,10 +21,10 @@ func (p *Producer) complete(stopped <-chan struct{}) {
 
 // completion is a group of spans whose callbacks run together. With many lanes, the records of a batch are
 // scattered through the Send order and spans are short, so many spans are dequeued per lock acquisition.
-type completion struct{ spans []completing }
+type completion struct{ spans []completedSpan }
 
 // completedSpan is a finished span and its callbacks.
-type completing struct {
+type completedSpan struct {
 	span
 	dones []func(error)
 	whole bool // this is the last span of its batch
@@ -35,8 +35,8 @@ const maxCompletion = 1024
 
 // runCallbacks runs the callbacks of up to maxCompletion finished spans at the front of the Send order. It
 // reports whether there were any.
-func (c *completion) some(p *Producer) bool {
-	c.take(p)
+func (c *completion) runCallbacks(p *Producer) bool {
+	c.dequeue(p)
 	if len(c.spans) == 0 {
 		return false
 	}
@@ -48,30 +48,30 @@ func (c *completion) some(p *Producer) bool {
 			}
 		}
 	}
-	c.settle(p)
+	c.finish(p)
 	return true
 }
 
 // dequeue moves finished spans from the front of p.order into c.
-func (c *completion) take(p *Producer) {
+func (c *completion) dequeue(p *Producer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, s := range p.order[:min(len(p.order), maxCompletion)] {
 		k := s.k
-		if k.state != settled {
+		if k.state != batchDone {
 			break
 		}
 		from := min(k.completed, len(k.dones))
 		k.completed += s.n
 		to := min(k.completed, len(k.dones))
-		c.spans = append(c.spans, completing{s, k.dones[from:to], k.completed == k.records})
+		c.spans = append(c.spans, completedSpan{s, k.dones[from:to], k.completed == k.records})
 	}
 	clear(p.order[:len(c.spans)])
 	p.order = p.order[len(c.spans):]
 }
 
 // finish updates the producer's counters after the callbacks have run, and releases buffer space.
-func (c *completion) settle(p *Producer) {
+func (c *completion) finish(p *Producer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i := range c.spans {
@@ -85,7 +85,7 @@ func (c *completion) settle(p *Producer) {
 		}
 		if s.whole {
 			p.buffered -= s.k.bytes
-			p.forget(s.k)
+			p.removePending(s.k)
 		}
 	}
 	p.wakeWaiters()
@@ -94,7 +94,7 @@ func (c *completion) settle(p *Producer) {
 }
 
 // removePending removes a completed batch from p.pending. The caller must hold p.mu.
-func (p *Producer) forget(k *pack) {
+func (p *Producer) removePending(k *producerBatch) {
 	if i := slices.Index(p.pending, k); i >= 0 {
 		p.pending = slices.Delete(p.pending, i, i+1)
 	}

@@ -24,10 +24,10 @@ const maxMessage = 64 << 10
 // coalesces queued frames into one write. The watchdog detects an unresponsive broker. When the connection
 // fails, the reader fails all outstanding requests.
 type conn struct {
-	nc     net.Conn
-	reader *wire.Reader
-	ear    *ear
-	out    outbox
+	nc       net.Conn
+	reader   *wire.Reader
+	activity *activityReader
+	out      outbox
 	// addrs holds the dialed and the advertised address of the broker.
 	addrs []string
 	// level is the highest feature level that the broker supports.
@@ -35,13 +35,13 @@ type conn struct {
 	// learn is called with the broker addresses that the broker advertises.
 	learn func(*quirev1.Brokers)
 	// onSuspect is called when the broker may be partitioned from its cluster.
-	doubted func()
+	onSuspect func()
 	// slots is a semaphore that enforces the broker's limit on requests in flight.
 	slots chan struct{}
 	// ended is closed when the connection stops accepting requests.
 	ended chan struct{}
 	// wakeWatchdog signals the watchdog that a request is outstanding.
-	asked chan struct{}
+	wakeWatchdog chan struct{}
 	// lent holds the read token while callers may read inline (see lend). The token is nil, or the error that
 	// ends the connection. recall signals the reader goroutine to take the token back.
 	lent        chan error
@@ -50,15 +50,15 @@ type conn struct {
 	// spare is a reply kept for reuse by the next call.
 	spare atomic.Pointer[reply]
 
-	mu      sync.Mutex
-	waiting map[uint64]*request
-	lastID  uint64
-	crowded bool // the last request overlapped with others
-	lone    int  // consecutive calls that overlapped with no other request
-	watched bool // the watchdog is running or disabled, and needs no wakeup
-	beats   int  // watchdog ticks so far
-	refused refusals
-	cause   error // the first error that ended the connection
+	mu         sync.Mutex
+	waiting    map[uint64]*request
+	lastID     uint64
+	overlapped bool // the last request overlapped with others
+	lone       int  // consecutive calls that overlapped with no other request
+	watched    bool // the watchdog is running or disabled, and needs no wakeup
+	ticks      int  // watchdog ticks so far
+	rejections rejectionStreak
+	cause      error // the first error that ended the connection
 }
 
 // request is an outstanding request on a conn.
@@ -76,36 +76,36 @@ type handler interface {
 	// handleFrame processes a response frame and reports whether it was the last one. The frame's message is
 	// valid only during the call, but its payload may be retained. An error means that the frame is invalid,
 	// and closes the connection.
-	answer(f wire.Frame) (last bool, err error)
+	handleFrame(f wire.Frame) (last bool, err error)
 	// fail ends the request with err, which is either the broker's error or a *brokenError. No more frames
 	// follow.
 	fail(err error)
 }
 
 // newConn returns a conn for a connection that has completed the handshake.
-func newConn(g *greeted, l *link) *conn {
+func newConn(g *dialedConn, l *link) *conn {
 	inFlight := int(min(g.hello.MaxInFlight, wire.MaxInFlight))
 	if inFlight == 0 {
 		inFlight = wire.MaxInFlight
 	}
 	cn := &conn{
-		nc:          g.nc,
-		reader:      g.reader,
-		ear:         g.ear,
-		addrs:       []string{g.addr, g.hello.GetBrokers().GetSelf()},
-		level:       g.hello.Level,
-		learn:       l.learn,
-		slots:       make(chan struct{}, inFlight),
-		ended:       make(chan struct{}),
-		asked:       make(chan struct{}, 1),
-		lent:        make(chan error, 1),
-		recall:      make(chan struct{}, 1),
-		interrupter: interrupter{acted: make(chan struct{}, 1)},
-		waiting:     make(map[uint64]*request),
-		lastID:      helloID,
-		watched:     !g.hello.Pings, // without ping support, silence does not indicate a failure
+		nc:           g.nc,
+		reader:       g.reader,
+		activity:     g.activity,
+		addrs:        []string{g.addr, g.hello.GetBrokers().GetSelf()},
+		level:        g.hello.Level,
+		learn:        l.learn,
+		slots:        make(chan struct{}, inFlight),
+		ended:        make(chan struct{}),
+		wakeWatchdog: make(chan struct{}, 1),
+		lent:         make(chan error, 1),
+		recall:       make(chan struct{}, 1),
+		interrupter:  interrupter{acted: make(chan struct{}, 1)},
+		waiting:      make(map[uint64]*request),
+		lastID:       helloID,
+		watched:      !g.hello.Pings, // without ping support, silence does not indicate a failure
 	}
-	cn.doubted = func() { l.tasks.Go(func() { l.inquire(cn) }) }
+	cn.onSuspect = func() { l.tasks.Go(func() { l.probe(cn) }) }
 	cn.out.init(g.nc)
 	return cn
 }
@@ -117,7 +117,7 @@ func (cn *conn) run(ctx context.Context) {
 	written := make(chan struct{})
 	go cn.write(written)
 	var watch sync.WaitGroup
-	watch.Go(cn.watch)
+	watch.Go(cn.watchdog)
 	cn.read(written)
 	watch.Wait()
 }
@@ -141,7 +141,7 @@ func (cn *conn) end(cause error) {
 	}
 	cn.cause = cause
 	close(cn.ended)
-	_ = transport.Cut(cn.nc)
+	_ = transport.Abort(cn.nc)
 }
 
 // start sends a request and registers h for its responses. It blocks while too many requests are in flight or
@@ -170,7 +170,7 @@ func (cn *conn) start(
 			return 0, contextError(ctx, "waiting for one of the requests in flight to end")
 		}
 	}
-	if err := cn.out.hold(ctx, cn.ended, len(payload)); err != nil {
+	if err := cn.out.reserve(ctx, cn.ended, len(payload)); err != nil {
 		<-cn.slots
 		if ctx.Err() != nil {
 			return 0, err
@@ -184,11 +184,11 @@ func (cn *conn) start(
 		return 0, &brokenError{cause: cn.cause}
 	}
 	id = cn.lastID + 1
-	r := &request{handler: h, began: cn.beats, due: cn.beats + patienceWith(typ, msg)}
+	r := &request{handler: h, began: cn.ticks, due: cn.ticks + expectedWaitTicks(typ, msg)}
 	// Callers that got their responses together tend to send their next requests together, so let them share a
 	// write.
-	alone := len(cn.waiting) == 0 && !cn.crowded
-	cn.crowded = len(cn.waiting) > 0
+	alone := len(cn.waiting) == 0 && !cn.overlapped
+	cn.overlapped = len(cn.waiting) > 0
 	cn.countLone(h)
 	// Enqueue under the lock, so that frames are sent in ID order.
 	if err := cn.out.put(typ, id, msg, payload, r, len(payload), alone); err != nil {
@@ -198,21 +198,21 @@ func (cn *conn) start(
 	cn.lastID, cn.waiting[id] = id, r
 	if !cn.watched {
 		cn.watched = true
-		signal(cn.asked)
+		signal(cn.wakeWatchdog)
 	}
 	return id, nil
 }
 
 // sendControl sends a small control frame for request id without waiting for a response. It does nothing on a
 // broken connection.
-func (cn *conn) tell(typ wire.Type, id uint64, msg wire.Message) {
+func (cn *conn) sendControl(typ wire.Type, id uint64, msg wire.Message) {
 	if !cn.broken() {
 		_ = cn.out.put(typ, id, msg, nil, nil, 0, false) // fails only for oversized messages
 	}
 }
 
 // cancel asks the broker to end request id early. The handler still receives the final frame or error.
-func (cn *conn) cancel(id uint64) { cn.tell(wire.TypeCancel, id, &quirev1.Cancel{}) }
+func (cn *conn) cancel(id uint64) { cn.sendControl(wire.TypeCancel, id, &quirev1.Cancel{}) }
 
 func (cn *conn) brokenBy(sent bool) *brokenError {
 	cn.mu.Lock()
@@ -277,12 +277,12 @@ func (cn *conn) dispatch(f wire.Frame) error {
 	cn.mu.Lock()
 	r, known := cn.waiting[f.ID], f.ID <= cn.lastID
 	if r != nil && f.Type != wire.TypeError {
-		cn.refused = refusals{served: cn.beats}
+		cn.rejections = rejectionStreak{served: cn.ticks}
 	}
 	cn.mu.Unlock()
 	switch {
 	case f.Type == wire.TypeError:
-		return cn.refuse(f, r)
+		return cn.handleError(f, r)
 	case f.Type == wire.TypePingResponse:
 		return nil // the watchdog has already seen the activity
 	case f.Type == wire.TypeBrokers:
@@ -293,7 +293,7 @@ func (cn *conn) dispatch(f wire.Frame) error {
 		cn.learn(&m)
 		return nil
 	case r != nil:
-		last, err := r.answer(f)
+		last, err := r.handleFrame(f)
 		if last && err == nil {
 			cn.forget(f.ID)
 		}
@@ -307,8 +307,8 @@ func (cn *conn) dispatch(f wire.Frame) error {
 
 // handleError processes an Error frame. It fails the request r or, for ID 0, returns the error that ends the
 // connection.
-func (cn *conn) refuse(f wire.Frame, r *request) error {
-	err := refused(f)
+func (cn *conn) handleError(f wire.Frame, r *request) error {
+	err := decodeError(f)
 	switch {
 	case f.ID == 0 && status.CodeOf(err) == status.Unavailable:
 		return &goodbyeError{err}
@@ -316,7 +316,7 @@ func (cn *conn) refuse(f wire.Frame, r *request) error {
 		return err
 	case r != nil:
 		cn.mu.Lock()
-		cn.refused.note(err, r.began, cn.beats)
+		cn.rejections.note(err, r.began, cn.ticks)
 		cn.mu.Unlock()
 		cn.forget(f.ID)
 		r.fail(err)
@@ -333,7 +333,7 @@ func (cn *conn) forget(id uint64) {
 }
 
 // decodeError returns the error carried by an Error frame.
-func refused(f wire.Frame) error {
+func decodeError(f wire.Frame) error {
 	var e quirev1.Error
 	if err := f.Unmarshal(&e); err != nil {
 		return err

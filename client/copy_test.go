@@ -10,7 +10,7 @@ import (
 
 // Reading a cache as a stream and writing the records to another cache copies it, including deletions and
 // expiry times.
-func TestACacheIsCopiedByItsStream(t *testing.T) {
+func TestCacheCanBeCopiedFromStream(t *testing.T) {
 	ctx := t.Context()
 	c, stop := open(ctx, "orders")
 	defer stop()

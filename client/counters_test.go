@@ -57,7 +57,7 @@ func ExampleCache_Touch() {
 	// Output: away, for an hour: true <nil>
 }
 
-func TestAWatchOfCountersBeginsWithTheSumsThatAreThere(t *testing.T) {
+func TestCounterWatchStartsWithCurrentSums(t *testing.T) {
 	c, stop := open(t.Context(), "orders")
 	defer stop()
 	if _, err := c.CreateTopic(t.Context(), "n", client.TopicConfig{Type: "counter"}); err != nil {

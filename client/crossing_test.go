@@ -121,7 +121,7 @@ func TestShortReadingsCrossSplitsAndMerges(t *testing.T) {
 	for name, read := range shortReadings {
 		t.Run(name, func(t *testing.T) {
 			from := client.Start()
-			crossing(t, (*restartable).reshape, func(ctx context.Context, c *client.Client, y *tally) error {
+			crossing(t, (*restartable).splitOrMerge, func(ctx context.Context, c *client.Client, y *tally) error {
 				next, err := read(ctx, c, from, y)
 				from = client.Cursor(next)
 				return err
@@ -132,9 +132,9 @@ func TestShortReadingsCrossSplitsAndMerges(t *testing.T) {
 
 // Members join and leave while ranges are split and merged and the broker restarts. No member blocks forever on
 // a part of a range that another member has read.
-func TestAGroupCrossesSplitsAndMerges(t *testing.T) {
+func TestGroupCrossesSplitsAndMerges(t *testing.T) {
 	crossing(t, func(r *restartable, round int) {
-		if r.reshape(round); round%5 >= 3 {
+		if r.splitOrMerge(round); round%5 >= 3 {
 			r.restart()
 		}
 	}, func(ctx context.Context, c *client.Client, y *tally) error {
@@ -170,8 +170,8 @@ func (y *tally) member(ctx context.Context, c *client.Client) error {
 }
 
 // A queue delivers each record once while ranges are split and merged.
-func TestAQueueCrossesSplitsAndMerges(t *testing.T) {
-	crossing(t, (*restartable).reshape, func(ctx context.Context, c *client.Client, y *tally) error {
+func TestQueueCrossesSplitsAndMerges(t *testing.T) {
+	crossing(t, (*restartable).splitOrMerge, func(ctx context.Context, c *client.Client, y *tally) error {
 		y.unordered = true
 		q := c.Queue("numbers", "q")
 		jobs, err := q.Claim(ctx, y.few(), client.WaitFor(50*time.Millisecond))

@@ -33,9 +33,9 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 		for after := ""; ; {
 			var page quirev1.ListDeadLettersResponse
 			_, err := q.c.do(ctx, call{
-				typ: wire.TypeListDeadLettersRequest, want: wire.TypeListDeadLettersResponse, resp: &page, again: always,
-				req:   &quirev1.ListDeadLettersRequest{Topic: q.topic, Queue: q.name, After: after},
-				doing: "listing dead letters of queue " + q.name + " of " + q.topic,
+				typ: wire.TypeListDeadLettersRequest, want: wire.TypeListDeadLettersResponse, resp: &page, retries: unlimitedRetries,
+				req: &quirev1.ListDeadLettersRequest{Topic: q.topic, Queue: q.name, After: after},
+				op:  "listing dead letters of queue " + q.name + " of " + q.topic,
 			})
 			if err != nil {
 				yield(DeadLetter{}, err)
@@ -72,12 +72,12 @@ func (q *Queue) Discard(ctx context.Context, ids ...string) error {
 func (q *Queue) settleDead(ctx context.Context, redrive bool, ids []string) error {
 	var res quirev1.SettleDeadLettersResponse
 	request := call{
-		typ: wire.TypeSettleDeadLettersRequest, want: wire.TypeSettleDeadLettersResponse, resp: &res, again: settleTries,
-		req:   &quirev1.SettleDeadLettersRequest{Topic: q.topic, Queue: q.name, Ids: ids, Redrive: redrive},
-		doing: "settling dead letters of queue " + q.name + " of " + q.topic,
+		typ: wire.TypeSettleDeadLettersRequest, want: wire.TypeSettleDeadLettersResponse, resp: &res, retries: settleTries,
+		req: &quirev1.SettleDeadLettersRequest{Topic: q.topic, Queue: q.name, Ids: ids, Redrive: redrive},
+		op:  "settling dead letters of queue " + q.name + " of " + q.topic,
 	}
-	_, err := q.c.tryAll(ctx, &request)
-	if request.unknown {
+	_, err := q.c.doWithRetries(ctx, &request)
+	if request.ambiguous {
 		err = afterUnknown(err)
 	}
 	if err != nil || len(res.Unknown) == 0 {
@@ -88,7 +88,7 @@ func (q *Queue) settleDead(ctx context.Context, redrive bool, ids []string) erro
 		done = "discarded"
 	}
 	none := counted(len(res.Unknown), "id names no dead letter", "ids name no dead letters")
-	if request.unknown {
+	if request.ambiguous {
 		return status.New(status.Unknown, "%s any more: an earlier try, which had no answer, may have %s them", none, done)
 	}
 	return status.New(status.DeadLetterNotFound, "%s, the first is %q; %d of %d are %s",

@@ -114,7 +114,7 @@ type walker struct {
 	begun  bool
 	reader batch.Reader
 	// decompressed indicates that returned records alias the reader's buffer, so the reader must not be reused.
-	packed bool
+	decompressed bool
 
 	headers []record.Header // arena for the headers of upcoming records
 	names   []string        // header names of the previous record
@@ -164,13 +164,13 @@ func (w *walker) next() (rec record.Record, at place, ok bool, err error) {
 // open starts reading the first remaining slice.
 func (w *walker) open() error {
 	s := w.slices[0]
-	if w.packed {
-		w.reader, w.packed = batch.Reader{}, false
+	if w.decompressed {
+		w.reader, w.decompressed = batch.Reader{}, false
 	}
 	if err := w.reader.Reset(s.batch); err != nil {
 		return w.damaged(err)
 	}
-	w.packed = w.reader.Header().Compression != batch.None
+	w.decompressed = w.reader.Header().Compression != batch.None
 	w.reader.Skip(s.skip)
 	w.left, w.begun = s.take, true
 	return nil
@@ -203,7 +203,7 @@ func (w *walker) record(v *batch.View) record.Record {
 func (w *walker) headersOf(v *batch.View) []record.Header {
 	n := v.NumHeaders()
 	if cap(w.headers)-len(w.headers) < n {
-		w.headers = make([]record.Header, 0, max(n, headerRoom))
+		w.headers = make([]record.Header, 0, max(n, headerArenaSize))
 	}
 	from, i := len(w.headers), 0
 	for key, value := range v.Headers() {
@@ -220,4 +220,4 @@ func (w *walker) headersOf(v *batch.View) []record.Header {
 }
 
 // headerArenaSize is the number of headers allocated at a time.
-const headerRoom = 256
+const headerArenaSize = 256

@@ -15,15 +15,15 @@ import (
 
 // dialStagger is the delay before the next address is dialed in parallel, so that an unreachable address costs
 // little time.
-const nextAfter = 300 * time.Millisecond
+const dialStagger = 300 * time.Millisecond
 
 // advertisedDialTimeout is the initial dial timeout for an address learned from a broker.
-const toldTimeout = time.Second
+const advertisedDialTimeout = time.Second
 
 // attempt is the result of dialing one address.
 type attempt struct {
 	addr string
-	*greeted
+	*dialedConn
 	err error
 }
 
@@ -33,7 +33,7 @@ func (l *link) connect() (*conn, error) {
 	ctx, cancel := context.WithCancel(l.ctx)
 	defer cancel()
 	addrs := l.list()
-	g, tried, err := l.first(ctx, addrs)
+	g, tried, err := l.dialFirst(ctx, addrs)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (l *link) connect() (*conn, error) {
 
 // dialFirst dials addrs with staggered starts. It returns the first connection to complete its handshake, and
 // the number of addresses tried.
-func (l *link) first(ctx context.Context, addrs []string) (g *greeted, tried int, err error) {
+func (l *link) dialFirst(ctx context.Context, addrs []string) (g *dialedConn, tried int, err error) {
 	answers := make(chan attempt)
 	var failure error
 	for ended := 0; ended < len(addrs); {
@@ -53,12 +53,12 @@ func (l *link) first(ctx context.Context, addrs []string) (g *greeted, tried int
 				return nil, tried, closedError("client")
 			}
 			tried++
-			late = time.After(nextAfter)
+			late = time.After(dialStagger)
 		}
 		select {
 		case a := <-answers:
 			if a.err == nil {
-				return a.greeted, tried, nil
+				return a.dialedConn, tried, nil
 			}
 			ended++
 			failure = l.worse(failure, a)
@@ -76,7 +76,7 @@ var errNowhere = errors.New("the addresses that a broker has told lead nowhere")
 // try dials addr and sends the result on the channel. It closes the connection if the result is no longer
 // needed.
 func (l *link) try(ctx context.Context, addr string, answers chan<- attempt) {
-	g, err := greet(ctx, l.cfg, addr, l.timeout(addr))
+	g, err := dialBroker(ctx, l.cfg, addr, l.timeout(addr))
 	if err == nil {
 		if err = l.check(g); err != nil {
 			_ = g.nc.Close()
@@ -96,27 +96,27 @@ func (l *link) try(ctx context.Context, addr string, answers chan<- attempt) {
 func (l *link) timeout(addr string) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.addrs.isGiven(addr) {
+	if l.addrs.isSeed(addr) {
 		return l.cfg.dialTimeout
 	}
-	return min(toldTimeout+2*l.pause, l.cfg.dialTimeout)
+	return min(advertisedDialTimeout+2*l.pause, l.cfg.dialTimeout)
 }
 
 // check rejects a broker of a different cluster unless its address is a seed. An advertised address may resolve
 // to an unrelated broker on the client's network.
-func (l *link) check(g *greeted) error {
+func (l *link) check(g *dialedConn) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.addrs.isGiven(g.addr) || g.hello.GetBrokers().GetCluster() == l.addrs.cluster {
+	if l.addrs.isSeed(g.addr) || g.hello.GetBrokers().GetCluster() == l.addrs.cluster {
 		return nil
 	}
 	return status.New(status.Unavailable, "%s is of another cluster", g.addr)
 }
 
 // adopt starts serving the connection g and deprioritizes the other addresses that were tried.
-func (l *link) adopt(g *greeted, tried []string) (*conn, error) {
+func (l *link) adopt(g *dialedConn, tried []string) (*conn, error) {
 	l.mu.Lock()
-	l.addrs.postpone(slices.DeleteFunc(tried, func(addr string) bool { return addr == g.addr }))
+	l.addrs.deprioritize(slices.DeleteFunc(tried, func(addr string) bool { return addr == g.addr }))
 	l.addrs.learn(g.hello.Brokers)
 	l.mu.Unlock()
 	cn := newConn(g, l)
@@ -145,8 +145,8 @@ func (l *link) known() []string {
 func (l *link) list() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.conn != nil && l.conn.left() {
-		l.addrs.postpone(l.conn.addrs)
+	if l.conn != nil && l.conn.abandoned() {
+		l.addrs.deprioritize(l.conn.addrs)
 	}
 	return slices.Clone(l.addrs.order)
 }
@@ -156,7 +156,7 @@ func (l *link) list() []string {
 func (l *link) worse(failure error, a attempt) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.addrs.isGiven(a.addr) || final(failure) {
+	if !l.addrs.isSeed(a.addr) || isPermanent(failure) {
 		return failure
 	}
 	return a.err

@@ -9,24 +9,24 @@ import (
 )
 
 // straddles reports whether the key range of k spans several lanes.
-func (p *Producer) straddles(k *pack) bool {
-	return len(p.cuts) > 0 && p.laneAt(k.keyRange.First) != p.laneAt(k.keyRange.Last)
+func (p *Producer) straddles(k *producerBatch) bool {
+	return len(p.boundaries) > 0 && p.laneAt(k.keyRange.First) != p.laneAt(k.keyRange.Last)
 }
 
 // divide replaces k in p.pending with one batch per lane, and returns the first. All parts start in the state
 // batchRetrying, so they are sent before any new batch. The caller must hold p.mu.
-func (p *Producer) divide(k *pack) *pack {
+func (p *Producer) divide(k *producerBatch) *producerBatch {
 	if k.builder != nil {
 		k.payload = k.builder.Finish()
-		p.spare(k)
+		p.releaseBuilder(k)
 	}
 	var r batch.Reader
 	if err := r.Reset(k.payload); err != nil {
 		panic("client: a producer cannot read its own batch: " + err.Error())
 	}
-	var parts []*pack
-	byLane := map[int]*pack{}
-	homes := make([]*pack, 0, k.records)
+	var parts []*producerBatch
+	byLane := map[int]*producerBatch{}
+	homes := make([]*producerBatch, 0, k.records)
 	as := batch.Producer{ID: p.id, Session: p.session, KeyRange: keyspace.Full()}
 	for r.Next() {
 		v := r.Record()
@@ -40,7 +40,7 @@ func (p *Producer) divide(k *pack) *pack {
 		if err := part.builder.AddView(v); err != nil {
 			panic("client: a producer cannot write its own record: " + err.Error())
 		}
-		part.take(k, len(homes), v.Sequence)
+		part.adoptRecord(k, len(homes), v.Sequence)
 		homes = append(homes, part)
 	}
 	left := k.bytes
@@ -57,15 +57,15 @@ func (p *Producer) divide(k *pack) *pack {
 }
 
 // partOf returns an empty batch for the records of k that belong to lane.
-func (p *Producer) partOf(k *pack, lane int, first uint64) *pack {
-	part := &pack{p: p, routingEpoch: k.routingEpoch, state: grounded, first: first, since: k.since, unknown: k.unknown, level: k.level}
+func (p *Producer) partOf(k *producerBatch, lane int, first uint64) *producerBatch {
+	part := &producerBatch{p: p, routingEpoch: k.routingEpoch, state: batchRetrying, first: first, since: k.since, ambiguousSince: k.ambiguousSince, level: k.level}
 	part.keyRange, _ = p.keyRangeOf(lane).Intersect(k.keyRange)
 	part.builder = batch.NewBuilder(p.cfg.batchOptions(&part.fields))
 	return part
 }
 
 // adoptRecord accounts for record i of whole in k, and copies its callback.
-func (k *pack) take(whole *pack, i int, sequence uint64) {
+func (k *producerBatch) adoptRecord(whole *producerBatch, i int, sequence uint64) {
 	k.last = sequence
 	if i < len(whole.dones) && whole.dones[i] != nil {
 		for len(k.dones) < k.records {
@@ -78,7 +78,7 @@ func (k *pack) take(whole *pack, i int, sequence uint64) {
 
 // reorder rewrites the spans of k in p.order to point to the new batches. The last argument gives the new batch
 // of each record.
-func (p *Producer) reorder(k *pack, homes []*pack) {
+func (p *Producer) reorder(k *producerBatch, homes []*producerBatch) {
 	order := make([]span, 0, len(p.order)+len(homes))
 	for _, s := range p.order {
 		if s.k != k {

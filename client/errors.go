@@ -38,7 +38,7 @@ func asBroken(err error) (*brokenError, bool) {
 
 // isAmbiguous reports whether a request that failed with err may have taken effect: its response was lost, or
 // the broker does not know the outcome either.
-func doubtful(err error) bool {
+func isAmbiguous(err error) bool {
 	if broken, is := asBroken(err); is {
 		return broken.sent
 	}
@@ -85,7 +85,7 @@ func afterUnknown(err error) error {
 
 // explainTimeout converts a timeout that occurred while brokers were rejecting the request into
 // status.NoQuorum, because the rejection is the real cause. The last attempt may have taken effect.
-func starved(err, refusal error) error {
+func explainTimeout(err, refusal error) error {
 	var late, last *status.Error
 	if !errors.As(err, &late) || !errors.As(refusal, &last) || last.Code == status.Unknown {
 		return err

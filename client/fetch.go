@@ -95,12 +95,12 @@ func fetchCall(topic string, from From, cfg fetchConfig, resp *quirev1.Delivery)
 			MaxBytes:   uint32(cfg.maxBytes),
 			WaitMs:     uint32((cfg.wait + time.Millisecond - 1) / time.Millisecond),
 		},
-		want:   wire.TypeDelivery,
-		resp:   resp,
-		again:  always,
-		waits:  cfg.wait > 0,
-		cancel: true,
-		doing:  "fetching from " + topic,
+		want:     wire.TypeDelivery,
+		resp:     resp,
+		retries:  unlimitedRetries,
+		longPoll: cfg.wait > 0,
+		cancel:   true,
+		op:       "fetching from " + topic,
 	}
 }
 

@@ -36,7 +36,7 @@ func samples() []record.Record {
 }
 
 // This test does not use synctest, because zstd's goroutines would outlive the bubble.
-func TestFetchedRecordsAreThoseThatWereProduced(t *testing.T) {
+func TestFetchReturnsProducedRecords(t *testing.T) {
 	for _, comp := range []batch.Compression{batch.None, batch.S2, batch.Zstd} {
 		t.Run(fmt.Sprint(comp), func(t *testing.T) {
 			n := newNetwork(t)
@@ -85,7 +85,7 @@ func TestFetchedRecordsAreThoseThatWereProduced(t *testing.T) {
 	}
 }
 
-func TestAppendingToAFetchedRecordLeavesItsNeighbours(t *testing.T) {
+func TestFetchedRecordsDoNotShareCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -106,7 +106,7 @@ func TestAppendingToAFetchedRecordLeavesItsNeighbours(t *testing.T) {
 	})
 }
 
-func TestAFetchAsksForWhatItsOptionsSay(t *testing.T) {
+func TestFetchSendsOptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -142,7 +142,7 @@ func TestAFetchAsksForWhatItsOptionsSay(t *testing.T) {
 	})
 }
 
-func TestAFetchOptionOutOfBoundsIsRefused(t *testing.T) {
+func TestFetchRejectsInvalidOptions(t *testing.T) {
 	c := newNetwork(t).client() // no broker accepts the connection
 	for _, opt := range []FetchOption{
 		MaxRecords(MaxFetchRecords + 1), MaxRecords(-1), MaxBytes(MaxFetchBytes + 1), Wait(MaxWait + 1), Wait(-1),
@@ -153,7 +153,7 @@ func TestAFetchOptionOutOfBoundsIsRefused(t *testing.T) {
 	}
 }
 
-func TestANameThatFitsIntoNoRequestIsRefusedByItself(t *testing.T) {
+func TestOversizedNameFailsOnlyItsRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -175,7 +175,7 @@ func TestANameThatFitsIntoNoRequestIsRefusedByItself(t *testing.T) {
 	})
 }
 
-func TestADeliveryThatMakesNoSenseIsRefused(t *testing.T) {
+func TestMalformedDeliveryIsRejected(t *testing.T) {
 	good := stored(t, 0, batch.None, "a", "b")
 	damaged := slices.Clone(good)
 	damaged[len(damaged)-1] ^= 1

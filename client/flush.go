@@ -52,7 +52,7 @@ func (p *Producer) flush(ctx context.Context, idle time.Duration) error {
 	p.flushTo = max(p.flushTo, target)
 	signal(p.wake)
 	for p.completed < target {
-		moved := p.whenMoved()
+		moved := p.progressChan()
 		p.mu.Unlock()
 		over := false
 		timer := deadlineIn(idle)
@@ -60,7 +60,7 @@ func (p *Producer) flush(ctx context.Context, idle time.Duration) error {
 		case <-moved:
 		case <-ctx.Done():
 		case <-timer.c:
-			cn := p.c.link.present()
+			cn := p.c.link.current()
 			over = (cn == nil || !cn.out.sending()) && time.Since(p.c.ThrottledUntil()) >= idle
 		}
 		timer.stop()
@@ -109,21 +109,21 @@ func (p *Producer) Close(ctx context.Context) error {
 
 	during := ctx
 	if ctx.Err() != nil {
-		late, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTime)
+		late, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		defer cancel()
 		during = late
 	}
 	var idle time.Duration
-	if _, bounded := during.Deadline(); !bounded && p.c.cfg.reconnectTimeout.lasting == 0 {
+	if _, bounded := during.Deadline(); !bounded && p.c.cfg.reconnectTimeout.longRunning == 0 {
 		idle = p.c.cfg.reconnectTimeout.call
 	}
 	err := p.flush(during, idle)
 	var cause error
 	switch {
 	case err == errIdle:
-		cause, err = p.unserved(idle), nil // reported through the failed records
+		cause, err = p.idleError(idle), nil // reported through the failed records
 	case during.Err() == nil:
-		p.farewell(during)
+		p.releaseSession(during)
 	case during != ctx && err != nil:
 		err = contextError(ctx, "closing a producer") // report the caller's context, not the grace period
 	}
@@ -138,13 +138,13 @@ func (p *Producer) Close(ctx context.Context) error {
 }
 
 // idleError returns the error for records that Close abandons after the idle timeout.
-func (p *Producer) unserved(idle time.Duration) error {
-	why := p.c.link.trouble()
+func (p *Producer) idleError(idle time.Duration) error {
+	why := p.c.link.lastError()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, k := range p.pending {
 		if why == nil {
-			why = k.refusal
+			why = k.rejection
 		}
 	}
 	if why == nil {
@@ -158,7 +158,7 @@ func (p *Producer) unserved(idle time.Duration) error {
 }
 
 // unsentError returns the error for a record that was never sent because the producer or client was closed.
-func (p *Producer) lost() error {
+func (p *Producer) unsentError() error {
 	if p.c.ctx.Err() != nil {
 		return closedError("client")
 	}

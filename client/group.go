@@ -31,7 +31,7 @@ type Member struct {
 	// running poll or commit.
 	alive context.Context
 	stop  context.CancelFunc
-	over  sync.WaitGroup
+	wg    sync.WaitGroup
 
 	// polls guards the fields below. A poll or commit holds it for reading (there is only one at a time), and
 	// releaseKeys holds it for writing.
@@ -42,34 +42,34 @@ type Member struct {
 	at              lineage.Cursor
 	done, committed string
 	// fenceErr is the error that prevented polled records from being committed. It is cleared on rejoining.
-	refused error
+	fenceErr error
 	// uncommitted is the number of records that were polled and are not committed yet.
 	uncommitted int
-	given       given
-	hand        hand
+	polled      polledRecords
+	sizer       pollSizer
 
 	mu     sync.Mutex
 	closed bool
 	id     uint64
 	// generation identifies the assignment that the member has applied. next is a newer assignment that is yet
 	// to be applied, or nil.
-	turn uint64
-	next *quirev1.SyncGroupResponse
+	generation uint64
+	next       *quirev1.SyncGroupResponse
 	// changed is closed and replaced when the assignment or the membership changes.
 	changed chan struct{}
 	// membershipErr is non-nil if the membership has ended. Either the member was fenced, and rejoins on the
 	// next poll, or the group was deleted.
-	gone error
+	membershipErr error
 	// lastSync is the start time of the latest successful request to the group.
-	heard time.Time
+	lastSync time.Time
 }
 
 type memberConfig struct {
-	name    string
-	session time.Duration
-	from    From
-	patient bool // polls block until there are records
-	wait    time.Duration
+	name     string
+	session  time.Duration
+	from     From
+	blocking bool // polls block until there are records
+	wait     time.Duration
 
 	onFenced *func(Fenced) // a pointer keeps the struct comparable
 }
@@ -96,12 +96,12 @@ func BeginAt(from From) MemberOption { return func(cfg *memberConfig) { cfg.from
 // no broker is reachable. By default, Poll waits indefinitely. A poll that has records to commit waits for the
 // commit for as long as its context allows.
 func PollWait(d time.Duration) MemberOption {
-	return func(cfg *memberConfig) { cfg.patient, cfg.wait = false, max(d, 0) }
+	return func(cfg *memberConfig) { cfg.blocking, cfg.wait = false, max(d, 0) }
 }
 
 // Join joins a consumer group on the topic, creating the group if it does not exist.
 func (c *Client) Join(ctx context.Context, topic, group string, opts ...MemberOption) (*Member, error) {
-	m := &Member{c: c, topic: topic, group: group, cfg: memberConfig{patient: true}, changed: make(chan struct{})}
+	m := &Member{c: c, topic: topic, group: group, cfg: memberConfig{blocking: true}, changed: make(chan struct{})}
 	for _, o := range opts {
 		o(&m.cfg)
 	}
@@ -109,7 +109,7 @@ func (c *Client) Join(ctx context.Context, topic, group string, opts ...MemberOp
 		return nil, err
 	}
 	m.alive, m.stop = context.WithCancel(c.ctx)
-	m.over.Go(m.live)
+	m.wg.Go(m.heartbeatLoop)
 	return m, nil
 }
 
@@ -122,12 +122,12 @@ func (m *Member) join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m.at, m.done, m.committed, m.refused = lineage.Cursor{}, "", "", nil
+	m.at, m.done, m.committed, m.fenceErr = lineage.Cursor{}, "", "", nil
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.id, m.turn, m.next, m.gone = id, 0, nil, nil
+	m.id, m.generation, m.next, m.membershipErr = id, 0, nil, nil
 	m.wake()
-	m.hear(res)
+	m.noteAssignment(res)
 	return nil
 }
 
@@ -138,32 +138,32 @@ func (m *Member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quir
 	var res quirev1.SyncGroupResponse
 	_, err := m.c.do(ctx, call{
 		typ: wire.TypeSyncGroupRequest, req: req, want: wire.TypeSyncGroupResponse, resp: &res,
-		again: always, waits: req.WaitMs > 0, cancel: true, doing: "reading " + m.topic + " as group " + m.group,
+		retries: unlimitedRetries, longPoll: req.WaitMs > 0, cancel: true, op: "reading " + m.topic + " as group " + m.group,
 	})
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err == nil && began.After(m.heard) {
-		m.heard = began
+	if err == nil && began.After(m.lastSync) {
+		m.lastSync = began
 	}
 	return &res, err
 }
 
 // checkMembership confirms that the member has not been fenced. It contacts the broker only if the session may
 // have expired.
-func (m *Member) still(ctx context.Context) error {
+func (m *Member) checkMembership(ctx context.Context) error {
 	m.mu.Lock()
-	silence := time.Since(m.heard)
+	silence := time.Since(m.lastSync)
 	m.mu.Unlock()
 	if silence < cmp.Or(m.cfg.session, defaultSession) {
 		return nil
 	}
-	_, err := m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.turn, HeardTurn: m.turn})
+	_, err := m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.generation, HeardTurn: m.generation})
 	return err
 }
 
 // noteAssignment stores the assignment in res if it is new. The caller must hold m.mu.
-func (m *Member) hear(res *quirev1.SyncGroupResponse) {
-	if res.Cursor == "" || res.Turn == m.turn {
+func (m *Member) noteAssignment(res *quirev1.SyncGroupResponse) {
+	if res.Cursor == "" || res.Turn == m.generation {
 		return
 	}
 	m.next = res
@@ -176,19 +176,19 @@ func (m *Member) wake() {
 }
 
 // heartbeatWait is how long the broker may hold a heartbeat while it waits for a new assignment.
-const liveWait = 3 * time.Second
+const heartbeatWait = 3 * time.Second
 
 // heartbeatLoop keeps the session alive and receives new assignments until the member is closed.
-func (m *Member) live() {
+func (m *Member) heartbeatLoop() {
 	for ctx := m.alive; ctx.Err() == nil; {
 		m.mu.Lock()
-		req := &quirev1.SyncGroupRequest{Member: m.id, Turn: m.turn, HeardTurn: m.turn, WaitMs: uint32(liveWait.Milliseconds())}
+		req := &quirev1.SyncGroupRequest{Member: m.id, Turn: m.generation, HeardTurn: m.generation, WaitMs: uint32(heartbeatWait.Milliseconds())}
 		if m.next != nil {
 			req.HeardTurn = m.next.Turn
 		}
-		gone, changed := m.gone, m.changed
+		gone, changed := m.membershipErr, m.changed
 		m.mu.Unlock()
-		if m.letGo(ctx); gone != nil {
+		if m.releaseKeys(ctx); gone != nil {
 			select {
 			case <-changed:
 			case <-ctx.Done():
@@ -200,9 +200,9 @@ func (m *Member) live() {
 		switch {
 		case req.Member != m.id: // the member has rejoined, so the response is stale
 		case err == nil:
-			m.hear(res)
+			m.noteAssignment(res)
 		case status.CodeOf(err) == status.MemberFenced, status.CodeOf(err) == status.ReaderNotFound:
-			m.gone = err
+			m.membershipErr = err
 			m.wake()
 		}
 		m.mu.Unlock()
@@ -214,7 +214,7 @@ func (m *Member) live() {
 
 // closeTimeout limits the final commit of a member, and the final flush of a producer whose caller's context is
 // already done.
-const closeTime = 5 * time.Second
+const closeTimeout = 5 * time.Second
 
 // Close commits the records marked as processed by [Member.Commit] or a later [Member.Poll], and leaves the
 // group so that the member's keys are reassigned immediately. The records of the last poll are redelivered
@@ -228,15 +228,15 @@ func (m *Member) Close() error {
 	m.closed = true
 	m.mu.Unlock()
 	m.stop()
-	m.over.Wait()
+	m.wg.Wait()
 	if again {
 		return nil
 	}
-	farewell := &quirev1.SyncGroupRequest{Member: m.id, Turn: m.turn, HeardTurn: m.turn, Leave: true}
+	farewell := &quirev1.SyncGroupRequest{Member: m.id, Turn: m.generation, HeardTurn: m.generation, Leave: true}
 	if m.done != m.committed {
 		farewell.Cursor = m.done
 	}
-	ctx, cancel := context.WithTimeout(lasting(m.c.ctx, 0), closeTime)
+	ctx, cancel := context.WithTimeout(withLongRunning(m.c.ctx, 0), closeTimeout)
 	defer cancel()
 	_, err := m.sync(ctx, farewell)
 	if code := status.CodeOf(err); farewell.Cursor == "" && (code == status.MemberFenced || code == status.ReaderNotFound) {

@@ -12,7 +12,7 @@ import (
 )
 
 // A group has no lag once all records are processed, even if only one member received any.
-func TestAGroupIsDoneWhenItsRecordsAre(t *testing.T) {
+func TestGroupLagReachesZero(t *testing.T) {
 	c := shared(t)
 	ctx, stop := context.WithCancel(t.Context())
 	var working sync.WaitGroup
@@ -48,7 +48,7 @@ func TestAGroupIsDoneWhenItsRecordsAre(t *testing.T) {
 }
 
 // A member that is slow on one record blocks only that key, not the keys that other members could read.
-func TestAMemberThatWorksOnARecordLetsOthersHaveTheRest(t *testing.T) {
+func TestBusyMemberReleasesOtherKeys(t *testing.T) {
 	c := shared(t)
 	const keys = 100
 	for i := range keys {
@@ -98,9 +98,9 @@ func TestAMemberThatWorksOnARecordLetsOthersHaveTheRest(t *testing.T) {
 }
 
 // One member joins and leaves in a loop. The others keep reading, and no record is duplicated or reordered.
-func TestAMemberThatJoinsAndLeavesInALoopHoldsUpNobody(t *testing.T) {
+func TestFlappingMemberDoesNotBlockGroup(t *testing.T) {
 	c := shared(t)
-	g := &crew{t: t, c: c, next: map[string]int{}, by: map[string]int{}}
+	g := &groupChecker{t: t, c: c, next: map[string]int{}, by: map[string]int{}}
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer g.over.Wait()
 	defer stop()

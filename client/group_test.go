@@ -16,7 +16,7 @@ import (
 )
 
 // groupChecker reads a topic through a group and checks the order of each key's records.
-type crew struct {
+type groupChecker struct {
 	t    testing.TB
 	c    *client.Client
 	over sync.WaitGroup
@@ -27,7 +27,7 @@ type crew struct {
 	by   map[string]int // record count, by member
 }
 
-func (g *crew) join(ctx context.Context, name string, opts ...client.MemberOption) {
+func (g *groupChecker) join(ctx context.Context, name string, opts ...client.MemberOption) {
 	g.t.Helper()
 	m, err := g.c.Join(g.t.Context(), "t", "g", append(opts, client.MemberName(name))...)
 	if err != nil {
@@ -54,7 +54,7 @@ func (g *crew) join(ctx context.Context, name string, opts ...client.MemberOptio
 	})
 }
 
-func (g *crew) take(name string, r *record.Record) {
+func (g *groupChecker) take(name string, r *record.Record) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	key, n := string(r.Key), 0
@@ -67,7 +67,7 @@ func (g *crew) take(name string, r *record.Record) {
 	g.by[name]++
 }
 
-func (g *crew) count() int {
+func (g *groupChecker) count() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.seen
@@ -93,10 +93,10 @@ func shared(t *testing.T) *client.Client {
 }
 
 // Each record is processed once and in key order, while members join and leave and ranges are split and merged.
-func TestMembersOfAGroupShareATopic(t *testing.T) {
+func TestGroupMembersShareTopic(t *testing.T) {
 	c := shared(t)
 	const keys, rounds, each = 40, 12, 25
-	g := &crew{t: t, c: c, next: map[string]int{}, by: map[string]int{}}
+	g := &groupChecker{t: t, c: c, next: map[string]int{}, by: map[string]int{}}
 	all, stop := context.WithCancel(t.Context())
 	defer stop()
 	some, leave := context.WithCancel(t.Context())
@@ -160,7 +160,7 @@ func TestMembersOfAGroupShareATopic(t *testing.T) {
 }
 
 // Retrying a rejected commit must not make it succeed.
-func TestACommitThatIsRefusedStaysSo(t *testing.T) {
+func TestRejectedCommitStaysRejected(t *testing.T) {
 	c := shared(t)
 	if _, err := c.Produce(t.Context(), "t", record.Record{Value: []byte("v")}); err != nil {
 		t.Fatal(err)

@@ -46,7 +46,7 @@ func (c *Client) DescribeGroup(ctx context.Context, topic, group string) (GroupI
 	var res quirev1.DescribeGroupResponse
 	_, err := c.do(ctx, call{
 		typ: wire.TypeDescribeGroupRequest, req: &quirev1.DescribeGroupRequest{Topic: topic, Group: group},
-		want: wire.TypeDescribeGroupResponse, resp: &res, again: always, doing: "describing group " + group + " of " + topic,
+		want: wire.TypeDescribeGroupResponse, resp: &res, retries: unlimitedRetries, op: "describing group " + group + " of " + topic,
 	})
 	info := GroupInfo{Cursor: res.Cursor, Lag: lagOf(res.Lag)}
 	for _, m := range res.Members {
@@ -61,7 +61,7 @@ func (c *Client) ResetGroup(ctx context.Context, topic, group string, to From) (
 	var res quirev1.ResetGroupResponse
 	_, err = c.do(ctx, call{
 		typ: wire.TypeResetGroupRequest, req: &quirev1.ResetGroupRequest{Topic: topic, Group: group, Start: startOf(to)},
-		want: wire.TypeResetGroupResponse, resp: &res, again: always, doing: "resetting group " + group + " of " + topic,
+		want: wire.TypeResetGroupResponse, resp: &res, retries: unlimitedRetries, op: "resetting group " + group + " of " + topic,
 	})
 	return res.Cursor, err
 }
@@ -80,7 +80,7 @@ func (c *Client) deleteReader(ctx context.Context, m *quirev1.DeleteReaderReques
 	var res quirev1.DeleteReaderResponse
 	_, err := c.do(ctx, call{
 		typ: wire.TypeDeleteReaderRequest, req: m, want: wire.TypeDeleteReaderResponse, resp: &res,
-		again: always, doing: "deleting " + m.Group + m.Queue + " of " + m.Topic,
+		retries: unlimitedRetries, op: "deleting " + m.Group + m.Queue + " of " + m.Topic,
 	})
 	return err
 }
@@ -102,7 +102,7 @@ func (c *Client) readers(ctx context.Context, topic string, queues bool) iter.Se
 			var res quirev1.ListReadersResponse
 			_, err := c.do(ctx, call{
 				typ: wire.TypeListReadersRequest, req: &quirev1.ListReadersRequest{Topic: topic, Queues: queues, After: after},
-				want: wire.TypeListReadersResponse, resp: &res, again: always, doing: "listing the readers of " + topic,
+				want: wire.TypeListReadersResponse, resp: &res, retries: unlimitedRetries, op: "listing the readers of " + topic,
 			})
 			if err != nil {
 				yield("", err)

@@ -7,12 +7,12 @@ import (
 
 // simulatePolls simulates an application with a fixed cost per poll and a cost per record. It returns the
 // resulting poll size and the longest processing time.
-func hands(polls int, fixed, each time.Duration) (most int, longest time.Duration) {
-	var h hand
+func simulatePolls(polls int, fixed, each time.Duration) (most int, longest time.Duration) {
+	var h pollSizer
 	now := time.Unix(0, 0)
 	for i := range polls {
 		n := h.next(now)
-		h.give(n, now)
+		h.observe(n, now)
 		took := fixed + time.Duration(n)*each
 		now = now.Add(took)
 		if i > polls-5 {
@@ -23,17 +23,17 @@ func hands(polls int, fixed, each time.Duration) (most int, longest time.Duratio
 }
 
 // An application that processes records one by one gets small polls, so that keys can be reassigned quickly.
-func TestASlowProgramIsGivenFewRecordsAtATime(t *testing.T) {
+func TestPollSizeShrinksForSlowConsumer(t *testing.T) {
 	for _, each := range []time.Duration{time.Millisecond, 5 * time.Millisecond, 40 * time.Millisecond, time.Second, time.Minute} {
-		if most, longest := hands(20, 0, each); longest > max(each, longHand) {
+		if most, longest := simulatePolls(20, 0, each); longest > max(each, slowPoll) {
 			t.Errorf("records of %v: %d of them take %v", each, most, longest)
 		}
 	}
 }
 
-func TestAProgramThatWorksOnAllTogetherIsGivenMany(t *testing.T) {
+func TestPollSizeGrowsForBulkConsumer(t *testing.T) {
 	for _, fixed := range []time.Duration{0, 200 * time.Millisecond, 5 * time.Second} {
-		if most, _ := hands(20, fixed, 10*time.Microsecond); most != mostHand {
+		if most, _ := simulatePolls(20, fixed, 10*time.Microsecond); most != maxPollSize {
 			t.Errorf("polls of %v: %d records at a time", fixed, most)
 		}
 	}

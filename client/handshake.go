@@ -16,23 +16,23 @@ import (
 const helloID = 1
 
 // dialedConn is a connection that has completed the handshake.
-type greeted struct {
-	addr   string
-	nc     net.Conn
-	ear    *ear
-	reader *wire.Reader
-	hello  *quirev1.HelloResponse
+type dialedConn struct {
+	addr     string
+	nc       net.Conn
+	activity *activityReader
+	reader   *wire.Reader
+	hello    *quirev1.HelloResponse
 }
 
 // dialBroker connects to addr and performs the handshake.
-func greet(ctx context.Context, cfg *config, addr string, timeout time.Duration) (*greeted, error) {
+func dialBroker(ctx context.Context, cfg *config, addr string, timeout time.Duration) (*dialedConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	nc, err := cfg.dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
-	if nc, err = cfg.secure(ctx, transport.Fast(nc), addr); err != nil {
+	if nc, err = cfg.secure(ctx, transport.WrapTCP(nc), addr); err != nil {
 		return nil, err
 	}
 	login := cfg.login
@@ -44,9 +44,9 @@ func greet(ctx context.Context, cfg *config, addr string, timeout time.Duration)
 	}
 	// A net.Conn takes no context, so close it to abort the handshake.
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
-	ear := &ear{Reader: nc}
+	ear := &activityReader{Reader: nc}
 	r := wire.NewReader(ear, wire.MaxHandshakeFrame)
-	hello, err := shakeHands(nc, r, cfg.name, login)
+	hello, err := handshake(nc, r, cfg.name, login)
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}
@@ -59,10 +59,10 @@ func greet(ctx context.Context, cfg *config, addr string, timeout time.Duration)
 		return nil, err
 	}
 	r.SetLimit(wire.MaxFrame)
-	return &greeted{addr, nc, ear, r, hello}, nil
+	return &dialedConn{addr, nc, ear, r, hello}, nil
 }
 
-func shakeHands(nc net.Conn, r *wire.Reader, name, login string) (*quirev1.HelloResponse, error) {
+func handshake(nc net.Conn, r *wire.Reader, name, login string) (*quirev1.HelloResponse, error) {
 	b, err := wire.AppendFrame([]byte(wire.Preface), wire.TypeHelloRequest, helloID, &quirev1.HelloRequest{
 		MinVersion: wire.Version, MaxVersion: wire.Version, Client: name, Notices: true, Login: login,
 	}, 0)
@@ -77,7 +77,7 @@ func shakeHands(nc net.Conn, r *wire.Reader, name, login string) (*quirev1.Hello
 		return nil, err
 	}
 	if f.Type == wire.TypeError {
-		return nil, refused(f)
+		return nil, decodeError(f)
 	}
 	hello := new(quirev1.HelloResponse)
 	if err := expect(f, wire.TypeHelloResponse, hello); err != nil {

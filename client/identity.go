@@ -21,7 +21,7 @@ func (r *Reading) ID() string { return r.id() }
 func (s *Subscription) ID() string { return s.id() }
 
 // id computes the record ID on demand from the walker's position.
-func (p *passage) id() string {
+func (p *recordIterator) id() string {
 	if p.d == nil || !p.walker.begun {
 		return ""
 	}
@@ -39,14 +39,14 @@ func (p *passage) id() string {
 //
 // A record is redelivered if the program exits or is disconnected between processing and committing it. To
 // detect that, store the IDs in your database in the same transaction as the results.
-func (m *Member) ID(i int) string { return m.given.id(i) }
+func (m *Member) ID(i int) string { return m.polled.id(i) }
 
 // polledRecords holds the log positions of the records returned by a poll.
-type given struct {
+type polledRecords struct {
 	begin lineage.Cursor
 	runs  []run
 	// busy marks the parts of the keyspace that hold these records, until the application has processed them.
-	busy busy
+	busy keyspaceBitmap
 }
 
 // run is a sequence of records with consecutive offsets and the same append time.
@@ -57,8 +57,8 @@ type run struct {
 }
 
 // load returns the records of a delivery and remembers their positions.
-func (g *given) take(topic string, d *delivery) ([]record.Record, error) {
-	*g = given{}
+func (g *polledRecords) load(topic string, d *delivery) ([]record.Record, error) {
+	*g = polledRecords{}
 	if d.records == 0 {
 		return nil, nil
 	}
@@ -86,14 +86,14 @@ func (g *given) take(topic string, d *delivery) ([]record.Record, error) {
 }
 
 // keyRange returns the key range of a cursor entry.
-func (g *given) keyRange(entry int) keyspace.KeyRange {
+func (g *polledRecords) keyRange(entry int) keyspace.KeyRange {
 	if entry >= len(g.begin.Entries) {
 		return keyspace.Full() // cursor format of a newer broker
 	}
 	return g.begin.Entries[entry].KeyRange
 }
 
-func (g *given) id(i int) string {
+func (g *polledRecords) id(i int) string {
 	at, exact := slices.BinarySearchFunc(g.runs, i, func(r run, i int) int { return cmp.Compare(r.first, i) })
 	if !exact {
 		at--

@@ -9,7 +9,7 @@ import (
 )
 
 // A record's ID is unique and is the same for all readers, even after splits.
-func TestARecordHasOneIDForAllReaders(t *testing.T) {
+func TestRecordIDIsSameForAllReaders(t *testing.T) {
 	c := shared(t)
 	ctx := t.Context()
 	const records = 60

@@ -13,9 +13,9 @@ import (
 
 const (
 	// probeTimeout limits a probe. It allows time for the other brokers to elect a leader.
-	inquiryTime = 5 * time.Second
+	probeTimeout = 5 * time.Second
 	// probeInterval is the delay between status requests while the cluster has no leader.
-	inquiryPause = 200 * time.Millisecond
+	probeInterval = 200 * time.Millisecond
 )
 
 // probe asks another broker whether the cluster considers the broker behind cn dead. If so, it closes cn and
@@ -24,10 +24,10 @@ const (
 // A partitioned broker still responds to pings and may take a long time to notice that it cannot serve
 // requests, so only its peers can tell. A broker that is merely slow, or is the only one, is kept. At most one
 // probe runs per link.
-func (l *link) inquire(cn *conn) {
+func (l *link) probe(cn *conn) {
 	l.mu.Lock()
-	busy := l.inquiring
-	l.inquiring = true
+	busy := l.probing
+	l.probing = true
 	others := slices.DeleteFunc(slices.Clone(l.addrs.order), func(addr string) bool { return slices.Contains(cn.addrs, addr) })
 	l.mu.Unlock()
 	if busy {
@@ -36,14 +36,14 @@ func (l *link) inquire(cn *conn) {
 	defer func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.inquiring = false
+		l.probing = false
 	}()
 	if len(others) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(l.ctx, inquiryTime)
+	ctx, cancel := context.WithTimeout(l.ctx, probeTimeout)
 	defer cancel()
-	g, _, err := l.first(ctx, others)
+	g, _, err := l.dialFirst(ctx, others)
 	if err != nil {
 		return
 	}
@@ -51,35 +51,35 @@ func (l *link) inquire(cn *conn) {
 	if err != nil {
 		return
 	}
-	if other.misses(ctx, cn) && l.replace(cn, other) {
-		cn.end(&leftError{status.New(status.Unavailable, "the other brokers have lost the one at %s", cn.addrs[0])})
+	if other.reportsDead(ctx, cn) && l.replace(cn, other) {
+		cn.end(&abandonedError{status.New(status.Unavailable, "the other brokers have lost the one at %s", cn.addrs[0])})
 	} else {
 		other.end(closedError("inquiry"))
 	}
 }
 
 // reportsDead reports whether the broker behind cn considers the suspect's broker dead.
-func (cn *conn) misses(ctx context.Context, suspect *conn) bool {
+func (cn *conn) reportsDead(ctx context.Context, suspect *conn) bool {
 	for !suspect.broken() {
 		var m quirev1.ClusterStatusResponse
 		ask := call{
 			typ: wire.TypeClusterStatusRequest, req: &quirev1.ClusterStatusRequest{},
-			want: wire.TypeClusterStatusResponse, resp: &m, cancel: true, doing: "asking about another broker",
+			want: wire.TypeClusterStatusResponse, resp: &m, cancel: true, op: "asking about another broker",
 		}
-		if _, err := ask.on(ctx, cn); err != nil {
+		if _, err := ask.roundTrip(ctx, cn); err != nil {
 			return false
 		}
 		if m.Led {
-			return lost(m.Nodes, suspect.addrs)
+			return isNodeDead(m.Nodes, suspect.addrs)
 		}
-		tasks.Pause(ctx, inquiryPause)
+		tasks.Pause(ctx, probeInterval)
 	}
 	return false
 }
 
 // isNodeDead reports whether the node listening on addrs is dead. Several nodes may advertise the same address,
 // such as [::]:4600, so it returns false if any matching node is alive.
-func lost(nodes []*quirev1.Node, addrs []string) bool {
+func isNodeDead(nodes []*quirev1.Node, addrs []string) bool {
 	dead := false
 	for _, n := range nodes {
 		if n.Listen == "" || !slices.Contains(addrs, n.Listen) {
@@ -101,7 +101,7 @@ func (l *link) replace(cn, other *conn) bool {
 	if l.conn != cn || l.running != nil {
 		return false
 	}
-	l.addrs.postpone(cn.addrs)
+	l.addrs.deprioritize(cn.addrs)
 	l.conn = other
 	return true
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // serveProbe responds to a client's probe about the broker at a:1.
-func (p *peer) opinion(led, alive bool) {
+func (p *peer) serveProbe(led, alive bool) {
 	p.t.Helper()
 	id := p.next(wire.TypeClusterStatusRequest).ID
 	p.send(wire.TypeClusterStatusResponse, id, &quirev1.ClusterStatusResponse{
@@ -34,7 +34,7 @@ func (p *peer) pongs() <-chan struct{} {
 
 // A partitioned broker responds to pings but stalls other requests. The client switches to a broker that
 // reports it dead.
-func TestABrokerThatTheOthersHaveLostIsLeft(t *testing.T) {
+func TestPartitionedBrokerTriggersFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.Pings = true
@@ -58,8 +58,8 @@ func TestABrokerThatTheOthersHaveLostIsLeft(t *testing.T) {
 		begin := time.Now()
 		gone := p.pongs()
 		other := n.accept()
-		other.opinion(false, true) // an election is in progress
-		other.opinion(true, false)
+		other.serveProbe(false, true) // an election is in progress
+		other.serveProbe(true, false)
 		<-gone
 		if took := time.Since(begin); took > 3*time.Second {
 			t.Errorf("it was left after %v", took)
@@ -85,7 +85,7 @@ func TestABrokerThatTheOthersHaveLostIsLeft(t *testing.T) {
 }
 
 // A broker that is merely slow is kept, and probes become less frequent.
-func TestASlowBrokerIsKept(t *testing.T) {
+func TestSlowBrokerIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.Pings = true
@@ -98,7 +98,7 @@ func TestASlowBrokerIsKept(t *testing.T) {
 		go func() {
 			for range 6 {
 				other := n.accept()
-				other.opinion(true, true)
+				other.serveProbe(true, true)
 				other.ended()
 				asked++
 			}
@@ -119,7 +119,7 @@ func TestASlowBrokerIsKept(t *testing.T) {
 }
 
 // To a subscription, a partitioned broker looks the same as an idle one, so the client probes occasionally.
-func TestABrokerWithoutNewsIsAskedAboutSeldom(t *testing.T) {
+func TestIdleBrokerIsProbedRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.Pings = true
@@ -134,11 +134,11 @@ func TestABrokerWithoutNewsIsAskedAboutSeldom(t *testing.T) {
 		begin := time.Now()
 		gone := p.pongs()
 		other := n.accept()
-		want(t, time.Since(begin), idleAfter*beat)
-		other.opinion(true, true)
+		want(t, time.Since(begin), idleAfter*tickInterval)
+		other.serveProbe(true, true)
 		other = n.accept()
-		want(t, time.Since(begin), (idleAfter+idlePause)*beat)
-		other.opinion(true, false)
+		want(t, time.Since(begin), (idleAfter+idleProbeInterval)*tickInterval)
+		other.serveProbe(true, false)
 		<-gone
 		id, _ := other.fetch()
 		other.atEnd(id, 0)
@@ -150,7 +150,7 @@ func TestABrokerWithoutNewsIsAskedAboutSeldom(t *testing.T) {
 
 // Nodes that listen on all interfaces advertise the same address, and some advertise none. A dead node of that
 // kind must not be mistaken for the client's broker.
-func TestADeadNodeIsNotTakenForABrokerOfItsAddress(t *testing.T) {
+func TestProbeIgnoresDeadNodeWithSharedAddress(t *testing.T) {
 	for name, addr := range map[string]string{"all interfaces": "[::]:4600", "no address": ""} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

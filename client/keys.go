@@ -99,8 +99,8 @@ func (c *Client) readKey(ctx context.Context, m *quirev1.ReadKeyRequest, opts ..
 	m.By = cfg.by
 	var res quirev1.ReadKeyResponse
 	value, err := c.do(ctx, call{
-		typ: wire.TypeReadKeyRequest, req: m, want: wire.TypeReadKeyResponse, resp: &res, again: always,
-		doing: "reading %s", topic: m.Topic,
+		typ: wire.TypeReadKeyRequest, req: m, want: wire.TypeReadKeyResponse, resp: &res, retries: unlimitedRetries,
+		op: "reading %s", topic: m.Topic,
 	})
 	return &res, value, err
 }

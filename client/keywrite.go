@@ -53,7 +53,7 @@ func (c *Client) writeKey(ctx context.Context, change keyChange, opts []PutOptio
 		}
 		return call{
 			typ: wire.TypeWriteKeyRequest, req: m, payload: change.value, want: wire.TypeWriteKeyResponse, resp: &w.response,
-			final: m.IfVersion != "", doing: "writing to %s; the change may have been made", topic: m.Topic, level: levelOf(m),
+			conditionFinal: m.IfVersion != "", op: "writing to %s; the change may have been made", topic: m.Topic, level: levelOf(m),
 		}, nil
 	})
 	c.reportShortWindow(m.Topic, w.response.ShortWindowUs)

@@ -26,7 +26,7 @@ func newLending(t *testing.T) *lending {
 		l.answer(l.get(t.Context()))
 	}
 	synctest.Wait()
-	want(t, len(l.c.link.present().lent), 1)
+	want(t, len(l.c.link.current().lent), 1)
 	return l
 }
 
@@ -50,7 +50,7 @@ func (l *lending) answer(id uint64, done <-chan error, value ...[]byte) {
 	synctest.Wait()
 }
 
-func TestNobodyWaitsForACallerThatReads(t *testing.T) {
+func TestInlineReadDoesNotBlockOtherCalls(t *testing.T) {
 	for name, story := range map[string]func(*testing.T, *lending){
 		"others overtake it": func(t *testing.T, l *lending) {
 			id, slow := l.get(t.Context())
@@ -110,7 +110,7 @@ func TestNobodyWaitsForACallerThatReads(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l, began := newLending(t), time.Now()
-				cn := l.c.link.present()
+				cn := l.c.link.current()
 				story(t, l)
 				l.answer(l.get(t.Context()))
 				want(t, time.Since(began), 0)
@@ -120,7 +120,7 @@ func TestNobodyWaitsForACallerThatReads(t *testing.T) {
 	}
 }
 
-func TestACallerThatReadsGoesOnAfterItsConnection(t *testing.T) {
+func TestInlineReadSurvivesDisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLending(t)
 		_, done := l.get(t.Context())
@@ -130,10 +130,10 @@ func TestACallerThatReadsGoesOnAfterItsConnection(t *testing.T) {
 	})
 }
 
-func TestAConnectionIsReadAgainWhenCallsStop(t *testing.T) {
+func TestReaderResumesWhenCallsStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLending(t)
-		cn, began := l.c.link.present(), time.Now()
+		cn, began := l.c.link.current(), time.Now()
 		l.hangUp()
 		<-cn.ended
 		want(t, time.Since(began) <= lendFor, true)

@@ -10,13 +10,13 @@ import (
 
 // keyspaceBitmap has one bit for each 1/1024 of the keyspace. A bit is set if the application is processing a
 // record in that part.
-type busy [1 << busyBits / 64]uint64
+type keyspaceBitmap [1 << busyBits / 64]uint64
 
 const busyBits = 10
 
 // mark sets the bit for key. For a record without a key it marks the whole key range, since the record could be
 // anywhere in it.
-func (b *busy) mark(key []byte, in keyspace.KeyRange) {
+func (b *keyspaceBitmap) mark(key []byte, in keyspace.KeyRange) {
 	if key != nil {
 		at := keyspace.PositionOf(key)
 		in = keyspace.KeyRange{First: at, Last: at}
@@ -27,7 +27,7 @@ func (b *busy) mark(key []byte, in keyspace.KeyRange) {
 }
 
 // free returns the unmarked parts of a key range, in order.
-func (b *busy) free(in keyspace.KeyRange) (parts []keyspace.KeyRange) {
+func (b *keyspaceBitmap) free(in keyspace.KeyRange) (parts []keyspace.KeyRange) {
 	for part := in.First >> (64 - busyBits); part <= in.Last>>(64-busyBits); part++ {
 		if b[part/64]>>(part%64)&1 == 1 {
 			continue
@@ -46,7 +46,7 @@ func (b *busy) free(in keyspace.KeyRange) (parts []keyspace.KeyRange) {
 // releaseKeys hands back the key ranges that a new assignment takes from this member, without waiting for the
 // next poll. It keeps the parts with records that the application is still processing, which may take a long
 // time. It does nothing during a poll, because the poll applies the assignment itself.
-func (m *Member) letGo(ctx context.Context) {
+func (m *Member) releaseKeys(ctx context.Context) {
 	if !m.polls.TryLock() {
 		return
 	}
@@ -64,7 +64,7 @@ func (m *Member) letGo(ctx context.Context) {
 	var gone, stays []keyspace.KeyRange
 	for _, has := range m.at.KeyRanges() {
 		for _, b := range has.Outside(to.KeyRanges()) {
-			gone = append(gone, m.given.busy.free(b)...)
+			gone = append(gone, m.polled.busy.free(b)...)
 		}
 		stays = append(stays, has.Outside(gone)...)
 	}
@@ -74,17 +74,17 @@ func (m *Member) letGo(ctx context.Context) {
 	// Stop reading the released ranges even if the request fails. The group then finds out from the next poll.
 	share := m.at.Share(gone)
 	m.at = m.at.Share(stays)
-	m.done, m.committed = only(m.done, stays), only(m.committed, stays)
-	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.turn, HeardTurn: next.Turn, Cursor: share.Encode(), LetsGo: true})
+	m.done, m.committed = restrictCursor(m.done, stays), restrictCursor(m.committed, stays)
+	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.generation, HeardTurn: next.Turn, Cursor: share.Encode(), LetsGo: true})
 	if err == nil {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.hear(res)
+		m.noteAssignment(res)
 	}
 }
 
 // restrictCursor returns cursor restricted to the given key ranges.
-func only(cursor string, keyRanges []keyspace.KeyRange) string {
+func restrictCursor(cursor string, keyRanges []keyspace.KeyRange) string {
 	if at, err := lineage.Decode(cursor); err == nil {
 		return at.Share(keyRanges).Encode()
 	}

@@ -9,7 +9,7 @@ import (
 
 // requireLevel returns an error if the broker does not support the given feature level. An older broker would
 // ignore the newer fields and still report success.
-func (cn *conn) knows(level uint32) error {
+func (cn *conn) requireLevel(level uint32) error {
 	if level <= max(cn.level, 1) {
 		return nil
 	}

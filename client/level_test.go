@@ -12,7 +12,7 @@ import (
 
 // A broker of the first release would treat a touch as a put of an empty value, and would ignore KeepTTL. The
 // client must not send it such requests.
-func TestABrokerIsNotAskedForWhatItDoesNotKnow(t *testing.T) {
+func TestUnsupportedFeatureIsRejectedLocally(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -37,7 +37,7 @@ func TestABrokerIsNotAskedForWhatItDoesNotKnow(t *testing.T) {
 			},
 		} {
 			done := background(ask)
-			if c.link.present() == nil {
+			if c.link.current() == nil {
 				n.accept()
 			}
 			if err := <-done; status.CodeOf(err) != status.NotSupported {

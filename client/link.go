@@ -28,10 +28,10 @@ type link struct {
 
 	mu      sync.Mutex
 	addrs   addresses
-	conn    *conn  // nil before the first dial; may be broken
-	running *round // the dial round in progress, or nil
+	conn    *conn      // nil before the first dial; may be broken
+	running *dialRound // the dial round in progress, or nil
 	// probing is true while a probe is running.
-	inquiring bool
+	probing bool
 	// The next round starts no earlier than since+pause.
 	pause time.Duration
 	since time.Time
@@ -40,7 +40,7 @@ type link struct {
 }
 
 // dialRound is one attempt to connect, covering the whole address list.
-type round struct {
+type dialRound struct {
 	done chan struct{}
 	// Either conn or err is set before done is closed.
 	conn *conn
@@ -52,7 +52,7 @@ func newLink(ctx context.Context, cfg *config, tasks *tasks.Group) *link {
 }
 
 // clone returns a new, unconnected link with the same addresses.
-func (l *link) another() *link {
+func (l *link) clone() *link {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	other := newLink(l.ctx, l.cfg, l.tasks)
@@ -61,8 +61,8 @@ func (l *link) another() *link {
 }
 
 // connectOnce runs a single dial round unless the link is already connected.
-func (l *link) once(ctx context.Context) error {
-	cn, r, err := l.join()
+func (l *link) connectOnce(ctx context.Context) error {
+	cn, r, err := l.connOrRound()
 	if cn != nil || err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (l *link) once(ctx context.Context) error {
 }
 
 // current returns the live connection, or nil. It never dials.
-func (l *link) present() *conn {
+func (l *link) current() *conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.conn == nil || l.conn.broken() {
@@ -87,7 +87,7 @@ func (l *link) present() *conn {
 }
 
 // lastError returns the error of the last dial round, or nil if it succeeded.
-func (l *link) trouble() error {
+func (l *link) lastError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.failure
@@ -95,8 +95,8 @@ func (l *link) trouble() error {
 
 // get returns a connection, dialing if necessary. It waits until ctx is done, p's timeout expires, or a dial
 // fails permanently.
-func (l *link) get(ctx context.Context, p *patience) (*conn, error) {
-	cn, r, err := l.join()
+func (l *link) get(ctx context.Context, p *retryState) (*conn, error) {
+	cn, r, err := l.connOrRound()
 	if cn != nil || err != nil {
 		return cn, err
 	}
@@ -119,11 +119,11 @@ func (l *link) get(ctx context.Context, p *patience) (*conn, error) {
 			// The connection may have failed already, in which case the caller retries.
 			return r.conn, nil
 		}
-		if final(r.err) || errors.Is(r.err, ErrClosed) {
+		if isPermanent(r.err) || errors.Is(r.err, ErrClosed) {
 			return nil, r.err
 		}
 		failure = r.err
-		if cn, r, err = l.join(); cn != nil || err != nil {
+		if cn, r, err = l.connOrRound(); cn != nil || err != nil {
 			return cn, err
 		}
 	}
@@ -131,19 +131,19 @@ func (l *link) get(ctx context.Context, p *patience) (*conn, error) {
 
 // connOrRound returns the live connection or, if there is none, the dial round to wait for. It starts a round
 // if needed.
-func (l *link) join() (*conn, *round, error) {
+func (l *link) connOrRound() (*conn, *dialRound, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx.Err() != nil {
 		return nil, nil, closedError("client")
 	}
-	if l.conn != nil && !l.conn.broken() && !l.leave() {
+	if l.conn != nil && !l.conn.broken() && !l.abandonIfUnavailable() {
 		return l.conn, nil, nil
 	}
 	if l.running != nil {
 		return nil, l.running, nil
 	}
-	r := &round{done: make(chan struct{})}
+	r := &dialRound{done: make(chan struct{})}
 	wait := time.Until(l.since.Add(l.pause))
 	if !l.tasks.Go(func() { l.run(r, wait) }) {
 		return nil, nil, closedError("client")
@@ -154,16 +154,16 @@ func (l *link) join() (*conn, *round, error) {
 
 // abandonIfUnavailable closes the connection if its broker keeps rejecting requests and another address is
 // known. It reports whether it did. The caller must hold l.mu.
-func (l *link) leave() bool {
-	if !l.conn.useless() || !l.addrs.beside(l.conn.addrs) {
+func (l *link) abandonIfUnavailable() bool {
+	if !l.conn.persistentlyUnavailable() || !l.addrs.hasOther(l.conn.addrs) {
 		return false
 	}
-	l.conn.end(&leftError{status.New(status.Unavailable, "the broker refused everything for %v", uselessAfter)})
+	l.conn.end(&abandonedError{status.New(status.Unavailable, "the broker refused everything for %v", failoverAfter)})
 	return true
 }
 
 // run executes the round r after the given delay and updates the backoff.
-func (l *link) run(r *round, wait time.Duration) {
+func (l *link) run(r *dialRound, wait time.Duration) {
 	tasks.Pause(l.ctx, wait)
 	cn, err := l.connect()
 
@@ -183,7 +183,7 @@ func (l *link) run(r *round, wait time.Duration) {
 }
 
 // isPermanent reports whether reconnecting would fail with the same error.
-func final(err error) bool {
+func isPermanent(err error) bool {
 	switch status.CodeOf(err) {
 	case status.ProtocolViolation, status.VersionMismatch, status.InvalidArgument, status.LoginNeeded, status.Untrusted:
 		return true

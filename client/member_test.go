@@ -44,7 +44,7 @@ func write(t *testing.T, c *client.Client, values string) {
 }
 
 // A closed member stops reading and leaves the group. Only its unprocessed records are redelivered.
-func TestAClosedMemberHasLeft(t *testing.T) {
+func TestClosedMemberLeavesGroup(t *testing.T) {
 	c := shared(t)
 	write(t, c, "abc")
 	m := join(t, c)
@@ -75,7 +75,7 @@ func TestAClosedMemberHasLeft(t *testing.T) {
 }
 
 // Close may be called at any time, including during a poll.
-func TestCloseEndsAPollThatWaits(t *testing.T) {
+func TestMemberCloseEndsBlockedPoll(t *testing.T) {
 	c := shared(t)
 	write(t, c, "a")
 	m := join(t, c)
@@ -110,7 +110,7 @@ func TestCloseEndsAPollThatWaits(t *testing.T) {
 }
 
 // Programs typically close their members after their context is canceled.
-func TestCloseCommitsAfterAnInterrupt(t *testing.T) {
+func TestMemberCloseCommitsAfterInterrupt(t *testing.T) {
 	c := shared(t)
 	write(t, c, "abc")
 	ctx, interrupt := context.WithCancel(t.Context())
@@ -134,7 +134,7 @@ func TestCloseCommitsAfterAnInterrupt(t *testing.T) {
 }
 
 // Members must not recreate a deleted group automatically, because they would reread old records.
-func TestAMemberIsToldThatItsGroupWasDeleted(t *testing.T) {
+func TestPollFailsAfterGroupDeletion(t *testing.T) {
 	for name, values := range map[string]string{"while it works": "a", "while it waits": ""} {
 		t.Run(name, func(t *testing.T) {
 			c := shared(t)

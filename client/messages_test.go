@@ -12,7 +12,7 @@ import (
 
 // A restarted program resends everything that it does not know to be written. With message IDs, each record is
 // stored once, with or without a key, even after a split.
-func TestAProgramThatIsStartedAgainWritesAMessageOnce(t *testing.T) {
+func TestMessageIDDeduplicatesAcrossRestarts(t *testing.T) {
 	b := startBroker(t)
 	ctx, c := t.Context(), b.client()
 	if _, err := c.CreateTopic(ctx, "t", client.TopicConfig{}); err != nil {

@@ -27,18 +27,18 @@ import (
 // "Producers (P)" in docs/rules.md.
 
 // randomProducerID returns an ID for an unnamed producer.
-func drawID() batch.ProducerID {
+func randomProducerID() batch.ProducerID {
 	var random [16]byte
 	_, _ = rand.Read(random[:]) // never fails
-	return producers.DrawnID(random)
+	return producers.RandomID(random)
 }
 
 // ensureSession sets the producer's ID and session on first use. A named producer gets them from the broker.
-func (p *Producer) begin() error {
+func (p *Producer) ensureSession() error {
 	if p.session > 0 {
 		return nil
 	}
-	id, session := drawID(), uint64(1)
+	id, session := randomProducerID(), uint64(1)
 	if p.cfg.name != "" {
 		var err error
 		if id, session, err = p.open(); err != nil {
@@ -54,13 +54,13 @@ func (p *Producer) begin() error {
 // open starts a new session for a named producer.
 func (p *Producer) open() (id batch.ProducerID, session uint64, err error) {
 	var resp quirev1.OpenProducerResponse
-	_, err = p.c.do(lasting(p.ctx, 0), call{
-		typ:   wire.TypeOpenProducerRequest,
-		req:   &quirev1.OpenProducerRequest{Topic: p.topic.Topic, Name: p.cfg.name},
-		want:  wire.TypeOpenProducerResponse,
-		resp:  &resp,
-		again: always, // an extra session is harmless
-		doing: "opening a producer",
+	_, err = p.c.do(withLongRunning(p.ctx, 0), call{
+		typ:     wire.TypeOpenProducerRequest,
+		req:     &quirev1.OpenProducerRequest{Topic: p.topic.Topic, Name: p.cfg.name},
+		want:    wire.TypeOpenProducerResponse,
+		resp:    &resp,
+		retries: unlimitedRetries, // an extra session is harmless
+		op:      "opening a producer",
 	})
 	if err != nil {
 		return id, 0, err
@@ -86,29 +86,29 @@ func (p *Producer) positionOf(rec *record.Record, sequence uint64) ident.Positio
 func (p *Producer) keyRangeOf(lane int) keyspace.KeyRange {
 	keyRange := keyspace.Full()
 	if lane > 0 {
-		keyRange.First = p.cuts[lane-1]
+		keyRange.First = p.boundaries[lane-1]
 	}
-	if lane < len(p.cuts) {
-		keyRange.Last = p.cuts[lane] - 1
+	if lane < len(p.boundaries) {
+		keyRange.Last = p.boundaries[lane] - 1
 	}
 	return keyRange
 }
 
 // setProducerFields fills in the producer fields of a batch that is about to be sent.
-func (p *Producer) number(k *pack) {
+func (p *Producer) setProducerFields(k *producerBatch) {
 	k.fields = batch.Producer{ID: p.id, Session: p.session, First: k.first, KeyRange: k.keyRange}
-	k.fields.Floor, k.fields.Prev = p.before(k)
+	k.fields.Floor, k.fields.Prev = p.floorAndPrev(k)
 }
 
 // floorAndPrev computes floor and prev for k from the earlier batches that overlap its key range. A failed
 // batch counts towards prev until the floor passes it, because it may still reach the broker.
-func (p *Producer) before(k *pack) (floor, prev uint64) {
+func (p *Producer) floorAndPrev(k *producerBatch) (floor, prev uint64) {
 	floor = k.first - 1
 	for _, o := range p.pending {
 		_, both := o.keyRange.Intersect(k.keyRange)
 		switch {
 		case !both || o.first >= k.first:
-		case o.state != settled:
+		case o.state != batchDone:
 			floor = min(floor, o.first-1)
 			prev = max(prev, o.last)
 		case o.err != nil:
@@ -121,9 +121,9 @@ func (p *Producer) before(k *pack) (floor, prev uint64) {
 
 // routingAllows reports whether k has the same routing epoch as the unfinished batches. Batches built for old
 // boundaries must finish first, so that all unfinished batches in a key range use the same boundaries.
-func (p *Producer) follows(k *pack) bool {
+func (p *Producer) routingAllows(k *producerBatch) bool {
 	for _, o := range p.pending {
-		if o.state != settled {
+		if o.state != batchDone {
 			return o.routingEpoch == k.routingEpoch
 		}
 	}
@@ -131,29 +131,29 @@ func (p *Producer) follows(k *pack) bool {
 }
 
 // farewellTimeout limits the best-effort requests that are sent during shutdown.
-const farewellTime = time.Second
+const farewellTimeout = time.Second
 
 // releaseSession tells the broker to drop the deduplication state of a finished producer. Otherwise the state
 // expires later.
 //
 // It is skipped if the producer has used more than one connection. A paused broker could still forward an old
 // batch, and without the state that batch would be stored twice.
-func (p *Producer) farewell(ctx context.Context) {
+func (p *Producer) releaseSession(ctx context.Context) {
 	if p.accepted == 0 || p.cfg.name != "" {
 		return // there is no state, or it is needed to fence the next session
 	}
-	cn := p.c.link.present()
-	if cn == nil || cn != p.conn || p.strayed {
+	cn := p.c.link.current()
+	if cn == nil || cn != p.conn || p.reconnected {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, farewellTime)
+	ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
 	defer cancel()
 	bye := call{
-		typ:   wire.TypeCloseProducerRequest,
-		req:   &quirev1.CloseProducerRequest{Topic: p.topic.Topic, Producer: p.id[:], Session: p.session},
-		want:  wire.TypeCloseProducerResponse,
-		resp:  &quirev1.CloseProducerResponse{},
-		doing: "closing a producer",
+		typ:  wire.TypeCloseProducerRequest,
+		req:  &quirev1.CloseProducerRequest{Topic: p.topic.Topic, Producer: p.id[:], Session: p.session},
+		want: wire.TypeCloseProducerResponse,
+		resp: &quirev1.CloseProducerResponse{},
+		op:   "closing a producer",
 	}
-	_, _ = bye.on(ctx, cn)
+	_, _ = bye.roundTrip(ctx, cn)
 }

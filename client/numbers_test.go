@@ -14,7 +14,7 @@ import (
 )
 
 // A batch that arrives out of order is resent after its predecessors.
-func TestABatchOutOfOrderIsSentAgain(t *testing.T) {
+func TestOutOfOrderBatchIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(2))
@@ -39,7 +39,7 @@ func TestABatchOutOfOrderIsSentAgain(t *testing.T) {
 }
 
 // A failed batch may still arrive, so later batches keep it in prev until the floor passes it.
-func TestWhatWasGivenUpCountsUntilTheFloorPassesIt(t *testing.T) {
+func TestFailedBatchStaysInPrevUntilFloorPasses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(3))
@@ -63,7 +63,7 @@ func TestWhatWasGivenUpCountsUntilTheFloorPassesIt(t *testing.T) {
 }
 
 // A batch rejected after a split is divided, and its callbacks still run in Send order.
-func TestABatchThatStraddlesASplitIsCut(t *testing.T) {
+func TestBatchIsDividedAfterSplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", MaxInFlight(2))
@@ -121,14 +121,14 @@ func halves() (keys [2][]byte, cut uint64) {
 }
 
 // After a merge, batches built for the old ranges finish before any batch for the merged range is sent.
-func TestWhatWasGatheredBeforeAMergeIsSettledFirst(t *testing.T) {
+func TestOldBatchesFinishFirstAfterMerge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(5))
 		defer closeNow(t, p)
 		keys, cut := halves()
 		p.mu.Lock()
-		p.learn([]uint64{cut})
+		p.setBoundaries([]uint64{cut})
 		p.mu.Unlock()
 		var o outcomes
 		send := func(i int) {
@@ -167,7 +167,7 @@ func TestWhatWasGatheredBeforeAMergeIsSettledFirst(t *testing.T) {
 
 // A batch sent on a failed connection may arrive late and must be deduplicated, so the producer does not
 // release its session.
-func TestAProducerWhoseBatchesStrayedIsRemembered(t *testing.T) {
+func TestReconnectedProducerKeepsSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders")

@@ -56,7 +56,7 @@ type config struct {
 type reconnectTimeout struct {
 	call time.Duration // for single calls
 	// longRunning applies to long-running operations. See [withLongRunning].
-	lasting time.Duration
+	longRunning time.Duration
 }
 
 func newConfig(addr string, opts []Option) (*config, error) {
@@ -84,7 +84,7 @@ func newConfig(addr string, opts []Option) (*config, error) {
 	}
 	if cfg.dial == nil {
 		cfg.dial = defaultDialer().DialContext
-		if slices.ContainsFunc(cfg.addrs, isNoAddress) {
+		if slices.ContainsFunc(cfg.addrs, isInvalidAddress) {
 			return nil, invalid("%q is not an address: one is HOST:PORT", redacted(addr))
 		}
 	}
@@ -113,7 +113,7 @@ func (cfg *config) check(addr string) error {
 func redacted(addr string) string { return addr[strings.LastIndexByte(addr, '@')+1:] }
 
 // isInvalidAddress reports whether addr is not of the form HOST:PORT.
-func isNoAddress(addr string) bool {
+func isInvalidAddress(addr string) bool {
 	_, port, err := net.SplitHostPort(addr)
 	return err != nil || port == ""
 }
@@ -171,7 +171,7 @@ func WithDialTimeout(d time.Duration) Option {
 // wait indefinitely. This option applies d to all of them, so a longer outage ends subscriptions and fails a
 // producer's buffered records.
 func WithReconnectTimeout(d time.Duration) Option {
-	return func(cfg *config) { cfg.reconnectTimeout = reconnectTimeout{call: d, lasting: d} }
+	return func(cfg *config) { cfg.reconnectTimeout = reconnectTimeout{call: d, longRunning: d} }
 }
 
 // WithProduceRetries sets how many times [Client.Produce] retries a batch whose outcome is unknown. The default

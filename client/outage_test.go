@@ -15,7 +15,7 @@ import (
 )
 
 // outageBroker is a fake broker with one topic that can be taken offline. Each record's value is its offset.
-type station struct {
+type outageBroker struct {
 	n   *network
 	end atomic.Int64
 	// committed is the group's committed offset.
@@ -24,8 +24,8 @@ type station struct {
 	away      atomic.Bool
 }
 
-func newStation(t *testing.T) *station {
-	s := &station{n: newNetwork(t)}
+func newStation(t *testing.T) *outageBroker {
+	s := &outageBroker{n: newNetwork(t)}
 	s.n.refuse = func(string) error {
 		if s.away.Load() {
 			return errors.New("connection refused")
@@ -36,7 +36,7 @@ func newStation(t *testing.T) *station {
 }
 
 // serve serves one connection until it ends.
-func (s *station) serve() *peer {
+func (s *outageBroker) serve() *peer {
 	p := s.n.accept()
 	p.lenient = true
 	go func() {
@@ -47,7 +47,7 @@ func (s *station) serve() *peer {
 	return p
 }
 
-func (s *station) answer(p *peer, f wire.Frame) {
+func (s *outageBroker) answer(p *peer, f wire.Frame) {
 	switch f.Type {
 	case wire.TypeProduceRequest:
 		s.written.Add(1)
@@ -83,7 +83,7 @@ func (s *station) answer(p *peer, f wire.Frame) {
 }
 
 // deliver sends the records after cursor, or an empty delivery after a wait.
-func (s *station) deliver(p *peer, id uint64, cursor string, wait time.Duration) {
+func (s *outageBroker) deliver(p *peer, id uint64, cursor string, wait time.Duration) {
 	at, end := 0, int(s.end.Load())
 	if cursor != "" {
 		at = offset(p.t, cursor)
@@ -96,7 +96,7 @@ func (s *station) deliver(p *peer, id uint64, cursor string, wait time.Duration)
 }
 
 // Long-running operations survive an outage of any length.
-func TestWhatLastsOutlivesAnOutage(t *testing.T) {
+func TestLongRunningOperationsSurviveOutage(t *testing.T) {
 	for name, begin := range map[string]func(t *testing.T, c *Client, got func(string)) error{
 		"a member": func(t *testing.T, c *Client, got func(string)) error {
 			m, err := c.Join(t.Context(), "orders", "g")
@@ -166,7 +166,7 @@ func TestWhatLastsOutlivesAnOutage(t *testing.T) {
 }
 
 // A single call fails soon without a broker. With WithReconnectTimeout, long-running operations do too.
-func TestAnOutageEndsWhatIsToEnd(t *testing.T) {
+func TestOutageFailsOperationsWithTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t)
 		s.away.Store(true)
@@ -196,7 +196,7 @@ func TestAnOutageEndsWhatIsToEnd(t *testing.T) {
 
 // A poll with PollWait returns on time without a broker, even if the wait exceeds the timeout of a single call.
 // Only a pending commit can delay it.
-func TestAPollEndsInItsTimeWithoutABroker(t *testing.T) {
+func TestPollWaitExpiresWithoutBroker(t *testing.T) {
 	for _, wait := range []time.Duration{2 * time.Second, 3 * pollWait} {
 		t.Run(wait.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { pollsWithoutABroker(t, wait) })
@@ -256,7 +256,7 @@ func pollsWithoutABroker(t *testing.T, wait time.Duration) {
 
 // After Ctrl-C, the last Poll still commits the previous records, even if the program exits without closing the
 // member.
-func TestAPollCommitsWhenItsContextHasEnded(t *testing.T) {
+func TestPollCommitsAfterContextIsCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t)
 		s.end.Store(3)
@@ -282,7 +282,7 @@ func TestAPollCommitsWhenItsContextHasEnded(t *testing.T) {
 }
 
 // Ambiguous batches are reported without waiting for the outage to end. Unsent records are kept.
-func TestAnOutageIsSurvivedByWhatWasNotSent(t *testing.T) {
+func TestUnsentRecordsSurviveOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t)
 		p := s.n.client().NewProducer("orders")
@@ -310,7 +310,7 @@ func TestAnOutageIsSurvivedByWhatWasNotSent(t *testing.T) {
 }
 
 // A broker may stay alive but never respond to a batch.
-func TestABatchWithoutAnAnswerHoldsAProducerUpForAnHour(t *testing.T) {
+func TestUnacknowledgedBatchFailsAfterOneHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.Pings = true
@@ -333,7 +333,7 @@ func TestABatchWithoutAnAnswerHoldsAProducerUpForAnHour(t *testing.T) {
 }
 
 // After Ctrl-C, a program closes its producers with a canceled context.
-func TestCloseWritesWhatIsLeftAfterAnInterrupt(t *testing.T) {
+func TestProducerCloseFlushesAfterInterrupt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", Linger(time.Minute))
@@ -353,7 +353,7 @@ func TestCloseWritesWhatIsLeftAfterAnInterrupt(t *testing.T) {
 }
 
 // Close, from any goroutine, ends a subscription that is waiting for a broker.
-func TestASubscriptionIsClosedDuringAnOutage(t *testing.T) {
+func TestSubscriptionClosesDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t)
 		c := s.n.client()

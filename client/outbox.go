@@ -17,7 +17,7 @@ import (
 const (
 	// maxQueuedBytes limits the payload bytes queued for sending. It is a soft limit: a request is admitted
 	// whenever the queue is below it.
-	maxWaiting = 16 << 20
+	maxQueuedBytes = 16 << 20
 	// Payloads smaller than copyBelow are copied into the frame buffer, which is cheaper than an extra buffer
 	// in a vectored write.
 	copyBelow = 4 << 10
@@ -36,22 +36,22 @@ type outbox struct {
 	socket transport.TryWriter
 	// progressed is set when a blocked write makes progress, which shows that the broker is reading. A write
 	// that completes immediately shows nothing, because the kernel buffered it.
-	moved atomic.Bool
+	progressed atomic.Bool
 	// stallConn is the stall-detecting connection underneath TLS, or nil without TLS.
-	patient *transport.Patient
+	stallConn *transport.StallConn
 
 	mu      sync.Mutex
-	waiting parcel
+	queued  writeBuffer
 	writing bool          // the writer is sending a buffer
-	spare   parcel        // recycled for the next write
+	spare   writeBuffer   // recycled for the next write
 	list    net.Buffers   // scratch space for the writer
 	held    int           // bytes reserved against maxQueuedBytes
 	freed   chan struct{} // closed when space is released; nil without waiters
 }
 
 // writeBuffer is a sequence of frames that are written together.
-type parcel struct {
-	wire.Parcel
+type writeBuffer struct {
+	wire.WriteBuffer
 	frames []frame
 	held   int // bytes reserved for these frames
 }
@@ -65,13 +65,13 @@ type frame struct {
 func (o *outbox) init(nc net.Conn) {
 	o.wake = make(chan struct{}, 1)
 	o.socket = transport.TryWriterOf(nc)
-	if o.patient = transport.PatientOf(nc); o.patient != nil {
-		o.patient.Tick, o.patient.Waited = writeTick, func(stalled time.Duration) error {
+	if o.stallConn = transport.StallConnOf(nc); o.stallConn != nil {
+		o.stallConn.Tick, o.stallConn.OnStall = writeTick, func(stalled time.Duration) error {
 			if stalled >= writeStall {
 				return os.ErrDeadlineExceeded
 			}
 			if stalled == 0 {
-				o.moved.Store(true)
+				o.progressed.Store(true)
 			}
 			return nil
 		}
@@ -79,10 +79,10 @@ func (o *outbox) init(nc net.Conn) {
 }
 
 // reserve waits until fewer than maxQueuedBytes are queued, then reserves n bytes.
-func (o *outbox) hold(ctx context.Context, ended <-chan struct{}, n int) error {
+func (o *outbox) reserve(ctx context.Context, ended <-chan struct{}, n int) error {
 	for {
 		o.mu.Lock()
-		if o.held < maxWaiting {
+		if o.held < maxQueuedBytes {
 			o.held += n
 			o.mu.Unlock()
 			return nil
@@ -109,7 +109,7 @@ func (o *outbox) put(
 ) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	p := &o.waiting
+	p := &o.queued
 	p.held += held
 	var err error
 	if p.Buf, err = wire.AppendFrame(p.Buf, typ, id, msg, len(payload)); err != nil {
@@ -121,7 +121,7 @@ func (o *outbox) put(
 		p.Refer(payload)
 	}
 	p.frames = append(p.frames, frame{end: p.Size(), request: r})
-	if alone && !o.writing && len(p.frames) == 1 && p.Plain() && o.writeAtOnce() {
+	if alone && !o.writing && len(p.frames) == 1 && p.Plain() && o.writeInline() {
 		return nil
 	}
 	signal(o.wake)
@@ -130,33 +130,33 @@ func (o *outbox) put(
 
 // writeInline tries a non-blocking write of the only queued frame and reports whether all of it was written.
 // Any remainder is left for the writer.
-func (o *outbox) writeAtOnce() bool {
-	p := &o.waiting
+func (o *outbox) writeInline() bool {
+	p := &o.queued
 	n := o.socket.TryWrite(p.Buf)
 	if n < len(p.Buf) {
 		p.Drop(n)
 		p.frames[0].end = p.Size()
 		return false
 	}
-	p.mark(n)
-	o.free(p.held)
+	p.markSent(n)
+	o.release(p.held)
 	p.reset()
 	return true
 }
 
 // dequeue removes and returns all queued frames.
-func (o *outbox) take() parcel {
+func (o *outbox) dequeue() writeBuffer {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	p := o.waiting
-	o.waiting, o.spare = o.spare, parcel{}
+	p := o.queued
+	o.queued, o.spare = o.spare, writeBuffer{}
 	o.writing = true
-	o.free(p.held)
+	o.release(p.held)
 	return p
 }
 
 // release returns reserved bytes and wakes waiters. The caller must hold o.mu.
-func (o *outbox) free(held int) {
+func (o *outbox) release(held int) {
 	o.held -= held
 	if o.freed != nil {
 		close(o.freed)
@@ -167,7 +167,7 @@ func (o *outbox) free(held int) {
 // flush writes all queued frames to w. On failure, requests whose frames were not completely written remain
 // marked as unsent.
 func (o *outbox) flush(w net.Conn) error {
-	p := o.take()
+	p := o.dequeue()
 	var sent int
 	var err error
 	for err == nil {
@@ -183,7 +183,7 @@ func (o *outbox) flush(w net.Conn) error {
 		clear(list)
 		o.list = list
 	}
-	p.mark(sent)
+	p.markSent(sent)
 	o.recycle(p)
 	return err
 }
@@ -191,9 +191,9 @@ func (o *outbox) flush(w net.Conn) error {
 // writePiece writes piece and returns the number of bytes written. It tolerates a slow broker, but fails after
 // writeStall without progress.
 func (o *outbox) writePiece(w net.Conn, piece net.Buffers) (sent int, err error) {
-	if o.patient != nil {
+	if o.stallConn != nil {
 		// After a failure it is unknown how much reached the broker, so the outcome is ambiguous.
-		n, err := o.patient.WriteBuffers(w, &piece)
+		n, err := o.stallConn.WriteBuffers(w, &piece)
 		return int(n), err
 	}
 	if len(piece) == 1 {
@@ -215,7 +215,7 @@ func (o *outbox) writePiece(w net.Conn, piece net.Buffers) (sent int, err error)
 		}
 		if n > 0 {
 			stalled = 0
-			o.moved.Store(true)
+			o.progressed.Store(true)
 		}
 	}
 	return sent, err
@@ -229,7 +229,7 @@ func (o *outbox) sending() bool {
 }
 
 // recycle keeps a written buffer for reuse.
-func (o *outbox) recycle(p parcel) {
+func (o *outbox) recycle(p writeBuffer) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.writing = false
@@ -238,14 +238,14 @@ func (o *outbox) recycle(p parcel) {
 }
 
 // reset empties the buffer, keeping its memory unless it is large.
-func (p *parcel) reset() {
+func (p *writeBuffer) reset() {
 	p.Reset(keepBelow)
 	clear(p.frames)
 	p.frames, p.held = p.frames[:0], 0
 }
 
 // markSent marks the requests whose frames lie entirely within the first sent bytes.
-func (p *parcel) mark(sent int) {
+func (p *writeBuffer) markSent(sent int) {
 	for _, f := range p.frames {
 		if f.end > sent {
 			return

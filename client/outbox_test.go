@@ -14,19 +14,19 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestRequestsWaitWhileTooMuchWaitsToBeSent(t *testing.T) {
+func TestFullOutboxBlocksRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var o outbox
 		o.init(nil)
 		ended := make(chan struct{})
 		put := func(size int) error {
-			if err := o.hold(t.Context(), ended, size); err != nil {
+			if err := o.reserve(t.Context(), ended, size); err != nil {
 				return err
 			}
 			return o.put(wire.TypeProduceRequest, 2, &quirev1.ProduceRequest{}, make([]byte, size), nil, size, false)
 		}
 		for range 3 {
-			if err := put(maxWaiting/2 - 1); err != nil {
+			if err := put(maxQueuedBytes/2 - 1); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -37,19 +37,19 @@ func TestRequestsWaitWhileTooMuchWaitsToBeSent(t *testing.T) {
 			t.Fatal("it did not wait")
 		default:
 		}
-		want(t, len(o.take().frames), 3)
+		want(t, len(o.dequeue().frames), 3)
 		want(t, <-waiting == nil, true)
 
 		for range 3 {
-			if err := put(maxWaiting/2 - 1); err != nil {
+			if err := put(maxQueuedBytes/2 - 1); err != nil {
 				t.Fatal(err)
 			}
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		wantCode(t, o.hold(ctx, ended, 1), status.Canceled)
+		wantCode(t, o.reserve(ctx, ended, 1), status.Canceled)
 		close(ended)
-		want(t, errors.Is(o.hold(t.Context(), ended, 1), ErrClosed), true)
+		want(t, errors.Is(o.reserve(t.Context(), ended, 1), ErrClosed), true)
 	})
 }
 
@@ -74,7 +74,7 @@ func (c *counting) Write(b []byte) (int, error) {
 
 // The connection fails partway through frames of varying sizes. Exactly the complete frames are marked as sent,
 // and the bytes written are a prefix of the bytes queued.
-func TestWhatIsWholeOnItsWayCountsAsSent(t *testing.T) {
+func TestOutboxMarksOnlyCompleteFramesSent(t *testing.T) {
 	sizes := []int{0, 1, copyBelow - 1, copyBelow, 0, copyBelow + 1, maxWrite + 5, 7}
 	var whole bytes.Buffer
 	var ends []int

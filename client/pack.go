@@ -12,7 +12,7 @@ import (
 
 // producerBatch tracks one batch from its first record until its callbacks have run. Its fields are guarded by
 // the producer's mutex unless noted otherwise.
-type pack struct {
+type producerBatch struct {
 	p *Producer
 
 	// builder accumulates the records, and payload is the encoded batch once it is sealed. The sender goroutine
@@ -45,39 +45,39 @@ type pack struct {
 	// keyRanges is the number of lanes at the time of the last send.
 	keyRanges int
 
-	state packState
+	state batchState
 	// ambiguousSince is the send time of the first attempt with an unknown outcome, or zero.
-	unknown time.Time
+	ambiguousSince time.Time
 	// tried is the time of the last send.
 	tried time.Time
 	// rejection is the broker's transient error for the last attempt, if any.
-	refusal error
-	err     error // the final error, once the state is batchDone
+	rejection error
+	err       error // the final error, once the state is batchDone
 }
 
 // batchState is the delivery state of a batch. It is zero until the first send.
-type packState uint8
+type batchState uint8
 
 const (
 	// batchInFlight means that the batch was passed to the connection.
-	flying packState = iota + 1
+	batchInFlight batchState = iota + 1
 	// batchRetrying means that the batch must be resent after a transient rejection or a connection failure.
-	grounded
+	batchRetrying
 	// batchDone means that the batch has its final result, which may be an unknown outcome.
-	settled
+	batchDone
 )
 
 // handleFrame implements handler. It completes the batch and applies the broker's routing and size hints.
-func (k *pack) answer(f wire.Frame) (bool, error) {
+func (k *producerBatch) handleFrame(f wire.Frame) (bool, error) {
 	var resp quirev1.ProduceResponse
 	if err := expect(f, wire.TypeProduceResponse, &resp); err != nil {
 		return false, err
 	}
 	k.p.c.reportShortWindow(k.p.topic.Topic, resp.ShortWindowUs)
-	k.p.settle(k, nil)
+	k.p.completeBatch(k, nil)
 	if len(resp.Cuts) > 0 || resp.BatchBytes > 0 {
 		k.p.mu.Lock()
-		k.p.learn(resp.Cuts)
+		k.p.setBoundaries(resp.Cuts)
 		k.p.shrink(int(resp.BatchBytes))
 		k.p.mu.Unlock()
 	}
@@ -85,21 +85,21 @@ func (k *pack) answer(f wire.Frame) (bool, error) {
 }
 
 // fail implements handler. It schedules a retry if possible, and otherwise fails the batch.
-func (k *pack) fail(err error) {
-	if !k.p.ground(k, err) {
-		k.p.settle(k, asStatus(status.Internal, outcome(err, true)))
+func (k *producerBatch) fail(err error) {
+	if !k.p.scheduleRetry(k, err) {
+		k.p.completeBatch(k, asStatus(status.Internal, outcome(err, true)))
 	}
 }
 
 // setResult records the final result. The caller must hold the producer's mutex.
-func (k *pack) settle(err error) {
-	if !k.unknown.IsZero() {
+func (k *producerBatch) setResult(err error) {
+	if !k.ambiguousSince.IsZero() {
 		err = afterUnknown(err)
 	}
-	k.state, k.err = settled, err
+	k.state, k.err = batchDone, err
 }
 
 // fits reports whether a record of roughly size bytes fits in the batch.
-func (k *pack) fits(size int) bool {
+func (k *producerBatch) fits(size int) bool {
 	return k.records == 0 || k.records < k.p.cfg.batchRecords && k.builder.Size()+size <= k.p.batchBytes
 }

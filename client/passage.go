@@ -9,7 +9,7 @@ import (
 
 // recordIterator iterates over successive deliveries, yielding each one's gap and then its records. Its
 // position is always just after the last item yielded.
-type passage struct {
+type recordIterator struct {
 	pos    position
 	walker walker
 	d      *delivery      // the current delivery; nil before the first
@@ -19,7 +19,7 @@ type passage struct {
 
 // endAt makes the iterator skip records written after cursor. The end is never placed before from, since the
 // broker that reported the end may lag behind the one that issued from.
-func (p *passage) endAt(cursor, from string) (err error) {
+func (p *recordIterator) endAt(cursor, from string) (err error) {
 	if p.end, err = lineage.Decode(cursor); err != nil {
 		return unreadable(err)
 	}
@@ -32,7 +32,7 @@ func (p *passage) endAt(cursor, from string) (err error) {
 
 // setDelivery makes d the current delivery. The position stays before d's gap until the gap is yielded, so a
 // reader that resumes from it sees the gap again.
-func (p *passage) enter(d *delivery) {
+func (p *recordIterator) setDelivery(d *delivery) {
 	p.d, p.gap = d, d.gap
 	p.walker.reset(d)
 	if d.gap == nil || p.pos.cursor() == "" {
@@ -42,7 +42,7 @@ func (p *passage) enter(d *delivery) {
 
 // next returns the next record, or a [*GapError] for missing records. It returns false at the end of the
 // current delivery and on any other error.
-func (p *passage) next() (record.Record, bool, error) {
+func (p *recordIterator) next() (record.Record, bool, error) {
 	if g := p.gap; g != nil {
 		p.gap = nil
 		p.pos.jump(p.d.begin())
@@ -58,7 +58,7 @@ func (p *passage) next() (record.Record, bool, error) {
 				p.pos.jump(p.d.cursor)
 			}
 			return record.Record{}, false, nil
-		case p.pos.move(at) || at.copied && p.wasThere():
+		case p.pos.move(at) || at.copied && p.originalInBounds():
 			return rec, true, nil
 		}
 	}
@@ -67,8 +67,8 @@ func (p *passage) next() (record.Record, bool, error) {
 // originalInBounds reports whether the current record, a compaction copy past the end of the read, replaces a
 // record from before the end. A counter checkpoint always qualifies, because its sum may include earlier
 // changes.
-func (p *passage) wasThere() bool {
-	version, kind := p.walker.present()
+func (p *recordIterator) originalInBounds() bool {
+	version, kind := p.walker.current()
 	key := p.walker.reader.Record().Key
 	return kind == batch.Checkpoint || p.end.Has(keyspace.PositionOf(key), version.Epoch, version.Offset)
 }

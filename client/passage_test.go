@@ -14,7 +14,7 @@ import (
 
 // A subscriber whose cursor has been overtaken by retention gets a gap. If it stops before seeing the gap, it
 // gets it on the next subscription.
-func TestASubscriptionTellsOfTheGapBeforeItBegins(t *testing.T) {
+func TestSubscriptionReportsInitialGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -45,7 +45,7 @@ func TestASubscriptionTellsOfTheGapBeforeItBegins(t *testing.T) {
 }
 
 // A bounded read includes compaction copies past its end if their originals were before the end.
-func TestAReadingHasTheCopiesOfWhatWasThere(t *testing.T) {
+func TestReadingIncludesCompactionCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, b := reading(t, newNetwork(t), 5)
 		next := pull(t, r)

@@ -11,44 +11,44 @@ import (
 
 // retryState tracks how long an operation has waited for an available broker and how often it was rejected. The
 // zero value is for long-running operations; see [withLongRunning].
-type patience struct {
+type retryState struct {
 	// tries is the maximum number of attempts of a single call while the broker is overloaded. It is 0 for
 	// long-running operations, which are limited only by time.
 	tries int
 	// limit, if non-zero, further restricts the client's reconnect timeout.
 	limit time.Duration
 
-	waited  time.Duration
-	refused int
+	waited     time.Duration
+	rejections int
 	// throttled is the time spent waiting for quotas, which does not count as an outage.
 	throttled time.Duration
 }
 
 // reset clears the accumulated failures after a successful response.
-func (p *patience) calm() { *p = patience{tries: p.tries, limit: p.limit} }
+func (p *retryState) reset() { *p = retryState{tries: p.tries, limit: p.limit} }
 
 // longRunningKey is the context key for withLongRunning.
-type lastingKey struct{}
+type longRunningKey struct{}
 
 // withLongRunning marks requests made with the returned context as part of a long-running operation. They wait
 // for a broker indefinitely, or for limit if it is non-zero.
-func lasting(ctx context.Context, limit time.Duration) context.Context {
-	return context.WithValue(ctx, lastingKey{}, limit)
+func withLongRunning(ctx context.Context, limit time.Duration) context.Context {
+	return context.WithValue(ctx, longRunningKey{}, limit)
 }
 
 // newRetryState returns the initial retry state for a request made with ctx.
-func patienceOf(ctx context.Context) patience {
-	if limit, is := ctx.Value(lastingKey{}).(time.Duration); is {
-		return patience{limit: limit}
+func newRetryState(ctx context.Context) retryState {
+	if limit, is := ctx.Value(longRunningKey{}).(time.Duration); is {
+		return retryState{limit: limit}
 	}
-	return patience{tries: refusedTries}
+	return retryState{tries: maxRejectedTries}
 }
 
 // limitFor returns the total time that p may wait for a broker, or 0 for no limit.
-func (t reconnectTimeout) of(p *patience) time.Duration {
+func (t reconnectTimeout) limitFor(p *retryState) time.Duration {
 	d := t.call
 	if p.tries == 0 {
-		d = t.lasting
+		d = t.longRunning
 	}
 	if p.limit > 0 && (d == 0 || p.limit < d) {
 		d = p.limit
@@ -58,23 +58,23 @@ func (t reconnectTimeout) of(p *patience) time.Duration {
 
 // maxRejectedTries limits the attempts of a single call, so that its caller learns quickly that the broker is
 // overloaded. An unavailable broker gets the full reconnect timeout instead.
-const refusedTries = 5
+const maxRejectedTries = 5
 
 // isTransient reports whether a rejection is likely to clear shortly.
-func passing(err error) bool {
-	return status.CodeOf(err) == status.Overloaded || away(err) || soon(err) || status.RetryAfterOf(err) > 0
+func isTransient(err error) bool {
+	return status.CodeOf(err) == status.Overloaded || isUnavailable(err) || canRetryNow(err) || status.RetryAfterOf(err) > 0
 }
 
 // isUnavailable reports whether err means that the broker could not serve the request at all. This is typical
 // during a failover, when the broker may not know the request's outcome either.
-func away(err error) bool {
+func isUnavailable(err error) bool {
 	code := status.CodeOf(err)
 	return code == status.Unavailable || code == status.Unknown || code == status.NoQuorum
 }
 
 // canRetryNow reports whether a rejected batch is likely to succeed on the next attempt, after it is split
 // again or the earlier batches have arrived.
-func soon(err error) bool {
+func canRetryNow(err error) bool {
 	switch status.CodeOf(err) {
 	case status.RangeMoved, status.OutOfOrder, status.WindowFull:
 		return true
@@ -84,7 +84,7 @@ func soon(err error) bool {
 
 // keepsRetrying reports whether a long-running operation should retry after an error that would fail a single
 // call. The error may clear eventually, and nothing would restart the operation.
-func (p *patience) outlives(ctx context.Context, err error) bool {
+func (p *retryState) keepsRetrying(ctx context.Context, err error) bool {
 	switch code := status.CodeOf(err); {
 	case p.tries > 0, ctx.Err() != nil, code == status.SlowConsumer, code == status.MemberFenced, code == status.Quota:
 		return false
@@ -96,50 +96,50 @@ func (p *patience) outlives(ctx context.Context, err error) bool {
 // wait backs off after a rejection and reports whether to retry. The delay doubles from minRetryDelay to
 // maxRetryDelay, but stays short while a failover is likely. The first immediateRetries retries skip the delay
 // if canRetryNow allows it.
-func (p *patience) bear(ctx context.Context, err error, timeout reconnectTimeout) bool {
-	limit := timeout.of(p)
+func (p *retryState) wait(ctx context.Context, err error, timeout reconnectTimeout) bool {
+	limit := timeout.limitFor(p)
 	if wait := status.RetryAfterOf(err); wait > 0 {
 		return p.awaitQuota(ctx, wait, limit)
 	}
-	p.refused++
+	p.rejections++
 	if status.CodeOf(err) == status.StoreFailed {
 		limit = timeout.call // the broker normally exits soon, but an embedded one may never be restarted
 	}
 	switch {
-	case !passing(err) && !p.outlives(ctx, err):
+	case !isTransient(err) && !p.keepsRetrying(ctx, err):
 		return false
-	case p.tries > 0 && p.refused >= p.tries && !away(err):
+	case p.tries > 0 && p.rejections >= p.tries && !isUnavailable(err):
 		return false
 	case limit > 0 && p.waited >= limit:
 		return false
 	}
 	defer p.spend(time.Now())
-	if p.refused <= soonTries && soon(err) {
+	if p.rejections <= immediateRetries && canRetryNow(err) {
 		return true
 	}
-	last := lastRefused
-	if away(err) {
-		last = min(max(lastAway, p.waited/30), lastRefused)
+	last := maxRetryDelay
+	if isUnavailable(err) {
+		last = min(max(maxFailoverDelay, p.waited/30), maxRetryDelay)
 	}
-	d := min(firstRefused<<min(p.refused-1, 10), last)
+	d := min(minRetryDelay<<min(p.rejections-1, 10), last)
 	tasks.Pause(ctx, d-time.Duration(rand.Int64N(int64(d)/4)))
 	return true
 }
 
 const (
-	soonTries    = 3
-	firstRefused = 10 * time.Millisecond
-	lastRefused  = time.Second
+	immediateRetries = 3
+	minRetryDelay    = 10 * time.Millisecond
+	maxRetryDelay    = time.Second
 	// maxFailoverDelay caps the delay for the first 3 seconds, within which most failovers complete.
-	lastAway = 100 * time.Millisecond
+	maxFailoverDelay = 100 * time.Millisecond
 )
 
 // spend adds the time since begin to the time waited.
-func (p *patience) spend(begin time.Time) { p.waited += time.Since(begin) }
+func (p *retryState) spend(begin time.Time) { p.waited += time.Since(begin) }
 
 // timer returns a deadline that fires when the timeout is used up, or never if there is no timeout.
-func (p *patience) timer(timeout reconnectTimeout) deadline {
-	limit := timeout.of(p)
+func (p *retryState) timer(timeout reconnectTimeout) deadline {
+	limit := timeout.limitFor(p)
 	if limit == 0 {
 		return deadline{}
 	}

@@ -13,7 +13,7 @@ import (
 
 // A broker without a quorum waits before it rejects a request. That time counts against the producer's
 // reconnect timeout.
-func TestAProducerWithoutAQuorumFailsInItsTime(t *testing.T) {
+func TestProducerTimesOutWithoutQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client(WithReconnectTimeout(10 * time.Second)).NewProducer("orders")
@@ -35,7 +35,7 @@ func TestAProducerWithoutAQuorumFailsInItsTime(t *testing.T) {
 }
 
 // A timeout error includes the broker's last rejection.
-func TestADeadlineAmongRefusalsNamesTheRefusal(t *testing.T) {
+func TestTimeoutIncludesLastRejection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()

@@ -16,11 +16,11 @@ func (m *Member) begin(ctx context.Context) (during context.Context, end func(),
 	m.mu.Lock()
 	over := m.closed || m.alive.Err() != nil
 	if !over {
-		m.over.Add(1)
+		m.wg.Add(1)
 	}
 	m.mu.Unlock()
 	if over {
-		return nil, nil, m.ended()
+		return nil, nil, m.closedErr()
 	}
 	m.polls.RLock()
 	during, cancel := context.WithCancel(ctx)
@@ -29,12 +29,12 @@ func (m *Member) begin(ctx context.Context) (during context.Context, end func(),
 		m.polls.RUnlock()
 		stop()
 		cancel()
-		m.over.Done()
+		m.wg.Done()
 	}, nil
 }
 
 // closedErr returns the error for an operation on a closed member or client.
-func (m *Member) ended() error {
+func (m *Member) closedErr() error {
 	if m.c.ctx.Err() != nil {
 		return closedError("client")
 	}
@@ -62,14 +62,14 @@ func (m *Member) PollMax(ctx context.Context, n int) ([]record.Record, error) {
 	}
 	defer end()
 	if n == 0 {
-		n = m.hand.next(time.Now())
+		n = m.sizer.next(time.Now())
 	}
 	for until := time.Now().Add(m.cfg.wait); ; {
 		recs, err := m.poll(during, n, until)
-		late := !m.cfg.patient && time.Until(until) <= 0
+		late := !m.cfg.blocking && time.Until(until) <= 0
 		switch {
 		case m.alive.Err() != nil:
-			return nil, m.ended()
+			return nil, m.closedErr()
 		case status.CodeOf(err) == status.MemberFenced:
 			// The next iteration rejoins the group.
 		case status.CodeOf(err) == status.ReaderNotFound:
@@ -78,7 +78,7 @@ func (m *Member) PollMax(ctx context.Context, n int) ([]record.Record, error) {
 		case late && ctx.Err() == nil && status.Lookup(status.CodeOf(err)).Retryable:
 			return nil, nil
 		case len(recs) > 0 || err != nil || late:
-			m.hand.give(len(recs), time.Now())
+			m.sizer.observe(len(recs), time.Now())
 			return recs, err
 		}
 	}
@@ -86,33 +86,33 @@ func (m *Member) PollMax(ctx context.Context, n int) ([]record.Record, error) {
 
 // poll commits the processed records, applies any new assignment, and fetches.
 func (m *Member) poll(ctx context.Context, n int, until time.Time) ([]record.Record, error) {
-	if err := m.commit(lasting(ctx, 0)); err != nil && status.CodeOf(err) != status.MemberFenced {
+	if err := m.commit(withLongRunning(ctx, 0)); err != nil && status.CodeOf(err) != status.MemberFenced {
 		return nil, err
 	}
-	changed, err := m.follow(m.within(ctx, until))
+	changed, err := m.applyAssignment(m.pollContext(ctx, until))
 	if err != nil {
 		return nil, err
 	}
 	wait := pollWait
-	if !m.cfg.patient {
+	if !m.cfg.blocking {
 		wait = min(max(time.Until(until), 0), pollWait)
 	}
-	return m.fetch(m.within(ctx, until), changed, fetchConfig{wait: wait, maxRecords: n, maxBytes: readStep})
+	return m.fetch(m.pollContext(ctx, until), changed, fetchConfig{wait: wait, maxRecords: n, maxBytes: readStep})
 }
 
 // pollContext returns a context whose requests wait for a broker until the poll's deadline, if it has one.
-func (m *Member) within(ctx context.Context, until time.Time) context.Context {
-	if m.cfg.patient {
-		return lasting(ctx, 0)
+func (m *Member) pollContext(ctx context.Context, until time.Time) context.Context {
+	if m.cfg.blocking {
+		return withLongRunning(ctx, 0)
 	}
-	return lasting(ctx, max(time.Until(until), time.Millisecond))
+	return withLongRunning(ctx, max(time.Until(until), time.Millisecond))
 }
 
 // applyAssignment rejoins if the member was fenced, and applies any pending assignment. It returns a channel
 // that is closed on the next change.
-func (m *Member) follow(ctx context.Context) (<-chan struct{}, error) {
+func (m *Member) applyAssignment(ctx context.Context) (<-chan struct{}, error) {
 	m.mu.Lock()
-	gone := m.gone
+	gone := m.membershipErr
 	m.mu.Unlock()
 	if status.CodeOf(gone) == status.MemberFenced {
 		m.fence(gone)
@@ -129,17 +129,17 @@ func (m *Member) follow(ctx context.Context) (<-chan struct{}, error) {
 	}
 	// The pending assignment may predate the last commit, so fetch the current one. Then acknowledge it, so
 	// that the released keys are reassigned immediately.
-	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.turn})
+	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.generation})
 	if err == nil {
 		m.at, err = decodeCursor(res.Cursor)
 	}
 	if err == nil {
 		m.done, m.committed = res.Cursor, res.Cursor
 		m.mu.Lock()
-		m.turn, m.next = res.Turn, nil
+		m.generation, m.next = res.Turn, nil
 		changed = m.changed
 		m.mu.Unlock()
-		res, err = m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.turn, HeardTurn: m.turn})
+		res, err = m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.generation, HeardTurn: m.generation})
 	}
 	if status.CodeOf(err) == status.MemberFenced {
 		m.fence(err)
@@ -149,7 +149,7 @@ func (m *Member) follow(ctx context.Context) (<-chan struct{}, error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.hear(res)
+	m.noteAssignment(res)
 	return changed, nil
 }
 
@@ -207,9 +207,9 @@ func (m *Member) fetch(ctx context.Context, changed <-chan struct{}, cfg fetchCo
 		m.at = at
 		return nil, &GapError{*d.gap}
 	}
-	recs, err := m.given.take(m.topic, &d)
+	recs, err := m.polled.load(m.topic, &d)
 	if err == nil && len(recs) > 0 {
-		err = m.still(ctx)
+		err = m.checkMembership(ctx)
 	}
 	if status.CodeOf(err) == status.MemberFenced {
 		m.fence(err)
@@ -234,7 +234,7 @@ func (m *Member) Commit(ctx context.Context) error {
 	}
 	defer end()
 	if err = m.commit(during); err != nil && m.alive.Err() != nil {
-		return m.ended() // Close sends the commit
+		return m.closedErr() // Close sends the commit
 	}
 	return err
 }
@@ -242,17 +242,17 @@ func (m *Member) Commit(ctx context.Context) error {
 // commit marks the polled records as processed and sends the position to the group.
 func (m *Member) commit(ctx context.Context) error {
 	if len(m.at.KeyRanges()) == 0 {
-		return m.refused
+		return m.fenceErr
 	}
-	m.given.busy = busy{}
+	m.polled.busy = keyspaceBitmap{}
 	if m.done = m.at.Encode(); m.done == m.committed {
 		return nil
 	}
-	err := m.tell(ctx)
+	err := m.sendCommit(ctx)
 	if err != nil && ctx.Err() != nil && m.alive.Err() == nil {
-		late, cancel := context.WithTimeout(lasting(m.alive, 0), farewellTime)
+		late, cancel := context.WithTimeout(withLongRunning(m.alive, 0), farewellTimeout)
 		defer cancel()
-		if told := m.tell(late); late.Err() == nil {
+		if told := m.sendCommit(late); late.Err() == nil {
 			return told
 		}
 	}
@@ -260,8 +260,8 @@ func (m *Member) commit(ctx context.Context) error {
 }
 
 // sendCommit sends m.done to the group.
-func (m *Member) tell(ctx context.Context) error {
-	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.turn, HeardTurn: m.turn, Cursor: m.done})
+func (m *Member) sendCommit(ctx context.Context) error {
+	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.generation, HeardTurn: m.generation, Cursor: m.done})
 	if status.CodeOf(err) == status.MemberFenced {
 		m.fence(err)
 	}
@@ -271,17 +271,17 @@ func (m *Member) tell(ctx context.Context) error {
 	m.committed, m.uncommitted = m.done, 0
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.hear(res)
+	m.noteAssignment(res)
 	return nil
 }
 
 // fence discards the member's position after its keys were reassigned. It calls the OnFenced callback once for
 // each lost membership.
 func (m *Member) fence(err error) {
-	reported, event := m.refused != nil, Fenced{Uncommitted: m.uncommitted, Err: err}
-	m.at, m.done, m.committed, m.refused, m.uncommitted = lineage.Cursor{}, "", "", err, 0
+	reported, event := m.fenceErr != nil, Fenced{Uncommitted: m.uncommitted, Err: err}
+	m.at, m.done, m.committed, m.fenceErr, m.uncommitted = lineage.Cursor{}, "", "", err, 0
 	m.mu.Lock()
-	m.gone = err
+	m.membershipErr = err
 	m.mu.Unlock()
 	if !reported && m.cfg.onFenced != nil {
 		(*m.cfg.onFenced)(event)

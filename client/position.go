@@ -34,7 +34,7 @@ func (p *position) move(to place) bool {
 }
 
 // reachesEnd reports whether cursor is at or past the end of a bounded read.
-func (p *position) ends(cursor string) (bool, error) {
+func (p *position) reachesEnd(cursor string) (bool, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	ends, err := p.tracker.Ends(cursor)

@@ -51,7 +51,7 @@ func (q *Queue) Process(ctx context.Context, handle func(context.Context, Job) e
 	if cfg.workers < 1 || cfg.workers > MaxClaim {
 		return invalid("%d workers, allowed are 1 to %d", cfg.workers, MaxClaim)
 	}
-	p := processing{q: q, lease: cfg.lease, running: map[string]context.CancelFunc{}, free: make(chan struct{}, cfg.workers)}
+	p := processor{q: q, lease: cfg.lease, running: map[string]context.CancelFunc{}, free: make(chan struct{}, cfg.workers)}
 	stop := make(chan struct{})
 	var extender sync.WaitGroup
 	extender.Go(func() { p.extend(stop) })
@@ -63,7 +63,7 @@ func (q *Queue) Process(ctx context.Context, handle func(context.Context, Job) e
 }
 
 // processor holds the state of one Process call.
-type processing struct {
+type processor struct {
 	q     *Queue
 	lease time.Duration
 	free  chan struct{} // semaphore with one token per busy worker
@@ -74,7 +74,7 @@ type processing struct {
 }
 
 // claim claims records for idle workers until ctx is done.
-func (p *processing) claim(ctx context.Context, handle func(context.Context, Job) error, cfg *claim) error {
+func (p *processor) claim(ctx context.Context, handle func(context.Context, Job) error, cfg *claim) error {
 	for {
 		select {
 		case p.free <- struct{}{}:
@@ -86,7 +86,7 @@ func (p *processing) claim(ctx context.Context, handle func(context.Context, Job
 			p.free <- struct{}{}
 			n++
 		}
-		jobs, err := p.q.Claim(lasting(ctx, 0), n, Lease(cfg.lease), WaitFor(cfg.wait))
+		jobs, err := p.q.Claim(withLongRunning(ctx, 0), n, Lease(cfg.lease), WaitFor(cfg.wait))
 		for range n - len(jobs) {
 			<-p.free
 		}
@@ -108,7 +108,7 @@ func (p *processing) claim(ctx context.Context, handle func(context.Context, Job
 }
 
 // handle runs the handler for one record and reports the result to the queue.
-func (p *processing) handle(ctx context.Context, handle func(context.Context, Job) error, job Job) {
+func (p *processor) handle(ctx context.Context, handle func(context.Context, Job) error, job Job) {
 	held, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	p.mu.Lock()
@@ -122,13 +122,13 @@ func (p *processing) handle(ctx context.Context, handle func(context.Context, Jo
 	err := handle(held, job)
 	// The lease is extended until the result is reported, even through an outage. Once ctx is done, try again
 	// as a single call. If that fails too, the record is redelivered when its lease expires.
-	if p.settle(lasting(ctx, 0), job, err) != nil && ctx.Err() != nil {
+	if p.settle(withLongRunning(ctx, 0), job, err) != nil && ctx.Err() != nil {
 		_ = p.settle(context.WithoutCancel(ctx), job, err)
 	}
 }
 
 // settle acks, rejects or nacks the job according to the handler's error.
-func (p *processing) settle(ctx context.Context, job Job, err error) error {
+func (p *processor) settle(ctx context.Context, job Job, err error) error {
 	switch {
 	case err == nil:
 		return p.q.Ack(ctx, job.Receipt)
@@ -139,7 +139,7 @@ func (p *processing) settle(ctx context.Context, job Job, err error) error {
 }
 
 // extend periodically extends the leases of running handlers.
-func (p *processing) extend(stop <-chan struct{}) {
+func (p *processor) extend(stop <-chan struct{}) {
 	tick := time.NewTicker(max(p.lease/3, time.Millisecond))
 	defer tick.Stop()
 	for {
@@ -162,13 +162,13 @@ func (p *processing) extend(stop <-chan struct{}) {
 		cancel()
 		var refused *RefusedError
 		if errors.As(err, &refused) {
-			p.lost(refused.Receipts)
+			p.cancelHandlers(refused.Receipts)
 		}
 	}
 }
 
 // cancelHandlers cancels the handlers whose leases were lost.
-func (p *processing) lost(receipts []string) {
+func (p *processor) cancelHandlers(receipts []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, r := range receipts {

@@ -15,14 +15,14 @@ import (
 )
 
 // queueBroker is a fake broker for a queue. It records the acks, nacks and rejects that it receives.
-type counter struct {
-	*station
+type queueBroker struct {
+	*outageBroker
 	jobs []*quirev1.QueueRecord
 	said []string
 }
 
-func newCounter(t *testing.T, receipts ...string) *counter {
-	c := &counter{station: newStation(t)}
+func newCounter(t *testing.T, receipts ...string) *queueBroker {
+	c := &queueBroker{outageBroker: newStation(t)}
 	for _, r := range receipts {
 		c.jobs = append(c.jobs, &quirev1.QueueRecord{Receipt: r, Id: "i" + r, Attempt: 2, Value: []byte(r)})
 	}
@@ -30,7 +30,7 @@ func newCounter(t *testing.T, receipts ...string) *counter {
 }
 
 // serve serves one connection until it ends, one request at a time.
-func (c *counter) serve() *peer {
+func (c *queueBroker) serve() *peer {
 	p := c.n.accept()
 	go func() {
 		for f, err := p.r.Next(); err == nil; f, err = p.r.Next() {
@@ -40,7 +40,7 @@ func (c *counter) serve() *peer {
 	return p
 }
 
-func (c *counter) answer(p *peer, f wire.Frame) {
+func (c *queueBroker) answer(p *peer, f wire.Frame) {
 	switch f.Type {
 	case wire.TypeClaimRequest:
 		var m quirev1.ClaimRequest
@@ -67,7 +67,7 @@ func (c *counter) answer(p *peer, f wire.Frame) {
 }
 
 // Process survives an outage of any length, and afterwards acknowledges the records handled during it.
-func TestProcessOutlivesAnOutage(t *testing.T) {
+func TestProcessSurvivesOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newCounter(t, "a", "b")
 		ctx, stop := context.WithCancel(t.Context())
@@ -100,7 +100,7 @@ func TestProcessOutlivesAnOutage(t *testing.T) {
 }
 
 // A request without a response may have taken effect, regardless of the result of the retry.
-func TestAVerdictWithoutAnAnswerIsNotToldToHaveNoEffect(t *testing.T) {
+func TestLostQueueResponseIsUnknown(t *testing.T) {
 	for name, c := range map[string]struct {
 		settle func(context.Context, *Queue) error
 		asks   wire.Type
@@ -135,7 +135,7 @@ func TestAVerdictWithoutAnAnswerIsNotToldToHaveNoEffect(t *testing.T) {
 }
 
 // Error text of any length and content can be used as a reason.
-func TestAReasonIsBounded(t *testing.T) {
+func TestReasonIsTruncated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newCounter(t)
 		text := string(slices.Repeat([]byte{'a', 0xff}, 1<<20))
@@ -146,6 +146,6 @@ func TestAReasonIsBounded(t *testing.T) {
 		if err := <-settled; err != nil {
 			t.Fatal(err)
 		}
-		want(t, s.said[0], "VERDICT_REJECT r "+queue.ReasonOf(text))
+		want(t, s.said[0], "VERDICT_REJECT r "+queue.SanitizeReason(text))
 	})
 }

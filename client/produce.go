@@ -44,10 +44,10 @@ func (c *Client) Produce(ctx context.Context, topic string, recs ...record.Recor
 		typ:     wire.TypeProduceRequest,
 		req:     &quirev1.ProduceRequest{Topic: topic},
 		payload: payload, level: levelOfRecords(recs),
-		want:  wire.TypeProduceResponse,
-		resp:  &resp,
-		again: c.cfg.produceRetries,
-		doing: "writing to " + topic + "; the records may have been written",
+		want:    wire.TypeProduceResponse,
+		resp:    &resp,
+		retries: c.cfg.produceRetries,
+		op:      "writing to " + topic + "; the records may have been written",
 	})
 	c.reportShortWindow(topic, resp.ShortWindowUs)
 	return ident.Timestamp(resp.AppendTimeUs).Time(), err
@@ -77,15 +77,15 @@ func encode(recs []record.Record, as *batch.Producer) ([]byte, error) {
 			stamped.Time = now
 			rec = &stamped
 		}
-		if err := b.AddNumbered(rec, sequence+uint64(i)); err != nil {
-			return nil, refusedRecord(i, len(recs), err)
+		if err := b.AddSequenced(rec, sequence+uint64(i)); err != nil {
+			return nil, recordError(i, len(recs), err)
 		}
 	}
 	return b.Finish(), nil
 }
 
 // recordError converts the builder's error for record i of n to a status error.
-func refusedRecord(i, n int, err error) error {
+func recordError(i, n int, err error) error {
 	switch {
 	case errors.Is(err, batch.ErrRecordTooLarge) && n > 1:
 		return status.New(status.RecordTooLarge, "record %d of %d: %w", i+1, n, err)

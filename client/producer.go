@@ -41,8 +41,8 @@ type Producer struct {
 	session uint64
 	// conn is the connection used most recently. reconnected is set once batches have been sent on more than
 	// one.
-	conn    *conn
-	strayed bool
+	conn        *conn
+	reconnected bool
 
 	// ctx is canceled when the client or the producer is closed.
 	ctx    context.Context
@@ -50,8 +50,8 @@ type Producer struct {
 	done   chan struct{}           // closed when the producer's goroutines have exited
 
 	// wake wakes the sender goroutine, and wakeCompleter the callback goroutine.
-	wake       chan struct{}
-	settledAny chan struct{}
+	wake          chan struct{}
+	wakeCompleter chan struct{}
 
 	mu sync.Mutex
 	// A batch moves from lanes to ready to pending. Batches of the same lane stay in Send order throughout.
@@ -60,19 +60,19 @@ type Producer struct {
 	// of every lane except lane 0. ready holds closed batches that have not been sent. pending holds batches
 	// that were sent at least once and whose callbacks have not finished. inFlight counts the pending batches
 	// that await a response.
-	lanes        []*pack
-	cuts         []ident.Position
+	lanes        []*producerBatch
+	boundaries   []ident.Position
 	routingEpoch int // incremented when the boundaries change
 	// batchBytes is the size at which a batch is full. It keeps the open batches within half of the buffer, so
 	// that full batches can queue while others are in flight.
 	batchBytes int
-	ready      []*pack
-	pending    []*pack
-	flying     int
+	ready      []*producerBatch
+	pending    []*producerBatch
+	inFlight   int
 	// order maps the uncompleted records to their batches, in Send order.
 	order []span
 	// needsRetry is set when a pending batch must be resent.
-	returned bool
+	needsRetry bool
 	// builders is the number of builders allocated, and spares holds the unused ones.
 	builders int
 	spares   []*batch.Builder
@@ -80,11 +80,11 @@ type Producer struct {
 	// accepted and completed count records. Records up to flushTo are sent without lingering.
 	accepted, completed, flushTo uint64
 	buffered                     int
-	patience                     patience
+	retry                        retryState
 	closing                      bool
 	ended                        bool // the sender has exited and failed all remaining records
 	// progress is closed when records complete or the producer closes. It is nil if no goroutine is waiting.
-	moved chan struct{}
+	progress chan struct{}
 	// failed is the number of records that failed since the last Flush, and first is the first error.
 	failed uint64
 	first  error
@@ -94,11 +94,11 @@ type Producer struct {
 // closing the client aborts it instead. An invalid option is reported by Send.
 func (c *Client) NewProducer(topic string, opts ...ProducerOption) *Producer {
 	p := &Producer{
-		c:          c,
-		topic:      &quirev1.ProduceRequest{Topic: topic},
-		done:       make(chan struct{}),
-		wake:       make(chan struct{}, 1),
-		settledAny: make(chan struct{}, 1),
+		c:             c,
+		topic:         &quirev1.ProduceRequest{Topic: topic},
+		done:          make(chan struct{}),
+		wake:          make(chan struct{}, 1),
+		wakeCompleter: make(chan struct{}, 1),
 	}
 	p.cfg, p.err = newProducerConfig(opts)
 	p.ctx, p.cancel = context.WithCancelCause(c.ctx)
@@ -129,7 +129,7 @@ func (p *Producer) Send(ctx context.Context, rec record.Record, done func(error)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closing || p.ended || p.buffered+size > p.cfg.maxBuffered {
-		if err := p.waitForRoom(ctx, size); err != nil {
+		if err := p.waitForSpace(ctx, size); err != nil {
 			return err
 		}
 	}
@@ -138,20 +138,20 @@ func (p *Producer) Send(ctx context.Context, rec record.Record, done func(error)
 
 // span is a run of n consecutive records in the same batch.
 type span struct {
-	k *pack
+	k *producerBatch
 	n int
 }
 
 // laneOf returns the lane for a record with the given sequence number.
 func (p *Producer) laneOf(rec *record.Record, sequence uint64) int {
-	if len(p.cuts) == 0 {
+	if len(p.boundaries) == 0 {
 		return 0
 	}
 	return p.laneAt(p.positionOf(rec, sequence))
 }
 
 func (p *Producer) laneAt(at ident.Position) int {
-	lane, begins := slices.BinarySearch(p.cuts, at)
+	lane, begins := slices.BinarySearch(p.boundaries, at)
 	if begins {
 		lane++
 	}
@@ -160,21 +160,21 @@ func (p *Producer) laneAt(at ident.Position) int {
 
 // setBoundaries adopts the key range boundaries reported by the broker. It closes the open batches, so that
 // they are sent before any later record. The caller must hold p.mu.
-func (p *Producer) learn(cuts []uint64) {
+func (p *Producer) setBoundaries(cuts []uint64) {
 	if len(cuts) == 0 {
 		return
 	}
-	if slices.EqualFunc(p.cuts, cuts, func(a ident.Position, b uint64) bool { return uint64(a) == b }) {
+	if slices.EqualFunc(p.boundaries, cuts, func(a ident.Position, b uint64) bool { return uint64(a) == b }) {
 		return
 	}
-	p.turnAll()
-	p.cuts = p.cuts[:0]
+	p.closeAllLanes()
+	p.boundaries = p.boundaries[:0]
 	for _, c := range cuts {
 		if c > 0 { // a lone 0 means that there is a single lane
-			p.cuts = append(p.cuts, ident.Position(c))
+			p.boundaries = append(p.boundaries, ident.Position(c))
 		}
 	}
-	p.setLanes(len(p.cuts) + 1)
+	p.setLanes(len(p.boundaries) + 1)
 	p.routingEpoch++
 }
 
@@ -187,12 +187,12 @@ func (p *Producer) shrink(bytes int) {
 
 // setLanes resets the producer to n empty lanes.
 func (p *Producer) setLanes(n int) {
-	p.lanes = make([]*pack, n)
+	p.lanes = make([]*producerBatch, n)
 	p.batchBytes = min(p.cfg.batchBytes, max(p.cfg.maxBuffered/(2*n), 1))
 }
 
 // oldest returns the open batch with the oldest record, or nil.
-func (p *Producer) oldest() (lane int, k *pack) {
+func (p *Producer) oldest() (lane int, k *producerBatch) {
 	for i, other := range p.lanes {
 		if other != nil && (k == nil || other.first < k.first) {
 			lane, k = i, other
@@ -207,40 +207,40 @@ func (p *Producer) add(rec *record.Record, size int, done func(error)) error {
 	lane := p.laneOf(rec, sequence)
 	k := p.lanes[lane]
 	if k != nil && !k.fits(size) {
-		p.turn(lane)
+		p.closeLane(lane)
 		k = nil
 	}
 	before, err := 0, batch.ErrFull
 	if k != nil {
 		before = k.builder.Size()
-		if err = k.builder.AddNumbered(rec, sequence); errors.Is(err, batch.ErrFull) {
-			p.turn(lane)
+		if err = k.builder.AddSequenced(rec, sequence); errors.Is(err, batch.ErrFull) {
+			p.closeLane(lane)
 		}
 	}
 	if errors.Is(err, batch.ErrFull) {
-		k = p.newPack(lane)
+		k = p.newBatch(lane)
 		before = k.builder.Size()
-		if err = k.builder.AddNumbered(rec, sequence); err != nil {
-			p.spare(k)
+		if err = k.builder.AddSequenced(rec, sequence); err != nil {
+			p.releaseBuilder(k)
 		} else {
 			p.lanes[lane] = k
 		}
 	}
 	if err != nil {
-		return refusedRecord(0, 1, err)
+		return recordError(0, 1, err)
 	}
-	p.took(k, k.builder.Size()-before, done)
+	p.trackRecord(k, k.builder.Size()-before, done)
 	if len(rec.Headers) > 0 && k.level == 0 {
 		k.level = levelOfRecords([]record.Record{*rec})
 	}
 	if !k.fits(1) {
-		p.turn(lane)
+		p.closeLane(lane)
 	}
 	return nil
 }
 
 // trackRecord does the bookkeeping for a record that was added to k.
-func (p *Producer) took(k *pack, bytes int, done func(error)) {
+func (p *Producer) trackRecord(k *producerBatch, bytes int, done func(error)) {
 	k.records++
 	p.accepted++
 	if n := len(p.order); n > 0 && p.order[n-1].k == k {
@@ -286,25 +286,25 @@ func sizeOf(rec *record.Record) int {
 // closeLane moves the lane's open batch to the ready queue. If the sender has fallen behind on sealing, the
 // batch is sealed here. That limits the number of builders (see maxBuilders), which keeps them in the CPU cache
 // and stores queued batches at their exact size. The caller must hold p.mu.
-func (p *Producer) turn(lane int) {
+func (p *Producer) closeLane(lane int) {
 	k := p.lanes[lane]
 	p.lanes[lane] = nil
 	if len(p.spares) == 0 && p.builders >= maxBuilders+len(p.lanes)-1 {
 		k.payload = k.builder.Finish()
-		p.spare(k)
+		p.releaseBuilder(k)
 	}
 	p.ready = append(p.ready, k)
 	signal(p.wake)
 }
 
 // closeAllLanes moves all open batches to the ready queue, oldest first. The caller must hold p.mu.
-func (p *Producer) turnAll() {
+func (p *Producer) closeAllLanes() {
 	for {
 		lane, k := p.oldest()
 		if k == nil {
 			return
 		}
-		p.turn(lane)
+		p.closeLane(lane)
 	}
 }
 
@@ -312,8 +312,8 @@ func (p *Producer) turnAll() {
 // sealed, and two so that neither side waits for the other. Each further lane adds one.
 const maxBuilders = 4
 
-func (p *Producer) newPack(lane int) *pack {
-	k := &pack{p: p, routingEpoch: p.routingEpoch, keyRange: p.keyRangeOf(lane)}
+func (p *Producer) newBatch(lane int) *producerBatch {
+	k := &producerBatch{p: p, routingEpoch: p.routingEpoch, keyRange: p.keyRangeOf(lane)}
 	if n := len(p.spares); n > 0 {
 		k.builder, p.spares = p.spares[n-1], p.spares[:n-1]
 	} else {
@@ -325,7 +325,7 @@ func (p *Producer) newPack(lane int) *pack {
 }
 
 // releaseBuilder returns k's builder to the free list. The caller must hold p.mu.
-func (p *Producer) spare(k *pack) {
+func (p *Producer) releaseBuilder(k *producerBatch) {
 	k.builder.Reset(batch.Options{}) // drop the builder's reference to k
 	p.spares = append(p.spares, k.builder)
 	k.builder = nil
@@ -333,7 +333,7 @@ func (p *Producer) spare(k *pack) {
 
 // waitForSpace blocks until the buffer has space for size more bytes. The caller must hold p.mu, which is
 // released while waiting.
-func (p *Producer) waitForRoom(ctx context.Context, size int) error {
+func (p *Producer) waitForSpace(ctx context.Context, size int) error {
 	for {
 		switch {
 		case p.err != nil:
@@ -343,7 +343,7 @@ func (p *Producer) waitForRoom(ctx context.Context, size int) error {
 		case p.buffered == 0 || p.buffered+size <= p.cfg.maxBuffered:
 			return nil
 		}
-		moved := p.whenMoved()
+		moved := p.progressChan()
 		p.mu.Unlock()
 		select {
 		case <-moved:
@@ -359,18 +359,18 @@ func (p *Producer) waitForRoom(ctx context.Context, size int) error {
 
 // progressChan returns a channel that is closed when records complete or the producer closes. The caller must
 // hold p.mu.
-func (p *Producer) whenMoved() <-chan struct{} {
-	if p.moved == nil {
-		p.moved = make(chan struct{})
+func (p *Producer) progressChan() <-chan struct{} {
+	if p.progress == nil {
+		p.progress = make(chan struct{})
 	}
-	return p.moved
+	return p.progress
 }
 
 // wakeWaiters closes the channel returned by progressChan. The caller must hold p.mu.
 func (p *Producer) wakeWaiters() {
-	if p.moved != nil {
-		close(p.moved)
-		p.moved = nil
+	if p.progress != nil {
+		close(p.progress)
+		p.progress = nil
 	}
 }
 

@@ -50,7 +50,7 @@ func (o *outcomes) send(t *testing.T, p *Producer, vals ...string) {
 	}
 }
 
-func TestRecordsGatherWhileTwoRequestsAreUnderWay(t *testing.T) {
+func TestRecordsBatchWhileTwoRequestsAreInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		var o outcomes
@@ -79,7 +79,7 @@ func TestRecordsGatherWhileTwoRequestsAreUnderWay(t *testing.T) {
 	})
 }
 
-func TestALingerWaitsForMore(t *testing.T) {
+func TestLingerDelaysPartialBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", Linger(50*time.Millisecond))
@@ -97,7 +97,7 @@ func TestALingerWaitsForMore(t *testing.T) {
 	})
 }
 
-func TestALingerEndsWhenTheBatchIsFull(t *testing.T) {
+func TestLingerEndsWhenBatchIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", Linger(time.Minute), BatchRecords(3))
@@ -113,7 +113,7 @@ func TestALingerEndsWhenTheBatchIsFull(t *testing.T) {
 	})
 }
 
-func TestAFlushEndsALinger(t *testing.T) {
+func TestFlushEndsLinger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", Linger(time.Minute))
@@ -136,7 +136,7 @@ func TestAFlushEndsALinger(t *testing.T) {
 	})
 }
 
-func TestAFullBatchIsSentWhileOthersAreUnderWay(t *testing.T) {
+func TestFullBatchesArePipelined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", BatchBytes(1000), MaxInFlight(3))
@@ -159,7 +159,7 @@ func TestAFullBatchIsSentWhileOthersAreUnderWay(t *testing.T) {
 	})
 }
 
-func TestCallbacksComeInTheOrderOfSend(t *testing.T) {
+func TestCallbacksRunInSendOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", BatchRecords(2))
@@ -181,7 +181,7 @@ func TestCallbacksComeInTheOrderOfSend(t *testing.T) {
 	})
 }
 
-func TestFlushTellsWhatFailedSinceTheLast(t *testing.T) {
+func TestFlushReportsFailuresSinceLastFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders")
@@ -207,7 +207,7 @@ func TestFlushTellsWhatFailedSinceTheLast(t *testing.T) {
 	})
 }
 
-func TestSendWaitsWhileTheBufferIsFull(t *testing.T) {
+func TestSendBlocksWhileBufferIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", MaxBuffered(1000))
@@ -234,7 +234,7 @@ func TestSendWaitsWhileTheBufferIsFull(t *testing.T) {
 	})
 }
 
-func TestARecordThatIsLargerThanTheBufferIsTakenAlone(t *testing.T) {
+func TestEmptyBufferAcceptsLargeRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", MaxBuffered(100), BatchBytes(100))
@@ -247,7 +247,7 @@ func TestARecordThatIsLargerThanTheBufferIsTakenAlone(t *testing.T) {
 	})
 }
 
-func TestSendRefusesARecordOverItsLimitsAndGoesOn(t *testing.T) {
+func TestSendRejectsOversizedRecordAndContinues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", Linger(time.Second))
@@ -266,7 +266,7 @@ func TestSendRefusesARecordOverItsLimitsAndGoesOn(t *testing.T) {
 }
 
 // Batches are resent in order, with their original sequence numbers and the correct prev.
-func TestABrokenConnectionSendsEverythingAgain(t *testing.T) {
+func TestProducerResendsAfterDisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(2))
@@ -296,7 +296,7 @@ func TestABrokenConnectionSendsEverythingAgain(t *testing.T) {
 	})
 }
 
-func TestWhatWasNotSentWholeKeepsItsPlace(t *testing.T) {
+func TestPartiallySentBatchKeepsOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(3))
@@ -321,7 +321,7 @@ func TestWhatWasNotSentWholeKeepsItsPlace(t *testing.T) {
 	})
 }
 
-func TestWhatIsLeftIsSentInOrderAgain(t *testing.T) {
+func TestRemainingBatchesAreResentInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(3))
@@ -349,7 +349,7 @@ func TestWhatIsLeftIsSentInOrderAgain(t *testing.T) {
 	})
 }
 
-func TestRefusedBatchesAreSentAgainInOrder(t *testing.T) {
+func TestRejectedBatchesAreResentInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(3))
@@ -377,7 +377,7 @@ func TestRefusedBatchesAreSentAgainInOrder(t *testing.T) {
 	})
 }
 
-func TestABrokerThatStaysOverloadedMakesRecordsFail(t *testing.T) {
+func TestPersistentOverloadFailsRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client(WithReconnectTimeout(3*time.Second)).NewProducer("orders", MaxInFlight(1))
@@ -406,7 +406,7 @@ func TestABrokerThatStaysOverloadedMakesRecordsFail(t *testing.T) {
 	})
 }
 
-func TestCallbacksStayInOrderWhenALaterBatchWasAnsweredFirst(t *testing.T) {
+func TestCallbacksStayOrderedWithReorderedResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(2))
@@ -431,7 +431,7 @@ func TestCallbacksStayInOrderWhenALaterBatchWasAnsweredFirst(t *testing.T) {
 	})
 }
 
-func TestWhatMayHaveBeenWrittenStaysUnknown(t *testing.T) {
+func TestAmbiguousBatchStaysUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders")
@@ -449,7 +449,7 @@ func TestWhatMayHaveBeenWrittenStaysUnknown(t *testing.T) {
 	})
 }
 
-func TestWhatIsNotKnownIsNotSentForEver(t *testing.T) {
+func TestAmbiguousBatchRetriesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders")
@@ -466,7 +466,7 @@ func TestWhatIsNotKnownIsNotSentForEver(t *testing.T) {
 	})
 }
 
-func TestRecordsFailWhenNoBrokerAnswersForLong(t *testing.T) {
+func TestRecordsFailAfterReconnectTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.refuse = func(string) error { return errors.New("connection refused") }
@@ -487,7 +487,7 @@ func TestRecordsFailWhenNoBrokerAnswersForLong(t *testing.T) {
 	})
 }
 
-func TestAFlushThatRunsOutOfTimeLeavesTheRecordsOnTheirWay(t *testing.T) {
+func TestFlushTimeoutKeepsRecordsInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders")
@@ -507,7 +507,7 @@ func TestAFlushThatRunsOutOfTimeLeavesTheRecordsOnTheirWay(t *testing.T) {
 	})
 }
 
-func TestCloseWritesWhatIsLeft(t *testing.T) {
+func TestProducerCloseFlushes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", Linger(time.Minute))
@@ -535,7 +535,7 @@ func TestCloseWritesWhatIsLeft(t *testing.T) {
 	})
 }
 
-func TestCloseThatRunsOutOfTimeGivesUp(t *testing.T) {
+func TestProducerCloseTimeoutFailsRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(1))
@@ -557,7 +557,7 @@ func TestCloseThatRunsOutOfTimeGivesUp(t *testing.T) {
 	})
 }
 
-func TestClosingTheClientGivesUpItsProducers(t *testing.T) {
+func TestClientCloseAbortsProducers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -584,7 +584,7 @@ func TestClosingTheClientGivesUpItsProducers(t *testing.T) {
 	})
 }
 
-func TestManyGoroutinesMaySend(t *testing.T) {
+func TestSendIsSafeForConcurrentUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders", BatchRecords(7), MaxBuffered(2000))
@@ -626,7 +626,7 @@ func TestManyGoroutinesMaySend(t *testing.T) {
 	})
 }
 
-func TestAnOptionOutOfBoundsIsReportedBySend(t *testing.T) {
+func TestSendReportsInvalidOption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newNetwork(t).client()
 		p := c.NewProducer("orders", MaxInFlight(0))

@@ -68,7 +68,7 @@ func Sequence(producer string, sequence uint64) PutOption {
 			p.err = status.New(status.InvalidArgument, "a producer has a name, and its sequences begin with 1")
 			return
 		}
-		id := producers.ChosenID(xxh3.HashString128(producer).Bytes())
+		id := producers.NamedID(xxh3.HashString128(producer).Bytes())
 		p.m.Number = &quirev1.WriteNumber{Producer: id[:], Session: 1, Sequence: sequence, Floor: sequence - 1}
 	}
 }

@@ -107,7 +107,7 @@ func (q *Queue) Claim(ctx context.Context, n int, opts ...ClaimOption) ([]Job, e
 	var res quirev1.ClaimResponse
 	_, err := q.c.do(ctx, call{
 		typ: wire.TypeClaimRequest, req: m, want: wire.TypeClaimResponse, resp: &res,
-		again: always, waits: cfg.wait > 0, cancel: true, doing: "claiming from queue " + q.name + " of " + q.topic,
+		retries: unlimitedRetries, longPoll: cfg.wait > 0, cancel: true, op: "claiming from queue " + q.name + " of " + q.topic,
 	})
 	jobs := make([]Job, len(res.Records))
 	for i, r := range res.Records {
@@ -165,7 +165,7 @@ func (q *Queue) NackWithReason(ctx context.Context, reason string, delay time.Du
 		return invalid("a delay of %v", delay)
 	}
 	return q.settle(ctx, &quirev1.SettleRequest{
-		Verdict: quirev1.SettleRequest_VERDICT_NACK, DelayMs: millis(delay), Reason: queue.ReasonOf(reason), Receipts: receipts,
+		Verdict: quirev1.SettleRequest_VERDICT_NACK, DelayMs: millis(delay), Reason: queue.SanitizeReason(reason), Receipts: receipts,
 	})
 }
 
@@ -178,7 +178,7 @@ func (q *Queue) Reject(ctx context.Context, receipts ...string) error {
 // [Queue.NackWithReason].
 func (q *Queue) RejectWithReason(ctx context.Context, reason string, receipts ...string) error {
 	return q.settle(ctx, &quirev1.SettleRequest{
-		Verdict: quirev1.SettleRequest_VERDICT_REJECT, Reason: queue.ReasonOf(reason), Receipts: receipts,
+		Verdict: quirev1.SettleRequest_VERDICT_REJECT, Reason: queue.SanitizeReason(reason), Receipts: receipts,
 	})
 }
 
@@ -199,8 +199,8 @@ func (q *Queue) settle(ctx context.Context, m *quirev1.SettleRequest) error {
 	var res quirev1.SettleResponse
 	_, err := q.c.do(ctx, call{
 		typ: wire.TypeSettleRequest, req: m, want: wire.TypeSettleResponse, resp: &res,
-		again: settleTries, // the broker deduplicates recently acknowledged receipts
-		doing: "settling records of queue " + q.name + " of " + q.topic,
+		retries: settleTries, // the broker deduplicates recently acknowledged receipts
+		op:      "settling records of queue " + q.name + " of " + q.topic,
 	})
 	if err != nil || len(res.Refused) == 0 {
 		return err
@@ -239,7 +239,7 @@ func (q *Queue) Describe(ctx context.Context) (QueueInfo, error) {
 	var res quirev1.DescribeQueueResponse
 	_, err := q.c.do(ctx, call{
 		typ: wire.TypeDescribeQueueRequest, req: &quirev1.DescribeQueueRequest{Topic: q.topic, Queue: q.name},
-		want: wire.TypeDescribeQueueResponse, resp: &res, again: always, doing: "describing queue " + q.name + " of " + q.topic,
+		want: wire.TypeDescribeQueueResponse, resp: &res, retries: unlimitedRetries, op: "describing queue " + q.name + " of " + q.topic,
 	})
 	info := QueueInfo{
 		Settings: res.GetSettings().GetValues(), Depth: res.Depth, InFlight: res.InFlight, Delayed: res.Delayed, Dead: res.Dead, Missed: res.Missed,
@@ -262,9 +262,9 @@ func (q *Queue) Describe(ctx context.Context) (QueueInfo, error) {
 func (q *Queue) Set(ctx context.Context, values map[string]string) (map[string]string, error) {
 	var res quirev1.AlterQueueResponse
 	_, err := q.c.do(ctx, call{
-		typ: wire.TypeAlterQueueRequest, want: wire.TypeAlterQueueResponse, resp: &res, again: always,
-		req:   &quirev1.AlterQueueRequest{Topic: q.topic, Queue: q.name, Settings: &quirev1.QueueSettings{Values: values}},
-		doing: "changing queue " + q.name + " of " + q.topic,
+		typ: wire.TypeAlterQueueRequest, want: wire.TypeAlterQueueResponse, resp: &res, retries: unlimitedRetries,
+		req: &quirev1.AlterQueueRequest{Topic: q.topic, Queue: q.name, Settings: &quirev1.QueueSettings{Values: values}},
+		op:  "changing queue " + q.name + " of " + q.topic,
 	})
 	return res.GetSettings().GetValues(), err
 }

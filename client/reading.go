@@ -24,7 +24,7 @@ type Reading struct {
 
 	busy atomic.Bool
 	// The fields below belong to the iterating goroutine, except for the position, which has its own lock.
-	passage
+	recordIterator
 	last   bool         // the current delivery reaches the end of the read
 	ahead  chan fetched // the prefetch in flight, or nil
 	failed error
@@ -47,7 +47,7 @@ type fetched struct {
 // broker knows to be committed and waits for a leader. It stops at the first end that a leader confirms, or
 // fails with [status.Unavailable].
 func (c *Client) Read(ctx context.Context, topic string, from From, opts ...ReadOption) (*Reading, error) {
-	r := &Reading{c: c, ctx: ctx, topic: topic, passage: passage{walker: walker{topic: topic}}}
+	r := &Reading{c: c, ctx: ctx, topic: topic, recordIterator: recordIterator{walker: walker{topic: topic}}}
 	for _, opt := range opts {
 		opt.setRead(&r.cfg)
 	}
@@ -110,9 +110,9 @@ func (r *Reading) Version() string { return r.pos.version() }
 
 // open makes d the current delivery and determines whether it is the last.
 func (r *Reading) open(d *delivery) (err error) {
-	r.enter(d)
+	r.setDelivery(d)
 	if r.last = d.atEnd; !r.last {
-		r.last, err = r.pos.ends(d.cursor)
+		r.last, err = r.pos.reachesEnd(d.cursor)
 	}
 	return err
 }
@@ -128,7 +128,7 @@ func (r *Reading) next() (record.Record, error) {
 			r.failed = contextError(r.ctx, "reading "+r.topic)
 			break
 		}
-		rec, ok, err := r.passage.next()
+		rec, ok, err := r.recordIterator.next()
 		switch {
 		case ok:
 			return rec, err
@@ -172,7 +172,7 @@ func (r *Reading) fetchAhead() {
 	}
 	ahead, from := make(chan fetched, 1), Cursor(r.d.cursor)
 	fetch := func() {
-		d, err := r.c.fetch(steady(r.ctx), r.topic, from, fetchConfig{filter: r.cfg.filter, maxBytes: readStep})
+		d, err := r.c.fetch(withQuotaWait(r.ctx), r.topic, from, fetchConfig{filter: r.cfg.filter, maxBytes: readStep})
 		ahead <- fetched{d, err}
 	}
 	if !r.c.tasks.Go(fetch) {

@@ -33,7 +33,7 @@ func reading(t *testing.T, n *network, end int, opts ...ReadOption) (*Reading, *
 	return r, b
 }
 
-func TestAReadingEndsWhereTheEndWasWhenItBegan(t *testing.T) {
+func TestReadingStopsAtInitialEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, b := reading(t, newNetwork(t), 5)
 		next := pull(t, r)
@@ -56,7 +56,7 @@ func TestAReadingEndsWhereTheEndWasWhenItBegan(t *testing.T) {
 	})
 }
 
-func TestAReadingFetchesAheadOfWhatIsConsumed(t *testing.T) {
+func TestReadingPrefetches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, b := reading(t, newNetwork(t), 5)
 		next := pull(t, r)
@@ -70,7 +70,7 @@ func TestAReadingFetchesAheadOfWhatIsConsumed(t *testing.T) {
 	})
 }
 
-func TestAReadingGoesOnWhereAFilterFoundNothing(t *testing.T) {
+func TestReadingContinuesAfterEmptyFilteredFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, b := reading(t, newNetwork(t), 500, Key([]byte("k")))
 		next := pull(t, r)
@@ -89,7 +89,7 @@ func TestAReadingGoesOnWhereAFilterFoundNothing(t *testing.T) {
 	})
 }
 
-func TestAReadingDoesNotAskForTheSameForEver(t *testing.T) {
+func TestReadingFailsWithoutProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, b := reading(t, newNetwork(t), 500)
 		next := pull(t, r)
@@ -101,7 +101,7 @@ func TestAReadingDoesNotAskForTheSameForEver(t *testing.T) {
 	})
 }
 
-func TestAReadingYieldsGaps(t *testing.T) {
+func TestReadingYieldsGaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, b := reading(t, newNetwork(t), 12)
 		next := pull(t, r)
@@ -118,7 +118,7 @@ func TestAReadingYieldsGaps(t *testing.T) {
 	})
 }
 
-func TestAReadingOutlivesABrokenConnection(t *testing.T) {
+func TestReadingSurvivesDisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		r, b := reading(t, n, 3)
@@ -136,7 +136,7 @@ func TestAReadingOutlivesABrokenConnection(t *testing.T) {
 	})
 }
 
-func TestAReadingFromTheEndIsEmpty(t *testing.T) {
+func TestReadingFromEndIsEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -156,7 +156,7 @@ func TestAReadingFromTheEndIsEmpty(t *testing.T) {
 	})
 }
 
-func TestAReadingTellsWhyItEndsEarly(t *testing.T) {
+func TestReadingReportsEarlyFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, b := reading(t, newNetwork(t), 5)
 		next := pull(t, r)
@@ -171,7 +171,7 @@ func TestAReadingTellsWhyItEndsEarly(t *testing.T) {
 }
 
 // The prefetch of an abandoned Reading ends when the client closes.
-func TestALeftReadingHoldsNothingUp(t *testing.T) {
+func TestAbandonedReadingDoesNotBlockClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		r, b := reading(t, n, 5)

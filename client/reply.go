@@ -32,7 +32,7 @@ func (cn *conn) newReply(want wire.Type, resp wire.Message) *reply {
 	return r
 }
 
-func (r *reply) answer(f wire.Frame) (last bool, err error) {
+func (r *reply) handleFrame(f wire.Frame) (last bool, err error) {
 	r.mu.Lock()
 	if r.resp != nil {
 		err = expect(f, r.want, r.resp)
@@ -55,7 +55,7 @@ func (r *reply) ended() bool { return len(r.done) > 0 }
 
 // takeResult returns the result of r and recycles it. The caller must have received from r.done, and must not
 // use r afterwards.
-func (cn *conn) take(r *reply) ([]byte, error) {
+func (cn *conn) takeResult(r *reply) ([]byte, error) {
 	payload, err := r.payload, r.err
 	r.payload, r.err, r.lent, r.resp = nil, nil, nil, nil
 	cn.spare.Store(r)
@@ -63,7 +63,7 @@ func (cn *conn) take(r *reply) ([]byte, error) {
 }
 
 // abandon prevents a late response from being decoded into the caller's message.
-func (r *reply) giveUp() {
+func (r *reply) abandon() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.resp = nil

@@ -175,7 +175,7 @@ func (l *load) run(t *testing.T, p *client.Producer, stop <-chan struct{}) {
 
 // runWithFaults runs a producer and a subscriber while repeatedly injecting a fault. Every record must be
 // acknowledged, and received once in key order.
-func trouble(t *testing.T, rounds int, befall func(r *restartable, round int)) {
+func runWithFaults(t *testing.T, rounds int, befall func(r *restartable, round int)) {
 	r := startBroker(t)
 	c := r.client()
 	if _, err := c.CreateTopic(t.Context(), "numbers", client.TopicConfig{}); err != nil {
@@ -231,26 +231,26 @@ func (l *load) check(t *testing.T, sub *client.Subscription) {
 	}
 }
 
-func TestARestartWritesEveryRecordOnce(t *testing.T) {
-	trouble(t, 3, func(r *restartable, _ int) { r.restart() })
+func TestProducerIsExactlyOnceAcrossRestarts(t *testing.T) {
+	runWithFaults(t, 3, func(r *restartable, _ int) { r.restart() })
 }
 
-func TestACutConnectionWritesEveryRecordOnce(t *testing.T) {
-	trouble(t, 5, func(r *restartable, _ int) { r.cut() })
+func TestProducerIsExactlyOnceAcrossDisconnects(t *testing.T) {
+	runWithFaults(t, 5, func(r *restartable, _ int) { r.cut() })
 }
 
-func TestACrashWritesEveryRecordOnce(t *testing.T) {
-	trouble(t, 3, func(r *restartable, _ int) { r.crash() })
+func TestProducerIsExactlyOnceAcrossCrashes(t *testing.T) {
+	runWithFaults(t, 3, func(r *restartable, _ int) { r.crash() })
 }
 
-func TestSplitsAndMergesWriteEveryRecordOnce(t *testing.T) {
-	trouble(t, 12, func(r *restartable, round int) { r.reshape(round) })
+func TestProducerIsExactlyOnceAcrossSplitsAndMerges(t *testing.T) {
+	runWithFaults(t, 12, func(r *restartable, round int) { r.splitOrMerge(round) })
 }
 
-func TestCrashesAmongSplitsAndMergesWriteEveryRecordOnce(t *testing.T) {
-	trouble(t, 8, func(r *restartable, round int) {
+func TestProducerIsExactlyOnceAcrossCrashesAndSplits(t *testing.T) {
+	runWithFaults(t, 8, func(r *restartable, round int) {
 		r.cut()
-		r.reshape(round)
+		r.splitOrMerge(round)
 		if round%2 == 1 {
 			r.crash()
 		}
@@ -259,7 +259,7 @@ func TestCrashesAmongSplitsAndMergesWriteEveryRecordOnce(t *testing.T) {
 
 // splitOrMerge splits the topic three times, then merges it twice, and so on. A range with a single key is not
 // split.
-func (r *restartable) reshape(round int) {
+func (r *restartable) splitOrMerge(round int) {
 	r.t.Helper()
 	var err error
 	if round%5 < 3 {
@@ -273,14 +273,14 @@ func (r *restartable) reshape(round int) {
 }
 
 // Records without a key are spread over all ranges.
-func TestRecordsWithoutAKeySpread(t *testing.T) {
+func TestKeylessRecordsSpreadOverRanges(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()
 	if _, err := c.CreateTopic(t.Context(), "numbers", client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	for round := range 3 {
-		r.reshape(round)
+		r.splitOrMerge(round)
 	}
 	p := c.NewProducer("numbers")
 	const records = 64 << 10
@@ -308,7 +308,7 @@ func TestRecordsWithoutAKeySpread(t *testing.T) {
 }
 
 // Of two producers with the same name, only the newer one can write.
-func TestAProducerIsFencedByTheNextOfItsName(t *testing.T) {
+func TestNamedProducerIsFencedBySuccessor(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()
 	if _, err := c.CreateTopic(t.Context(), "numbers", client.TopicConfig{}); err != nil {

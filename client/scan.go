@@ -68,13 +68,13 @@ func (c *Client) scanPage(
 	}
 	req.Limit = uint32(limit)
 	if cursor != "" {
-		if req.After, err = afterOf(req.Topic, req.Prefix, cursor); err != nil {
+		if req.After, err = parseScanCursor(req.Topic, req.Prefix, cursor); err != nil {
 			return nil, "", err
 		}
 	}
 	page = new(quirev1.ScanKeysResponse)
 	_, err = c.do(ctx, call{
-		typ: wire.TypeScanKeysRequest, req: req, want: wire.TypeScanKeysResponse, resp: page, again: always, doing: "scanning " + req.Topic,
+		typ: wire.TypeScanKeysRequest, req: req, want: wire.TypeScanKeysResponse, resp: page, retries: unlimitedRetries, op: "scanning " + req.Topic,
 	})
 	if err != nil {
 		return nil, "", err
@@ -98,7 +98,7 @@ func scanCursor(topic string, prefix, after []byte) string {
 }
 
 // parseScanCursor validates and decodes a cursor made by scanCursor.
-func afterOf(topic string, prefix []byte, cursor string) ([]byte, error) {
+func parseScanCursor(topic string, prefix []byte, cursor string) ([]byte, error) {
 	b, err := base64.RawURLEncoding.DecodeString(cursor[1:])
 	if err == nil && len(b) >= 4 && scanCursor(topic, prefix, b[:len(b)-4]) == cursor {
 		return b[:len(b)-4], nil

@@ -12,7 +12,7 @@ import (
 // partialBatchWindow is the number of batches in flight at which a partial batch is held back. With one batch
 // being synced and one queued, the broker's disk never idles. Further batches would only queue at the broker,
 // when they could be growing here.
-const smallFlight = 2
+const partialBatchWindow = 2
 
 // run is the producer's sender goroutine. It sends batches until the producer is closed, and then fails the
 // remaining ones. A second goroutine runs the callbacks.
@@ -34,10 +34,10 @@ func (p *Producer) run() {
 	}()
 	var cn *conn
 	for p.ctx.Err() == nil && p.wait(p.due) {
-		if cn == nil || cn.broken() || p.regrouping() {
+		if cn == nil || cn.broken() || p.hasRetries() {
 			// Drain the pipeline first, so that retries go out before new batches and only one connection is in
 			// use at a time.
-			if !p.wait(p.landed) {
+			if !p.wait(p.drained) {
 				break
 			}
 			var err error
@@ -46,10 +46,10 @@ func (p *Producer) run() {
 				break
 			}
 			if err != nil {
-				p.giveUp(err)
+				p.failQueued(err)
 				continue
 			}
-			p.strayed = p.strayed || p.conn != nil && p.conn != cn
+			p.reconnected = p.reconnected || p.conn != nil && p.conn != cn
 			p.conn = cn
 		}
 		p.send(cn)
@@ -68,26 +68,26 @@ func (p *Producer) run() {
 func (p *Producer) resume() (cn *conn, err error) {
 	for {
 		p.mu.Lock()
-		refusal := p.regroup()
-		patience := p.patience
-		ctx, cancel := p.untilUnknown()
+		refusal := p.prepareRetries()
+		retry := p.retry
+		ctx, cancel := p.retryContext()
 		p.mu.Unlock()
 		p.c.throttle.note(refusal)
-		if refusal != nil && !patience.bear(ctx, refusal, p.c.cfg.reconnectTimeout) {
+		if refusal != nil && !retry.wait(ctx, refusal, p.c.cfg.reconnectTimeout) {
 			err = refusal
 		} else {
-			cn, err = p.c.link.get(ctx, &patience)
+			cn, err = p.c.link.get(ctx, &retry)
 		}
 		late := err != nil && ctx.Err() != nil && p.ctx.Err() == nil
 		cancel()
 		if err == nil {
-			err = p.begin()
+			err = p.ensureSession()
 		}
 		if err != nil && !late {
-			patience.calm() // later records start with a fresh timeout
+			retry.reset() // later records start with a fresh timeout
 		}
 		p.mu.Lock()
-		p.patience = patience
+		p.retry = retry
 		p.mu.Unlock()
 		if !late {
 			return cn, err
@@ -124,22 +124,22 @@ func (p *Producer) wait(ready func() (bool, time.Duration)) bool {
 // due reports whether a batch can be sent now. If a batch is lingering, it also returns the time left.
 func (p *Producer) due() (bool, time.Duration) {
 	switch {
-	case p.returned:
+	case p.needsRetry:
 		return true, 0
-	case p.flying >= p.cfg.maxInFlight:
+	case p.inFlight >= p.cfg.maxInFlight:
 		return false, 0
-	case p.flying < len(p.pending) && p.grounded() != nil:
+	case p.inFlight < len(p.pending) && p.nextRetry() != nil:
 		return true, 0
 	case len(p.ready) > 0:
-		return p.follows(p.ready[0]), 0
+		return p.routingAllows(p.ready[0]), 0
 	}
 	_, k := p.oldest()
 	switch {
-	case k == nil || !p.follows(k):
+	case k == nil || !p.routingAllows(k):
 		return false, 0
 	case p.flushTo >= k.first:
 		return true, 0
-	case p.flying >= smallFlight:
+	case p.inFlight >= partialBatchWindow:
 		return false, 0
 	case p.cfg.linger == 0:
 		return true, 0
@@ -149,12 +149,12 @@ func (p *Producer) due() (bool, time.Duration) {
 }
 
 // drained reports whether no batch is in flight.
-func (p *Producer) landed() (bool, time.Duration) { return p.flying == 0, 0 }
+func (p *Producer) drained() (bool, time.Duration) { return p.inFlight == 0, 0 }
 
 // nextRetry returns the first batch that must be resent, or nil.
-func (p *Producer) grounded() *pack {
+func (p *Producer) nextRetry() *producerBatch {
 	for _, k := range p.pending {
-		if k.state == grounded {
+		if k.state == batchRetrying {
 			return k
 		}
 	}
@@ -169,10 +169,10 @@ func (p *Producer) send(cn *conn) {
 	}
 	err := p.finish(k)
 	if err == nil {
-		err = cn.knows(k.level)
+		err = cn.requireLevel(k.level)
 	}
 	if err != nil {
-		p.settle(k, err)
+		p.completeBatch(k, err)
 		return
 	}
 	p.topic.Bands = uint32(k.keyRanges)
@@ -181,30 +181,30 @@ func (p *Producer) send(cn *conn) {
 		return
 	}
 	if p.ctx.Err() != nil {
-		err = p.lost()
+		err = p.unsentError()
 	}
 	k.fail(err)
 }
 
 // seal encodes a closed batch and releases its builder. It returns false if the batch was already sealed.
-func (p *Producer) seal(k *pack) bool {
+func (p *Producer) seal(k *producerBatch) bool {
 	if k.builder == nil {
 		return false
 	}
 	k.payload = k.builder.Finish()
 	p.mu.Lock()
-	p.spare(k)
+	p.releaseBuilder(k)
 	p.mu.Unlock()
 	return true
 }
 
 // finish seals k, or rewrites the producer fields in its payload if it is already sealed.
-func (p *Producer) finish(k *pack) (err error) {
+func (p *Producer) finish(k *producerBatch) (err error) {
 	if k.sent {
 		k.payload = bytes.Clone(k.payload) // a failed connection may still be reading the old payload
 	}
 	if !p.seal(k) {
-		err = k.fields.Renew(k.payload)
+		err = k.fields.Rewrite(k.payload)
 	}
 	k.sent = true
 	return asStatus(status.Internal, err)
@@ -214,8 +214,8 @@ func (p *Producer) finish(k *pack) (err error) {
 // for reuse, so they stay in the CPU cache however much is buffered.
 func (p *Producer) sealAhead() bool {
 	p.mu.Lock()
-	i := slices.IndexFunc(p.ready, func(k *pack) bool { return k.builder != nil })
-	var k *pack
+	i := slices.IndexFunc(p.ready, func(k *producerBatch) bool { return k.builder != nil })
+	var k *producerBatch
 	if i >= 0 {
 		k = p.ready[i]
 	}
@@ -228,17 +228,17 @@ func (p *Producer) sealAhead() bool {
 }
 
 // launch selects the next batch to send and marks it as in flight. It returns nil if there is none.
-func (p *Producer) launch() *pack {
+func (p *Producer) launch() *producerBatch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.returned {
+	if p.needsRetry {
 		return nil // a batch failed in the meantime and must be resent first
 	}
-	k := p.grounded()
+	k := p.nextRetry()
 	if k == nil {
 		if len(p.ready) == 0 {
 			if lane, k := p.oldest(); k != nil {
-				p.turn(lane)
+				p.closeLane(lane)
 			}
 		}
 		if len(p.ready) == 0 {
@@ -252,9 +252,9 @@ func (p *Producer) launch() *pack {
 	if p.straddles(k) {
 		k = p.divide(k)
 	}
-	p.number(k)
-	k.state, k.refusal, k.keyRanges = flying, nil, len(p.lanes)
+	p.setProducerFields(k)
+	k.state, k.rejection, k.keyRanges = batchInFlight, nil, len(p.lanes)
 	k.tried = time.Now()
-	p.flying++
+	p.inFlight++
 	return k
 }

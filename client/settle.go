@@ -11,27 +11,27 @@ import (
 // scheduleRetry marks k for resending after a transient rejection or a connection failure. This is safe because
 // the broker deduplicates. The batch keeps its position in p.pending. scheduleRetry returns false if a retry
 // cannot help.
-func (p *Producer) ground(k *pack, err error) bool {
+func (p *Producer) scheduleRetry(k *producerBatch, err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	broken, is := asBroken(err)
 	switch {
-	case k.state != flying || p.ctx.Err() != nil:
+	case k.state != batchInFlight || p.ctx.Err() != nil:
 		return false
-	case !is && !passing(err), is && final(broken.cause):
+	case !is && !isTransient(err), is && isPermanent(broken.cause):
 		return false
 	case !is:
-		k.refusal = err
+		k.rejection = err
 	}
-	if doubtful(err) && k.unknown.IsZero() {
-		k.unknown = k.tried
+	if isAmbiguous(err) && k.ambiguousSince.IsZero() {
+		k.ambiguousSince = k.tried
 	}
 	var moved *movedError
 	if errors.As(err, &moved) {
-		p.learn(moved.cuts)
+		p.setBoundaries(moved.cuts)
 	}
-	k.state, p.returned = grounded, true
-	p.flying--
+	k.state, p.needsRetry = batchRetrying, true
+	p.inFlight--
 	signal(p.wake)
 	return true
 }
@@ -41,26 +41,26 @@ func (p *Producer) ground(k *pack, err error) bool {
 const retryTime = time.Hour
 
 // hasRetries reports whether a batch has failed since the last prepareRetries.
-func (p *Producer) regrouping() bool {
+func (p *Producer) hasRetries() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.returned
+	return p.needsRetry
 }
 
 // prepareRetries is called when no batch is in flight. It fails batches whose outcome has been unknown for
 // retryTime, and returns the first rejection among the rest, if any. The caller must hold p.mu.
-func (p *Producer) regroup() (refusal error) {
-	p.returned = false
+func (p *Producer) prepareRetries() (refusal error) {
+	p.needsRetry = false
 	for _, k := range p.pending {
 		switch {
-		case k.state != grounded:
-		case !k.unknown.IsZero() && time.Since(k.unknown) >= retryTime:
-			k.settle(status.New(status.Unknown, "no answer for %v to a request that was sent", retryTime))
-			signal(p.settledAny)
-		case refusal == nil && k.refusal != nil:
-			refusal = k.refusal
-			if away(refusal) {
-				p.patience.waited += min(time.Since(k.tried), longestRefusal) // time spent at the broker counts against the timeout
+		case k.state != batchRetrying:
+		case !k.ambiguousSince.IsZero() && time.Since(k.ambiguousSince) >= retryTime:
+			k.setResult(status.New(status.Unknown, "no answer for %v to a request that was sent", retryTime))
+			signal(p.wakeCompleter)
+		case refusal == nil && k.rejection != nil:
+			refusal = k.rejection
+			if isUnavailable(refusal) {
+				p.retry.waited += min(time.Since(k.tried), maxBrokerWait) // time spent at the broker counts against the timeout
 			}
 		}
 	}
@@ -69,11 +69,11 @@ func (p *Producer) regroup() (refusal error) {
 
 // retryContext returns a context that expires when the oldest ambiguous batch reaches retryTime. The caller
 // must hold p.mu.
-func (p *Producer) untilUnknown() (context.Context, context.CancelFunc) {
+func (p *Producer) retryContext() (context.Context, context.CancelFunc) {
 	var first time.Time
 	for _, k := range p.pending {
-		if k.state == grounded && !k.unknown.IsZero() && (first.IsZero() || k.unknown.Before(first)) {
-			first = k.unknown
+		if k.state == batchRetrying && !k.ambiguousSince.IsZero() && (first.IsZero() || k.ambiguousSince.Before(first)) {
+			first = k.ambiguousSince
 		}
 	}
 	if first.IsZero() {
@@ -84,42 +84,42 @@ func (p *Producer) untilUnknown() (context.Context, context.CancelFunc) {
 
 // completeBatch records the result of a batch and wakes the producer's goroutines. Only the first result
 // counts.
-func (p *Producer) settle(k *pack, err error) {
+func (p *Producer) completeBatch(k *producerBatch, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch k.state {
-	case settled:
+	case batchDone:
 		return
-	case flying:
-		p.flying--
+	case batchInFlight:
+		p.inFlight--
 	}
-	k.settle(err)
+	k.setResult(err)
 	if status.CodeOf(k.err) != status.Unknown {
-		p.patience.calm()
+		p.retry.reset()
 	}
 	signal(p.wake)
-	signal(p.settledAny)
+	signal(p.wakeCompleter)
 }
 
 // failQueued fails all batches that are not in flight.
-func (p *Producer) giveUp(err error) {
+func (p *Producer) failQueued(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.turnAll()
+	p.closeAllLanes()
 	for _, k := range p.pending {
-		if k.state == grounded {
-			k.settle(err)
+		if k.state == batchRetrying {
+			k.setResult(err)
 		}
 	}
 	for _, k := range p.ready {
 		if k.builder != nil {
-			p.spare(k)
+			p.releaseBuilder(k)
 		}
-		k.settle(err)
+		k.setResult(err)
 		p.pending = append(p.pending, k)
 	}
 	p.ready = nil
-	signal(p.settledAny)
+	signal(p.wakeCompleter)
 }
 
 // end stops accepting records and fails all remaining batches.
@@ -128,11 +128,11 @@ func (p *Producer) end() {
 	p.ended = true
 	p.wakeWaiters()
 	for _, k := range p.pending {
-		if k.state == flying {
-			k.settle(unknown("no answer to a request that was sent", closedError("producer")))
+		if k.state == batchInFlight {
+			k.setResult(unknown("no answer to a request that was sent", closedError("producer")))
 		}
 	}
-	p.flying = 0
+	p.inFlight = 0
 	p.mu.Unlock()
-	p.giveUp(p.lost())
+	p.failQueued(p.unsentError())
 }

@@ -14,13 +14,13 @@ import (
 
 // sequencer assigns sequence numbers to a client's single-request writes, so that the broker can deduplicate
 // retries. Unlike the batches of a [Producer], these writes are not ordered.
-type signer struct {
-	mu  sync.Mutex
-	now *identity
+type sequencer struct {
+	mu      sync.Mutex
+	current *identity
 	// topics lists up to maxReleasedTopics topics written under the current identity.
 	topics []string
 	// ambiguous is set once any write has had an ambiguous attempt, which may still reach a broker.
-	doubted bool
+	ambiguous bool
 }
 
 // identity is a producer ID and its sequence state. open holds the first sequence number of each unfinished
@@ -36,17 +36,17 @@ type identity struct {
 const maxAhead = 4096
 
 // maxReleasedTopics limits the number of topics on which Close releases deduplication state.
-const maxFarewells = 16
+const maxReleasedTopics = 16
 
 // assign allocates sequence numbers for a write of n records.
-func (s *signer) sign(topic string, n int) (by *identity, as batch.Producer) {
+func (s *sequencer) assign(topic string, n int) (by *identity, as batch.Producer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if by = s.now; by == nil || len(by.open) > 0 && by.last-by.open[0] >= maxAhead {
-		by = &identity{id: drawID()}
-		s.now, s.topics = by, nil
+	if by = s.current; by == nil || len(by.open) > 0 && by.last-by.open[0] >= maxAhead {
+		by = &identity{id: randomProducerID()}
+		s.current, s.topics = by, nil
 	}
-	if len(s.topics) < maxFarewells && !slices.Contains(s.topics, topic) {
+	if len(s.topics) < maxReleasedTopics && !slices.Contains(s.topics, topic) {
 		s.topics = append(s.topics, topic)
 	}
 	first := by.last + 1
@@ -57,12 +57,12 @@ func (s *signer) sign(topic string, n int) (by *identity, as batch.Producer) {
 }
 
 // finish records that a write has completed or was abandoned.
-func (s *signer) settle(by *identity, as *batch.Producer, doubted bool) {
+func (s *sequencer) finish(by *identity, as *batch.Producer, doubted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i, _ := slices.BinarySearch(by.open, as.First)
 	by.open = slices.Delete(by.open, i, i+1)
-	s.doubted = s.doubted || doubted
+	s.ambiguous = s.ambiguous || doubted
 }
 
 // write performs an idempotent write, retrying while its outcome is unknown. request builds the call for the
@@ -71,19 +71,19 @@ func (s *signer) settle(by *identity, as *batch.Producer, doubted bool) {
 // A range that tracks too many producers rejects sequenced writes. In that case write calls request(nil) for an
 // unsequenced call, which is not retried after an ambiguous failure.
 func (c *Client) write(ctx context.Context, topic string, records int, request func(*batch.Producer) (call, error)) error {
-	by, as := c.signer.sign(topic, records)
+	by, as := c.sequencer.assign(topic, records)
 	call, err := request(&as)
 	if err == nil {
-		call.once = true
-		_, err = c.tryAll(ctx, &call)
+		call.idempotent = true
+		_, err = c.doWithRetries(ctx, &call)
 	}
-	c.signer.settle(by, &as, call.unknown || doubtful(err))
-	if status.CodeOf(err) == status.LimitReached && !call.unknown {
+	c.sequencer.finish(by, &as, call.ambiguous || isAmbiguous(err))
+	if status.CodeOf(err) == status.LimitReached && !call.ambiguous {
 		if call, err = request(nil); err == nil {
-			_, err = c.tryAll(ctx, &call)
+			_, err = c.doWithRetries(ctx, &call)
 		}
 	}
-	if call.unknown && !(call.final && status.CodeOf(err) == status.ConditionFailed) {
+	if call.ambiguous && !(call.conditionFinal && status.CodeOf(err) == status.ConditionFailed) {
 		err = afterUnknown(err)
 	}
 	return err
@@ -91,26 +91,26 @@ func (c *Client) write(ctx context.Context, topic string, records int, request f
 
 // releaseSession tells brokers to drop the client's deduplication state, which otherwise expires later. It does
 // nothing if a write may still arrive; see [Producer.releaseSession].
-func (s *signer) farewell(ctx context.Context, l *link) {
+func (s *sequencer) releaseSession(ctx context.Context, l *link) {
 	s.mu.Lock()
-	by, topics, cn := s.now, s.topics, l.present()
-	skip := by == nil || len(by.open) > 0 || s.doubted || cn == nil
-	s.now = nil
+	by, topics, cn := s.current, s.topics, l.current()
+	skip := by == nil || len(by.open) > 0 || s.ambiguous || cn == nil
+	s.current = nil
 	s.mu.Unlock()
 	if skip {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, farewellTime)
+	ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
 	defer cancel()
 	for _, topic := range topics {
 		bye := call{
-			typ:   wire.TypeCloseProducerRequest,
-			req:   &quirev1.CloseProducerRequest{Topic: topic, Producer: by.id[:], Session: 1},
-			want:  wire.TypeCloseProducerResponse,
-			resp:  &quirev1.CloseProducerResponse{},
-			doing: "closing a producer",
+			typ:  wire.TypeCloseProducerRequest,
+			req:  &quirev1.CloseProducerRequest{Topic: topic, Producer: by.id[:], Session: 1},
+			want: wire.TypeCloseProducerResponse,
+			resp: &quirev1.CloseProducerResponse{},
+			op:   "closing a producer",
 		}
-		if _, err := bye.on(ctx, cn); err != nil && status.CodeOf(err) != status.TopicNotFound {
+		if _, err := bye.roundTrip(ctx, cn); err != nil && status.CodeOf(err) != status.TopicNotFound {
 			return
 		}
 	}

@@ -13,12 +13,12 @@ import (
 )
 
 // lossyConn is a connection that, once armed, drops the broker's next response and fails.
-type hush struct {
+type lossyConn struct {
 	net.Conn
 	now *atomic.Bool
 }
 
-func (h hush) Read(b []byte) (int, error) {
+func (h lossyConn) Read(b []byte) (int, error) {
 	n, err := h.Conn.Read(b)
 	if n > 0 && h.now.CompareAndSwap(true, false) {
 		_ = h.Close()
@@ -28,12 +28,12 @@ func (h hush) Read(b []byte) (int, error) {
 }
 
 // A write whose response was lost is retried and applied once.
-func TestAWriteWithoutAnAnswerIsMadeOnce(t *testing.T) {
+func TestWriteWithLostResponseIsAppliedOnce(t *testing.T) {
 	r := startBroker(t)
 	var lost atomic.Bool
 	c, err := client.Dial(t.Context(), *r.addr.Load(), client.WithDialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
 		nc, err := new(net.Dialer).DialContext(ctx, network, addr)
-		return hush{nc, &lost}, err
+		return lossyConn{nc, &lost}, err
 	}))
 	if err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func TestAWriteWithoutAnAnswerIsMadeOnce(t *testing.T) {
 
 // runWritersWithFaults runs concurrent writers while connections fail, ranges are split and merged, and the
 // broker crashes. It returns when all writers have finished.
-func besiege(t *testing.T, r *restartable, writers int, turn func(writer int) error) {
+func runWritersWithFaults(t *testing.T, r *restartable, writers int, turn func(writer int) error) {
 	const rounds, turns = 8, 40 // turns is the number of writes per writer and round
 	var working sync.WaitGroup
 	var done atomic.Bool
@@ -96,7 +96,7 @@ func besiege(t *testing.T, r *restartable, writers int, turn func(writer int) er
 			<-taken
 		}
 		r.cut()
-		r.reshape(round)
+		r.splitOrMerge(round)
 		if round%4 == 3 {
 			r.crash()
 		}
@@ -115,7 +115,7 @@ func besiege(t *testing.T, r *restartable, writers int, turn func(writer int) er
 
 // No add is lost, rejected or counted twice, even if its response is lost, and each returns the sum that it
 // produced.
-func TestAnAddIsCountedOnce(t *testing.T) {
+func TestAddIsCountedOnce(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()
 	if _, err := c.CreateTopic(t.Context(), "numbers", client.TopicConfig{Type: "counter"}); err != nil {
@@ -126,7 +126,7 @@ func TestAnAddIsCountedOnce(t *testing.T) {
 	counter := c.Counter("numbers")
 	key := func(k int) []byte { return strconv.AppendInt(nil, int64(k), 10) }
 	var told [keys]sync.Map
-	besiege(t, r, writers, func(w int) error {
+	runWritersWithFaults(t, r, writers, func(w int) error {
 		sum, err := counter.Add(t.Context(), key(w%keys), int64(w+1))
 		added[w%keys].Add(int64(w + 1))
 		if before, twice := told[w%keys].Swap(sum, w); twice && err == nil {
@@ -142,7 +142,7 @@ func TestAnAddIsCountedOnce(t *testing.T) {
 }
 
 // The only writer of a key must never get a condition failure caused by its own earlier attempt.
-func TestAnAppendIsNotRefusedForItsOwnSake(t *testing.T) {
+func TestAppendRetryDoesNotConflictWithItself(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()
 	indexed := client.TopicConfig{Settings: map[string]string{"key-index": "true"}}
@@ -151,7 +151,7 @@ func TestAnAppendIsNotRefusedForItsOwnSake(t *testing.T) {
 	}
 	const writers = 4
 	versions, counts := make([]string, writers), make([]int, writers)
-	besiege(t, r, writers, func(w int) error {
+	runWritersWithFaults(t, r, writers, func(w int) error {
 		expected := client.IfAbsent()
 		if versions[w] != "" {
 			expected = client.IfVersion(versions[w])

@@ -36,7 +36,7 @@ func (l *slowLine) Read(b []byte) (int, error) {
 
 // A request that takes minutes on a slow network arrives intact. The connection fails only after 30 seconds
 // without progress.
-func TestASlowLineDoesNotBreakTLS(t *testing.T) {
+func TestSlowNetworkDoesNotBreakTLS(t *testing.T) {
 	authority, err := transport.NewAuthority()
 	if err != nil {
 		t.Fatal(err)
@@ -45,7 +45,7 @@ func TestASlowLineDoesNotBreakTLS(t *testing.T) {
 	for _, taken := range []int{1 << 30, 50_000} {
 		synctest.Test(t, func(t *testing.T) {
 			certs := transport.NewCertificates(clock)
-			certs.Use(authority)
+			certs.SetAuthority(authority)
 			near, far := net.Pipe()
 			defer near.Close()
 			line := &slowLine{Conn: far, left: 1 << 30}
@@ -84,7 +84,7 @@ func TestASlowLineDoesNotBreakTLS(t *testing.T) {
 			_ = here.Close()
 			_ = near.Close()
 			<-ended
-			if taken > len(payload) && (bytes.Count(got.Bytes(), payload) != 2 || !o.moved.Load()) {
+			if taken > len(payload) && (bytes.Count(got.Bytes(), payload) != 2 || !o.progressed.Load()) {
 				t.Errorf("%d bytes arrived of 2 requests with %d", got.Len(), len(payload))
 			}
 		})

@@ -33,7 +33,7 @@ type stream struct {
 }
 
 // handleFrame implements handler. It queues a delivery.
-func (st *stream) answer(f wire.Frame) (bool, error) {
+func (st *stream) handleFrame(f wire.Frame) (bool, error) {
 	var m quirev1.Delivery
 	if err := expect(f, wire.TypeDelivery, &m); err != nil {
 		return false, err
@@ -82,7 +82,7 @@ func (st *stream) cancel() {
 
 // dequeue returns the next delivery, or the stream's error once the queue is empty. It returns nil, nil if
 // nothing has arrived yet.
-func (st *stream) take() (*delivery, error) {
+func (st *stream) dequeue() (*delivery, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if len(st.queue) == 0 {
@@ -96,12 +96,12 @@ func (st *stream) take() (*delivery, error) {
 }
 
 // healthyStreamAge is the age at which a stream counts as having been served, even if no record arrived.
-const longStream = time.Second
+const healthyStreamAge = time.Second
 
 // subscribe opens a stream at s.resume, reconnecting if necessary.
 func (s *Subscription) subscribe() (*stream, error) {
 	for {
-		cn, err := s.link.get(s.open, &s.patience)
+		cn, err := s.link.get(s.open, &s.retry)
 		if err != nil {
 			return nil, err
 		}
@@ -128,13 +128,13 @@ func (s *Subscription) request() *quirev1.SubscribeRequest {
 
 // nextDelivery waits for the next delivery, resubscribing if the stream fails. It returns nil, nil if the
 // subscription is closed.
-func (s *Subscription) take() (*delivery, error) {
+func (s *Subscription) nextDelivery() (*delivery, error) {
 	for {
 		st := s.stream
-		d, err := st.take()
+		d, err := st.dequeue()
 		switch {
 		case d != nil:
-			s.patience.calm()
+			s.retry.reset()
 			s.consumed(credit{bytes: d.bytes})
 			return d, nil
 		case err == nil:
@@ -156,14 +156,14 @@ func (s *Subscription) take() (*delivery, error) {
 
 // reopen resubscribes after a stream failure, or returns an error if the failure cannot be retried.
 func (s *Subscription) reopen(why error) error {
-	if time.Since(s.stream.since) >= longStream {
-		s.patience.calm()
+	if time.Since(s.stream.since) >= healthyStreamAge {
+		s.retry.reset()
 	}
 	broken, is := asBroken(why)
 	switch {
-	case is && final(broken.cause):
+	case is && isPermanent(broken.cause):
 		return broken.cause
-	case !is && !s.patience.bear(s.open, why, s.c.cfg.reconnectTimeout):
+	case !is && !s.retry.wait(s.open, why, s.c.cfg.reconnectTimeout):
 		return why
 	}
 	st, err := s.subscribe()
@@ -194,7 +194,7 @@ func (s *Subscription) grant() {
 		return
 	}
 	st := s.stream
-	st.cn.tell(wire.TypeCredit, st.id, &quirev1.Credit{
+	st.cn.sendControl(wire.TypeCredit, st.id, &quirev1.Credit{
 		Records: uint64(s.owed.records), Bytes: uint64(s.owed.bytes),
 	})
 	s.owed = credit{}

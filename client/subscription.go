@@ -28,16 +28,16 @@ type Subscription struct {
 	close   sync.Once
 	unwatch func() bool // unregisters the AfterFunc on ctx
 	link    *link
-	leave   func() // releases the subscription's slot on link
+	release func() // releases the subscription's slot on link
 
 	// busy is set while an iteration runs. The fields after it belong to the iterating goroutine, except for
 	// the position, which has its own lock.
 	busy atomic.Bool
-	passage
-	resume   string // the cursor after the last delivery dequeued
-	owed     credit
-	patience patience
-	failed   error // the error that ended the subscription
+	recordIterator
+	resume string // the cursor after the last delivery dequeued
+	owed   credit
+	retry  retryState
+	failed error // the error that ended the subscription
 
 	mu     sync.Mutex
 	stream *stream // the stream on the current connection, or nil
@@ -66,20 +66,20 @@ func (c *Client) Subscribe(
 	}
 	s := &Subscription{
 		c: c, topic: topic, cfg: cfg, ctx: ctx,
-		resume:  d.begin(),
-		passage: passage{walker: walker{topic: topic}},
+		resume:         d.begin(),
+		recordIterator: recordIterator{walker: walker{topic: topic}},
 	}
 	s.open, s.end = context.WithCancel(ctx)
 	// Keep only the gap. The stream delivers the fetched records again, but starts after the gap.
 	s.pos.jump(from.cursor)
-	s.enter(&delivery{cursor: s.resume, gap: d.gap})
-	s.link, s.leave = c.waits.enter()
+	s.setDelivery(&delivery{cursor: s.resume, gap: d.gap})
+	s.link, s.release = c.longPolls.acquire()
 	if s.stream, err = s.subscribe(); err != nil {
 		s.end()
-		s.leave()
+		s.release()
 		return nil, err
 	}
-	s.unwatch = context.AfterFunc(ctx, s.shut)
+	s.unwatch = context.AfterFunc(ctx, s.shutdown)
 	return s, nil
 }
 
@@ -122,15 +122,15 @@ func (s *Subscription) Version() string { return s.pos.version() }
 
 // Close stops the subscription and ends any running iteration. Further calls do nothing.
 func (s *Subscription) Close() error {
-	s.shut()
+	s.shutdown()
 	s.unwatch()
 	return nil
 }
 
-func (s *Subscription) shut() {
+func (s *Subscription) shutdown() {
 	s.close.Do(func() {
 		s.end()
-		s.leave()
+		s.release()
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.stream != nil {
@@ -149,7 +149,7 @@ func (s *Subscription) next() (record.Record, error) {
 			}
 			return record.Record{}, s.fail(contextError(s.ctx, "reading "+s.topic))
 		}
-		rec, ok, err := s.passage.next()
+		rec, ok, err := s.recordIterator.next()
 		switch {
 		case ok && err != nil:
 			return rec, err // a gap consumes no credit
@@ -177,11 +177,11 @@ func (s *Subscription) fail(err error) error {
 
 // advance waits for the next delivery and makes it the current one.
 func (s *Subscription) advance() error {
-	d, err := s.take()
+	d, err := s.nextDelivery()
 	if err != nil || d == nil {
 		return err
 	}
-	s.enter(d)
+	s.setDelivery(d)
 	s.resume = d.cursor
 	return nil
 }

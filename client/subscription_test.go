@@ -75,7 +75,7 @@ func pull(t *testing.T, s interface {
 	}
 }
 
-func TestASubscriptionContinuesOnANewConnection(t *testing.T) {
+func TestSubscriptionResumesOnNewConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		s, b, id := subscribed(t, n, 10)
@@ -97,7 +97,7 @@ func TestASubscriptionContinuesOnANewConnection(t *testing.T) {
 	})
 }
 
-func TestASubscriptionFromTheEndMissesNothingWhenItBreaksBeforeTheFirstRecord(t *testing.T) {
+func TestSubscriptionFromEndSurvivesEarlyDisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		s, b, _ := subscribed(t, n, 10)
@@ -114,7 +114,7 @@ func TestASubscriptionFromTheEndMissesNothingWhenItBreaksBeforeTheFirstRecord(t 
 	})
 }
 
-func TestTheCursorIsExactToTheRecord(t *testing.T) {
+func TestCursorAdvancesPerRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, b, id := subscribed(t, newNetwork(t), 10)
 		next := pull(t, s)
@@ -128,7 +128,7 @@ func TestTheCursorIsExactToTheRecord(t *testing.T) {
 	})
 }
 
-func TestASliceIsReadFromWhereItSays(t *testing.T) {
+func TestSliceSkipsRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, b, id := subscribed(t, newNetwork(t), 11)
 		next := pull(t, s)
@@ -144,7 +144,7 @@ func TestASliceIsReadFromWhereItSays(t *testing.T) {
 	})
 }
 
-func TestAGapIsYieldedAndTheIterationGoesOn(t *testing.T) {
+func TestSubscriptionContinuesAfterGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, b, id := subscribed(t, newNetwork(t), 10)
 		d := deliveryFrom(20, "20")
@@ -176,7 +176,7 @@ func TestAGapIsYieldedAndTheIterationGoesOn(t *testing.T) {
 	})
 }
 
-func TestCreditIsGivenBackAsRecordsAreConsumed(t *testing.T) {
+func TestCreditIsReturnedAsRecordsAreConsumed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		s, b, id := subscribed(t, n, 0, Window(8, 1<<20))
@@ -208,7 +208,7 @@ func TestCreditIsGivenBackAsRecordsAreConsumed(t *testing.T) {
 	})
 }
 
-func TestALeftIterationContinuesWithTheNext(t *testing.T) {
+func TestIterationResumesAfterBreak(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, b, id := subscribed(t, newNetwork(t), 0)
 		b.deliver(id, 0, numbered(0, 4)...)
@@ -228,7 +228,7 @@ func TestALeftIterationContinuesWithTheNext(t *testing.T) {
 	})
 }
 
-func TestClosingASubscriptionEndsItsIterationAndTellsTheBroker(t *testing.T) {
+func TestSubscriptionCloseEndsIterationAndCancelsStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, b, id := subscribed(t, newNetwork(t), 0)
 		next := pull(t, s)
@@ -247,7 +247,7 @@ func TestClosingASubscriptionEndsItsIterationAndTellsTheBroker(t *testing.T) {
 	})
 }
 
-func TestTheContextEndsASubscription(t *testing.T) {
+func TestContextEndsSubscription(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		s, b, id := subscribedBy(t, ctx, newNetwork(t), 0)
@@ -262,7 +262,7 @@ func TestTheContextEndsASubscription(t *testing.T) {
 	})
 }
 
-func TestADamagedBatchEndsTheIteration(t *testing.T) {
+func TestCorruptBatchEndsIteration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, b, id := subscribed(t, newNetwork(t), 0)
 		b.deliver(id, 0, "0")
@@ -279,7 +279,7 @@ func TestADamagedBatchEndsTheIteration(t *testing.T) {
 	})
 }
 
-func TestASlowConsumerIsToldAfterWhatItHas(t *testing.T) {
+func TestSlowConsumerErrorFollowsQueuedRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, b, id := subscribed(t, newNetwork(t), 0, WithOverflow(Disconnect), Waiting(5))
 		b.deliver(id, 0, "0", "1")
@@ -292,7 +292,7 @@ func TestASlowConsumerIsToldAfterWhatItHas(t *testing.T) {
 	})
 }
 
-func TestASubscriptionOutlivesARestartOfItsBroker(t *testing.T) {
+func TestSubscriptionSurvivesBrokerRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		s, b, id := subscribed(t, n, 0)
@@ -315,11 +315,11 @@ func TestASubscriptionOutlivesARestartOfItsBroker(t *testing.T) {
 	})
 }
 
-func TestASubscriptionEndsWhenNoBrokerAnswersForLong(t *testing.T) {
+func TestSubscriptionFailsAfterReconnectTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		s, b, _ := subscribed(t, n, 7)
-		s.c.cfg.reconnectTimeout.lasting = DefaultReconnectTimeout // same effect as WithReconnectTimeout
+		s.c.cfg.reconnectTimeout.longRunning = DefaultReconnectTimeout // same effect as WithReconnectTimeout
 		next := pull(t, s)
 		n.refuse = func(string) error { return errors.New("connection refused") }
 		b.hangUp()
@@ -332,7 +332,7 @@ func TestASubscriptionEndsWhenNoBrokerAnswersForLong(t *testing.T) {
 	})
 }
 
-func TestABrokerThatIgnoresTheWindowIsCutOff(t *testing.T) {
+func TestWindowViolationClosesConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, b, id := subscribed(t, newNetwork(t), 0)
 		s.stream.mu.Lock()
@@ -352,7 +352,7 @@ func TestABrokerThatIgnoresTheWindowIsCutOff(t *testing.T) {
 	})
 }
 
-func TestASubscriptionAsksForWhatItsOptionsSay(t *testing.T) {
+func TestSubscribeSendsOptions(t *testing.T) {
 	for _, test := range []struct {
 		opts []SubscribeOption
 		want *quirev1.SubscribeRequest
@@ -401,7 +401,7 @@ func TestOnlyOneIterationRuns(t *testing.T) {
 	})
 }
 
-func TestASubscriptionSaysAtOnceThatItCannotBe(t *testing.T) {
+func TestSubscribeFailsFast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()

@@ -11,7 +11,7 @@ import (
 
 // maxSeenVersions limits the number of counters whose version a watch remembers. Beyond that, a sum may be
 // yielded twice.
-const maxTold = 10_000
+const maxSeenVersions = 10_000
 
 // Watch returns an iterator that yields a counter's sum whenever it changes. Changes in quick succession may be
 // coalesced. With [WatchConfig.Retained], it starts with the current sums. Expiry produces no event: use
@@ -27,8 +27,8 @@ func (k *Counter) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Sum, error
 			return
 		}
 		defer sub.Close()
-		ctx = lasting(ctx, 0) // reads wait through outages, like the watch
-		told := told{}
+		ctx = withLongRunning(ctx, 0) // reads wait through outages, like the watch
+		told := seenVersions{}
 		if w.Retained && !k.retained(ctx, &w, told, yield) {
 			return
 		}
@@ -39,10 +39,10 @@ func (k *Counter) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Sum, error
 				}
 				continue
 			}
-			if version, _ := sub.walker.present(); told.has(rec.Key, version) {
+			if version, _ := sub.walker.current(); told.has(rec.Key, version) {
 				continue
 			}
-			sum, err := k.present(ctx, rec.Key, told)
+			sum, err := k.current(ctx, rec.Key, told)
 			if !yield(sum, err) || err != nil {
 				return
 			}
@@ -51,16 +51,16 @@ func (k *Counter) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Sum, error
 }
 
 // seenVersions maps each key to the version of the sum that a watch last yielded.
-type told map[string]keytable.Version
+type seenVersions map[string]keytable.Version
 
 // has reports whether the given change is included in a sum that was already yielded.
-func (t told) has(key []byte, version keytable.Version) bool {
+func (t seenVersions) has(key []byte, version keytable.Version) bool {
 	old, ok := t[string(key)]
 	return ok && version.Compare(old) <= 0
 }
 
-func (t told) note(key []byte, version string) error {
-	if len(t) == maxTold {
+func (t seenVersions) note(key []byte, version string) error {
+	if len(t) == maxSeenVersions {
 		clear(t)
 	}
 	v, err := keytable.ParseVersion(version)
@@ -72,18 +72,18 @@ func (t told) note(key []byte, version string) error {
 }
 
 // current reads the current sum of key and records its version.
-func (k *Counter) present(ctx context.Context, key []byte, told told) (Sum, error) {
+func (k *Counter) current(ctx context.Context, key []byte, seen seenVersions) (Sum, error) {
 	res, err := k.read(ctx, key)
 	if err == nil {
-		err = told.note(key, res.Version)
+		err = seen.note(key, res.Version)
 	}
 	return Sum{Key: key, Sum: res.GetSum(), Deleted: err == nil && !res.Found, Expires: ident.Timestamp(res.GetExpiryUs()).Time()}, err
 }
 
 // retained yields the current sums. It reports whether the watch should continue.
-func (k *Counter) retained(ctx context.Context, w *WatchConfig, told told, yield func(Sum, error) bool) bool {
+func (k *Counter) retained(ctx context.Context, w *WatchConfig, seen seenVersions, yield func(Sum, error) bool) bool {
 	if w.Key != nil {
-		sum, err := k.present(ctx, w.Key, told)
+		sum, err := k.current(ctx, w.Key, seen)
 		sum.Deleted = false
 		return yield(sum, err) && err == nil
 	}
@@ -94,7 +94,7 @@ func (k *Counter) retained(ctx context.Context, w *WatchConfig, told told, yield
 			return false
 		}
 		for _, m := range page.Items {
-			if err := told.note(m.Key, m.Version); err != nil {
+			if err := seen.note(m.Key, m.Version); err != nil {
 				return yield(Sum{}, err) && false
 			}
 			if !yield(Sum{Key: m.Key, Sum: m.Sum, Expires: ident.Timestamp(m.ExpiryUs).Time()}, nil) {

@@ -25,23 +25,23 @@ type Tenant struct {
 
 // CreateTenant creates a tenant. The boolean result reports whether the broker requires authentication, without
 // which quotas are not enforced.
-func (c *Client) CreateTenant(ctx context.Context, name string, q Quota) (asked bool, err error) {
+func (c *Client) CreateTenant(ctx context.Context, name string, q Quota) (authRequired bool, err error) {
 	return c.putQuota(ctx, quirev1.AccessRequest_ACTION_CREATE_TENANT, name, q)
 }
 
 // SetTenantQuota updates the quota shared by a tenant's identities. Their clients reconnect. The boolean result
 // is the same as for [Client.CreateTenant].
-func (c *Client) SetTenantQuota(ctx context.Context, name string, q Quota) (asked bool, err error) {
+func (c *Client) SetTenantQuota(ctx context.Context, name string, q Quota) (authRequired bool, err error) {
 	return c.putQuota(ctx, quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA, name, q)
 }
 
 // SetQuota updates the quota of an identity. Its clients reconnect. The boolean result is the same as for
 // [Client.CreateTenant].
-func (c *Client) SetQuota(ctx context.Context, name string, q Quota) (asked bool, err error) {
+func (c *Client) SetQuota(ctx context.Context, name string, q Quota) (authRequired bool, err error) {
 	return c.putQuota(ctx, quirev1.AccessRequest_ACTION_SET_QUOTA, name, q)
 }
 
-func (c *Client) putQuota(ctx context.Context, action quirev1.AccessRequest_Action, name string, q Quota) (asked bool, err error) {
+func (c *Client) putQuota(ctx context.Context, action quirev1.AccessRequest_Action, name string, q Quota) (authRequired bool, err error) {
 	m, err := c.access(ctx, &quirev1.AccessRequest{Action: action, Name: name, Quota: q}, "changing "+name)
 	return m.GetAsked(), err
 }

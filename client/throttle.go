@@ -36,16 +36,18 @@ func (c *Client) ThrottledUntil() time.Time {
 }
 
 // quotaWaitKey is the context key for withQuotaWait.
-type steadyKey struct{}
+type quotaWaitKey struct{}
 
 // withQuotaWait marks requests that time out in an outage like single calls, but wait indefinitely for a quota.
-func steady(ctx context.Context) context.Context { return context.WithValue(ctx, steadyKey{}, true) }
+func withQuotaWait(ctx context.Context) context.Context {
+	return context.WithValue(ctx, quotaWaitKey{}, true)
+}
 
 // awaitQuota sleeps for the delay requested by the broker and reports whether to retry. A single call fails
 // immediately if the delay exceeds its context's deadline or, without a deadline, limit.
-func (p *patience) awaitQuota(ctx context.Context, wait, limit time.Duration) bool {
+func (p *retryState) awaitQuota(ctx context.Context, wait, limit time.Duration) bool {
 	end, bounded := ctx.Deadline()
-	switch single := p.tries > 0 && ctx.Value(steadyKey{}) == nil; {
+	switch single := p.tries > 0 && ctx.Value(quotaWaitKey{}) == nil; {
 	case single && bounded:
 		if time.Until(end) <= wait {
 			return false

@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestAClosingProducerWaitsForItsQuota(t *testing.T) {
+func TestProducerCloseWaitsForQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		p := n.client().NewProducer("orders")
@@ -34,7 +34,7 @@ func TestAClosingProducerWaitsForItsQuota(t *testing.T) {
 	})
 }
 
-func TestWhoWaitsForAQuota(t *testing.T) {
+func TestQuotaWaitDependsOnOperation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		deadline := func(d time.Duration) context.Context {
 			ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -51,12 +51,12 @@ func TestWhoWaitsForAQuota(t *testing.T) {
 			{"a call with time", deadline(time.Hour), time.Minute, time.Minute, true},
 			{"a call, briefly", t.Context(), time.Second, time.Second, true},
 			{"a call, for long", t.Context(), time.Minute, 0, false},
-			{"a reading", steady(t.Context()), time.Hour, time.Hour, true},
-			{"a poll", lasting(t.Context(), time.Second), time.Minute, time.Second, false},
-			{"no storage", lasting(t.Context(), 0), 0, 0, false},
+			{"a reading", withQuotaWait(t.Context()), time.Hour, time.Hour, true},
+			{"a poll", withLongRunning(t.Context(), time.Second), time.Minute, time.Second, false},
+			{"no storage", withLongRunning(t.Context(), 0), 0, 0, false},
 		} {
-			p, began := patienceOf(c.ctx), time.Now()
-			again := p.bear(c.ctx, &status.Error{Code: status.Quota, RetryAfter: c.told}, reconnectTimeout{call: DefaultReconnectTimeout})
+			p, began := newRetryState(c.ctx), time.Now()
+			again := p.wait(c.ctx, &status.Error{Code: status.Quota, RetryAfter: c.told}, reconnectTimeout{call: DefaultReconnectTimeout})
 			if again != c.again || time.Since(began) != c.waits {
 				t.Errorf("%s: %v after %v", c.name, again, time.Since(began))
 			}

@@ -105,33 +105,33 @@ func (d *Description) Bytes() (n uint64) {
 func (c *Client) CreateTopic(ctx context.Context, name string, cfg TopicConfig) (Topic, error) {
 	var resp quirev1.CreateTopicResponse
 	_, err := c.do(ctx, call{
-		typ:   wire.TypeCreateTopicRequest,
-		req:   &quirev1.CreateTopicRequest{Name: name, Type: cfg.Type, Settings: settings(cfg.Settings)},
-		want:  wire.TypeCreateTopicResponse,
-		resp:  &resp,
-		doing: "creating topic " + name,
+		typ:  wire.TypeCreateTopicRequest,
+		req:  &quirev1.CreateTopicRequest{Name: name, Type: cfg.Type, Settings: settings(cfg.Settings)},
+		want: wire.TypeCreateTopicResponse,
+		resp: &resp,
+		op:   "creating topic " + name,
 	})
 	return topicOf(resp.Topic), err
 }
 
 // topicPageSize is the number of topics requested per page.
-const topicsAtATime = 200
+const topicPageSize = 200
 
 // ListOption configures [Client.Topics].
-type ListOption func(*listing)
+type ListOption func(*listConfig)
 
 // listConfig holds the options of Client.Topics.
-type listing struct{ internal bool }
+type listConfig struct{ internal bool }
 
 // Internal includes the broker's internal topics, which are omitted by default.
 func Internal() ListOption {
-	return func(l *listing) { l.internal = true }
+	return func(l *listConfig) { l.internal = true }
 }
 
 // Topics returns an iterator over the topics, sorted by name. It fetches them in pages, so topics created or
 // deleted concurrently may or may not appear. The iteration stops after an error.
 func (c *Client) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic, error] {
-	var l listing
+	var l listConfig
 	for _, opt := range opts {
 		opt(&l)
 	}
@@ -140,12 +140,12 @@ func (c *Client) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic
 		for more := true; more; {
 			var resp quirev1.ListTopicsResponse
 			_, err := c.do(ctx, call{
-				typ:   wire.TypeListTopicsRequest,
-				req:   &quirev1.ListTopicsRequest{Internal: l.internal, After: after, Limit: topicsAtATime, SharedSettings: true},
-				want:  wire.TypeListTopicsResponse,
-				resp:  &resp,
-				again: always,
-				doing: "listing topics",
+				typ:     wire.TypeListTopicsRequest,
+				req:     &quirev1.ListTopicsRequest{Internal: l.internal, After: after, Limit: topicPageSize, SharedSettings: true},
+				want:    wire.TypeListTopicsResponse,
+				resp:    &resp,
+				retries: unlimitedRetries,
+				op:      "listing topics",
 			})
 			if err != nil {
 				yield(Topic{}, err)
@@ -170,12 +170,12 @@ func (c *Client) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic
 func (c *Client) DescribeTopic(ctx context.Context, name string) (Description, error) {
 	var resp quirev1.DescribeTopicResponse
 	_, err := c.do(ctx, call{
-		typ:   wire.TypeDescribeTopicRequest,
-		req:   &quirev1.DescribeTopicRequest{Name: name},
-		want:  wire.TypeDescribeTopicResponse,
-		resp:  &resp,
-		again: always,
-		doing: "describing topic " + name,
+		typ:     wire.TypeDescribeTopicRequest,
+		req:     &quirev1.DescribeTopicRequest{Name: name},
+		want:    wire.TypeDescribeTopicResponse,
+		resp:    &resp,
+		retries: unlimitedRetries,
+		op:      "describing topic " + name,
 	})
 	if err != nil {
 		return Description{}, err
@@ -194,12 +194,12 @@ func (c *Client) DescribeTopic(ctx context.Context, name string) (Description, e
 func (c *Client) AlterTopic(ctx context.Context, name string, changes map[string]string) (Topic, error) {
 	var resp quirev1.AlterTopicResponse
 	_, err := c.do(ctx, call{
-		typ:   wire.TypeAlterTopicRequest,
-		req:   &quirev1.AlterTopicRequest{Name: name, Settings: settings(changes)},
-		want:  wire.TypeAlterTopicResponse,
-		resp:  &resp,
-		again: always, // setting values is idempotent
-		doing: "altering topic " + name,
+		typ:     wire.TypeAlterTopicRequest,
+		req:     &quirev1.AlterTopicRequest{Name: name, Settings: settings(changes)},
+		want:    wire.TypeAlterTopicResponse,
+		resp:    &resp,
+		retries: unlimitedRetries, // setting values is idempotent
+		op:      "altering topic " + name,
 	})
 	return topicOf(resp.Topic), err
 }
@@ -209,11 +209,11 @@ func (c *Client) AlterTopic(ctx context.Context, name string, changes map[string
 func (c *Client) DeleteTopic(ctx context.Context, name string) error {
 	var resp quirev1.DeleteTopicResponse
 	_, err := c.do(ctx, call{
-		typ:   wire.TypeDeleteTopicRequest,
-		req:   &quirev1.DeleteTopicRequest{Name: name},
-		want:  wire.TypeDeleteTopicResponse,
-		resp:  &resp,
-		doing: "deleting topic " + name,
+		typ:  wire.TypeDeleteTopicRequest,
+		req:  &quirev1.DeleteTopicRequest{Name: name},
+		want: wire.TypeDeleteTopicResponse,
+		resp: &resp,
+		op:   "deleting topic " + name,
 	})
 	return err
 }
@@ -226,11 +226,11 @@ func (c *Client) DeleteTopic(ctx context.Context, name string) error {
 func (c *Client) SplitTopic(ctx context.Context, name string, key []byte) error {
 	var resp quirev1.SplitTopicResponse
 	_, err := c.do(ctx, call{
-		typ:   wire.TypeSplitTopicRequest,
-		req:   &quirev1.SplitTopicRequest{Name: name, AtKey: key},
-		want:  wire.TypeSplitTopicResponse,
-		resp:  &resp,
-		doing: "splitting topic " + name,
+		typ:  wire.TypeSplitTopicRequest,
+		req:  &quirev1.SplitTopicRequest{Name: name, AtKey: key},
+		want: wire.TypeSplitTopicResponse,
+		resp: &resp,
+		op:   "splitting topic " + name,
 	})
 	return err
 }
@@ -240,11 +240,11 @@ func (c *Client) SplitTopic(ctx context.Context, name string, key []byte) error 
 func (c *Client) MergeTopic(ctx context.Context, name string) error {
 	var resp quirev1.MergeTopicResponse
 	_, err := c.do(ctx, call{
-		typ:   wire.TypeMergeTopicRequest,
-		req:   &quirev1.MergeTopicRequest{Name: name},
-		want:  wire.TypeMergeTopicResponse,
-		resp:  &resp,
-		doing: "merging ranges of topic " + name,
+		typ:  wire.TypeMergeTopicRequest,
+		req:  &quirev1.MergeTopicRequest{Name: name},
+		want: wire.TypeMergeTopicResponse,
+		resp: &resp,
+		op:   "merging ranges of topic " + name,
 	})
 	return err
 }
@@ -261,12 +261,12 @@ func (c *Client) RestripeTopic(ctx context.Context, name string) error {
 func (c *Client) ReassignTopic(ctx context.Context, name string) error {
 	var resp quirev1.RestripeTopicResponse
 	_, err := c.do(ctx, call{
-		typ:   wire.TypeRestripeTopicRequest,
-		req:   &quirev1.RestripeTopicRequest{Name: name},
-		want:  wire.TypeRestripeTopicResponse,
-		resp:  &resp,
-		again: always, // extra segments are harmless
-		doing: "reassigning the replicas of topic " + name,
+		typ:     wire.TypeRestripeTopicRequest,
+		req:     &quirev1.RestripeTopicRequest{Name: name},
+		want:    wire.TypeRestripeTopicResponse,
+		resp:    &resp,
+		retries: unlimitedRetries, // extra segments are harmless
+		op:      "reassigning the replicas of topic " + name,
 	})
 	return err
 }
@@ -277,12 +277,12 @@ func (c *Client) ReassignTopic(ctx context.Context, name string) error {
 func (c *Client) CompactTopic(ctx context.Context, name string) error {
 	var resp quirev1.CompactTopicResponse
 	_, err := c.do(ctx, call{
-		typ:   wire.TypeCompactTopicRequest,
-		req:   &quirev1.CompactTopicRequest{Name: name},
-		want:  wire.TypeCompactTopicResponse,
-		resp:  &resp,
-		again: always,
-		doing: "compacting topic " + name,
+		typ:     wire.TypeCompactTopicRequest,
+		req:     &quirev1.CompactTopicRequest{Name: name},
+		want:    wire.TypeCompactTopicResponse,
+		resp:    &resp,
+		retries: unlimitedRetries,
+		op:      "compacting topic " + name,
 	})
 	return err
 }

@@ -17,7 +17,7 @@ func topicMessage(name string) *quirev1.Topic {
 	}
 }
 
-func TestATopicIsCreatedAlteredAndDescribed(t *testing.T) {
+func TestTopicCreateAlterDescribe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -120,7 +120,7 @@ func TestTopicsAreListedPageByPage(t *testing.T) {
 	})
 }
 
-func TestAListingEndsWithItsError(t *testing.T) {
+func TestTopicListingStopsAfterError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -139,7 +139,7 @@ func TestAListingEndsWithItsError(t *testing.T) {
 	})
 }
 
-func TestATopicThatMayHaveBeenCreatedOrDeletedIsUnknown(t *testing.T) {
+func TestTopicChangeWithLostResponseIsUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()

@@ -38,7 +38,7 @@ func (c *Client) GrowVnodes(ctx context.Context, to int) error {
 func (c *Client) SplitVnode(ctx context.Context, number int) error {
 	_, err := c.do(ctx, call{
 		typ: wire.TypePlanRequest, req: &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_SPLIT_VNODE, Number: int64(number)},
-		want: wire.TypePlanResponse, resp: &quirev1.PlanResponse{}, level: 2, doing: "splitting a vnode",
+		want: wire.TypePlanResponse, resp: &quirev1.PlanResponse{}, level: 2, op: "splitting a vnode",
 	})
 	return err
 }

@@ -9,11 +9,11 @@ import (
 
 // maxLongPolls limits the long polls and subscriptions on one connection, since they can stay in flight
 // indefinitely. The other half of the broker's limit is reserved for short requests.
-const maxWaits = wire.MaxInFlight / 2
+const maxLongPolls = wire.MaxInFlight / 2
 
 // longPollPool spreads long polls and subscriptions over connections. The first link is shared with all other
 // requests. More links are added when the existing ones are full, and are never removed.
-type waits struct {
+type longPollPool struct {
 	mu    sync.Mutex
 	links []*link
 	// taken is the number of long polls on each link.
@@ -21,13 +21,13 @@ type waits struct {
 }
 
 // acquire returns a link for a long poll, and a function to call when the request has ended.
-func (w *waits) enter() (l *link, leave func()) {
+func (w *longPollPool) acquire() (l *link, leave func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	i := slices.IndexFunc(w.taken, func(n int) bool { return n < maxWaits })
+	i := slices.IndexFunc(w.taken, func(n int) bool { return n < maxLongPolls })
 	if i < 0 {
 		i = len(w.links)
-		w.links, w.taken = append(w.links, w.links[0].another()), append(w.taken, 0)
+		w.links, w.taken = append(w.links, w.links[0].clone()), append(w.taken, 0)
 	}
 	w.taken[i]++
 	return w.links[i], func() {

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-func TestRequestsThatWaitLeaveRoomForOthers(t *testing.T) {
+func TestLongPollsLeaveCapacityForOtherRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
@@ -20,11 +20,11 @@ func TestRequestsThatWaitLeaveRoomForOthers(t *testing.T) {
 		waiting, stop := context.WithCancel(t.Context())
 		// fill accepts the next connection and reads a full load of long polls without responding.
 		fill := func() *peer {
-			for range maxWaits {
+			for range maxLongPolls {
 				poll(waiting)
 			}
 			p := n.accept()
-			for range maxWaits {
+			for range maxLongPolls {
 				p.fetch()
 			}
 			return p
@@ -41,7 +41,7 @@ func TestRequestsThatWaitLeaveRoomForOthers(t *testing.T) {
 		go drain(second)
 		stop()
 		synctest.Wait()
-		for range 2 * maxWaits {
+		for range 2 * maxLongPolls {
 			poll(t.Context())
 		}
 		synctest.Wait()
@@ -58,14 +58,14 @@ func drain(p *peer) {
 	}
 }
 
-func TestAClosedSubscriptionLeavesItsPlace(t *testing.T) {
+func TestClosedSubscriptionReleasesSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
 		opened := background(func() error {
 			sub, err := c.Subscribe(t.Context(), "orders", End())
 			if err == nil {
-				want(t, c.waits.taken[0], 1)
+				want(t, c.longPolls.taken[0], 1)
 				err = sub.Close()
 			}
 			return err
@@ -76,6 +76,6 @@ func TestAClosedSubscriptionLeavesItsPlace(t *testing.T) {
 		p.subscribe()
 		p.next(wire.TypeCancel)
 		want(t, <-opened, nil)
-		want(t, c.waits.taken[0], 0)
+		want(t, c.longPolls.taken[0], 0)
 	})
 }

@@ -15,9 +15,9 @@ import (
 // connection after disconnectAfter ticks. It counts ticks rather than elapsed time, so that a client that was
 // itself suspended does not blame the broker.
 const (
-	beat       = 500 * time.Millisecond
-	pingAfter  = 4
-	leaveAfter = 12
+	tickInterval    = 500 * time.Millisecond
+	pingAfter       = 4
+	disconnectAfter = 12
 )
 
 // A partitioned broker still responds to pings, so the watchdog also asks other brokers about it (see
@@ -27,33 +27,33 @@ const (
 // up to maxProbeInterval. It also probes after idleAfter ticks without a response, but at most once per
 // idleProbeInterval, because many clients may be waiting on quiet topics.
 const (
-	lateAfter = 4
-	lastPause = 60
-	idleAfter = 8
-	idlePause = 120
+	lateAfter         = 4
+	maxProbeInterval  = 60
+	idleAfter         = 8
+	idleProbeInterval = 120
 )
 
 // activityReader records whether any bytes arrived from the broker, even a partial frame.
-type ear struct {
+type activityReader struct {
 	io.Reader
-	heard atomic.Bool
+	received atomic.Bool
 }
 
-func (e *ear) Read(b []byte) (int, error) {
+func (e *activityReader) Read(b []byte) (int, error) {
 	n, err := e.Reader.Read(b)
-	if n > 0 && !e.heard.Load() {
-		e.heard.Store(true)
+	if n > 0 && !e.received.Load() {
+		e.received.Store(true)
 	}
 	return n, err
 }
 
 // watchdog monitors the broker whenever requests are outstanding, until the connection ends.
-func (cn *conn) watch() {
-	d := doubts{idle: idlePause}
+func (cn *conn) watchdog() {
+	d := probeSchedule{idle: idleProbeInterval}
 	for {
 		select {
-		case <-cn.asked:
-			cn.listen(&d)
+		case <-cn.wakeWatchdog:
+			cn.monitor(&d)
 		case <-cn.ended:
 			return
 		}
@@ -61,55 +61,55 @@ func (cn *conn) watch() {
 }
 
 // monitor checks the broker on every tick, until no request is outstanding or the connection ends.
-func (cn *conn) listen(d *doubts) {
-	beats := time.NewTicker(beat)
+func (cn *conn) monitor(d *probeSchedule) {
+	beats := time.NewTicker(tickInterval)
 	defer beats.Stop()
-	cn.ear.heard.Store(false) // ignore activity from before the request
-	for quiet := 0; cn.owed(); {
+	cn.activity.received.Store(false) // ignore activity from before the request
+	for quiet := 0; cn.hasOutstanding(); {
 		select {
 		case <-beats.C:
 		case <-cn.ended:
 			return
 		}
-		heard, moved := cn.ear.heard.Swap(false), cn.out.moved.Swap(false)
+		heard, moved := cn.activity.received.Swap(false), cn.out.progressed.Swap(false)
 		if quiet++; heard || moved {
 			quiet = 0
 		}
 		late, idle := cn.overdue()
-		if d.rise(late >= lateAfter || quiet >= pingAfter+2, idle) {
-			cn.doubted()
+		if d.tick(late >= lateAfter || quiet >= pingAfter+2, idle) {
+			cn.onSuspect()
 		}
-		if late >= int(retryTime/beat) {
-			cn.end(&leftError{status.New(status.Unavailable, "a request had no answer for %v", retryTime)})
+		if late >= int(retryTime/tickInterval) {
+			cn.end(&abandonedError{status.New(status.Unavailable, "a request had no answer for %v", retryTime)})
 			return
 		}
 		switch quiet {
 		case pingAfter:
-			cn.tell(wire.TypePingRequest, helloID, &quirev1.PingRequest{})
-		case leaveAfter:
-			cn.end(&leftError{status.New(status.Unavailable, "the broker said nothing for %v", leaveAfter*beat)})
+			cn.sendControl(wire.TypePingRequest, helloID, &quirev1.PingRequest{})
+		case disconnectAfter:
+			cn.end(&abandonedError{status.New(status.Unavailable, "the broker said nothing for %v", disconnectAfter*tickInterval)})
 		}
 	}
 }
 
 // probeSchedule decides when to probe a broker. Its fields count ticks.
-type doubts struct {
+type probeSchedule struct {
 	pause, left int // current probe interval while late, and ticks until the next probe
 	idle        int // ticks since the last idle probe
 }
 
 // tick advances the schedule and reports whether to probe now.
-func (d *doubts) rise(late, idle bool) bool {
+func (d *probeSchedule) tick(late, idle bool) bool {
 	d.left--
 	d.idle++
 	switch {
 	case late && d.left <= 0:
-		d.pause = min(max(2*d.pause, 2), lastPause)
+		d.pause = min(max(2*d.pause, 2), maxProbeInterval)
 		d.left = d.pause
 		return true
 	case late:
 		return false
-	case idle && d.idle >= idlePause:
+	case idle && d.idle >= idleProbeInterval:
 		d.idle = 0
 		return true
 	}
@@ -119,7 +119,7 @@ func (d *doubts) rise(late, idle bool) bool {
 
 // hasOutstanding reports whether any request awaits a response. If none does, the next request wakes the
 // watchdog.
-func (cn *conn) owed() bool {
+func (cn *conn) hasOutstanding() bool {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
 	cn.watched = len(cn.waiting) > 0
@@ -131,68 +131,68 @@ func (cn *conn) owed() bool {
 func (cn *conn) overdue() (late int, idle bool) {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
-	cn.beats++
+	cn.ticks++
 	for _, r := range cn.waiting {
-		late = max(late, cn.beats-r.due)
+		late = max(late, cn.ticks-r.due)
 	}
-	return late, late <= 0 && cn.beats-cn.refused.served >= idleAfter
+	return late, late <= 0 && cn.ticks-cn.rejections.served >= idleAfter
 }
 
 // expectedWaitTicks returns the number of ticks for which the broker may legitimately hold a request.
-func patienceWith(typ wire.Type, msg wire.Message) int {
+func expectedWaitTicks(typ wire.Type, msg wire.Message) int {
 	switch typ {
 	case wire.TypeSubscribeRequest:
 		return 1 << 30 // a subscription is never overdue
 	case wire.TypeFetchRequest, wire.TypeClaimRequest, wire.TypeSyncGroupRequest:
 		wait := msg.(interface{ GetWaitMs() uint32 }).GetWaitMs()
-		return int(time.Duration(wait) * time.Millisecond / beat)
+		return int(time.Duration(wait) * time.Millisecond / tickInterval)
 	}
 	return 0
 }
 
 // abandonedError indicates that the client closed the connection because the broker was not serving it. Other
 // brokers are dialed first afterwards.
-type leftError struct{ error }
+type abandonedError struct{ error }
 
-func (e *leftError) Unwrap() error { return e.error }
+func (e *abandonedError) Unwrap() error { return e.error }
 
 // abandoned reports whether the connection ended with an abandonedError.
-func (cn *conn) left() bool {
+func (cn *conn) abandoned() bool {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
-	var left *leftError
+	var left *abandonedError
 	return errors.As(cn.cause, &left)
 }
 
 // failoverAfter is how long a broker may reject every request as unavailable before the client tries another
 // one.
-const uselessAfter = 3 * time.Second
+const failoverAfter = 3 * time.Second
 
 // rejectionStreak tracks consecutive Unavailable and NoQuorum errors from a broker. Another broker may be able
 // to serve such requests.
-type refusals struct {
+type rejectionStreak struct {
 	first, last time.Time
 	// served is the tick of the last response that ended a streak.
 	served int
 }
 
 // note updates the streak with the error of a request. began and now are ticks.
-func (r *refusals) note(err error, began, now int) {
+func (r *rejectionStreak) note(err error, began, now int) {
 	switch status.CodeOf(err) {
 	case status.Unavailable, status.NoQuorum:
 		r.last = time.Now()
 		if r.first.IsZero() {
-			r.first = r.last.Add(-beat * time.Duration(now-max(began, r.served)))
+			r.first = r.last.Add(-tickInterval * time.Duration(now-max(began, r.served)))
 		}
 	case status.Canceled, status.Timeout, status.Unknown: // these reveal little about the broker's health
 	default:
-		*r = refusals{served: now}
+		*r = rejectionStreak{served: now}
 	}
 }
 
 // persistentlyUnavailable reports whether the broker has rejected every request for failoverAfter.
-func (cn *conn) useless() bool {
+func (cn *conn) persistentlyUnavailable() bool {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
-	return cn.refused.last.Sub(cn.refused.first) >= uselessAfter
+	return cn.rejections.last.Sub(cn.rejections.first) >= failoverAfter
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // A watch yields the current value and then each change exactly once, including the first.
-func TestAWatchTellsWhatIsThereAndEachChange(t *testing.T) {
+func TestWatchYieldsCurrentValueAndChanges(t *testing.T) {
 	c, stop := open(t.Context(), "orders")
 	defer stop()
 	if _, err := c.CreateTopic(t.Context(), "c", client.TopicConfig{Type: "cache"}); err != nil {

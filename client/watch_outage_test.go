@@ -11,7 +11,7 @@ import (
 )
 
 // A watch also reads values outside its subscription. An outage during such a read does not end it.
-func TestAWatchReadsOnAfterAnOutage(t *testing.T) {
+func TestWatchSurvivesOutageDuringRead(t *testing.T) {
 	version := keytable.Version{Epoch: 1, Offset: 9}.String()
 	value := func(p *peer, f wire.Frame) {
 		p.send(wire.TypeReadKeyResponse, f.ID, &quirev1.ReadKeyResponse{Found: true, Sum: 7, Version: version}, []byte("7"))

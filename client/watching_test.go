@@ -10,7 +10,7 @@ import (
 )
 
 // A cache watch yields each change once, in key order, while ranges are split and merged.
-func TestAWatchCrossesSplitsAndMerges(t *testing.T) {
+func TestWatchCrossesSplitsAndMerges(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()
 	if _, err := c.CreateTopic(t.Context(), "numbers", client.TopicConfig{Type: "cache"}); err != nil {
@@ -51,7 +51,7 @@ func TestAWatchCrossesSplitsAndMerges(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i%50 == 49 {
-			r.reshape(i / 50)
+			r.splitOrMerge(i / 50)
 		}
 	}
 	if err := <-ended; err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestACodeIsSaidOnceAlsoOfACauseThatHasIt(t *testing.T) {
+func TestNewDoesNotRepeatCodeOfCause(t *testing.T) {
 	cause := status.New(status.StoreFailed, "a write failed")
 	err := status.New(status.StoreFailed, "the broker stopped: %w", cause)
 	if got, want := err.Error(), "the broker stopped: a write failed (store_failed)"; got != want {

@@ -114,7 +114,7 @@ func (g *grant) covers(topic string) bool {
 	if len(topic) < n || topic[:n] != g.pattern[:n] {
 		return false
 	}
-	return !internal(topic) && (g.allNamespaces || strings.IndexByte(topic[n:], '/') < 0)
+	return !isInternalTopic(topic) && (g.allNamespaces || strings.IndexByte(topic[n:], '/') < 0)
 }
 
 // AuditTopic holds the audit log. It is the only internal topic that clients can read, and only administrators
@@ -122,11 +122,11 @@ func (g *grant) covers(topic string) bool {
 const AuditTopic = "_quire.audit"
 
 // isInternalTopic reports whether topic is reserved for the brokers. Wildcards never match such a topic.
-func internal(topic string) bool { return strings.HasPrefix(topic, "_quire") }
+func isInternalTopic(topic string) bool { return strings.HasPrefix(topic, "_quire") }
 
 // Principal is an identity with its effective permissions. It is immutable: a change of permissions creates a
 // new Principal.
-type Who struct {
+type Principal struct {
 	// Name is the identity's name, and Tenant the tenant that it belongs to.
 	Name, Tenant string
 	// Admin allows everything. Monitor allows viewing the cluster's status.
@@ -140,33 +140,33 @@ type Who struct {
 type grant struct {
 	// pattern is the rule's topic pattern, relative to the tenant.
 	pattern       string
-	gives         Rights
+	rights        Rights
 	allNamespaces bool
 	rule          Rule
 	role          string // empty for one of the identity's own rules
 }
 
 // allow adds a grant for r. It ignores a rule for another tenant, which a role may contain.
-func (w *Who) allow(r Rule, role string) {
-	pattern, own := within(w.Tenant, r.Topic)
+func (w *Principal) allow(r Rule, role string) {
+	pattern, own := relativeToTenant(w.Tenant, r.Topic)
 	if !own {
 		return
 	}
 	g := grant{pattern, r.Rights, r.Topic == "*" || r.Topic == w.Tenant+"/*", r, role}
 	if r.Rights&Share != 0 {
-		g.gives |= Read
+		g.rights |= Read
 	}
 	w.grants = append(w.grants, g)
 }
 
 // SameRights reports whether w and o have the same tenant and permissions.
-func (w *Who) Same(o *Who) bool {
+func (w *Principal) SameRights(o *Principal) bool {
 	return w.Tenant == o.Tenant && w.Admin == o.Admin && w.Monitor == o.Monitor && w.Backup == o.Backup && slices.Equal(w.grants, o.grants)
 }
 
 // Allows reports whether w has all of rights on topic. A short name refers to w's own tenant.
-func (w *Who) May(rights Rights, topic string) bool {
-	topic, own := within(w.Tenant, topic)
+func (w *Principal) Allows(rights Rights, topic string) bool {
+	topic, own := relativeToTenant(w.Tenant, topic)
 	if !own {
 		return w.Admin
 	}
@@ -174,21 +174,21 @@ func (w *Who) May(rights Rights, topic string) bool {
 		if rights == 0 {
 			break
 		}
-		if g := &w.grants[i]; g.gives&rights != 0 && g.covers(topic) {
-			rights &^= g.gives
+		if g := &w.grants[i]; g.rights&rights != 0 && g.covers(topic) {
+			rights &^= g.rights
 		}
 	}
 	return rights == 0 || w.Admin
 }
 
 // CanSee reports whether w has any right on topic, and so may learn that it exists.
-func (w *Who) Knows(topic string) bool {
-	topic, own := within(w.Tenant, topic)
+func (w *Principal) CanSee(topic string) bool {
+	topic, own := relativeToTenant(w.Tenant, topic)
 	return w.Admin || own && slices.ContainsFunc(w.grants, func(g grant) bool { return g.covers(topic) })
 }
 
 // compactPatterns copies all patterns into one contiguous string, so that a check touches fewer cache lines.
-func (w *Who) pack() {
+func (w *Principal) compactPatterns() {
 	var all strings.Builder
 	for i := range w.grants {
 		all.WriteString(w.grants[i].pattern)
@@ -200,17 +200,17 @@ func (w *Who) pack() {
 }
 
 // Explain reports whether w has right on topic, with a human-readable explanation that names the deciding rule.
-func (w *Who) Explain(right Rights, topic string) (bool, string) {
+func (w *Principal) Explain(right Rights, topic string) (bool, string) {
 	if w.Admin {
 		return true, "the role " + RoleAdmin + " may do everything"
 	}
-	topic, own := within(w.Tenant, topic)
+	topic, own := relativeToTenant(w.Tenant, topic)
 	if !own {
 		return false, "the topic is not one of the tenant " + w.Tenant
 	}
 	for i := range w.grants {
 		g := &w.grants[i]
-		if g.gives&right == 0 || !g.covers(topic) {
+		if g.rights&right == 0 || !g.covers(topic) {
 			continue
 		}
 		if g.role != "" {

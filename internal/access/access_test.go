@@ -23,12 +23,12 @@ func rules(t testing.TB, texts ...string) (list []Rule) {
 	return list
 }
 
-func TestOnlyWhatARuleAllowsIsAllowed(t *testing.T) {
+func TestAccessIsDeniedByDefault(t *testing.T) {
 	reports := &Identity{Rules: rules(t, "read:invoices")}
 	role := func(name string) *Identity {
 		return map[string]*Identity{"reports": reports}[name]
 	}
-	shop := (&Identity{Rules: rules(t, "read,write:orders.*", "share:mails", "manage:orders.tmp"), Roles: []string{"reports", "gone"}}).Who("shop", role)
+	shop := (&Identity{Rules: rules(t, "read,write:orders.*", "share:mails", "manage:orders.tmp"), Roles: []string{"reports", "gone"}}).Principal("shop", role)
 	for _, tt := range []struct {
 		right Rights
 		topic string
@@ -52,29 +52,29 @@ func TestOnlyWhatARuleAllowsIsAllowed(t *testing.T) {
 		{Write, "invoices", false, true},
 		{Read, "", false, false},
 	} {
-		if got := shop.May(tt.right, tt.topic); got != tt.want {
+		if got := shop.Allows(tt.right, tt.topic); got != tt.want {
 			t.Errorf("%v on %q: %v, want %v", tt.right, tt.topic, got, tt.want)
 		}
-		if got := shop.Knows(tt.topic); got != tt.knows {
+		if got := shop.CanSee(tt.topic); got != tt.knows {
 			t.Errorf("knows %q: %v, want %v", tt.topic, got, tt.knows)
 		}
 		if allowed, why := shop.Explain(tt.right, tt.topic); allowed && !tt.want || why == "" {
 			t.Errorf("%v on %q is explained with %v, %s", tt.right, tt.topic, allowed, why)
 		}
 	}
-	everything := (&Identity{Rules: rules(t, "read,write,share,manage:*")}).Who("all", role)
-	if !everything.May(Any, "orders") || everything.Knows("_quire.groups") {
+	everything := (&Identity{Rules: rules(t, "read,write,share,manage:*")}).Principal("all", role)
+	if !everything.Allows(Any, "orders") || everything.CanSee("_quire.groups") {
 		t.Error("* is not all topics of users")
 	}
-	if admin := (&Identity{Roles: []string{RoleAdmin}}).Who("root", role); !admin.Admin || !admin.May(Any, "orders") {
+	if admin := (&Identity{Roles: []string{RoleAdmin}}).Principal("root", role); !admin.Admin || !admin.Allows(Any, "orders") {
 		t.Error("an administrator may not do everything")
 	}
-	if nobody := (&Identity{}).Who("nobody", role); nobody.Admin || nobody.Monitor || nobody.Knows("orders") {
+	if nobody := (&Identity{}).Principal("nobody", role); nobody.Admin || nobody.Monitor || nobody.CanSee("orders") {
 		t.Error("somebody without rules may do something")
 	}
 }
 
-func TestBadRulesAreRefused(t *testing.T) {
+func TestInvalidRulesAreRejected(t *testing.T) {
 	for _, text := range []string{
 		"", ":", "read", "read:", ":orders", "reads:orders", "read,:orders", "read:or*ders", "read:*orders", "read:a/b", "read:a/b*", "read:*/b/c", "read:a//c", "read:a/b/c/d", "read:ord ers",
 		"read:" + strings.Repeat("x", 251), "READ:orders",
@@ -90,7 +90,7 @@ func TestBadRulesAreRefused(t *testing.T) {
 	}
 }
 
-func TestATokenLogsInUntilItExpires(t *testing.T) {
+func TestTokenIsValidUntilExpiry(t *testing.T) {
 	token := NewToken([32]byte{1, 2, 3})
 	other := NewToken([32]byte{1, 2, 4})
 	now := time.Unix(1_800_000_000, 0)
@@ -111,7 +111,7 @@ func TestATokenLogsInUntilItExpires(t *testing.T) {
 }
 
 // A truncated or mistyped token gets a different error than an unknown one.
-func TestDamagedTokensAreSaidToBeThat(t *testing.T) {
+func TestDamagedTokenIsReportedAsDamaged(t *testing.T) {
 	whole := Credential("shop", NewToken([32]byte{7}))
 	for cut := range len(whole) {
 		if _, _, err := ParseCredential(whole[:cut]); status.CodeOf(err) != status.LoginNeeded || err == error(ErrLogin) {
@@ -136,7 +136,7 @@ func FuzzParseCredential(f *testing.F) {
 	})
 }
 
-func TestIdentitiesComeBackAsTheyWere(t *testing.T) {
+func TestIdentityEncodingRoundTrips(t *testing.T) {
 	i := &Identity{
 		Rules: rules(t, "read,write:orders.*", "manage:x"), Roles: []string{RoleAdmin, "r"},
 		Tokens: []Token{{Hash: HashOf("a"), Created: time.Unix(1, 0)}, {Hash: HashOf("b"), Created: time.Unix(2, 0), Expires: time.Unix(3, 0), Used: time.Unix(4, 0)}},
@@ -170,18 +170,18 @@ func FuzzDecode(f *testing.F) {
 }
 
 // tenRules returns a principal for which only the last rule matches.
-func tenRules(t testing.TB, n int) *Who {
+func tenRules(t testing.TB, n int) *Principal {
 	var texts []string
 	for i := range 9 {
 		texts = append(texts, fmt.Sprintf("read:orders.%d.%d.*", n, i))
 	}
-	return (&Identity{Rules: rules(t, append(texts, "write:orders.eu.*")...)}).Who("shop", nil)
+	return (&Identity{Rules: rules(t, append(texts, "write:orders.eu.*")...)}).Principal("shop", nil)
 }
 
-func TestTheCheckAllocatesNothing(t *testing.T) {
+func TestPermissionCheckDoesNotAllocate(t *testing.T) {
 	who := tenRules(t, 1)
 	if n := testing.AllocsPerRun(100, func() {
-		if !who.May(Write, "orders.eu.1") {
+		if !who.Allows(Write, "orders.eu.1") {
 			t.Error("refused")
 		}
 	}); n != 0 {
@@ -189,16 +189,16 @@ func TestTheCheckAllocatesNothing(t *testing.T) {
 	}
 }
 
-func BenchmarkMay(b *testing.B) {
+func BenchmarkAllows(b *testing.B) {
 	for _, identities := range []int{1, 10_000} {
-		all := make([]*Who, identities)
+		all := make([]*Principal, identities)
 		for i := range all {
 			all[i] = tenRules(b, i)
 		}
 		b.Run(fmt.Sprintf("identities=%d", identities), func(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
-				if !all[i%identities].May(Write, "orders.eu.1") {
+				if !all[i%identities].Allows(Write, "orders.eu.1") {
 					b.Fatal("refused")
 				}
 			}

@@ -82,7 +82,7 @@ func (i *Identity) Check() error {
 func (i *Identity) CheckScope() error {
 	tenant := cmp.Or(i.Tenant, DefaultTenant)
 	for _, r := range i.Rules {
-		if _, own := within(tenant, r.Topic); !own {
+		if _, own := relativeToTenant(tenant, r.Topic); !own {
 			return status.New(status.InvalidArgument, "the rule %s is about another tenant than %s: create an identity there, with --tenant", r, tenant)
 		}
 	}
@@ -114,21 +114,21 @@ func (i *Identity) Version() int {
 func (i *Identity) Valid(h Hash, now time.Time) (*Token, bool) {
 	found := -1
 	for n := range i.Tokens {
-		if i.Tokens[n].Hash.is(h) {
+		if i.Tokens[n].Hash.equal(h) {
 			found = n
 		}
 	}
-	if found < 0 || i.Tokens[found].Over(now) {
+	if found < 0 || i.Tokens[found].Expired(now) {
 		return nil, false
 	}
 	return &i.Tokens[found], true
 }
 
 // Expired reports whether the token has expired at now.
-func (t *Token) Over(now time.Time) bool { return !t.Expires.IsZero() && !now.Before(t.Expires) }
+func (t *Token) Expired(now time.Time) bool { return !t.Expires.IsZero() && !now.Before(t.Expires) }
 
 // storedIdentity is the JSON form of an Identity in the catalog.
-type stored struct {
+type storedIdentity struct {
 	Version  int               `json:"v"`
 	Rules    []string          `json:"allow,omitempty"`
 	Roles    []string          `json:"roles,omitempty"`
@@ -148,7 +148,7 @@ type storedToken struct {
 
 // Encode returns the stored form of i.
 func (i *Identity) Encode() []byte {
-	s := stored{Version: i.Version(), Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values(), Backup: i.Backup}
+	s := storedIdentity{Version: i.Version(), Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values(), Backup: i.Backup}
 	for _, r := range i.Rules {
 		s.Rules = append(s.Rules, r.String())
 	}
@@ -168,7 +168,7 @@ func (i *Identity) Encode() []byte {
 
 // Decode parses and validates the output of Encode.
 func Decode(b []byte) (*Identity, error) {
-	var s stored
+	var s storedIdentity
 	in := json.NewDecoder(bytes.NewReader(b))
 	in.DisallowUnknownFields()
 	if err := in.Decode(&s); err != nil {
@@ -207,8 +207,8 @@ func Decode(b []byte) (*Identity, error) {
 
 // Principal computes the effective permissions of the identity with the given name. role looks up a
 // user-defined role, and returns nil if there is none.
-func (i *Identity) Who(name string, role func(string) *Identity) *Who {
-	w := &Who{
+func (i *Identity) Principal(name string, role func(string) *Identity) *Principal {
+	w := &Principal{
 		Name: name, Tenant: cmp.Or(i.Tenant, DefaultTenant),
 		Admin: slices.Contains(i.Roles, RoleAdmin), Monitor: slices.Contains(i.Roles, RoleMonitor), Backup: i.Backup,
 	}
@@ -225,6 +225,6 @@ func (i *Identity) Who(name string, role func(string) *Identity) *Who {
 			}
 		}
 	}
-	w.pack()
+	w.compactPatterns()
 	return w
 }

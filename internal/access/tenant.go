@@ -17,7 +17,7 @@ const (
 
 // CheckTenant returns an error if name is not a valid tenant name.
 func CheckTenant(name string) error {
-	if !isPart(name) || name == "." || name == ".." || internal(name) {
+	if !isPart(name) || name == "." || name == ".." || isInternalTopic(name) {
 		return status.New(status.InvalidName, "%q is no name for a tenant", name)
 	}
 	return nil
@@ -27,7 +27,7 @@ func isPart(text string) bool { return text != "" && len(text) <= maxPart && isW
 
 // Resolve converts a client's topic name to the broker's. A short name refers to the default namespace of w's
 // tenant.
-func (w *Who) Resolve(topic string) string {
+func (w *Principal) Resolve(topic string) string {
 	if w.Tenant == DefaultTenant || topic == "" || strings.IndexByte(topic, '/') >= 0 {
 		return topic
 	}
@@ -36,7 +36,7 @@ func (w *Who) Resolve(topic string) string {
 
 // relativeToTenant strips the tenant from a name or pattern. It returns TOPIC for the default namespace and
 // NAMESPACE/TOPIC otherwise, and false if the name belongs to another tenant.
-func within(tenant, name string) (string, bool) {
+func relativeToTenant(tenant, name string) (string, bool) {
 	owner, rest, long := strings.Cut(name, "/")
 	if !long {
 		return name, true

@@ -20,14 +20,14 @@ func TestNoRuleReachesAnotherTenant(t *testing.T) {
 		{"acme", "default/default/orders", ""},
 	} {
 		role := &Identity{Rules: rules(t, "read:"+c.pattern)}
-		who := (&Identity{Tenant: c.tenant, Roles: []string{"r"}}).Who("shop", func(string) *Identity { return role })
+		who := (&Identity{Tenant: c.tenant, Roles: []string{"r"}}).Principal("shop", func(string) *Identity { return role })
 		var got []string
 		for _, topic := range topics {
-			may := who.May(Read, topic)
+			may := who.Allows(Read, topic)
 			if may {
 				got = append(got, topic)
 			}
-			if yes, _ := who.Explain(Read, topic); yes != may || who.Knows(topic) != may || who.May(Read, who.Resolve(topic)) != may {
+			if yes, _ := who.Explain(Read, topic); yes != may || who.CanSee(topic) != may || who.Allows(Read, who.Resolve(topic)) != may {
 				t.Errorf("%+v: the answers about %s differ", c, topic)
 			}
 		}

@@ -23,12 +23,12 @@ const (
 	maxCredential = 3*MaxName + 1 + tokenSize
 )
 
-var letters = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
+var tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
 // NewToken encodes 32 random bytes as a token. A checksum follows the bytes, so that a truncated token can be
 // distinguished from an unknown one.
 func NewToken(random [secretSize]byte) string {
-	return tokenPrefix + letters.EncodeToString(binary.BigEndian.AppendUint32(random[:], crc32.ChecksumIEEE(random[:])))
+	return tokenPrefix + tokenEncoding.EncodeToString(binary.BigEndian.AppendUint32(random[:], crc32.ChecksumIEEE(random[:])))
 }
 
 // Hash is the stored form of a token. It needs no salt or slow hash function, because a token has 256 random
@@ -41,13 +41,13 @@ func HashOf(token string) Hash { return sha256.Sum256([]byte(token)) }
 // ID returns a short identifier of the token that is safe to display.
 func (h Hash) ID() string { return hex.EncodeToString(h[:4]) }
 
-func (h Hash) is(other Hash) bool { return subtle.ConstantTimeCompare(h[:], other[:]) == 1 }
+func (h Hash) equal(other Hash) bool { return subtle.ConstantTimeCompare(h[:], other[:]) == 1 }
 
-var anyToken = regexp.MustCompile(tokenPrefix + "[a-z2-7]{58}")
+var tokenPattern = regexp.MustCompile(tokenPrefix + "[a-z2-7]{58}")
 
 // Redact replaces every token in text with its ID.
 func Redact(text string) string {
-	return anyToken.ReplaceAllStringFunc(text, func(token string) string { return HashOf(token).ID() })
+	return tokenPattern.ReplaceAllStringFunc(text, func(token string) string { return HashOf(token).ID() })
 }
 
 // Credential joins a name and a token as clients present them, NAME.TOKEN.
@@ -69,7 +69,7 @@ func ParseCredential(text string) (name, token string, err error) {
 		return "", "", status.New(status.LoginNeeded, "what came as a login is none; one is NAME.TOKEN, as `quire access create` prints it")
 	}
 	name, token = strings.ReplaceAll(text[:i], "%2F", "/"), text[i+1:]
-	b, err := letters.DecodeString(token[len(tokenPrefix):])
+	b, err := tokenEncoding.DecodeString(token[len(tokenPrefix):])
 	if err != nil || len(b) != secretSize+4 || binary.BigEndian.Uint32(b[secretSize:]) != crc32.ChecksumIEEE(b[:secretSize]) {
 		return "", "", status.New(status.LoginNeeded, "the token is damaged or was cut short: it has %d characters, and should have %d", len(token), tokenSize)
 	}

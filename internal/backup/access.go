@@ -24,9 +24,9 @@ const (
 )
 
 // Coverage returns what the backup holds, counting encrypted secrets.
-func (a *About) Coverage() Coverage { return a.coverage(a.Access.KeyID() != "") }
+func (a *Summary) Coverage() Coverage { return a.coverage(a.Access.KeyID() != "") }
 
-func (a *About) coverage(withSecrets bool) Coverage {
+func (a *Summary) coverage(withSecrets bool) Coverage {
 	if a.Access == nil {
 		return NoAccess
 	}
@@ -67,7 +67,7 @@ func exportAccess(ctx context.Context, from Source) (*access.Export, error) {
 }
 
 // accessEntries returns the entries to restore. The secrets are among them if the backup has any and key is not nil.
-func (a *About) accessEntries(key *access.BackupKey) (entries []access.Entry, coverage Coverage, err error) {
+func (a *Summary) accessEntries(key *access.BackupKey) (entries []access.Entry, coverage Coverage, err error) {
 	withSecrets := key != nil && a.Access.KeyID() != ""
 	switch {
 	case withSecrets:

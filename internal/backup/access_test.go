@@ -49,7 +49,7 @@ func grant(t *testing.T, admin *client.Client, a client.Access) string {
 // backUp takes a backup with the backup role.
 func (c *securedCluster) backUp() (*backup.Dir, backup.Created) {
 	c.t.Helper()
-	dir := backup.In(newDisk(), "/b")
+	dir := backup.NewDir(newDisk(), "/b")
 	created, err := dir.Create(c.t.Context(), c.cron, backup.Config{})
 	must(c.t, err)
 	return dir, created
@@ -112,7 +112,7 @@ func TestRestoreWithKeyKeepsCredentials(t *testing.T) {
 	if after, err := admin.Authority(t.Context()); err != nil || !bytes.Equal(before, after) {
 		t.Errorf("the CA certificate changed: %v", err)
 	}
-	next, err := backup.In(newDisk(), "/b").Create(t.Context(), admin, backup.Config{})
+	next, err := backup.NewDir(newDisk(), "/b").Create(t.Context(), admin, backup.Config{})
 	if err != nil || next.Access.KeyID() != id {
 		t.Errorf("a backup of the restored cluster has key %q, want %q: %v", next.Access.KeyID(), id, err)
 	}

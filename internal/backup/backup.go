@@ -26,7 +26,7 @@ type Dir struct {
 }
 
 // NewDir returns the backup directory at path, which need not exist yet.
-func In(fsys vfs.FS, path string) *Dir { return &Dir{optionalDirSync{fsys}, path} }
+func NewDir(fsys vfs.FS, path string) *Dir { return &Dir{optionalDirSync{fsys}, path} }
 
 const (
 	manifestDir = "manifests"
@@ -81,7 +81,7 @@ func ignoreMissing(err error) error {
 
 // wrapOSError converts an operating system error to a status error, prefixed with doing. Errors that already
 // have a code are returned unchanged.
-func told(doing string, err error) error {
+func wrapOSError(doing string, err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -98,7 +98,7 @@ func told(doing string, err error) error {
 }
 
 // checkFreeSpace returns an error if the disk at path cannot hold bytes more bytes plus reservedBytes.
-func room(fsys vfs.FS, path string, bytes uint64) error {
+func checkFreeSpace(fsys vfs.FS, path string, bytes uint64) error {
 	usage, err := fsys.GetDiskUsage(path)
 	if errors.Is(err, vfs.ErrUnsupported) {
 		return nil
@@ -106,8 +106,8 @@ func room(fsys vfs.FS, path string, bytes uint64) error {
 	if err != nil {
 		return err
 	}
-	if need := bytes + spareBytes; usage.AvailBytes < need {
-		return status.New(status.DiskFull, "%s has %s free, and %s are needed", path, size(usage.AvailBytes), size(need))
+	if need := bytes + reservedBytes; usage.AvailBytes < need {
+		return status.New(status.DiskFull, "%s has %s free, and %s are needed", path, formatBytes(usage.AvailBytes), formatBytes(need))
 	}
 	return nil
 }

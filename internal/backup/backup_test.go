@@ -69,11 +69,11 @@ func (c *cluster) produce(records int) {
 
 // This test simulates a power failure at every disk operation of a backup. Every backup that is listed
 // afterwards must be complete, and so must the next one.
-func TestAPowerCutLeavesNoFalseBackup(t *testing.T) {
+func TestPowerFailureLeavesNoInvalidBackup(t *testing.T) {
 	from := newCluster(t)
 	from.produce(8)
 	first := faultfs.New(faultfs.Config{Seed: 1})
-	if _, err := backup.In(first, "/b").Create(t.Context(), from, backup.Config{}); err != nil {
+	if _, err := backup.NewDir(first, "/b").Create(t.Context(), from, backup.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	from.produce(8)
@@ -81,12 +81,12 @@ func TestAPowerCutLeavesNoFalseBackup(t *testing.T) {
 		disk := first.Crash(faultfs.CrashOptions{Seed: uint64(change), Survive: 50, Mixed: true})
 		start := disk.Changes()
 		disk.CrashAt(start + change - first.Changes())
-		_, err := backup.In(disk, "/b").Create(t.Context(), from, backup.Config{Keep: 1})
+		_, err := backup.NewDir(disk, "/b").Create(t.Context(), from, backup.Config{Keep: 1})
 		if err == nil {
 			return
 		}
 		disk = disk.Crash(faultfs.CrashOptions{Seed: uint64(change), Survive: 50, Mixed: true})
-		dir := backup.In(disk, "/b")
+		dir := backup.NewDir(disk, "/b")
 		if got, err := dir.Verify(t.Context(), "", nil); err != nil || len(got.Problems) > 0 {
 			t.Fatalf("after change %d: %v, %+v", change, err, got)
 		}
@@ -101,11 +101,11 @@ func TestAPowerCutLeavesNoFalseBackup(t *testing.T) {
 
 // A full disk is reported before the backup starts if it can be predicted, and otherwise when a write fails.
 // The backup resumes once there is space.
-func TestAFullDiskIsSaid(t *testing.T) {
+func TestFullDiskIsReported(t *testing.T) {
 	from := newCluster(t)
 	from.produce(8)
 	disk := faultfs.New(faultfs.Config{Capacity: 1 << 20})
-	dir := backup.In(disk, "/b")
+	dir := backup.NewDir(disk, "/b")
 	if _, err := dir.Create(t.Context(), from, backup.Config{}); status.CodeOf(err) != status.DiskFull {
 		t.Fatalf("on a disk that is too small: %v", err)
 	}
@@ -133,15 +133,15 @@ func TestAFullDiskIsSaid(t *testing.T) {
 
 // This test repeatedly simulates power failures during a restore. No broker opens the directory until it is
 // complete, and repeating the restore completes it.
-func TestARestoreThatIsCutOffIsNoCluster(t *testing.T) {
+func TestInterruptedRestoreCannotBeOpened(t *testing.T) {
 	from := newCluster(t)
 	from.produce(8)
 	backups := faultfs.New(faultfs.Config{})
-	if _, err := backup.In(backups, "/b").Create(t.Context(), from, backup.Config{}); err != nil {
+	if _, err := backup.NewDir(backups, "/b").Create(t.Context(), from, backup.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	restore := func(disk vfs.FS) error {
-		_, err := backup.In(backups, "/b").Restore(t.Context(), backup.Target{FS: disk, Path: "/data"})
+		_, err := backup.NewDir(backups, "/b").Restore(t.Context(), backup.Target{FS: disk, Path: "/data"})
 		return err
 	}
 	for change := int64(1); ; change++ {

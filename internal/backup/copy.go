@@ -19,7 +19,7 @@ import (
 )
 
 // copyTopics copies all topics in state except those named in without.
-func (c *creation) copyTopics(ctx context.Context, state *catalog.State, without []string) error {
+func (c *backupJob) copyTopics(ctx context.Context, state *catalog.State, without []string) error {
 	for _, t := range slices.Collect(state.After(catalog.Name{})) {
 		if slices.Contains(without, t.Name.Short()) {
 			continue
@@ -32,15 +32,15 @@ func (c *creation) copyTopics(ctx context.Context, state *catalog.State, without
 }
 
 // errSegmentGone means that compaction or retention removed a segment before it could be copied.
-var errMoved = errors.New("the log was compacted")
+var errSegmentGone = errors.New("the log was compacted")
 
 // maxCopyAttempts limits how often the copy of a topic is restarted because segments were removed.
-const rounds = 20
+const maxCopyAttempts = 20
 
 // copyTopic copies a topic, restarting from a fresh catalog if a needed segment disappears. A topic that has
 // been deleted in the meantime is skipped.
-func (c *creation) copyTopic(ctx context.Context, state *catalog.State, name catalog.Name) error {
-	for range rounds {
+func (c *backupJob) copyTopic(ctx context.Context, state *catalog.State, name catalog.Name) error {
+	for range maxCopyAttempts {
 		t, ok := state.Lookup(name)
 		if !ok {
 			return nil
@@ -56,7 +56,7 @@ func (c *creation) copyTopic(ctx context.Context, state *catalog.State, name cat
 			c.topics = append(c.topics, t)
 			return nil
 		}
-		if !errors.Is(err, errMoved) {
+		if !errors.Is(err, errSegmentGone) {
 			return err
 		}
 		c.done = done
@@ -70,7 +70,7 @@ func (c *creation) copyTopic(ctx context.Context, state *catalog.State, name cat
 // copyRange copies a range's segments, newest first. If retention removes the oldest ones meanwhile, the backup
 // omits them. In a compacted log the live records of a removed segment were rewritten elsewhere and are still
 // needed, so errSegmentGone is returned.
-func (c *creation) copyRange(ctx context.Context, state *catalog.State, t *catalog.Topic, r *catalog.Range) error {
+func (c *backupJob) copyRange(ctx context.Context, state *catalog.State, t *catalog.Topic, r *catalog.Range) error {
 	if r.Open != nil {
 		seal, err := c.copySegment(ctx, t, r, r.Open, nil)
 		if err != nil {
@@ -81,8 +81,8 @@ func (c *creation) copyRange(ctx context.Context, state *catalog.State, t *catal
 	for i := len(r.Segments) - 1; i >= 0; i-- {
 		g := &r.Segments[i]
 		_, err := c.copySegment(ctx, t, r, &g.OpenSegment, g)
-		if errors.Is(err, errMoved) && !t.Type.Compacts() {
-			return state.Leave(t.ID, r.ID, g.ID)
+		if errors.Is(err, errSegmentGone) && !t.Type.Compacts() {
+			return state.TrimThrough(t.ID, r.ID, g.ID)
 		}
 		if err != nil {
 			return err
@@ -93,14 +93,14 @@ func (c *creation) copyRange(ctx context.Context, state *catalog.State, t *catal
 
 // copySegment ensures that a segment is in the backup directory, and returns the seal that describes the copy.
 // sealed is nil for an open segment, which is copied up to its commit offset.
-func (c *creation) copySegment(
+func (c *backupJob) copySegment(
 	ctx context.Context, t *catalog.Topic, r *catalog.Range, open *catalog.OpenSegment, sealed *catalog.SealedSegment,
 ) (catalog.Seal, error) {
 	q := client.BackupPart{Topic: t.ID[:], Log: uint64(r.ID), File: uint64(open.ID), From: uint64(open.Base)}
 	if sealed != nil {
 		if there, err := c.has(open.ID, sealed.End); err != nil || there {
-			if err == nil && !c.same(sealed) {
-				err = c.setBack(open.ID)
+			if err == nil && !c.matchesStored(sealed) {
+				err = c.rolledBackError(open.ID)
 			}
 			c.progress(sealed.Bytes)
 			return sealed.Seal, err
@@ -114,7 +114,7 @@ func (c *creation) copySegment(
 			return catalog.Seal{}, err
 		}
 		if answer.Gone {
-			return catalog.Seal{}, errMoved
+			return catalog.Seal{}, errSegmentGone
 		}
 		if q.End = answer.End; q.End <= q.From {
 			return catalog.EmptySeal(*open), nil
@@ -130,7 +130,7 @@ func (c *creation) copySegment(
 		return sealed.Seal, nil
 	}
 	if errors.Is(err, errChain) {
-		return seal, c.setBack(open.ID)
+		return seal, c.rolledBackError(open.ID)
 	}
 	if err != nil {
 		return seal, fmt.Errorf("segment %v: %w", open.ID, err)
@@ -143,7 +143,7 @@ func (c *creation) copySegment(
 }
 
 // matchesStored reports whether the stored copy of g matches the cluster's segment.
-func (c *creation) same(g *catalog.SealedSegment) bool {
+func (c *backupJob) matchesStored(g *catalog.SealedSegment) bool {
 	if have := c.have[g.ID]; have.End == g.End {
 		return have.Digest == g.Digest
 	}
@@ -152,14 +152,14 @@ func (c *creation) same(g *catalog.SealedSegment) bool {
 
 // rolledBackError returns the error for a segment ID that the cluster has reused since the last backup. That
 // happens if the cluster was rolled back, for example to a disk snapshot, and continued from there.
-func (c *creation) setBack(id ident.SegmentID) error {
+func (c *backupJob) rolledBackError(id ident.SegmentID) error {
 	return status.New(status.InvalidArgument,
 		"%s has backups of a time that the cluster has forgotten: it was set back, and segment %v is another one now. Choose another directory", c.path, id)
 }
 
 // has reports whether the segment is already stored up to end. The file's size alone is not proof, because an
 // interrupted copy can leave a file with the right length but without the data.
-func (c *creation) has(id ident.SegmentID, end ident.Offset) (bool, error) {
+func (c *backupJob) has(id ident.SegmentID, end ident.Offset) (bool, error) {
 	have, ok := c.have[id]
 	if !ok || have.End < end {
 		return false, nil
@@ -176,11 +176,11 @@ func (c *creation) has(id ident.SegmentID, end ident.Offset) (bool, error) {
 
 // resumePoint returns how much of a segment, up to q.End, is already in file. A prefix that is known to be
 // durable is not read again; instead its last batch is compared with the cluster's.
-func (c *creation) begin(ctx context.Context, open *catalog.OpenSegment, q client.BackupPart, file io.Reader) (walker, error) {
+func (c *backupJob) resumePoint(ctx context.Context, open *catalog.OpenSegment, q client.BackupPart, file io.Reader) (walker, error) {
 	have := c.have[open.ID]
 	there, err := c.has(open.ID, have.End)
 	if !there || err != nil || have.End > ident.Offset(q.End) {
-		return begun(open, ident.Offset(q.End), file)
+		return validPrefix(open, ident.Offset(q.End), file)
 	}
 	w := walker{open.Epoch, have.End, have.Digest, have.Users, have.Bytes, have.LastTime}
 	q.From, q.End = uint64(have.End)-1, uint64(have.End)
@@ -196,7 +196,7 @@ func (c *creation) begin(ctx context.Context, open *catalog.OpenSegment, q clien
 }
 
 // progress reports that bytes more bytes are stored. The total counts only sealed segments.
-func (c *creation) progress(bytes uint64) {
+func (c *backupJob) progress(bytes uint64) {
 	if c.done += bytes; c.cfg.Progress != nil && c.all > 0 {
 		c.cfg.Progress(min(c.done, c.all), c.all)
 	}
@@ -207,13 +207,13 @@ var errLost = errors.New("no broker has the end of the segment")
 
 // fetch copies the missing part of a segment to its file and syncs it. If it returns errLost, the file holds
 // everything that still exists.
-func (c *creation) fetch(ctx context.Context, open *catalog.OpenSegment, q client.BackupPart) (w walker, err error) {
+func (c *backupJob) fetch(ctx context.Context, open *catalog.OpenSegment, q client.BackupPart) (w walker, err error) {
 	file, err := c.fs.OpenReadWrite(c.at(segmentDir, segmentName(open.ID)), vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return w, err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	if w, err = c.begin(ctx, open, q, file); err != nil {
+	if w, err = c.resumePoint(ctx, open, q, file); err != nil {
 		return w, err
 	}
 	c.progress(w.bytes)
@@ -225,7 +225,7 @@ func (c *creation) fetch(ctx context.Context, open *catalog.OpenSegment, q clien
 		case err != nil:
 			return w, err
 		case answer.Gone:
-			return w, errMoved
+			return w, errSegmentGone
 		case answer.Lost:
 			lost = true
 		case len(answer.Batches) == 0:

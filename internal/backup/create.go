@@ -40,16 +40,16 @@ type Config struct {
 }
 
 // reservedBytes is the disk space that a backup or restore leaves free.
-const spareBytes = 64 << 20
+const reservedBytes = 64 << 20
 
 // ledgers lists the internal topics with the state of groups and queues, the scheduled records and the dead
 // letters. They are copied in this order and before the other topics. A record that has left one of them is
 // therefore found in a later ledger or in its topic.
-var ledgers = append(ledger.States(), "_quire.delayed", "_quire.dead")
+var ledgers = append(ledger.StateTopics(), "_quire.delayed", "_quire.dead")
 
 // Created is the result of Create.
 type Created struct {
-	About
+	Summary
 	// Copied is the number of bytes read from the cluster. The rest was already stored.
 	Copied uint64
 	// Removed is the number of old backups that were pruned.
@@ -66,7 +66,7 @@ func (d *Dir) Create(ctx context.Context, from Source, cfg Config) (Created, err
 	}
 	for _, part := range []string{manifestDir, segmentDir} {
 		if err := makeDir(d.fs, d.at(part)); err != nil {
-			return Created{}, told("make "+d.at(part), err)
+			return Created{}, wrapOSError("make "+d.at(part), err)
 		}
 	}
 	lock, err := d.fs.Lock(d.at(lockFile))
@@ -74,22 +74,22 @@ func (d *Dir) Create(ctx context.Context, from Source, cfg Config) (Created, err
 		return Created{}, status.New(status.DataLocked, "another backup is being written to %s: %w", d.path, err)
 	}
 	defer lock.Close()
-	c := &creation{
+	c := &backupJob{
 		Dir: d, from: from, cfg: cfg, began: cfg.Clock(),
 		have: map[ident.SegmentID]catalog.Seal{}, ends: map[ident.SegmentID]catalog.Seal{}, lost: map[ident.SegmentID]Lost{},
 	}
 	c.pace.begin(cfg.Rate)
 	done, err := c.run(ctx)
-	return done, told("back up to "+d.path, err)
+	return done, wrapOSError("back up to "+d.path, err)
 }
 
 // backupJob holds the state of one call to Create.
-type creation struct {
+type backupJob struct {
 	*Dir
 	from  Source
 	cfg   Config
 	began time.Time
-	pace  pace
+	pace  pacer
 
 	// have records how much of each segment is known to be durably stored, according to the last backup's
 	// manifest or because this job copied it.
@@ -104,7 +104,7 @@ type creation struct {
 	all    uint64
 }
 
-func (c *creation) run(ctx context.Context) (Created, error) {
+func (c *backupJob) run(ctx context.Context) (Created, error) {
 	state, store, err := c.catalog(ctx, "", "")
 	if err != nil {
 		return Created{}, err
@@ -112,7 +112,7 @@ func (c *creation) run(ctx context.Context) (Created, error) {
 	if c.cfg.Without, err = resolveWithout(state, c.cfg.Without); err != nil {
 		return Created{}, err
 	}
-	if err := c.sameCluster(state, store); err != nil {
+	if err := c.checkSameCluster(state, store); err != nil {
 		return Created{}, err
 	}
 	if err := c.prepare(state); err != nil {
@@ -147,7 +147,7 @@ func (c *creation) run(ctx context.Context) (Created, error) {
 
 // catalog fetches the catalog of one topic, or of all topics if topic is empty. It also returns the ID of the
 // responding broker's store.
-func (c *creation) catalog(ctx context.Context, topic, after string) (*catalog.State, []byte, error) {
+func (c *backupJob) catalog(ctx context.Context, topic, after string) (*catalog.State, []byte, error) {
 	var topics []*catalog.Topic
 	for {
 		answer, err := c.from.BackupCatalog(ctx, topic, after)
@@ -188,7 +188,7 @@ func resolveWithout(state *catalog.State, names []string) (short []string, err e
 
 // prepare computes the total size for progress reports, and fails if the missing segments do not fit on the
 // disk. Open segments are not counted, because their size is unknown.
-func (c *creation) prepare(state *catalog.State) error {
+func (c *backupJob) prepare(state *catalog.State) error {
 	var missing uint64
 	for g := range allSegments(state) {
 		if slices.Contains(c.cfg.Without, g.topic.Name.Short()) {
@@ -202,11 +202,11 @@ func (c *creation) prepare(state *catalog.State) error {
 			missing += g.Bytes
 		}
 	}
-	return room(c.fs, c.path, missing)
+	return checkFreeSpace(c.fs, c.path, missing)
 }
 
 // finish writes the manifest and prunes old backups.
-func (c *creation) finish(ctx context.Context) (Created, error) {
+func (c *backupJob) finish(ctx context.Context) (Created, error) {
 	base, store, err := c.catalog(ctx, ledgers[0], "")
 	if err != nil {
 		return Created{}, err
@@ -225,7 +225,7 @@ func (c *creation) finish(ctx context.Context) (Created, error) {
 	if err := state.Check(); err != nil {
 		return Created{}, err
 	}
-	a := About{Began: c.began.UTC(), Ended: c.cfg.Clock().UTC(), Stores: storesOf(state, store), Without: c.cfg.Without}
+	a := Summary{Began: c.began.UTC(), Ended: c.cfg.Clock().UTC(), Stores: storesOf(state, store), Without: c.cfg.Without}
 	if id := state.Cluster(); !id.IsZero() {
 		a.Cluster = id.String()
 	}
@@ -249,12 +249,12 @@ func (c *creation) finish(ctx context.Context) (Created, error) {
 	if err != nil {
 		err = fmt.Errorf("backup %s is whole, but old ones are not removed: %w", a.Name, err)
 	}
-	return Created{About: a, Copied: c.copied, Removed: removed}, err
+	return Created{Summary: a, Copied: c.copied, Removed: removed}, err
 }
 
 // name returns the new backup's name, which is its start time. If the clock has gone backward, the name is
 // adjusted to sort after all existing backups.
-func (c *creation) name() (string, error) {
+func (c *backupJob) name() (string, error) {
 	names, err := c.names()
 	if err != nil {
 		return "", err
@@ -270,7 +270,7 @@ func (c *creation) name() (string, error) {
 	return name, nil
 }
 
-func (a *About) count(t *catalog.Topic, lost map[ident.SegmentID]Lost) {
+func (a *Summary) count(t *catalog.Topic, lost map[ident.SegmentID]Lost) {
 	if !t.Name.IsInternal() {
 		a.Topics++
 	}
@@ -300,7 +300,7 @@ func storesOf(s *catalog.State, self []byte) []string {
 // checkSameCluster fails if the directory holds backups of another cluster, which pruning would delete. A
 // single-node broker that has since grown into a cluster counts as the same. It also fills c.have from the
 // latest manifest.
-func (c *creation) sameCluster(state *catalog.State, store []byte) error {
+func (c *backupJob) checkSameCluster(state *catalog.State, store []byte) error {
 	names, err := c.names()
 	if err != nil || len(names) == 0 {
 		return err
@@ -326,19 +326,19 @@ func (c *creation) sameCluster(state *catalog.State, store []byte) error {
 }
 
 // segmentRef is a sealed segment with its topic and range.
-type placed struct {
+type segmentRef struct {
 	*catalog.SealedSegment
 	topic *catalog.Topic
 	in    *catalog.Range
 }
 
 // allSegments iterates over the sealed segments of a catalog, range by range and oldest first.
-func allSegments(s *catalog.State) iter.Seq[placed] {
-	return func(yield func(placed) bool) {
+func allSegments(s *catalog.State) iter.Seq[segmentRef] {
+	return func(yield func(segmentRef) bool) {
 		for t := range s.After(catalog.Name{}) {
 			for _, r := range t.Ranges {
 				for i := range r.Segments {
-					if !yield(placed{&r.Segments[i], t, r}) {
+					if !yield(segmentRef{&r.Segments[i], t, r}) {
 						return
 					}
 				}

@@ -15,14 +15,14 @@ import (
 )
 
 // maxConcurrentKeys is the number of keys that are written concurrently.
-const keysAtOnce = 256
+const maxConcurrentKeys = 256
 
 // restoreKeys copies the values of a cache or counter to the topic as, and returns the number of keys. To
 // compute the current values from the log, it restores the topic into a temporary embedded broker and scans it.
-func (r *copying) keys(ctx context.Context, t *catalog.Topic, as string) (uint64, error) {
+func (r *topicRestore) restoreKeys(ctx context.Context, t *catalog.Topic, as string) (uint64, error) {
 	dir, err := os.MkdirTemp(r.to.Scratch, "quire-restore-")
 	if err != nil {
-		return 0, told("restore a cache", err)
+		return 0, wrapOSError("restore a cache", err)
 	}
 	defer os.RemoveAll(dir)
 	data := vfs.Default.PathJoin(dir, "data")
@@ -46,9 +46,9 @@ func (r *copying) keys(ctx context.Context, t *catalog.Topic, as string) (uint64
 		return 0, err
 	}
 	defer from.Close()
-	w := keyWriter{copying: r, share: topicBytes(t)}
+	w := keyWriter{topicRestore: r, share: topicBytes(t)}
 	w.group, w.ctx = errgroup.WithContext(ctx)
-	w.group.SetLimit(keysAtOnce)
+	w.group.SetLimit(maxConcurrentKeys)
 	if t.Type == catalog.Counter {
 		err = w.sums(from.Counter(t.Name.Short()), r.to.Client.Counter(as))
 	} else {
@@ -63,7 +63,7 @@ func (r *copying) keys(ctx context.Context, t *catalog.Topic, as string) (uint64
 
 // keyWriter writes keys concurrently.
 type keyWriter struct {
-	*copying
+	*topicRestore
 	group   *errgroup.Group
 	ctx     context.Context
 	share   uint64

@@ -30,7 +30,7 @@ const (
 )
 
 // Summary is the metadata of a backup.
-type About struct {
+type Summary struct {
 	// Name is the manifest's file name without its suffix.
 	Name string `json:"-"`
 	// Began and Ended bracket the final copy. Each topic is captured as it was at some moment between them.
@@ -65,7 +65,7 @@ type Lost struct {
 }
 
 // stored returns g truncated to the part that the backup has, and the number of missing records.
-func (a *About) stored(g *catalog.SealedSegment) (*catalog.SealedSegment, uint64) {
+func (a *Summary) stored(g *catalog.SealedSegment) (*catalog.SealedSegment, uint64) {
 	for _, l := range a.Lost {
 		if l.Segment == g.ID {
 			short := *g
@@ -77,7 +77,7 @@ func (a *About) stored(g *catalog.SealedSegment) (*catalog.SealedSegment, uint64
 }
 
 // encodeManifest serializes a backup's summary and catalog.
-func encodeManifest(a *About, state *catalog.State) ([]byte, error) {
+func encodeManifest(a *Summary, state *catalog.State) ([]byte, error) {
 	about, err := json.Marshal(a)
 	if err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func appendPart(b, part []byte) []byte {
 }
 
 // decodeManifest verifies and parses the output of encodeManifest.
-func decodeManifest(b []byte) (a About, state *catalog.State, err error) {
+func decodeManifest(b []byte) (a Summary, state *catalog.State, err error) {
 	head := len(manifestMagic) + 4
 	if len(b) < head+4+8 || string(b[:len(manifestMagic)]) != manifestMagic {
 		return a, nil, errors.New("it is no manifest, or cut off")
@@ -150,7 +150,7 @@ func (d *Dir) names() ([]string, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, told("list the backups in "+d.path, err)
+		return nil, wrapOSError("list the backups in "+d.path, err)
 	}
 	var names []string
 	for _, file := range files {
@@ -163,14 +163,14 @@ func (d *Dir) names() ([]string, error) {
 }
 
 // load reads the manifest of the named backup.
-func (d *Dir) load(name string) (About, *catalog.State, error) {
+func (d *Dir) load(name string) (Summary, *catalog.State, error) {
 	path := d.at(manifestDir, name+manifestSuffix)
 	b, err := d.readFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return About{}, nil, status.New(status.InvalidArgument, "%s has no backup %q; `quire backup list` shows those that there are", d.path, name)
+		return Summary{}, nil, status.New(status.InvalidArgument, "%s has no backup %q; `quire backup list` shows those that there are", d.path, name)
 	}
 	if err != nil {
-		return About{}, nil, told("read "+path, err)
+		return Summary{}, nil, wrapOSError("read "+path, err)
 	}
 	a, state, err := decodeManifest(b)
 	if status.CodeOf(err) == status.DataNewer {
@@ -197,7 +197,7 @@ func (d *Dir) readFile(path string) ([]byte, error) {
 }
 
 // save writes the manifest, which commits the backup.
-func (d *Dir) save(a *About, state *catalog.State) error {
+func (d *Dir) save(a *Summary, state *catalog.State) error {
 	b, err := encodeManifest(a, state)
 	if err != nil {
 		return err
@@ -209,7 +209,7 @@ func (d *Dir) save(a *About, state *catalog.State) error {
 }
 
 // List returns the backups, oldest first, and a Problem for each manifest that cannot be read.
-func (d *Dir) List() (list []About, bad []Problem, err error) {
+func (d *Dir) List() (list []Summary, bad []Problem, err error) {
 	names, err := d.names()
 	if err != nil {
 		return nil, nil, err
@@ -226,21 +226,21 @@ func (d *Dir) List() (list []About, bad []Problem, err error) {
 }
 
 // pick loads the named backup, or the newest if name is empty.
-func (d *Dir) pick(name string) (About, *catalog.State, error) {
+func (d *Dir) pick(name string) (Summary, *catalog.State, error) {
 	if name == "" {
 		names, err := d.names()
 		if err != nil {
-			return About{}, nil, err
+			return Summary{}, nil, err
 		}
 		if len(names) == 0 {
-			return About{}, nil, d.none()
+			return Summary{}, nil, d.errNoBackups()
 		}
 		name = names[len(names)-1]
 	}
 	return d.load(name)
 }
 
-func (d *Dir) none() error {
+func (d *Dir) errNoBackups() error {
 	return status.New(status.InvalidArgument,
 		"%s has no finished backup: one that was cut off has no manifest, and `quire backup create` goes on with it", d.path)
 }

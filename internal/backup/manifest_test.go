@@ -24,7 +24,7 @@ var update = flag.Bool("update", false, "write the golden file of today's versio
 const golden = "testdata/manifest-v1.txt"
 
 // example returns the contents of the golden file.
-func example(t testing.TB) (About, *catalog.State) {
+func example(t testing.TB) (Summary, *catalog.State) {
 	t.Helper()
 	state := catalog.New()
 	store := ident.StoreID{1}
@@ -38,14 +38,14 @@ func example(t testing.TB) (About, *catalog.State) {
 		t.Fatal(err)
 	}
 	at := time.Date(2027, 1, 31, 2, 0, 0, 0, time.UTC)
-	return About{
+	return Summary{
 		Began: at, Ended: at.Add(time.Second), Stores: []string{store.String()}, Topics: 1, Segments: 1, Records: 4, Bytes: 99,
 		Lost: []Lost{{Topic: "orders", Segment: 1, End: 3, Digest: 1 << 63, Records: 2}},
 	}, state
 }
 
 // The golden file holds the bytes that the first version wrote.
-func TestManifestsAreReadForEver(t *testing.T) {
+func TestFirstManifestFormatStaysReadable(t *testing.T) {
 	about, state := example(t)
 	now, err := encodeManifest(&about, state)
 	if err != nil {

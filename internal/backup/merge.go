@@ -14,7 +14,7 @@ import (
 
 // records iterates over a topic's user batches in append-time order, with child ranges after their parents. A
 // batch is valid only until the next iteration.
-func (d *Dir) records(a *About, t *catalog.Topic) iter.Seq2[*batch.Reader, error] {
+func (d *Dir) records(a *Summary, t *catalog.Topic) iter.Seq2[*batch.Reader, error] {
 	return func(yield func(*batch.Reader, error) bool) {
 		m := merge{d: d, about: a, topic: t, ended: map[ident.RangeID]bool{}}
 		defer m.close()
@@ -40,14 +40,14 @@ func (d *Dir) records(a *About, t *catalog.Topic) iter.Seq2[*batch.Reader, error
 // merge is a k-way merge of a topic's ranges by append time.
 type merge struct {
 	d     *Dir
-	about *About
+	about *Summary
 	topic *catalog.Topic
-	logs  logs
+	logs  readerHeap
 	ended map[ident.RangeID]bool
 }
 
 // rangeReader reads the batches of one range.
-type log struct {
+type rangeReader struct {
 	in    *catalog.Range
 	batch batch.Reader
 	next  func() ([]byte, error, bool)
@@ -60,11 +60,11 @@ func (m *merge) open(r *catalog.Range) error {
 		_, kept := m.topic.Range(id)
 		return kept && !m.ended[id]
 	})
-	begun := slices.ContainsFunc(m.logs, func(l *log) bool { return l.in == r })
+	begun := slices.ContainsFunc(m.logs, func(l *rangeReader) bool { return l.in == r })
 	if waits || begun || m.ended[r.ID] {
 		return nil
 	}
-	l := &log{in: r}
+	l := &rangeReader{in: r}
 	l.next, l.stop = iter.Pull2(m.d.batches(m.about, r))
 	more, err := l.advance()
 	if err != nil {
@@ -94,7 +94,7 @@ func (m *merge) next() error {
 }
 
 // end marks a range as finished and opens its child ranges.
-func (m *merge) end(l *log) error {
+func (m *merge) end(l *rangeReader) error {
 	l.stop()
 	m.ended[l.in.ID] = true
 	for _, id := range l.in.Children {
@@ -114,7 +114,7 @@ func (m *merge) close() {
 }
 
 // advance reads the next batch of user records. It returns false at the end of the range.
-func (l *log) advance() (bool, error) {
+func (l *rangeReader) advance() (bool, error) {
 	for {
 		b, err, ok := l.next()
 		if !ok || err != nil {
@@ -132,7 +132,7 @@ func (l *log) advance() (bool, error) {
 var errStopped = errors.New("nobody reads on")
 
 // batches iterates over the stored batches of a range.
-func (d *Dir) batches(a *About, r *catalog.Range) iter.Seq2[[]byte, error] {
+func (d *Dir) batches(a *Summary, r *catalog.Range) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for i := range r.Segments {
 			g, _ := a.stored(&r.Segments[i])
@@ -154,18 +154,18 @@ func (d *Dir) batches(a *About, r *catalog.Range) iter.Seq2[[]byte, error] {
 }
 
 // readerHeap is a min-heap of range readers, ordered by the append time of their current batch.
-type logs []*log
+type readerHeap []*rangeReader
 
-func (l logs) Len() int      { return len(l) }
-func (l logs) Swap(i, j int) { l[i], l[j] = l[j], l[i] }
-func (l *logs) Push(x any)   { *l = append(*l, x.(*log)) }
+func (l readerHeap) Len() int      { return len(l) }
+func (l readerHeap) Swap(i, j int) { l[i], l[j] = l[j], l[i] }
+func (l *readerHeap) Push(x any)   { *l = append(*l, x.(*rangeReader)) }
 
-func (l logs) Less(i, j int) bool {
+func (l readerHeap) Less(i, j int) bool {
 	a, b := l[i], l[j]
 	return cmp.Or(cmp.Compare(a.batch.Header().AppendTime, b.batch.Header().AppendTime), cmp.Compare(a.in.ID, b.in.ID)) < 0
 }
 
-func (l *logs) Pop() any {
+func (l *readerHeap) Pop() any {
 	old := *l
 	last := old[len(old)-1]
 	*l = old[:len(old)-1]

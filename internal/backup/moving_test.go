@@ -68,7 +68,7 @@ func (c *cluster) until(what string, f func(*client.Description) bool, topic str
 }
 
 // Retention removes the oldest segments while the log is being copied.
-func TestABackupGoesWithoutWhatRetentionTook(t *testing.T) {
+func TestBackupOmitsSegmentsRemovedByRetention(t *testing.T) {
 	c := newCluster(t)
 	c.produce(5)
 	from := &moving{cluster: c, write: func() { c.produce(25) }, happen: func() {
@@ -77,7 +77,7 @@ func TestABackupGoesWithoutWhatRetentionTook(t *testing.T) {
 		}
 		c.until("retention", func(d *client.Description) bool { return d.Ranges[0].Start > 0 }, "orders")
 	}}
-	dir := backup.In(faultfs.New(faultfs.Config{}), "/b")
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
 	if _, err := dir.Create(t.Context(), from, backup.Config{}); err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func TestABackupGoesWithoutWhatRetentionTook(t *testing.T) {
 }
 
 // Compaction moves a cache's values from the oldest segments to new ones while the log is being copied.
-func TestABackupHasWhatACompactionMoved(t *testing.T) {
+func TestBackupIncludesValuesMovedByCompaction(t *testing.T) {
 	t.Run("before the open segment is copied", func(t *testing.T) { backUpBesideCompaction(t, false) })
 	t.Run("after it", func(t *testing.T) { backUpBesideCompaction(t, true) })
 }
@@ -135,7 +135,7 @@ func backUpBesideCompaction(t *testing.T, late bool) {
 			return d.Ranges[0].Segments[0].ID > first
 		}, "cache")
 	}}
-	dir := backup.In(faultfs.New(faultfs.Config{}), "/b")
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
 	if _, err := dir.Create(t.Context(), from, backup.Config{}); err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ func TestWithoutResolvesNames(t *testing.T) {
 	c := newCluster(t)
 	c.produce(1)
 	disk := newDisk()
-	dir := backup.In(disk, "/b")
+	dir := backup.NewDir(disk, "/b")
 	for name, want := range map[string]status.Code{
 		"order": status.TopicNotFound, "acme/default/orders": status.TopicNotFound, "": status.InvalidName, "orders*": status.InvalidName,
 		"default/default/_quire.dead": status.InvalidArgument,
@@ -57,16 +57,16 @@ func TestBackupToleratesOnlyUnsupportedDirectorySync(t *testing.T) {
 	c := newCluster(t)
 	c.produce(1)
 	for _, errno := range []syscall.Errno{syscall.EINVAL, syscall.ENOTSUP, syscall.ENOSYS} {
-		dir := backup.In(failingDirSync{newDisk(), errno}, "/mount/b")
+		dir := backup.NewDir(failingDirSync{newDisk(), errno}, "/mount/b")
 		for range 2 {
 			_, err := dir.Create(t.Context(), c, backup.Config{Keep: 1})
 			must(t, err)
 		}
-		_, err := dir.RestoreTopics(t.Context(), backup.Into{Client: c.Client, Topic: "orders", As: "again"})
+		_, err := dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c.Client, Topic: "orders", As: "again"})
 		must(t, err)
 		must(t, c.DeleteTopic(t.Context(), "again"))
 	}
-	if _, err := backup.In(failingDirSync{newDisk(), syscall.EIO}, "/b").Create(t.Context(), c, backup.Config{}); err == nil {
+	if _, err := backup.NewDir(failingDirSync{newDisk(), syscall.EIO}, "/b").Create(t.Context(), c, backup.Config{}); err == nil {
 		t.Error("an I/O error was ignored")
 	}
 }

@@ -42,7 +42,7 @@ func (c *cluster) take(m *client.Member, n int) {
 }
 
 // Every record that a group has committed is in the backup, so the restored group resumes with the next record.
-func TestNoGroupIsAheadOfItsTopic(t *testing.T) {
+func TestRestoredGroupIsNotAheadOfTopic(t *testing.T) {
 	c := newCluster(t)
 	c.produce(3)
 	member, err := c.Join(t.Context(), "orders", "g", client.Session(time.Second))
@@ -50,7 +50,7 @@ func TestNoGroupIsAheadOfItsTopic(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.take(member, 3)
-	dir := backup.In(faultfs.New(faultfs.Config{}), "/b")
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
 	if _, err := dir.Create(t.Context(), &reading{c, member}, backup.Config{}); err != nil {
 		t.Fatal(err)
 	}

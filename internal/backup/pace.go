@@ -9,15 +9,15 @@ import (
 )
 
 // pacer limits throughput to rate bytes per second.
-type pace struct {
+type pacer struct {
 	rate int64
 	due  time.Time
 }
 
-func (p *pace) begin(rate int64) { p.rate, p.due = rate, time.Now() }
+func (p *pacer) begin(rate int64) { p.rate, p.due = rate, time.Now() }
 
 // wait accounts for n bytes and sleeps as long as the rate requires.
-func (p *pace) wait(ctx context.Context, n int) error {
+func (p *pacer) wait(ctx context.Context, n int) error {
 	if p.rate > 0 {
 		now := time.Now()
 		if p.due.Before(now.Add(-time.Second)) {
@@ -30,7 +30,7 @@ func (p *pace) wait(ctx context.Context, n int) error {
 }
 
 // formatBytes formats a byte count with a binary unit, such as "1.5 MiB".
-func size(n uint64) string {
+func formatBytes(n uint64) string {
 	const unit = 1024
 	if n < unit {
 		return fmt.Sprintf("%d B", n)

@@ -7,9 +7,9 @@ import (
 )
 
 // The pacer enforces its rate, and does not make up for a slow period with a burst.
-func TestPaceKeepsToItsRate(t *testing.T) {
+func TestPacerLimitsRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var p pace
+		var p pacer
 		p.begin(1 << 20)
 		copied := func(mib int) time.Duration {
 			began := time.Now()

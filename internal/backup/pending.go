@@ -19,33 +19,33 @@ import (
 const pendingDir = "restoring"
 
 // pendingRestores manages the marker files of one process.
-type pending struct {
+type pendingRestores struct {
 	*Dir
 	lock io.Closer
 }
 
 // beginRestore locks the marker directory, deletes the topics that an earlier process left incomplete, and
 // returns their names. If the backup directory is read-only, no markers are kept.
-func (d *Dir) beginRestore(ctx context.Context, c *client.Client) (p *pending, left []string, err error) {
+func (d *Dir) beginRestore(ctx context.Context, c *client.Client) (p *pendingRestores, left []string, err error) {
 	err = makeDir(d.fs, d.at(pendingDir))
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
-		return &pending{}, nil, nil
+		return &pendingRestores{}, nil, nil
 	}
 	if err != nil {
-		return nil, nil, told("restore from "+d.path, err)
+		return nil, nil, wrapOSError("restore from "+d.path, err)
 	}
 	lock, err := d.fs.Lock(d.at(pendingDir, lockFile))
 	if err != nil {
 		return nil, nil, status.New(status.DataLocked, "topics are being restored from %s by another process: %w", d.path, err)
 	}
-	p = &pending{d, lock}
+	p = &pendingRestores{d, lock}
 	if left, err = p.clear(ctx, c); err != nil {
 		return nil, left, errors.Join(err, lock.Close())
 	}
 	return p, left, nil
 }
 
-func (p *pending) clear(ctx context.Context, c *client.Client) (left []string, err error) {
+func (p *pendingRestores) clear(ctx context.Context, c *client.Client) (left []string, err error) {
 	names, err := p.fs.List(p.at(pendingDir))
 	if err != nil || len(names) == 0 {
 		return nil, err
@@ -73,21 +73,21 @@ func (p *pending) clear(ctx context.Context, c *client.Client) (left []string, e
 }
 
 // begin marks a topic as incomplete until end is called.
-func (p *pending) begin(id string) error {
+func (p *pendingRestores) begin(id string) error {
 	if p.Dir == nil {
 		return nil
 	}
 	return p.write(pendingDir, id, func(vfs.File) error { return nil })
 }
 
-func (p *pending) end(id string) error {
+func (p *pendingRestores) end(id string) error {
 	if p.Dir == nil {
 		return nil
 	}
 	return errors.Join(ignoreMissing(p.fs.Remove(p.at(pendingDir, id))), p.syncNames(pendingDir))
 }
 
-func (p *pending) close() {
+func (p *pendingRestores) close() {
 	if p.lock != nil {
 		_ = p.lock.Close() // released at process exit in any case
 	}

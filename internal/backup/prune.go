@@ -4,7 +4,7 @@ import "strings"
 
 // prune deletes the oldest backups beyond Config.Keep, and the segment files that no remaining backup
 // references.
-func (c *creation) prune() (removed int, err error) {
+func (c *backupJob) prune() (removed int, err error) {
 	names, err := c.names()
 	if err != nil || c.cfg.Keep == 0 {
 		return 0, err

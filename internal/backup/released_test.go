@@ -15,7 +15,7 @@ import (
 func TestReleasedBackupRestores(t *testing.T) {
 	path := t.TempDir() // a restore into a running broker writes to the directory
 	must(t, os.CopyFS(path, os.DirFS("testdata/released/7867cce")))
-	dir := backup.In(vfs.Default, path)
+	dir := backup.NewDir(vfs.Default, path)
 	if v, err := dir.Verify(t.Context(), "", nil); err != nil || len(v.Problems) > 0 {
 		t.Fatalf("verify: %+v, %v", v, err)
 	}
@@ -34,7 +34,7 @@ func TestReleasedBackupRestores(t *testing.T) {
 		must(t, err)
 		must(t, c.DeleteTopic(t.Context(), "redis"))
 		must(t, c.DeleteTopic(t.Context(), "redis.streams"))
-		_, err = dir.RestoreTopics(t.Context(), backup.Into{Client: c, Scratch: t.TempDir()})
+		_, err = dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c, Scratch: t.TempDir()})
 		must(t, err)
 		checkReleasedData(s)
 	})

@@ -42,11 +42,11 @@ type Target struct {
 var storeFiles = []string{"MANIFEST", "BALLAST", "journal", "segments", "STORE"}
 
 // stagingDir is the subdirectory in which the store is built.
-const restoring = "restoring"
+const stagingDir = "restoring"
 
 // Restored is the result of Restore.
 type Restored struct {
-	About
+	Summary
 	// Later lists the settings that were relaxed and that the operator must set again: those that a single node
 	// cannot satisfy, and retention that would delete records as soon as the cluster starts.
 	Later []Setting
@@ -62,12 +62,12 @@ type Setting struct{ Topic, Name, Value string }
 func (d *Dir) Restore(ctx context.Context, to Target) (Restored, error) {
 	a, state, err := d.pick(to.Backup)
 	if err != nil {
-		return Restored{About: a}, err
+		return Restored{Summary: a}, err
 	}
 	// A wrong key must fail before the data directory is touched.
 	entries, coverage, err := a.accessEntries(to.Key)
 	if err != nil {
-		return Restored{About: a}, err
+		return Restored{Summary: a}, err
 	}
 	if to.only != nil {
 		entries = nil
@@ -82,16 +82,16 @@ func (d *Dir) Restore(ctx context.Context, to Target) (Restored, error) {
 	if to.Clock == nil {
 		to.Clock = time.Now
 	}
-	later, err := postpone(state, ident.TimestampOf(to.Clock()))
+	later, err := relaxSettings(state, ident.TimestampOf(to.Clock()))
 	if err != nil {
-		return Restored{About: a}, err
+		return Restored{Summary: a}, err
 	}
-	r := &restoration{Dir: d, to: to, about: &a, state: state, access: entries}
-	return Restored{a, later, coverage}, told("restore to "+to.Path, r.run(ctx))
+	r := &restoreJob{Dir: d, to: to, about: &a, state: state, access: entries}
+	return Restored{a, later, coverage}, wrapOSError("restore to "+to.Path, r.run(ctx))
 }
 
 // relaxSettings removes the settings described at Restored.Later from state and returns them.
-func postpone(state *catalog.State, now ident.Timestamp) (later []Setting, err error) {
+func relaxSettings(state *catalog.State, now ident.Timestamp) (later []Setting, err error) {
 	for _, t := range slices.Collect(state.After(catalog.Name{})) {
 		s, own := t.Settings, t.Settings.Values()
 		without := func(name string) { later = append(later, Setting{t.Name.Short(), name, own[name]}) }
@@ -124,31 +124,31 @@ func expired(t *catalog.Topic, now ident.Timestamp) bool {
 	})
 }
 
-type restoration struct {
+type restoreJob struct {
 	*Dir
 	to     Target
-	about  *About
+	about  *Summary
 	state  *catalog.State
 	access []access.Entry
 	done   uint64
 	all    uint64
 }
 
-func (r *restoration) path(elem ...string) string {
+func (r *restoreJob) path(elem ...string) string {
 	return r.to.FS.PathJoin(append([]string{r.to.Path}, elem...)...)
 }
 
-func (r *restoration) run(ctx context.Context) error {
+func (r *restoreJob) run(ctx context.Context) error {
 	if there, err := r.reserve(); err != nil || there {
 		return err
 	}
 	for g := range allSegments(r.state) {
 		r.all += g.Bytes
 	}
-	if err := room(r.to.FS, r.to.Path, r.all); err != nil {
+	if err := checkFreeSpace(r.to.FS, r.to.Path, r.all); err != nil {
 		return err
 	}
-	store, err := segment.Open(r.to.FS, r.path(restoring), segment.Config{VerifyBytes: -1})
+	store, err := segment.Open(r.to.FS, r.path(stagingDir), segment.Config{VerifyBytes: -1})
 	if err != nil {
 		return err
 	}
@@ -161,25 +161,25 @@ func (r *restoration) run(ctx context.Context) error {
 	return r.publish()
 }
 
-func (r *restoration) writeCatalog(store *segment.Store) error {
+func (r *restoreJob) writeCatalog(store *segment.Store) error {
 	state := r.state.Moved(catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()})
 	if err := putAccess(state, r.access); err != nil {
 		return err
 	}
-	return control.Begin(store, r.to.Clock, state)
+	return control.Bootstrap(store, r.to.Clock, state)
 }
 
 // reserve prepares the data directory. If an earlier attempt was interrupted after copying everything, reserve
 // completes it and returns true. Until the restore finishes, the directory has a segments subdirectory but no
 // identity file. A broker refuses to open that, and so cannot start an empty cluster beside the partial
 // restore.
-func (r *restoration) reserve() (whole bool, err error) {
+func (r *restoreJob) reserve() (whole bool, err error) {
 	names, err := r.to.FS.List(r.to.Path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
 	has := func(name string) bool { return slices.Contains(names, name) }
-	if has(restoring) && has("MANIFEST") {
+	if has(stagingDir) && has("MANIFEST") {
 		return true, r.publish()
 	}
 	segments, err := r.to.FS.List(r.path("segments"))
@@ -197,9 +197,9 @@ func (r *restoration) reserve() (whole bool, err error) {
 }
 
 // publish moves the store's files from the staging directory into place.
-func (r *restoration) publish() error {
+func (r *restoreJob) publish() error {
 	for _, name := range storeFiles {
-		from := r.path(restoring, name)
+		from := r.path(stagingDir, name)
 		if _, err := r.to.FS.Stat(from); errors.Is(err, fs.ErrNotExist) {
 			continue // already moved by an interrupted attempt
 		}
@@ -215,14 +215,14 @@ func (r *restoration) publish() error {
 			return err
 		}
 	}
-	if err := r.to.FS.RemoveAll(r.path(restoring)); err != nil {
+	if err := r.to.FS.RemoveAll(r.path(stagingDir)); err != nil {
 		return err
 	}
 	return syncDir(r.to.FS, r.to.Path)
 }
 
 // fill copies the backup's segments into store and deletes any others.
-func (r *restoration) fill(ctx context.Context, store *segment.Store) error {
+func (r *restoreJob) fill(ctx context.Context, store *segment.Store) error {
 	wanted := map[ident.SegmentID]bool{}
 	for g := range allSegments(r.state) {
 		if err := ctx.Err(); err != nil {
@@ -246,7 +246,7 @@ func (r *restoration) fill(ctx context.Context, store *segment.Store) error {
 }
 
 // segment copies one segment, unless an interrupted attempt has already done so.
-func (r *restoration) segment(store *segment.Store, in *catalog.Range, g *catalog.SealedSegment) error {
+func (r *restoreJob) segment(store *segment.Store, in *catalog.Range, g *catalog.SealedSegment) error {
 	g, lost := r.about.stored(g)
 	if seg, ok := store.Segment(g.ID); ok {
 		info := seg.Info()
@@ -257,13 +257,13 @@ func (r *restoration) segment(store *segment.Store, in *catalog.Range, g *catalo
 			return err
 		}
 	}
-	seg, err := store.CreateLacking(segment.Meta{
+	seg, err := store.CreateWithLost(segment.Meta{
 		ID: g.ID, Range: in.ID, Epoch: g.Epoch, Base: g.Base, UserBefore: g.UserBefore, Chain: g.Chain,
 	}, lost)
 	if err != nil {
 		return err
 	}
-	appends := appender{seg: seg, answers: make(chan error, waitingBatches)}
+	appends := appender{seg: seg, results: make(chan error, maxPendingBatches)}
 	err = errors.Join(r.read(g, appends.add), appends.wait(0))
 	switch {
 	case status.CodeOf(err) != status.Internal: // an error of the target disk
@@ -276,21 +276,21 @@ func (r *restoration) segment(store *segment.Store, in *catalog.Range, g *catalo
 }
 
 // maxPendingBatches limits the appends in flight.
-const waitingBatches = 64
+const maxPendingBatches = 64
 
 // appender pipelines appends to a segment.
 type appender struct {
 	seg     *segment.Segment
-	answers chan error
+	results chan error
 	waiting int
 	err     error
 }
 
 func (a *appender) add(b []byte) error {
-	if err := a.wait(waitingBatches - 1); err != nil {
+	if err := a.wait(maxPendingBatches - 1); err != nil {
 		return err
 	}
-	if err := a.seg.Append(bytes.Clone(b), func(err error) { a.answers <- err }); err != nil {
+	if err := a.seg.Append(bytes.Clone(b), func(err error) { a.results <- err }); err != nil {
 		return err
 	}
 	a.waiting++
@@ -300,7 +300,7 @@ func (a *appender) add(b []byte) error {
 // wait blocks until at most n appends are in flight, and returns the errors so far.
 func (a *appender) wait(n int) error {
 	for ; a.waiting > n; a.waiting-- {
-		a.err = errors.Join(a.err, <-a.answers)
+		a.err = errors.Join(a.err, <-a.results)
 	}
 	return a.err
 }

@@ -30,7 +30,7 @@ func (c *cluster) restored(dir *backup.Dir) *client.Client {
 }
 
 // After a restore, settled records stay settled, delayed records are delivered, and dead letters are kept.
-func TestAQueueGoesOnWithAllThatItHas(t *testing.T) {
+func TestRestoreKeepsQueueState(t *testing.T) {
 	c := newCluster(t)
 	for _, value := range []string{"done", "dead", "later", "new"} {
 		if _, err := c.Produce(t.Context(), "orders", record.Record{Value: []byte(value)}); err != nil {
@@ -50,7 +50,7 @@ func TestAQueueGoesOnWithAllThatItHas(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	dir := backup.In(faultfs.New(faultfs.Config{}), "/b")
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
 	if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
 		t.Fatal(err)
 	}
@@ -86,10 +86,10 @@ func TestAQueueGoesOnWithAllThatItHas(t *testing.T) {
 }
 
 // Age-based retention must not delete the records of an old backup when the restored cluster starts.
-func TestNoRetentionTakesWhatIsRestored(t *testing.T) {
+func TestRetentionDoesNotDeleteRestoredRecords(t *testing.T) {
 	c := newCluster(t)
 	c.produce(1)
-	dir := backup.In(faultfs.New(faultfs.Config{}), "/b")
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
 	if _, err := c.AlterTopic(t.Context(), "orders", map[string]string{"retention-age": "7d"}); err != nil {
 		t.Fatal(err)
 	}
@@ -115,13 +115,13 @@ func TestNoRetentionTakesWhatIsRestored(t *testing.T) {
 
 // Cursors and versions issued after the backup must not be mistaken for positions of new records in the
 // restored cluster.
-func TestWhatCameAfterABackupMeansNothingElse(t *testing.T) {
+func TestCursorsFromAfterBackupAreNotMisread(t *testing.T) {
 	c := newCluster(t)
 	c.produce(5)
 	if _, err := c.CreateTopic(t.Context(), "cache", client.TopicConfig{Type: "cache"}); err != nil {
 		t.Fatal(err)
 	}
-	dir := backup.In(faultfs.New(faultfs.Config{}), "/b")
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
 	if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
 		t.Fatal(err)
 	}
@@ -163,9 +163,9 @@ func TestWhatCameAfterABackupMeansNothingElse(t *testing.T) {
 }
 
 // A broker whose disk was rolled back reuses segment IDs that the backups already have for other data.
-func TestAClusterThatWasSetBackIsRefused(t *testing.T) {
+func TestRolledBackClusterIsRejected(t *testing.T) {
 	c := newCluster(t)
-	dir := backup.In(faultfs.New(faultfs.Config{}), "/b")
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
 	create := func() error {
 		c.produce(1)
 		_, err := dir.Create(t.Context(), c, backup.Config{})

@@ -95,7 +95,7 @@ func (w *walker) batches(r io.Reader, f func(b []byte) error) error {
 
 var (
 	// errStopWalk is returned by a callback to stop reading early.
-	errEnough = errors.New("all that is wanted is read")
+	errStopWalk = errors.New("all that is wanted is read")
 	// errIncomplete means that a file holds only a prefix of its segment.
 	errIncomplete = errors.New("it ends before the segment does")
 )
@@ -117,10 +117,10 @@ func (d *Dir) read(g *catalog.SealedSegment, f func(b []byte) error) error {
 		if err := f(b); err != nil || w.end < g.End {
 			return err
 		}
-		return errEnough
+		return errStopWalk
 	})
 	switch {
-	case err != nil && !errors.Is(err, errEnough):
+	case err != nil && !errors.Is(err, errStopWalk):
 		return fmt.Errorf("%s, behind byte %d: %w", path, w.bytes, err)
 	case w.end < g.End:
 		return fmt.Errorf("%s: %w", path, errIncomplete)
@@ -133,12 +133,12 @@ func (d *Dir) read(g *catalog.SealedSegment, f func(b []byte) error) error {
 // validPrefix returns a walker positioned after the last intact batch of file, up to end. A damaged or torn
 // tail is not an error, since it will be copied again. It returns errChain if the file belongs to another
 // segment.
-func begun(g *catalog.OpenSegment, end ident.Offset, file io.Reader) (walker, error) {
+func validPrefix(g *catalog.OpenSegment, end ident.Offset, file io.Reader) (walker, error) {
 	w := walk(g)
 	whole := w
 	err := w.batches(file, func([]byte) error {
 		if w.end > end {
-			return errEnough
+			return errStopWalk
 		}
 		whole = w
 		return nil

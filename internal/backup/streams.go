@@ -36,7 +36,7 @@ type streamIndex struct {
 }
 
 // indexStreams reads a log of the backup and finds its streams. Only a log with a key index can have any.
-func (r *copying) indexStreams(ctx context.Context, t *catalog.Topic) (*streamIndex, error) {
+func (r *topicRestore) indexStreams(ctx context.Context, t *catalog.Topic) (*streamIndex, error) {
 	x := &streamIndex{durable: map[string]*durablestream.Stream{}, redis: map[string]bool{}, positions: map[string]*positionMap{}}
 	if !t.Settings.KeyIndex {
 		return x, nil
@@ -126,7 +126,7 @@ func (x *streamIndex) relocate(ctx context.Context, c *client.Client, topic stri
 		return nil, err
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(keysAtOnce)
+	group.SetLimit(maxConcurrentKeys)
 	for _, name := range slices.Sorted(maps.Keys(x.durable)) {
 		state, complete := x.translate(x.durable[name])
 		if !complete && !state.Deleted {
@@ -216,7 +216,7 @@ func (x *streamIndex) translateOrigin(s *durablestream.Stream) durablestream.Off
 		return durablestream.Offset{}
 	}
 	source := x.durable[s.Asked.From]
-	if source == nil || !s.Forks(source) {
+	if source == nil || !s.IsForkOf(source) {
 		return durablestream.Offset{}
 	}
 	begin, _ := x.positions[source.Name].find(s.Origin)

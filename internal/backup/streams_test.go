@@ -17,11 +17,11 @@ import (
 // reimport backs the broker up, deletes a topic and restores it into the running broker.
 func reimport(t *testing.T, c *client.Client, topic string) backup.Copy {
 	t.Helper()
-	dir := backup.In(newDisk(), "/b")
+	dir := backup.NewDir(newDisk(), "/b")
 	_, err := dir.Create(t.Context(), c, backup.Config{})
 	must(t, err)
 	must(t, c.DeleteTopic(t.Context(), topic))
-	done, err := dir.RestoreTopics(t.Context(), backup.Into{Client: c, Topic: "default/default/" + topic})
+	done, err := dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c, Topic: "default/default/" + topic})
 	must(t, err)
 	return done.Topics[0]
 }
@@ -144,14 +144,14 @@ func TestRestoreIntoRunningBrokerKeepsRedisEntryIDs(t *testing.T) {
 	from.redis("XADD events * n last")
 	from.redis("XGROUP CREATE events workers 0")
 	from.redis("XREADGROUP GROUP workers ada COUNT 2 STREAMS events >")
-	dir := backup.In(newDisk(), "/b")
+	dir := backup.NewDir(newDisk(), "/b")
 	_, err = dir.Create(t.Context(), c, backup.Config{})
 	must(t, err)
 
 	to := serve(t, newDisk(), false, time.Hour)
 	c = dial(t, to.nativeAddr)
 	must(t, c.DeleteTopic(t.Context(), "redis.streams"))
-	_, err = dir.RestoreTopics(t.Context(), backup.Into{Client: c, Topic: "redis.streams"})
+	_, err = dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c, Topic: "redis.streams"})
 	must(t, err)
 	for _, command := range []string{"XRANGE events - +", "XPENDING events workers", "XREADGROUP GROUP workers bob STREAMS events >"} {
 		if got, want := to.redis(command), from.redis(command); got != want {
@@ -164,14 +164,14 @@ func TestRestoreFillsEmptyRedisTopics(t *testing.T) {
 	from := serve(t, newDisk(), false, 0)
 	from.redis("SET colour blue")
 	from.redis("XADD events 1-1 n first")
-	dir := backup.In(newDisk(), "/b")
+	dir := backup.NewDir(newDisk(), "/b")
 	_, err := dir.Create(t.Context(), dial(t, from.nativeAddr), backup.Config{})
 	must(t, err)
 
 	to := serve(t, newDisk(), false, 0)
 	to.redis("XLEN events") // the server has its topics, and has seen the stream missing
 	for range 2 {           // the second restore finds records, and leaves the topics alone
-		_, err = dir.RestoreTopics(t.Context(), backup.Into{Client: dial(t, to.nativeAddr)})
+		_, err = dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: dial(t, to.nativeAddr)})
 		must(t, err)
 		for _, command := range []string{"GET colour", "XRANGE events - +"} {
 			if got, want := to.redis(command), from.redis(command); got != want {

@@ -18,7 +18,7 @@ import (
 )
 
 // TopicTarget specifies the topics to restore into a running cluster.
-type Into struct {
+type TopicTarget struct {
 	// Client is connected to the target cluster.
 	Client *client.Client
 	// Backup is the name of the backup. Default: the newest.
@@ -59,7 +59,7 @@ type Copies struct {
 
 // RestoreTopics creates topics in a running cluster and writes the backup's data to them. A topic that cannot
 // be completed is deleted. After an error, done lists the topics that were completed.
-func (d *Dir) RestoreTopics(ctx context.Context, to Into) (done Copies, err error) {
+func (d *Dir) RestoreTopics(ctx context.Context, to TopicTarget) (done Copies, err error) {
 	a, state, err := d.pick(to.Backup)
 	if err != nil {
 		return done, err
@@ -74,7 +74,7 @@ func (d *Dir) RestoreTopics(ctx context.Context, to Into) (done Copies, err erro
 	if len(topics) == 0 && to.Topic != "" {
 		return done, status.New(status.TopicNotFound, "the backup has no topic %q", to.Topic)
 	}
-	r := &copying{Dir: d, to: to, about: &a}
+	r := &topicRestore{Dir: d, to: to, about: &a}
 	if r.pending, done.Deleted, err = d.beginRestore(ctx, to.Client); err != nil {
 		return done, err
 	}
@@ -84,7 +84,7 @@ func (d *Dir) RestoreTopics(ctx context.Context, to Into) (done Copies, err erro
 		r.all += topicBytes(t)
 	}
 	for _, t := range topics {
-		c, err := r.topic(ctx, t)
+		c, err := r.restoreTopic(ctx, t)
 		if err != nil {
 			return done, fmt.Errorf("topic %s: %w", t.Name.Short(), err)
 		}
@@ -103,18 +103,18 @@ func topicBytes(t *catalog.Topic) (n uint64) {
 }
 
 // topicRestore holds the state of one call to RestoreTopics.
-type copying struct {
+type topicRestore struct {
 	*Dir
-	to      Into
-	about   *About
-	pending *pending
-	pace    pace
+	to      TopicTarget
+	about   *Summary
+	pending *pendingRestores
+	pace    pacer
 	done    uint64
 	all     uint64
 }
 
 // restoreTopic creates and fills one topic.
-func (r *copying) topic(ctx context.Context, t *catalog.Topic) (c Copy, err error) {
+func (r *topicRestore) restoreTopic(ctx context.Context, t *catalog.Topic) (c Copy, err error) {
 	c = Copy{Topic: t.Name.Short(), As: t.Name.Short(), Type: t.Type.String()}
 	if r.to.As != "" {
 		c.As = r.to.As
@@ -132,7 +132,7 @@ func (r *copying) topic(ctx context.Context, t *catalog.Topic) (c Copy, err erro
 		err = r.fill(ctx, t, &c)
 	}
 	if err == nil {
-		err = r.settle(ctx, t, made)
+		err = r.applyFinalSettings(ctx, t, made)
 	}
 	if err != nil {
 		return c, errors.Join(err, r.discard(ctx, made))
@@ -140,16 +140,16 @@ func (r *copying) topic(ctx context.Context, t *catalog.Topic) (c Copy, err erro
 	return c, r.pending.end(made.ID)
 }
 
-func (r *copying) fill(ctx context.Context, t *catalog.Topic, c *Copy) (err error) {
+func (r *topicRestore) fill(ctx context.Context, t *catalog.Topic, c *Copy) (err error) {
 	if t.Type != catalog.Log {
-		c.Records, err = r.keys(ctx, t, c.As)
+		c.Records, err = r.restoreKeys(ctx, t, c.As)
 		return err
 	}
 	streams, err := r.indexStreams(ctx, t)
 	if err != nil {
 		return err
 	}
-	if c.Records, err = r.log(ctx, t, c.As, streams); err != nil {
+	if c.Records, err = r.restoreLog(ctx, t, c.As, streams); err != nil {
 		return err
 	}
 	c.Streams = len(streams.durable)
@@ -158,7 +158,7 @@ func (r *copying) fill(ctx context.Context, t *catalog.Topic, c *Copy) (err erro
 }
 
 // discard deletes an incomplete topic, even if ctx is canceled.
-func (r *copying) discard(ctx context.Context, made client.Topic) error {
+func (r *topicRestore) discard(ctx context.Context, made client.Topic) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
 	if err := r.to.Client.DeleteTopic(ctx, made.Name); err != nil {
@@ -170,12 +170,12 @@ func (r *copying) discard(ctx context.Context, made client.Topic) error {
 // temporarySettings apply to a topic while it is being restored. Deduplication is off because a message ID may
 // occur in the log more than once, and the value size limit is raised because old values may exceed the current
 // one. Retention is off because Durable Streams are read back afterwards.
-var meanwhile = map[string]string{"duplicate-window": "0", "retention-bytes": "0", "retention-age": "0", "max-value-bytes": fmt.Sprint(record.MaxValueBound)}
+var temporarySettings = map[string]string{"duplicate-window": "0", "retention-bytes": "0", "retention-age": "0", "max-value-bytes": fmt.Sprint(record.MaxValueBound)}
 
 // create creates the target topic. Settings that the cluster cannot satisfy are relaxed and added to c.Later.
-func (r *copying) create(ctx context.Context, t *catalog.Topic, c *Copy) (client.Topic, error) {
-	settings := changed(t.Settings)
-	for name, value := range meanwhile {
+func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (client.Topic, error) {
+	settings := nonDefaultSettings(t.Settings)
+	for name, value := range temporarySettings {
 		if name != "duplicate-window" || t.Type == catalog.Log {
 			settings[name] = value
 		}
@@ -203,7 +203,7 @@ var redisTopics = []string{redis.StringTopic, redis.StreamTopic, redis.MessageTo
 
 // adoptEmpty gives the settings to an existing Redis topic that has no records, so that it can be filled.
 // For any other topic it returns exists.
-func (r *copying) adoptEmpty(ctx context.Context, t *catalog.Topic, name string, settings map[string]string, exists error) (client.Topic, error) {
+func (r *topicRestore) adoptEmpty(ctx context.Context, t *catalog.Topic, name string, settings map[string]string, exists error) (client.Topic, error) {
 	if !slices.Contains(redisTopics, name) {
 		return client.Topic{}, exists
 	}
@@ -228,16 +228,16 @@ func (r *copying) adoptEmpty(ctx context.Context, t *catalog.Topic, name string,
 }
 
 // nonDefaultSettings returns the settings in s that differ from the defaults.
-func changed(s catalog.Settings) map[string]string {
+func nonDefaultSettings(s catalog.Settings) map[string]string {
 	values, usual := s.Values(), catalog.DefaultSettings().Values()
 	maps.DeleteFunc(values, func(name, value string) bool { return usual[name] == value })
 	return values
 }
 
 // applyFinalSettings replaces the temporary settings with the topic's own.
-func (r *copying) settle(ctx context.Context, t *catalog.Topic, made client.Topic) error {
+func (r *topicRestore) applyFinalSettings(ctx context.Context, t *catalog.Topic, made client.Topic) error {
 	changes, own := map[string]string{}, t.Settings.Values()
-	for name := range meanwhile {
+	for name := range temporarySettings {
 		if made.Settings[name] != own[name] {
 			changes[name] = own[name]
 		}
@@ -249,21 +249,21 @@ func (r *copying) settle(ctx context.Context, t *catalog.Topic, made client.Topi
 	return err
 }
 
-func (r *copying) progress(bytes uint64) {
+func (r *topicRestore) progress(bytes uint64) {
 	if r.done += bytes; r.to.Progress != nil {
 		r.to.Progress(r.done, r.all)
 	}
 }
 
 // restoreLog appends the records of t to the topic as, and returns their number.
-func (r *copying) log(ctx context.Context, t *catalog.Topic, as string, streams *streamIndex) (records uint64, err error) {
+func (r *topicRestore) restoreLog(ctx context.Context, t *catalog.Topic, as string, streams *streamIndex) (records uint64, err error) {
 	p := r.to.Client.NewProducer(as)
-	var failed failure // later errors are consequences of the first
+	var failed firstError // later errors are consequences of the first
 	for b, err := range r.records(r.about, t) {
-		failed.note(err)
+		failed.set(err)
 		for failed.get() == nil && b.Next() {
 			rec := streams.copy(b.Record().Shared(), keytable.VersionOf(b.Header(), b.Record()))
-			failed.note(p.Send(ctx, rec, failed.note))
+			failed.set(p.Send(ctx, rec, failed.set))
 			records++
 		}
 		if failed.get() != nil {
@@ -271,20 +271,20 @@ func (r *copying) log(ctx context.Context, t *catalog.Topic, as string, streams 
 		}
 		size := b.Header().Size
 		r.progress(uint64(size))
-		failed.note(b.Err())
-		failed.note(r.pace.wait(ctx, int(size)))
+		failed.set(b.Err())
+		failed.set(r.pace.wait(ctx, int(size)))
 	}
-	failed.note(p.Close(ctx))
+	failed.set(p.Close(ctx))
 	return records, failed.get()
 }
 
 // firstError stores the first non-nil error. It is safe for concurrent use.
-type failure struct {
+type firstError struct {
 	mu  sync.Mutex
 	err error
 }
 
-func (f *failure) note(err error) {
+func (f *firstError) set(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.err == nil {
@@ -292,7 +292,7 @@ func (f *failure) note(err error) {
 	}
 }
 
-func (f *failure) get() error {
+func (f *firstError) get() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.err

@@ -30,7 +30,7 @@ func (c *cluster) topics() (names []string) {
 }
 
 // The records of a topic that was split and merged are restored in append order, with all their fields.
-func TestATopicIsRestoredInItsOrder(t *testing.T) {
+func TestTopicIsRestoredInAppendOrder(t *testing.T) {
 	c := newCluster(t)
 	var want []record.Record
 	for i := range 60 {
@@ -54,11 +54,11 @@ func TestATopicIsRestoredInItsOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	dir := backup.In(faultfs.New(faultfs.Config{}), "/b")
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
 	if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
 		t.Fatal(err)
 	}
-	done, err := dir.RestoreTopics(t.Context(), backup.Into{Client: c.Client, Topic: "orders", As: "again"})
+	done, err := dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c.Client, Topic: "orders", As: "again"})
 	if err != nil || len(done.Topics) != 1 || done.Topics[0].Records != 60 {
 		t.Fatalf("%+v, %v", done, err)
 	}
@@ -82,17 +82,17 @@ func TestATopicIsRestoredInItsOrder(t *testing.T) {
 }
 
 // A topic that cannot be completed is deleted. One left by a killed process is deleted by the next restore.
-func TestNoTopicIsLeftIncomplete(t *testing.T) {
+func TestIncompleteTopicIsDeleted(t *testing.T) {
 	c := newCluster(t)
 	c.produce(8)
 	disk := faultfs.New(faultfs.Config{})
-	dir := backup.In(disk, "/b")
+	dir := backup.NewDir(disk, "/b")
 	if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cut := context.WithCancelCause(t.Context())
 	enough := errors.New("enough")
-	into := backup.Into{Client: c.Client, Topic: "orders", As: "again", Progress: func(_, _ uint64) { cut(enough) }}
+	into := backup.TopicTarget{Client: c.Client, Topic: "orders", As: "again", Progress: func(_, _ uint64) { cut(enough) }}
 	if _, err := dir.RestoreTopics(ctx, into); err == nil {
 		t.Fatal("it does not notice that it is cut off")
 	}

@@ -28,7 +28,7 @@ type Problem struct {
 }
 
 // segmentUse is one backup's reference to a segment.
-type use struct {
+type segmentUse struct {
 	backup, topic string
 	segment       *catalog.SealedSegment
 }
@@ -43,11 +43,11 @@ func (d *Dir) Verify(ctx context.Context, name string, progress func(done, all u
 			return Verified{}, err
 		}
 		if len(names) == 0 {
-			return Verified{}, d.none()
+			return Verified{}, d.errNoBackups()
 		}
 	}
 	v := Verified{Backups: len(names)}
-	uses, all := map[ident.SegmentID][]use{}, uint64(0)
+	uses, all := map[ident.SegmentID][]segmentUse{}, uint64(0)
 	for _, name := range names {
 		a, state, err := d.load(name)
 		if err != nil {
@@ -56,18 +56,18 @@ func (d *Dir) Verify(ctx context.Context, name string, progress func(done, all u
 		}
 		for g := range allSegments(state) {
 			has, _ := a.stored(g.SealedSegment)
-			uses[g.ID] = append(uses[g.ID], use{name, g.topic.Name.Short(), has})
+			uses[g.ID] = append(uses[g.ID], segmentUse{name, g.topic.Name.Short(), has})
 		}
 	}
 	for _, list := range uses {
-		all += slices.MaxFunc(list, shorter).segment.Bytes
+		all += slices.MaxFunc(list, compareEnds).segment.Bytes
 	}
 	for _, id := range slices.Sorted(maps.Keys(uses)) {
 		if err := ctx.Err(); err != nil {
 			return v, err
 		}
 		list := uses[id]
-		slices.SortFunc(list, shorter)
+		slices.SortFunc(list, compareEnds)
 		v.Segments++
 		v.Bytes += list[len(list)-1].segment.Bytes
 		v.Problems = append(v.Problems, d.check(list)...)
@@ -78,11 +78,11 @@ func (d *Dir) Verify(ctx context.Context, name string, progress func(done, all u
 	return v, nil
 }
 
-func shorter(a, b use) int { return cmp.Compare(a.segment.End, b.segment.End) }
+func compareEnds(a, b segmentUse) int { return cmp.Compare(a.segment.End, b.segment.End) }
 
 // check verifies a segment's file for all backups that reference it, in a single pass. uses must be sorted by
 // end offset.
-func (d *Dir) check(uses []use) (bad []Problem) {
+func (d *Dir) check(uses []segmentUse) (bad []Problem) {
 	err := d.read(uses[len(uses)-1].segment, func(b []byte) error {
 		h, err := batch.ParseHeader(b)
 		for err == nil && len(uses) > 0 && h.End() >= uses[0].segment.End {

@@ -12,10 +12,10 @@ import (
 
 // Two backups share a segment file, and the older one needs only a prefix of it. With Reread, damaged data that
 // the cluster still has is copied again.
-func TestDamageIsThatOfTheBackupsWhichNeedIt(t *testing.T) {
+func TestDamageIsReportedOnlyForAffectedBackups(t *testing.T) {
 	c := newCluster(t)
 	disk := faultfs.New(faultfs.Config{})
-	dir := backup.In(disk, "/b")
+	dir := backup.NewDir(disk, "/b")
 	var made []backup.Created
 	for range 2 {
 		c.produce(1)

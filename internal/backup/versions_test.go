@@ -57,7 +57,7 @@ func TestVersionFromAfterBackupBeginsWithGap(t *testing.T) {
 			kept := []string{"kept0", "kept1", "kept2", "kept3"}
 			write(kept...)
 			events.before(c)
-			dir := backup.In(faultfs.New(faultfs.Config{}), "/b")
+			dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
 			if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
 				t.Fatal(err)
 			}

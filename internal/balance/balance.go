@@ -25,27 +25,27 @@ import (
 // Durations, measured in sampling intervals. A range is split after busySamples consecutive busy samples, and
 // merged after quietSamples consecutive quiet ones.
 const (
-	busyLooks  = 2
-	quietLooks = 60
+	busySamples  = 2
+	quietSamples = 60
 	// splitRetrySamples is the interval between attempts to split a busy or large range, which fail while one
 	// hot key carries the load.
-	sampleLooks = 12
+	splitRetrySamples = 12
 	// scanSamples is the interval between scans for topics that were split for load but are not tracked by this
 	// process.
-	searchLooks = 60
+	scanSamples = 60
 	// cooldownSamples is the minimum interval between attempts to move the leader of a range.
-	restLooks = 12
+	cooldownSamples = 12
 )
 
 // changeTimeout limits a split, merge or leadership transfer.
-const changeLimit = 10 * time.Second
+const changeTimeout = 10 * time.Second
 
 // level is the feature level from which the catalog records which splits were made for load.
 const level = 2
 
 // Config configures a Balancer.
 type Config struct {
-	Topics  *topics.Base
+	Topics  *topics.Manager
 	Members *membership.Members
 	Self    ident.StoreID
 	// Interval is the sampling interval.
@@ -56,13 +56,13 @@ type Config struct {
 
 // Balancer splits, merges and moves the ranges that one broker leads.
 type Balancer struct {
-	cfg   Config
-	looks int
+	cfg     Config
+	samples int
 	// topics holds the tracked topics: those with write load or with ranges that may be merged.
 	topics map[*topics.Topic]struct{}
 	loads  map[ident.RangeID]reconcile.Load
 	// cooldown holds the number of samples for which each range's leader must not move.
-	rest map[ident.RangeID]int
+	cooldown map[ident.RangeID]int
 
 	changes *prometheus.CounterVec
 	hot     prometheus.Gauge
@@ -71,7 +71,7 @@ type Balancer struct {
 // New returns a Balancer and registers its metrics. Call Run to start it.
 func New(cfg Config) *Balancer {
 	b := &Balancer{
-		cfg: cfg, topics: map[*topics.Topic]struct{}{}, loads: map[ident.RangeID]reconcile.Load{}, rest: map[ident.RangeID]int{},
+		cfg: cfg, topics: map[*topics.Topic]struct{}{}, loads: map[ident.RangeID]reconcile.Load{}, cooldown: map[ident.RangeID]int{},
 		changes: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "quire_balance_total", Help: "What was done about the load of ranges: split, merge, and leader for a range that another node leads since.",
 		}, []string{"change"}),
@@ -93,19 +93,19 @@ func (b *Balancer) Run(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		b.look(ctx)
+		b.tick(ctx)
 	}
 }
 
 // ledRange is a range that this broker leads, with its neighbour and its load.
-type led struct {
+type ledRange struct {
 	topic *topics.Topic
 	// r is the range, and before is its lower neighbour in the keyspace, or nil for the first range.
 	r, before *topics.Range
 	load      reconcile.Load
 }
 
-func (b *Balancer) look(ctx context.Context) {
+func (b *Balancer) tick(ctx context.Context) {
 	list := b.measure()
 	total, hot := uint64(0), 0
 	for _, l := range list {
@@ -116,11 +116,11 @@ func (b *Balancer) look(ctx context.Context) {
 	for _, l := range list {
 		switch {
 		case l.topic.Info().Name.IsInternal() || b.cfg.Topics.Level() < level:
-		case l.load.Busy >= busyLooks:
-			changed = (l.load.Busy-busyLooks)%sampleLooks == 0 && b.split(ctx, l, "much is written to it") || changed
-		case b.looks%sampleLooks == 0 && l.load.Rate > 0 && reconcile.Large(&l.topic.Info().Settings, l.r.Catalog()):
+		case l.load.Busy >= busySamples:
+			changed = (l.load.Busy-busySamples)%splitRetrySamples == 0 && b.split(ctx, l, "much is written to it") || changed
+		case b.samples%splitRetrySamples == 0 && l.load.Rate > 0 && reconcile.Large(&l.topic.Info().Settings, l.r.Catalog()):
 			changed = b.split(ctx, l, "it is large") || changed
-		case l.load.Quiet >= quietLooks && !reconcile.Full(l.topic.Info()):
+		case l.load.Quiet >= quietSamples && !reconcile.TooLargeToMerge(l.topic.Info()):
 			changed = b.merge(ctx, l) || changed
 		}
 		if l.r.Load().HotKey != nil {
@@ -135,18 +135,18 @@ func (b *Balancer) look(ctx context.Context) {
 
 // trackTopics starts tracking the topics that were recently written, and periodically those that were split for
 // load. Other topics are not tracked, so an idle topic costs nothing.
-func (b *Balancer) find() {
-	for _, t := range b.cfg.Topics.Written() {
+func (b *Balancer) trackTopics() {
+	for _, t := range b.cfg.Topics.DrainWrittenTopics() {
 		b.topics[t] = struct{}{}
 	}
-	if b.looks%searchLooks == 0 {
-		for _, t := range b.cfg.Topics.Served() {
+	if b.samples%scanSamples == 0 {
+		for _, t := range b.cfg.Topics.AllTopics() {
 			if splitByLoad(t) {
 				b.topics[t] = struct{}{}
 			}
 		}
 	}
-	b.looks++
+	b.samples++
 }
 
 func splitByLoad(t *topics.Topic) bool {
@@ -155,17 +155,17 @@ func splitByLoad(t *topics.Topic) bool {
 
 // measure samples the ranges that this broker leads in the tracked topics, and stops tracking idle or deleted
 // topics.
-func (b *Balancer) measure() (list []led) {
-	b.find()
+func (b *Balancer) measure() (list []ledRange) {
+	b.trackTopics()
 	now, seen := time.Duration(b.cfg.Topics.Elapsed()), make(map[ident.RangeID]reconcile.Load, len(b.loads))
 	for t := range b.topics {
 		rate, ranges, busy := t.Info().Settings.SplitRate, t.ActiveRanges(), splitByLoad(t)
 		var before *topics.Range
 		for _, r := range ranges {
-			written := r.Written()
+			written := r.WrittenBytes()
 			last, watched := b.loads[r.ID()]
-			if r.Elsewhere().IsZero() {
-				l := led{topic: t, r: r, before: before, load: last.Next(now, written, rate)}
+			if r.RemoteLeader().IsZero() {
+				l := ledRange{topic: t, r: r, before: before, load: last.Next(now, written, rate)}
 				seen[r.ID()] = l.load
 				known := r.Load()
 				if known.Rate = l.load.Rate; l.load.Busy == 0 {
@@ -184,9 +184,9 @@ func (b *Balancer) measure() (list []led) {
 		}
 	}
 	b.loads = seen
-	for id, n := range b.rest {
-		if b.rest[id] = n - 1; n <= 1 {
-			delete(b.rest, id)
+	for id, n := range b.cooldown {
+		if b.cooldown[id] = n - 1; n <= 1 {
+			delete(b.cooldown, id)
 		}
 	}
 	return list
@@ -194,17 +194,17 @@ func (b *Balancer) measure() (list []led) {
 
 // maxRanges returns the number of ranges at which automatic splitting stops. More ranges than the cluster can
 // write in parallel would only add overhead.
-func (b *Balancer) most() int {
+func (b *Balancer) maxRanges() int {
 	return max(2, runtime.GOMAXPROCS(0)/4) * max(1, reconcile.Remaining(b.cfg.Topics.Nodes()))
 }
 
 // split tries to split the range and reports whether it did.
-func (b *Balancer) split(ctx context.Context, l led, why string) bool {
+func (b *Balancer) split(ctx context.Context, l ledRange, why string) bool {
 	info := l.topic.Info()
-	if info.ActiveRanges() >= b.most() || info.RoomToSplit() != nil {
+	if info.ActiveRanges() >= b.maxRanges() || info.CheckCanSplit() != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeLimit)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	key, percent, err := l.topic.SplitByLoad(ctx, l.r)
 	switch {
@@ -217,42 +217,42 @@ func (b *Balancer) split(ctx context.Context, l led, why string) bool {
 		}
 		return false
 	}
-	b.done("split", "a range was split, since "+why, l)
+	b.recordChange("split", "a range was split, since "+why, l)
 	return true
 }
 
 // merge tries to merge the range with its lower neighbour and reports whether it did.
-func (b *Balancer) merge(ctx context.Context, l led) bool {
+func (b *Balancer) merge(ctx context.Context, l ledRange) bool {
 	if l.before == nil || !l.r.Catalog().ByLoad {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeLimit)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	id := l.before.ID()
-	if !l.before.Elsewhere().IsZero() {
-		if l.before.Ask(ctx) != nil {
+	if !l.before.RemoteLeader().IsZero() {
+		if l.before.RefreshLoad(ctx) != nil {
 			return false // retry at the next sample
 		}
-		b.loads[id] = b.loads[id].Next(time.Duration(b.cfg.Topics.Elapsed()), l.before.Written(), l.topic.Info().Settings.SplitRate)
+		b.loads[id] = b.loads[id].Next(time.Duration(b.cfg.Topics.Elapsed()), l.before.WrittenBytes(), l.topic.Info().Settings.SplitRate)
 	}
-	if b.loads[id].Quiet < quietLooks {
+	if b.loads[id].Quiet < quietSamples {
 		return false
 	}
 	if err := l.topic.MergeWithNext(ctx, l.before); err != nil {
 		b.cfg.Log.Warn("a range that was split for its load is not merged yet", "topic", l.topic.Name(), "range", l.r.ID(), "err", err)
 		return false
 	}
-	b.done("merge", "a range was merged again, since little is written to it", l)
+	b.recordChange("merge", "a range was merged again, since little is written to it", l)
 	return true
 }
 
 // relieve transfers the leadership of one range if this node is much busier than another.
-func (b *Balancer) relieve(ctx context.Context, list []led) {
-	candidates := make([]reconcile.Led, 0, len(list))
-	ranges := map[ident.RangeID]led{}
+func (b *Balancer) relieve(ctx context.Context, list []ledRange) {
+	candidates := make([]reconcile.RangeLoad, 0, len(list))
+	ranges := map[ident.RangeID]ledRange{}
 	for _, l := range list {
 		ranges[l.r.ID()] = l
-		candidates = append(candidates, reconcile.Led{Range: l.r.Catalog(), Rate: l.load.Rate, Rests: b.rest[l.r.ID()] > 0 || l.topic.Info().Name.IsInternal()})
+		candidates = append(candidates, reconcile.RangeLoad{Range: l.r.Catalog(), Rate: l.load.Rate, Pinned: b.cooldown[l.r.ID()] > 0 || l.topic.Info().Name.IsInternal()})
 	}
 	m := b.cfg.Members
 	usable := func(s ident.StoreID) bool { return m.Alive(s) && !m.Full(s) }
@@ -260,19 +260,19 @@ func (b *Balancer) relieve(ctx context.Context, list []led) {
 	if !ok {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeLimit)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	l := ranges[cr.ID]
-	b.rest[cr.ID] = restLooks
-	if err := l.r.HandOver(ctx, to); err != nil {
+	b.cooldown[cr.ID] = cooldownSamples
+	if err := l.r.TransferLeadership(ctx, to); err != nil {
 		b.cfg.Log.Warn("a range is not handed over", "topic", l.topic.Name(), "range", cr.ID, "err", err)
 		return
 	}
 	m.SetLoad(to.Store, m.Load(to.Store)+l.load.Rate) // an estimate until the target reports its own load
-	b.done("leader", "another node leads a range, since this one has more to do", l, "node", membership.NameOf(b.cfg.Topics.Nodes(), to.Store))
+	b.recordChange("leader", "another node leads a range, since this one has more to do", l, "node", membership.NameOf(b.cfg.Topics.Nodes(), to.Store))
 }
 
-func (b *Balancer) done(change, what string, l led, more ...any) {
+func (b *Balancer) recordChange(change, what string, l ledRange, more ...any) {
 	b.changes.WithLabelValues(change).Inc()
 	b.cfg.Log.Info(what, append([]any{"topic", l.topic.Name(), "range", l.r.ID(), "bytes_per_second", l.load.Rate}, more...)...)
 }

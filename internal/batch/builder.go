@@ -42,12 +42,12 @@ func NewBuilder(o Options) *Builder {
 }
 
 // maxPooledBytes is the largest buffer that a pooled Builder may retain.
-const keptBytes = 256 << 10
+const maxPooledBytes = 256 << 10
 
 var builders = sync.Pool{New: func() any { return new(Builder) }}
 
 // Acquire is like NewBuilder, but reuses a pooled Builder. Call Release when done.
-func Borrow(o Options) *Builder {
+func Acquire(o Options) *Builder {
 	b := builders.Get().(*Builder)
 	b.Reset(o)
 	return b
@@ -55,7 +55,7 @@ func Borrow(o Options) *Builder {
 
 // Release returns the Builder to the pool. It must not be used afterwards.
 func (b *Builder) Release() {
-	if cap(b.raw) <= keptBytes {
+	if cap(b.raw) <= maxPooledBytes {
 		builders.Put(b)
 	}
 }
@@ -83,7 +83,7 @@ func (b *Builder) clear() {
 // producer that fills many batches in turn would incur a cache miss for each record.
 const stageBytes = 4 << 10
 
-func (b *Builder) moveOn() { b.raw, b.stage = append(b.raw, b.stage...), b.stage[:0] }
+func (b *Builder) flushStage() { b.raw, b.stage = append(b.raw, b.stage...), b.stage[:0] }
 
 // Count returns the number of records added since the last Finish.
 func (b *Builder) Count() int { return b.count }
@@ -115,22 +115,22 @@ func (b *Builder) AddView(v *View) error {
 // Add copies a record into the batch. On error the batch is unchanged. After ErrFull the record can be added
 // following a Finish; ErrRecordTooLarge and ErrMalformed are permanent.
 func (b *Builder) Add(r *Record) error {
-	if err := r.form(b.opts.Kind); err != nil {
+	if err := r.checkEncodable(b.opts.Kind); err != nil {
 		return err
 	}
-	if err := r.limits(b.opts.MaxValue); err != nil {
+	if err := r.checkLimits(b.opts.MaxValue); err != nil {
 		return err
 	}
-	if err := b.follow(r); err != nil {
+	if err := b.prepareDeltas(r); err != nil {
 		return err
 	}
 	size := b.enc.size(r)
 	whole := uvarintLen(uint64(size)) + size
 	if b.count == MaxRecords || b.Size()+whole > MaxSize {
-		return b.noRoom(whole)
+		return b.sizeError(whole)
 	}
 	if len(b.stage)+whole > stageBytes {
-		b.moveOn()
+		b.flushStage()
 	}
 	into := &b.stage
 	if whole > stageBytes {
@@ -144,7 +144,7 @@ func (b *Builder) Add(r *Record) error {
 
 // prepareDeltas sets the bases against which r's time and sequence number are encoded, and checks that sequence
 // numbers increase.
-func (b *Builder) follow(r *Record) error {
+func (b *Builder) prepareDeltas(r *Record) error {
 	switch {
 	case b.count == 0:
 		b.first, b.enc.skipped, b.enc.baseTime = r.Sequence, 0, r.Time
@@ -157,7 +157,7 @@ func (b *Builder) follow(r *Record) error {
 	return nil
 }
 
-func (b *Builder) noRoom(whole int) error {
+func (b *Builder) sizeError(whole int) error {
 	if b.payloadAt()+whole > MaxSize {
 		return fmt.Errorf("%w: %d bytes, at most %d in a batch", ErrRecordTooLarge, whole, MaxSize)
 	}
@@ -172,7 +172,7 @@ func (b *Builder) Finish() []byte {
 	}
 	raw := b.stage
 	if len(b.raw) > 0 {
-		b.moveOn()
+		b.flushStage()
 		raw = b.raw
 	}
 	h := Header{

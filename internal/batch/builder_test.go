@@ -27,7 +27,7 @@ func readAll(t testing.TB, b []byte) (n int) {
 	return n
 }
 
-func TestBuilderRefusesRecordsOverTheirLimits(t *testing.T) {
+func TestBuilderRejectsOversizedRecords(t *testing.T) {
 	headers := func(n, size int) Record {
 		h := make([]record.Header, n)
 		h[0].Value = make([]byte, size)
@@ -54,7 +54,7 @@ func TestBuilderRefusesRecordsOverTheirLimits(t *testing.T) {
 	}
 }
 
-func TestLargestRecordFitsIntoABatch(t *testing.T) {
+func TestLargestRecordFitsInBatch(t *testing.T) {
 	r := Record{
 		Key: make([]byte, record.MaxKey), Value: make([]byte, record.MaxValueBound),
 		Headers: make([]record.Header, record.MaxHeaders),
@@ -71,7 +71,7 @@ func TestLargestRecordFitsIntoABatch(t *testing.T) {
 	}
 }
 
-func TestBuilderIsFullAtTheMostRecordsAndAtTheMostBytes(t *testing.T) {
+func TestBuilderIsFullAtRecordAndByteLimits(t *testing.T) {
 	for name, r := range map[string]Record{
 		"records": {Value: []byte("x")},
 		"bytes":   {Value: make([]byte, 1<<20)},
@@ -94,7 +94,7 @@ func TestBuilderIsFullAtTheMostRecordsAndAtTheMostBytes(t *testing.T) {
 	}
 }
 
-func TestBuilderRefusesRecordsWithoutAnEncoding(t *testing.T) {
+func TestBuilderRejectsMalformedRecords(t *testing.T) {
 	for name, r := range map[string]Record{
 		"a tombstone without a key":      {Kind: Tombstone, Sequence: 6},
 		"a tombstone with a value":       {Kind: Tombstone, Key: []byte("k"), Value: []byte("v"), Sequence: 6},
@@ -135,7 +135,7 @@ func TestBatchesOfOneBuilderShareNoMemory(t *testing.T) {
 	}
 }
 
-func TestBuilderWithoutRecordsGivesNoBatch(t *testing.T) {
+func TestEmptyBuilderReturnsNil(t *testing.T) {
 	b := NewBuilder(Options{})
 	if b.Finish() != nil {
 		t.Error("a batch without records")
@@ -149,7 +149,7 @@ func TestBuilderWithoutRecordsGivesNoBatch(t *testing.T) {
 	}
 }
 
-func TestPayloadThatCompressionDoesNotShrinkStaysAsItIs(t *testing.T) {
+func TestIncompressiblePayloadIsStoredUncompressed(t *testing.T) {
 	for _, c := range []Compression{S2, Zstd} {
 		for value, want := range map[string]Compression{"x": None, string(make([]byte, 500)): c} {
 			b := NewBuilder(Options{Compression: c})
@@ -164,7 +164,7 @@ func TestPayloadThatCompressionDoesNotShrinkStaysAsItIs(t *testing.T) {
 	}
 }
 
-func TestRecordsComeBackAsTheyWereProduced(t *testing.T) {
+func TestToRecordCopiesAndSharedAliases(t *testing.T) {
 	want := record.Record{
 		Key: []byte("key"), Value: []byte("value"), Time: time.Date(2026, 1, 2, 3, 4, 5, 6000, time.UTC),
 		Headers: []record.Header{{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte("2")}},
@@ -203,7 +203,7 @@ func requireRecord(t *testing.T, got, want record.Record) {
 	}
 }
 
-func TestNoKeyAndTheEmptyKeyAreTwo(t *testing.T) {
+func TestNilKeyDiffersFromEmptyKey(t *testing.T) {
 	b := NewBuilder(Options{})
 	for _, key := range [][]byte{nil, {}} {
 		if err := b.AddRecord(&record.Record{Key: key}); err != nil {

@@ -8,12 +8,12 @@ import "hash/crc32"
 
 // crcShift takes the XOR of the CRCs of two equally long messages, and returns the XOR of their CRCs after the
 // same n bytes are appended to both.
-func followed(differs uint32, n int) uint32 {
+func crcShift(differs uint32, n int) uint32 {
 	for power := x8; n > 0; n >>= 1 {
 		if n&1 != 0 {
-			differs = product(power, differs)
+			differs = crcMultiply(power, differs)
 		}
-		power = product(power, power)
+		power = crcMultiply(power, power)
 	}
 	return differs
 }
@@ -22,7 +22,7 @@ func followed(differs uint32, n int) uint32 {
 const x8 uint32 = 1 << 23
 
 // crcMultiply multiplies two polynomials modulo the CRC-32C polynomial.
-func product(a, b uint32) (p uint32) {
+func crcMultiply(a, b uint32) (p uint32) {
 	for ; a != 0; a <<= 1 {
 		if a&(1<<31) != 0 {
 			p ^= b

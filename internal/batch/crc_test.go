@@ -6,7 +6,7 @@ import (
 )
 
 // Rewriting the producer fields keeps a valid batch valid and a corrupt batch corrupt, at any size.
-func TestRenewedFieldsKeepTheChecksum(t *testing.T) {
+func TestProducerRewriteUpdatesChecksum(t *testing.T) {
 	for _, size := range []int{0, 1, 7, 100, 4096, 1 << 20} {
 		p := Producer{Session: 1, First: 9, Floor: 3, Prev: 8}
 		b := NewBuilder(Options{Producer: &p})
@@ -15,7 +15,7 @@ func TestRenewedFieldsKeepTheChecksum(t *testing.T) {
 		}
 		whole := b.Finish()
 		p.Session, p.Floor, p.ID[3] = 77, 5, 1
-		if err := p.Renew(whole); err != nil {
+		if err := p.Rewrite(whole); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := Check(whole); err != nil {
@@ -27,7 +27,7 @@ func TestRenewedFieldsKeepTheChecksum(t *testing.T) {
 		damaged := bytes.Clone(whole)
 		damaged[len(damaged)-1] ^= 1
 		p.Session++
-		if err := p.Renew(damaged); err != nil {
+		if err := p.Rewrite(damaged); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := Check(damaged); err == nil {

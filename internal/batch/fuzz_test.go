@@ -76,7 +76,7 @@ func reencode(t *testing.T, r *Reader) (payload []byte, n int) {
 		if len(rec.Headers) != v.NumHeaders() {
 			t.Fatalf("%d headers of %d", len(rec.Headers), v.NumHeaders())
 		}
-		if err := rec.form(r.header.Kind); err != nil {
+		if err := rec.checkEncodable(r.header.Kind); err != nil {
 			t.Fatalf("a record that a Builder refuses: %v", err)
 		}
 		if v.Offset < offset || v.Sequence < next {

@@ -144,7 +144,7 @@ func TestGoldenBatchesDecode(t *testing.T) {
 	}
 }
 
-func TestUncompressedBatchesEncodeToTheGoldenBytes(t *testing.T) {
+func TestUncompressedBatchesMatchGoldenFiles(t *testing.T) {
 	for _, g := range goldenBatches() {
 		// Compressed output may change with the library's version.
 		if g.options.Compression == None && !bytes.Equal(g.build(t), golden(t, g.name)) {
@@ -153,7 +153,7 @@ func TestUncompressedBatchesEncodeToTheGoldenBytes(t *testing.T) {
 	}
 }
 
-func TestEveryFlippedBitIsAnError(t *testing.T) {
+func TestCheckDetectsEveryBitFlip(t *testing.T) {
 	for _, g := range goldenBatches() {
 		b := golden(t, g.name)
 		for i := range len(b) * 8 {
@@ -166,7 +166,7 @@ func TestEveryFlippedBitIsAnError(t *testing.T) {
 	}
 }
 
-func TestEveryCutOrLongerBatchIsAnError(t *testing.T) {
+func TestCheckRejectsWrongLength(t *testing.T) {
 	for _, g := range goldenBatches() {
 		b := golden(t, g.name)
 		for n := range b {

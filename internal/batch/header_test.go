@@ -16,7 +16,7 @@ func reseal(b []byte) []byte {
 	return b
 }
 
-func TestHeadersThatNoBuilderWritesAreRefused(t *testing.T) {
+func TestInvalidHeadersAreRejected(t *testing.T) {
 	le := binary.LittleEndian
 	for name, c := range map[string]struct {
 		change func(b []byte)
@@ -49,7 +49,7 @@ func TestHeadersThatNoBuilderWritesAreRefused(t *testing.T) {
 	}
 }
 
-func TestStampChangesTheHeaderAndNothingElse(t *testing.T) {
+func TestStampChangesOnlyBrokerFields(t *testing.T) {
 	b := golden(t, "producer")
 	was := bytes.Clone(b)
 	s := Stamp{Epoch: 77, Base: 78, UserBefore: 79, Chain: 80, AppendTime: 81}
@@ -66,7 +66,7 @@ func TestStampChangesTheHeaderAndNothingElse(t *testing.T) {
 	}
 }
 
-func TestHeaderSaysWhereTheBatchEndsAndWhatReadersCount(t *testing.T) {
+func TestHeaderEndAndUserRecords(t *testing.T) {
 	for name, user := range map[string]uint64{"plain": 6, "producer": 6, "control": 0, "restated": 0} {
 		h, err := Check(golden(t, name))
 		if err != nil {
@@ -78,7 +78,7 @@ func TestHeaderSaysWhereTheBatchEndsAndWhatReadersCount(t *testing.T) {
 	}
 }
 
-func TestChainTellsPlaceAndContent(t *testing.T) {
+func TestChainCoversPositionAndContent(t *testing.T) {
 	b := golden(t, "plain")
 	chain := NextChain(b)
 	for name, change := range map[string]func(s *Stamp){
@@ -102,7 +102,7 @@ func TestChainTellsPlaceAndContent(t *testing.T) {
 	}
 }
 
-func TestProducerFieldsOutOfOrderAreRefused(t *testing.T) {
+func TestInconsistentProducerFieldsAreRejected(t *testing.T) {
 	for name, change := range map[string]func(p *Producer){
 		"floor above prev":   func(p *Producer) { p.Floor = p.Prev + 1 },
 		"prev at first":      func(p *Producer) { p.Prev = p.First },

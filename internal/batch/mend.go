@@ -6,7 +6,7 @@ package batch
 //
 // With a 32-bit checksum, other corruption is mistaken for a bit flip about once in several hundred large
 // batches, so the caller should also check that the batch chain continues.
-func Mend(b []byte) (at int, ok bool) {
+func RepairBitFlip(b []byte) (at int, ok bool) {
 	if len(b) < HeaderSize {
 		return 0, false
 	}

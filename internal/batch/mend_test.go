@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestOneFlippedBitIsMended(t *testing.T) {
+func TestSingleBitFlipIsRepaired(t *testing.T) {
 	b := NewBuilder(Options{})
 	for range 20 {
 		if err := b.Add(&Record{Kind: Value, Key: []byte("key"), Value: bytes.Repeat([]byte("value"), 50)}); err != nil {
@@ -22,7 +22,7 @@ func TestOneFlippedBitIsMended(t *testing.T) {
 		}
 		damaged := append(bytes.Clone(whole), "what is behind it"...)
 		damaged[at] ^= 1 << random.IntN(8)
-		found, ok := Mend(damaged)
+		found, ok := RepairBitFlip(damaged)
 		if !ok || found != at || !bytes.Equal(damaged[:len(whole)], whole) {
 			t.Fatalf("byte %d: found %d, %v", at, found, ok)
 		}
@@ -31,7 +31,7 @@ func TestOneFlippedBitIsMended(t *testing.T) {
 	damaged[len(whole)-3] ^= 5
 	damaged[len(whole)-300] ^= 1
 	before := bytes.Clone(damaged)
-	if _, ok := Mend(damaged); ok || !bytes.Equal(damaged, before) {
+	if _, ok := RepairBitFlip(damaged); ok || !bytes.Equal(damaged, before) {
 		t.Error("three flipped bits are taken for one")
 	}
 }

@@ -19,12 +19,12 @@ type Picked struct {
 }
 
 // Budget limits the records and bytes that Pick may copy.
-type Room struct{ Records, Bytes int }
+type Budget struct{ Records, Bytes int }
 
 // Pick distributes records [skip, skip+take) of b among the batches in into. For each record, to returns an
 // index in into, or -1 to omit the record. Pick stops after budget.Records records have been copied, or before
 // a record that would exceed budget.Bytes. It returns the number of records consumed, including omitted ones.
-func Pick(b []byte, skip, take int, room Room, into []Picked, to func(*View) int) (passed int, err error) {
+func Pick(b []byte, skip, take int, budget Budget, into []Picked, to func(*View) int) (passed int, err error) {
 	r := readers.Get().(*Reader)
 	defer func() {
 		r.clear()
@@ -35,14 +35,14 @@ func Pick(b []byte, skip, take int, room Room, into []Picked, to func(*View) int
 		return 0, err
 	}
 	r.Skip(skip)
-	for room.Records > 0 && passed < take && r.Next() {
+	for budget.Records > 0 && passed < take && r.Next() {
 		if i := to(&r.view); i >= 0 {
 			size := into[i].sizeWith(len(r.rest))
-			if size > room.Bytes {
+			if size > budget.Bytes {
 				break
 			}
-			room.Bytes -= size
-			room.Records--
+			budget.Bytes -= size
+			budget.Records--
 			into[i].add(&r.header, r.view.Offset, r.flags, r.rest)
 		}
 		passed++

@@ -12,7 +12,7 @@ func all([]byte, bool) bool { return true }
 // Select picks all records that match.
 func Select(b []byte, skip, take int, match func(key []byte, hasKey bool) bool) ([]byte, int, error) {
 	var picked [1]Picked
-	passed, err := Pick(b, skip, take, Room{MaxRecords, math.MaxInt}, picked[:], func(v *View) int {
+	passed, err := Pick(b, skip, take, Budget{MaxRecords, math.MaxInt}, picked[:], func(v *View) int {
 		if match(v.Key, v.Key != nil) {
 			return 0
 		}
@@ -24,7 +24,7 @@ func Select(b []byte, skip, take int, match func(key []byte, hasKey bool) bool) 
 	return picked[0].Batch, picked[0].Count, err
 }
 
-func TestSelectFromASelectionKeepsTheOffsets(t *testing.T) {
+func TestSelectFromSparseBatchKeepsOffsets(t *testing.T) {
 	sparse := golden(t, "sparse")
 	out, n, err := Select(sparse, 0, 3, all)
 	if err != nil || n != 3 || !bytes.Equal(out, sparse) {
@@ -57,7 +57,7 @@ func TestSelectKeepsOriginals(t *testing.T) {
 	}
 }
 
-func TestSelectFromTheLargestBatchIsRead(t *testing.T) {
+func TestSelectFromLargestBatchIsReadable(t *testing.T) {
 	b := NewBuilder(Options{Compression: S2})
 	short := Record{Value: make([]byte, 124)} // sized so that the added offset needs a longer length prefix
 	for b.Count() < MaxRecords-1 {
@@ -81,7 +81,7 @@ func TestSelectFromTheLargestBatchIsRead(t *testing.T) {
 	}
 }
 
-func TestSelectRefusesADamagedBatch(t *testing.T) {
+func TestSelectRejectsCorruptBatch(t *testing.T) {
 	b := golden(t, "plain")
 	b[len(b)-1] ^= 1
 	for name, b := range map[string][]byte{
@@ -95,7 +95,7 @@ func TestSelectRefusesADamagedBatch(t *testing.T) {
 }
 
 // Pick respects its budget however far the batch expands, and resuming after the consumed records misses none.
-func TestPickEndsWhereTheRoomDoes(t *testing.T) {
+func TestPickStopsAtBudget(t *testing.T) {
 	b := NewBuilder(Options{Compression: Zstd})
 	for i := range 100 {
 		if err := b.Add(&Record{Key: []byte{byte(i)}, Value: make([]byte, 1000)}); err != nil {
@@ -103,7 +103,7 @@ func TestPickEndsWhereTheRoomDoes(t *testing.T) {
 		}
 	}
 	packed := b.Finish()
-	for _, room := range []Room{{7, math.MaxInt}, {MaxRecords, 10_000}, {MaxRecords, 2500}} {
+	for _, room := range []Budget{{7, math.MaxInt}, {MaxRecords, 10_000}, {MaxRecords, 2500}} {
 		next := 0
 		for skip := 0; skip < 100; {
 			var picked [2]Picked

@@ -54,7 +54,7 @@ func ProducerOf(b []byte) (Producer, error) {
 // Rewrite replaces the producer fields of an encoded batch with p. The records are unchanged, so p.First must
 // match. The payload checksum is updated incrementally without reading the records, so it still detects any
 // corruption since they were encoded.
-func (p *Producer) Renew(b []byte) error {
+func (p *Producer) Rewrite(b []byte) error {
 	h, err := ParseHeader(b)
 	if err != nil {
 		return err
@@ -70,7 +70,7 @@ func (p *Producer) Renew(b []byte) error {
 	was := crc32.Checksum(b[atAttributes:end], castagnoli)
 	p.put(b[HeaderSize:])
 	changed := was ^ crc32.Checksum(b[atAttributes:end], castagnoli)
-	binary.LittleEndian.PutUint32(b[atPayloadCRC:], h.PayloadCRC^followed(changed, len(b)-end))
+	binary.LittleEndian.PutUint32(b[atPayloadCRC:], h.PayloadCRC^crcShift(changed, len(b)-end))
 	Stamp{h.Epoch, h.Base, h.UserBefore, h.Chain, h.AppendTime}.Apply(b)
 	return nil
 }

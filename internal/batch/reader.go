@@ -94,7 +94,7 @@ func (r *Reader) Next() bool {
 		return false
 	}
 	body, ok := r.body()
-	if !ok || !r.place(body) || !r.view.parse(r.flags, r.rest, &r.header) {
+	if !ok || !r.parsePrefix(body) || !r.view.parse(r.flags, r.rest, &r.header) {
 		return r.fail("is malformed")
 	}
 	if r.left--; r.left == 0 && len(r.data) > 0 {
@@ -109,7 +109,7 @@ func (r *Reader) Skip(n int) {
 		body, ok := r.body()
 		if ok && !r.header.Sparse && !r.header.HasProducer {
 			r.next++
-		} else if !ok || !r.place(body) {
+		} else if !ok || !r.parsePrefix(body) {
 			r.fail("is malformed")
 			return
 		}
@@ -128,7 +128,7 @@ func (r *Reader) body() ([]byte, bool) {
 }
 
 // parsePrefix decodes a record's flags, sequence number and offset, and reports whether they are valid.
-func (r *Reader) place(body []byte) bool {
+func (r *Reader) parsePrefix(body []byte) bool {
 	if len(body) == 0 {
 		return false
 	}

@@ -29,7 +29,7 @@ func wrap(h Header, payload ...[]byte) []byte {
 	return b
 }
 
-func TestRecordsThatNoBuilderWritesAreRefused(t *testing.T) {
+func TestReaderRejectsMalformedRecords(t *testing.T) {
 	plain, sparse := Header{Count: 1}, Header{Count: 1, Sparse: true}
 	restated := Header{Count: 1, Kind: Restated}
 	producer := Header{Count: 1, HasProducer: true}
@@ -87,7 +87,7 @@ func TestRecordsThatNoBuilderWritesAreRefused(t *testing.T) {
 	}
 }
 
-func TestSkipSeesBadLengthsAndBytesBehindTheLastRecord(t *testing.T) {
+func TestSkipDetectsBadLengthsAndTrailingBytes(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"a length past the end":         wrap(Header{Count: 1}, []byte{3, 0, 0}),
 		"a byte behind the last record": wrap(Header{Count: 1}, []byte{2, 0, 0, 0}),
@@ -103,7 +103,7 @@ func TestSkipSeesBadLengthsAndBytesBehindTheLastRecord(t *testing.T) {
 	}
 }
 
-func TestReaderKeepsNothingOfABatchThatIsRefused(t *testing.T) {
+func TestFailedResetClearsReader(t *testing.T) {
 	var r Reader
 	if err := r.Reset(golden(t, "plain")); err != nil || !r.Next() {
 		t.Fatal(err, r.Err())
@@ -124,7 +124,7 @@ func allocated(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-func TestPayloadThatExpandsToAnotherSizeIsRefusedWithoutMemoryForIt(t *testing.T) {
+func TestWrongDecompressedSizeIsRejectedWithoutAllocating(t *testing.T) {
 	enc, err := zstd.NewWriter(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -238,7 +238,7 @@ func TestBuildingAllocatesNothingPerRecord(t *testing.T) {
 	}
 }
 
-func TestVarintsHaveTheLengthThatIsPredicted(t *testing.T) {
+func TestUvarintLenMatchesEncoding(t *testing.T) {
 	for shift := range 65 {
 		for _, x := range []uint64{1<<shift - 1, 1 << shift, 1<<shift + 1} {
 			b := binary.AppendUvarint(nil, x)

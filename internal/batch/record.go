@@ -57,7 +57,7 @@ type encoder struct {
 }
 
 // checkEncodable returns ErrMalformed if r cannot be encoded in a batch of kind k.
-func (r *Record) form(k Kind) error {
+func (r *Record) checkEncodable(k Kind) error {
 	switch {
 	case r.Kind > Checkpoint:
 		return fmt.Errorf("%w: unknown kind %d", ErrMalformed, r.Kind)
@@ -70,7 +70,7 @@ func (r *Record) form(k Kind) error {
 }
 
 // checkLimits checks the sizes of the record's key, value and headers.
-func (r *Record) limits(maxValue int) error {
+func (r *Record) checkLimits(maxValue int) error {
 	switch {
 	case len(r.Key) > record.MaxKey:
 		return fmt.Errorf("%w: key of %d bytes, at most %d", ErrRecordTooLarge, len(r.Key), record.MaxKey)
@@ -111,11 +111,11 @@ func (r *Record) flags() byte {
 
 // timeDelta returns t-base, zigzag-encoded. Overflow is harmless, because the addition in the decoder wraps
 // back.
-func since(t, base ident.Timestamp) uint64 { return zigzag(int64(t) - int64(base)) }
+func timeDelta(t, base ident.Timestamp) uint64 { return zigzag(int64(t) - int64(base)) }
 
 // size returns the encoded size of r, excluding its length prefix.
 func (e *encoder) size(r *Record) int {
-	n := 1 + uvarintLen(since(r.Time, e.baseTime)) + len(r.Value)
+	n := 1 + uvarintLen(timeDelta(r.Time, e.baseTime)) + len(r.Value)
 	if e.producer {
 		n += uvarintLen(e.skipped)
 	}
@@ -123,13 +123,13 @@ func (e *encoder) size(r *Record) int {
 		n += uvarintLen(uint64(len(r.Key))) + len(r.Key)
 	}
 	if r.Expiry != 0 {
-		n += uvarintLen(since(r.Expiry, r.Time))
+		n += uvarintLen(timeDelta(r.Expiry, r.Time))
 	}
 	if r.NotBefore != 0 {
-		n += uvarintLen(since(r.NotBefore, r.Time))
+		n += uvarintLen(timeDelta(r.NotBefore, r.Time))
 	}
 	if o := r.Original; o != (Original{}) {
-		n += uvarintLen(uint64(o.Epoch)) + uvarintLen(uint64(o.Offset)) + uvarintLen(since(o.AppendTime, r.Time))
+		n += uvarintLen(uint64(o.Epoch)) + uvarintLen(uint64(o.Offset)) + uvarintLen(timeDelta(o.AppendTime, r.Time))
 	}
 	if len(r.Headers) > 0 {
 		n += uvarintLen(uint64(len(r.Headers)))
@@ -148,17 +148,17 @@ func (e *encoder) append(b []byte, r *Record, size int) []byte {
 	if e.producer {
 		b = binary.AppendUvarint(b, e.skipped)
 	}
-	b = binary.AppendUvarint(b, since(r.Time, e.baseTime))
+	b = binary.AppendUvarint(b, timeDelta(r.Time, e.baseTime))
 	if r.Expiry != 0 {
-		b = binary.AppendUvarint(b, since(r.Expiry, r.Time))
+		b = binary.AppendUvarint(b, timeDelta(r.Expiry, r.Time))
 	}
 	if r.NotBefore != 0 {
-		b = binary.AppendUvarint(b, since(r.NotBefore, r.Time))
+		b = binary.AppendUvarint(b, timeDelta(r.NotBefore, r.Time))
 	}
 	if o := r.Original; o != (Original{}) {
 		b = binary.AppendUvarint(b, uint64(o.Epoch))
 		b = binary.AppendUvarint(b, uint64(o.Offset))
-		b = binary.AppendUvarint(b, since(o.AppendTime, r.Time))
+		b = binary.AppendUvarint(b, timeDelta(o.AppendTime, r.Time))
 	}
 	if r.Key != nil {
 		b = binary.AppendUvarint(b, uint64(len(r.Key)))

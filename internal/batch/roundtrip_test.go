@@ -113,7 +113,7 @@ func requireView(t interface{ Fatalf(string, ...any) }, v *View, want *Record, o
 	}
 }
 
-func TestReaderGivesBackWhatWasAdded(t *testing.T) {
+func TestBuilderReaderRoundTrip(t *testing.T) {
 	var r Reader // reused, to check that no state leaks between batches
 	rapid.Check(t, func(t *rapid.T) {
 		out, recs, o, s := drawBatch(t)
@@ -148,7 +148,7 @@ func TestReaderGivesBackWhatWasAdded(t *testing.T) {
 	})
 }
 
-func TestSkipPassesExactlyTheRecordsThatNextWouldRead(t *testing.T) {
+func TestSkipMatchesNext(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		out, recs, _, s := drawBatch(t)
 		if rapid.Bool().Draw(t, "sparse") {
@@ -182,7 +182,7 @@ func TestSkipPassesExactlyTheRecordsThatNextWouldRead(t *testing.T) {
 	})
 }
 
-func TestSelectKeepsTheMatchingRecordsAtTheirOffsets(t *testing.T) {
+func TestSelectKeepsMatchingRecordsAndOffsets(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		out, recs, o, s := drawBatch(t)
 		keep := make([]bool, len(recs))

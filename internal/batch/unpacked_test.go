@@ -11,7 +11,7 @@ import (
 )
 
 // Picking from an Unpacked gives the same result as picking from the encoded batch.
-func TestAnUnpackedBatchGivesTheSame(t *testing.T) {
+func TestUnpackedPickMatchesPick(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := NewBuilder(Options{Compression: Compression(rapid.IntRange(0, 2).Draw(t, "compression"))})
 		for range rapid.IntRange(1, 20).Draw(t, "records") {
@@ -31,7 +31,7 @@ func TestAnUnpackedBatchGivesTheSame(t *testing.T) {
 			t.Fatal(err)
 		}
 		skip, take := rapid.IntRange(0, 20).Draw(t, "skip"), rapid.IntRange(0, 20).Draw(t, "take")
-		room := Room{Records: rapid.IntRange(1, 20).Draw(t, "room"), Bytes: rapid.IntRange(100, 5000).Draw(t, "bytes")}
+		room := Budget{Records: rapid.IntRange(1, 20).Draw(t, "room"), Bytes: rapid.IntRange(100, 5000).Draw(t, "bytes")}
 		var want, got [3]Picked
 		passed, err := Pick(raw, skip, take, room, want[:], func(v *View) int { return int(lane(v)) - 1 })
 		if err != nil {
@@ -48,7 +48,7 @@ func TestAnUnpackedBatchGivesTheSame(t *testing.T) {
 	})
 }
 
-func TestADamagedBatchIsNotUnpacked(t *testing.T) {
+func TestUnpackRejectsCorruptBatch(t *testing.T) {
 	b := golden(t, "plain")
 	b[len(b)-1] ^= 1
 	if _, err := Unpack(b, func(*View) ident.Position { return 0 }); err == nil {

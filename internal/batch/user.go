@@ -14,12 +14,12 @@ import (
 
 // AddRecord is like Add, for a record.Record. Its AppendTime is ignored.
 func (b *Builder) AddRecord(r *record.Record) error {
-	return b.AddNumbered(r, 0)
+	return b.AddSequenced(r, 0)
 }
 
 // AddSequenced is like AddRecord, but also sets the producer's sequence number.
-func (b *Builder) AddNumbered(r *record.Record, sequence uint64) error {
-	err := b.rec.take(r)
+func (b *Builder) AddSequenced(r *record.Record, sequence uint64) error {
+	err := b.rec.fromUser(r)
 	if err == nil {
 		b.rec.Sequence = sequence
 		err = b.Add(&b.rec)
@@ -30,7 +30,7 @@ func (b *Builder) AddNumbered(r *record.Record, sequence uint64) error {
 
 // fromUser sets r from a user's record. It rejects times and header names that could be stored but that some
 // clients could not read correctly.
-func (r *Record) take(u *record.Record) error {
+func (r *Record) fromUser(u *record.Record) error {
 	if err := checkTime("time", u.Time); err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func (r *Record) take(u *record.Record) error {
 	// Deleted is ignored if there is a value, because a program that is unaware of deletions may read a
 	// tombstone, set its value and write it back.
 	if u.Deleted && len(u.Value) == 0 {
-		return r.takeDeletion(u)
+		return r.fromUserDeletion(u)
 	}
 	if !u.Expires.IsZero() {
 		if err := checkTime("Expires", u.Expires); err != nil {
@@ -64,7 +64,7 @@ func (r *Record) take(u *record.Record) error {
 	return nil
 }
 
-func (r *Record) takeDeletion(u *record.Record) error {
+func (r *Record) fromUserDeletion(u *record.Record) error {
 	if u.Key == nil || !u.Expires.IsZero() {
 		return fmt.Errorf("%w: one that deletes has a key and no expiry", ErrMalformed)
 	}

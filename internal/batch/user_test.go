@@ -37,7 +37,7 @@ func drawUserRecord(t *rapid.T) record.Record {
 	return r
 }
 
-func TestWhatIsReadIsWhatWasWritten(t *testing.T) {
+func TestUserRecordRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := drawUserRecord(t)
 		b := NewBuilder(Options{})
@@ -67,7 +67,7 @@ func TestWhatIsReadIsWhatWasWritten(t *testing.T) {
 	})
 }
 
-func TestRecordsThatNobodyCouldReadAsTheyWereMeantAreRefused(t *testing.T) {
+func TestAddRecordRejectsInvalidFields(t *testing.T) {
 	key, ms := []byte("k"), time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC).UnixMilli()
 	for name, c := range map[string]struct {
 		rec  record.Record
@@ -90,7 +90,7 @@ func TestRecordsThatNobodyCouldReadAsTheyWereMeantAreRefused(t *testing.T) {
 }
 
 // A program that is unaware of deletions may read a tombstone, set a value and write it back.
-func TestADeletionThatIsGivenAValueIsThatValue(t *testing.T) {
+func TestDeletedIsIgnoredWhenValueIsSet(t *testing.T) {
 	b := NewBuilder(Options{})
 	for _, rec := range []record.Record{
 		{Key: []byte("k"), Deleted: true, Value: []byte("v")},
@@ -116,7 +116,7 @@ func TestADeletionThatIsGivenAValueIsThatValue(t *testing.T) {
 }
 
 // An invalid record that the client did not reject gets a status code that tells the producer what to fix.
-func TestValidateSaysWhichRecordToCorrect(t *testing.T) {
+func TestValidateReturnsCodeForInvalidRecord(t *testing.T) {
 	fine := Record{Value: []byte("v")}
 	for name, c := range map[string]struct {
 		rec  Record

@@ -52,8 +52,8 @@ func Validate(b []byte, lim Limits) (Header, error) {
 	}
 	for r.Next() {
 		v := &r.view
-		if err := v.limits(&lim); err != nil {
-			return Header{}, refused(int(h.Count)-r.left, int(h.Count), err)
+		if err := v.checkLimits(&lim); err != nil {
+			return Header{}, recordError(int(h.Count)-r.left, int(h.Count), err)
 		}
 		if lim.Span != nil && v.Key != nil {
 			*lim.Span = lim.Span.With(keyspace.PositionOf(v.Key))
@@ -69,7 +69,7 @@ func Validate(b []byte, lim Limits) (Header, error) {
 }
 
 // recordError wraps err with the record's number, and adds a status code if the producer can fix the record.
-func refused(i, n int, err error) error {
+func recordError(i, n int, err error) error {
 	switch {
 	case errors.Is(err, ErrRecordTooLarge):
 		return status.New(status.RecordTooLarge, "record %d of %d: %w", i, n, err)
@@ -80,7 +80,7 @@ func refused(i, n int, err error) error {
 }
 
 // checkLimits validates one record against lim and the fixed limits.
-func (v *View) limits(lim *Limits) error {
+func (v *View) checkLimits(lim *Limits) error {
 	switch {
 	case v.Kind == Checkpoint:
 		return fmt.Errorf("%w: a producer writes no checkpoints", ErrKind)

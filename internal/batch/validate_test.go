@@ -21,7 +21,7 @@ func one(t *testing.T, o Options, recs ...Record) []byte {
 	return b.Finish()
 }
 
-func TestValidateTakesWhatProducersWrite(t *testing.T) {
+func TestValidateAcceptsProducerBatches(t *testing.T) {
 	for _, name := range []string{"plain", "s2", "zstd", "producer"} {
 		b := golden(t, name)
 		h, err := Validate(b, Limits{})
@@ -34,7 +34,7 @@ func TestValidateTakesWhatProducersWrite(t *testing.T) {
 	}
 }
 
-func TestValidateRefusesWhatProducersMayNotWrite(t *testing.T) {
+func TestValidateRejectsInvalidBatches(t *testing.T) {
 	full := Limits{}
 	hundred := Limits{MaxValue: 100}
 	flipped := golden(t, "plain")
@@ -75,7 +75,7 @@ func TestValidateRefusesWhatProducersMayNotWrite(t *testing.T) {
 	}
 }
 
-func TestValidateTakesRecordsAtTheirLimits(t *testing.T) {
+func TestValidateAcceptsRecordsAtLimits(t *testing.T) {
 	b := one(t, Options{}, Record{
 		Key: make([]byte, record.MaxKey), Value: make([]byte, 100),
 		Headers: []record.Header{{Value: make([]byte, record.MaxHeaderBytes)}, 63: {}},
@@ -85,7 +85,7 @@ func TestValidateTakesRecordsAtTheirLimits(t *testing.T) {
 	}
 }
 
-func TestValidateSpansTheKeys(t *testing.T) {
+func TestValidateComputesKeySpan(t *testing.T) {
 	nowhere := keyspace.KeyRange{First: 1}
 	recs := []Record{{Value: []byte("no key")}}
 	want := nowhere

@@ -95,7 +95,7 @@ func (a *attached) claim(ctx context.Context, q *client.Queue) error {
 func (a *attached) more(f *follower) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return !a.written.Load() || f.v.Read() < a.ledger.Acked() && time.Since(f.got) < patience
+	return !a.written.Load() || f.v.Read() < a.ledger.Acked() && time.Since(f.got) < stallTimeout
 }
 
 func (f *follower) take(recs []record.Record) error {

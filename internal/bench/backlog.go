@@ -23,11 +23,11 @@ type BacklogTimes struct {
 }
 
 // singleMemberDuration is how long the single-member baseline runs.
-const aloneFor = 3 * time.Second
+const singleMemberDuration = 3 * time.Second
 
 // backlog writes all records first, and then measures a group that consumes them.
 func (r *run) backlog(ctx context.Context) error {
-	r.tell("writing %d records", r.Records)
+	r.progressf("writing %d records", r.Records)
 	if _, err := (&load{run: r, records: r.Records, unpaced: true, times: NewLatencies()}).write(ctx); err != nil {
 		return err
 	}
@@ -39,14 +39,14 @@ func (r *run) backlog(ctx context.Context) error {
 			return err
 		}
 	}
-	r.tell("one member works")
-	alone := &workers{run: r, group: readerName + "-alone", members: 1, polls: NewLatencies(), limit: aloneFor}
+	r.progressf("one member works")
+	alone := &workers{run: r, group: readerName + "-alone", members: 1, polls: NewLatencies(), limit: singleMemberDuration}
 	if err := alone.work(ctx); err != nil {
 		return err
 	}
-	r.tell("%d members join, and work on all of it", r.Members)
+	r.progressf("%d members join, and work on all of it", r.Members)
 	all := &workers{run: r, group: readerName, members: r.Members, polls: NewLatencies()}
-	spent, err := r.spend(ctx, func() error { return all.work(ctx) })
+	spent, err := r.measureUsage(ctx, func() error { return all.work(ctx) })
 	if err != nil {
 		return err
 	}
@@ -119,8 +119,8 @@ func (w *workers) member(ctx context.Context, i int) error {
 			return err
 		}
 		if len(recs) == 0 {
-			if time.Since(got) > patience && w.idle() > patience {
-				return status.New(status.Unavailable, "the group has given nothing for %s", patience)
+			if time.Since(got) > stallTimeout && w.idle() > stallTimeout {
+				return status.New(status.Unavailable, "the group has given nothing for %s", stallTimeout)
 			}
 			continue
 		}
@@ -172,12 +172,12 @@ func (w *workers) take(rec record.Record) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.seen[id.Worker].has(id.N) {
-		return broken("record %d of worker %d was given to two members", id.N, id.Worker)
+		return violation("record %d of worker %d was given to two members", id.N, id.Worker)
 	}
 	w.seen[id.Worker].set(id.N)
 	if !w.Keyless {
 		if id.N < w.last[string(rec.Key)] {
-			return broken("record %d of worker %d came behind a later one of its key", id.N, id.Worker)
+			return violation("record %d of worker %d came behind a later one of its key", id.N, id.Worker)
 		}
 		w.last[string(rec.Key)] = id.N + 1
 	}

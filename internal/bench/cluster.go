@@ -27,7 +27,7 @@ func (r *run) startCluster(ctx context.Context) error {
 			Dir: r.data, Nodes: r.Nodes, Port: port, Program: r.Program, Env: r.Env,
 			Ready: func(fleet.Node) error { return nil },
 			All:   func(nodes []fleet.Node) error { all <- nodes; return nil },
-			Lost:  func(n fleet.Node, err error) { r.tell("node %s has ended: %v", n.Name, err) },
+			Lost:  func(n fleet.Node, err error) { r.progressf("node %s has ended: %v", n.Name, err) },
 		})
 	}()
 	stop := func() error { cancel(); return <-ended }
@@ -44,7 +44,7 @@ func (r *run) startCluster(ctx context.Context) error {
 	var addrs []string
 	for _, n := range r.cluster.nodes {
 		addrs = append(addrs, n.Listen)
-		r.meters = append(r.meters, n.HTTP)
+		r.metricsAddrs = append(r.metricsAddrs, n.HTTP)
 	}
 	r.Addr = strings.Join(addrs, ",")
 	return nil

@@ -99,7 +99,7 @@ func (c *Content) Record(id ID, value []byte) (key []byte) {
 
 // isValue reports whether value belongs to the record with the scrambled ID x.
 func (c *Content) isValue(value []byte, x uint64) bool {
-	return len(value) == c.payload && binary.LittleEndian.Uint64(value) == x && same(value[MinPayload:], x)
+	return len(value) == c.payload && binary.LittleEndian.Uint64(value) == x && matchesFill(value[MinPayload:], x)
 }
 
 // identify returns the ID encoded in a value, and its scrambled form x.
@@ -152,7 +152,7 @@ func (c *Content) lane(worker, key int) int {
 func (c *Content) lanes() int { return max(len(c.keys), c.plan.Workers) }
 
 // matchesFill reports whether b equals the bytes that fill generates from x.
-func same(b []byte, x uint64) bool {
+func matchesFill(b []byte, x uint64) bool {
 	diff := uint64(0)
 	for len(b) >= 8 {
 		x += step

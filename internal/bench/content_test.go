@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestRecordIsFoundAgainByItsValue(t *testing.T) {
+func TestValueEncodesRecordID(t *testing.T) {
 	for _, plan := range []Plan{{1, 1}, {64, 1}, {3, 7}, {1000, 1000}} {
 		for _, payload := range []int{MinPayload, 13, 256} {
 			c := NewContent(0xfeedfacecafebeef, payload, 100, plan)
@@ -18,7 +18,7 @@ func TestRecordIsFoundAgainByItsValue(t *testing.T) {
 				if id != want {
 					t.Errorf("%v, payload %d: %v came back as %v", plan, payload, want, id)
 				}
-				if !same(value[MinPayload:], x) {
+				if !matchesFill(value[MinPayload:], x) {
 					t.Errorf("%v, payload %d: the value of %v does not compare", plan, payload, want)
 				}
 			}
@@ -26,7 +26,7 @@ func TestRecordIsFoundAgainByItsValue(t *testing.T) {
 	}
 }
 
-func TestEveryByteOfAValueIsCompared(t *testing.T) {
+func TestEveryValueByteIsCompared(t *testing.T) {
 	for _, payload := range []int{9, 16, 31, 256} {
 		c := NewContent(1, payload, 1, Plan{1, 1})
 		value := make([]byte, payload)
@@ -34,7 +34,7 @@ func TestEveryByteOfAValueIsCompared(t *testing.T) {
 		_, x := c.identify(value)
 		for i := MinPayload; i < payload; i++ {
 			value[i] ^= 0x10
-			if same(value[MinPayload:], x) {
+			if matchesFill(value[MinPayload:], x) {
 				t.Errorf("payload %d: byte %d may be anything", payload, i)
 			}
 			value[i] ^= 0x10
@@ -87,7 +87,7 @@ func TestKeysAreDrawnUniformly(t *testing.T) {
 	}
 }
 
-func TestWorkersOfATopicShareNoKey(t *testing.T) {
+func TestTopicWorkersShareNoKey(t *testing.T) {
 	plan := Plan{Workers: 12, Topics: 5}
 	c := NewContent(3, 16, 40, plan)
 	value := make([]byte, 16)

@@ -14,14 +14,14 @@ import (
 // All topics are created and first written through the first node, which therefore leads all ranges. The last
 // node leads none, and is the victim if Follower is set.
 func (r *run) failover(ctx context.Context) error {
-	if err := r.claim(ctx); err != nil {
+	if err := r.leadFromFirstNode(ctx); err != nil {
 		return err
 	}
 	victim, role := 0, "primary"
 	if r.Follower {
 		victim, role = len(r.cluster.nodes)-1, "follower"
 	}
-	r.tell("writing; the %s is killed after %s", role, r.Duration/2)
+	r.progressf("writing; the %s is killed after %s", role, r.Duration/2)
 	o := newOutage(r.content.plan.Workers)
 	times := NewLatencies()
 	killed := make(chan error, 1)
@@ -57,7 +57,7 @@ func (r *run) failover(ctx context.Context) error {
 }
 
 // leadFromFirstNode writes the first record of each topic through the first node, making that node the leader.
-func (r *run) claim(ctx context.Context) error {
+func (r *run) leadFromFirstNode(ctx context.Context) error {
 	clients := r.clients
 	r.clients = clients[:1]
 	_, err := r.warm(ctx)
@@ -92,11 +92,11 @@ func (o *outage) begin() { o.began.Store(int64(time.Since(o.created))) }
 
 // overtime returns how long a worker may run past the configured duration. It is 0 once the worker has
 // recovered.
-func (o *outage) longer(worker int) time.Duration {
+func (o *outage) overtime(worker int) time.Duration {
 	if o == nil || o.first[worker].Load() != 0 {
 		return 0
 	}
-	return patience
+	return stallTimeout
 }
 
 // acked records the acknowledgement of a record that was sent at the given time.

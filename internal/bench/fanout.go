@@ -19,8 +19,8 @@ func (r *run) fanout(ctx context.Context) error {
 	if err := r.floorBefore(ctx); err != nil {
 		return err
 	}
-	r.tell("writing, with %d subscribers", r.Subscribers)
-	spent, err := r.spend(ctx, func() error { return f.follow(ctx) })
+	r.progressf("writing, with %d subscribers", r.Subscribers)
+	spent, err := r.measureUsage(ctx, func() error { return f.follow(ctx) })
 	if err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func (f *fan) complete() error {
 
 // sampleEvery is the sampling interval for delivery latency. Reading the clock for every record would cost more
 // than the delivery.
-const sampled = 8
+const sampleEvery = 8
 
 // fan holds the state shared by the writers and the subscribers.
 type fan struct {
@@ -144,7 +144,7 @@ func (f *fan) await(finished <-chan struct{}) {
 		switch now := f.gate.Total(); {
 		case now != before:
 			before, since = now, time.Now()
-		case time.Since(since) > patience:
+		case time.Since(since) > stallTimeout:
 			return
 		}
 	}
@@ -163,7 +163,7 @@ func (s *subscriber) take() error {
 		}
 		s.took.beat()
 		n := s.gate.Took(s.index)
-		if n%sampled == 0 {
+		if n%sampleEvery == 0 {
 			s.times.Add(s.index, time.Since(rec.Time))
 		}
 		if target := s.target.Load(); target > 0 && n >= target {

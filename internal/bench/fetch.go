@@ -13,7 +13,7 @@ import (
 // fetch measures reads of data that is not in the broker's memory. It writes the records, restarts the broker
 // and reads everything back. It then times single fetches at random positions.
 func (r *run) fetch(ctx context.Context) error {
-	r.tell("writing %d records", r.Records)
+	r.progressf("writing %d records", r.Records)
 	if _, err := (&load{run: r, records: r.Records, times: NewLatencies()}).write(ctx); err != nil {
 		return err
 	}
@@ -33,9 +33,9 @@ func (r *run) fetch(ctx context.Context) error {
 	}
 	readers[0].every = max(r.Records/uint64(max(r.Probes, 1)), 1)
 
-	r.tell("reading")
+	r.progressf("reading")
 	var took time.Duration
-	spent, err := r.spend(ctx, func() error {
+	spent, err := r.measureUsage(ctx, func() error {
 		began := time.Now()
 		defer func() { took = time.Since(began) }()
 		return readAll(ctx, readers)
@@ -61,7 +61,7 @@ func (r *run) fetch(ctx context.Context) error {
 // restart restarts the broker to empty its caches. It does nothing for an external broker.
 func (r *run) restart(ctx context.Context) error {
 	if !r.OwnBroker {
-		r.tell("the broker is not this run's own: it goes on, with what it has in memory")
+		r.progressf("the broker is not this run's own: it goes on, with what it has in memory")
 		return nil
 	}
 	r.disconnect()
@@ -134,7 +134,7 @@ func (r *run) probe(ctx context.Context, rd *reader) error {
 	if r.Probes == 0 || len(rd.places) == 0 {
 		return nil
 	}
-	r.tell("timing %d single fetches", r.Probes)
+	r.progressf("timing %d single fetches", r.Probes)
 	random := rand.New(rand.NewPCG(r.Seed, 1))
 	times := NewLatencies()
 	for range r.Probes {

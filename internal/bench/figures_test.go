@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestQuantilesAreThoseOfAllWorkers(t *testing.T) {
+func TestQuantilesMergeAllWorkers(t *testing.T) {
 	l := NewLatencies()
 	for i := range 1000 {
 		l.Add(i, time.Duration(i+1)*time.Microsecond)
@@ -25,7 +25,7 @@ func TestQuantilesAreThoseOfAllWorkers(t *testing.T) {
 	}
 }
 
-func TestATimeBeyondTheBoundsIsKeptAtTheBound(t *testing.T) {
+func TestLatencyIsClampedToMax(t *testing.T) {
 	l := NewLatencies()
 	l.Add(0, time.Hour)
 	if q := l.Quantiles(); q.Max < micros(maxLatency)*0.99 {
@@ -43,12 +43,12 @@ process_cpu_seconds_total 1.5
 quire_produce_bytes_total 4e+06
 `
 
-func TestSyncsOfARunAreCountedByReason(t *testing.T) {
-	after, err := parseMeters(strings.NewReader(metricsText))
+func TestSyncsAreCountedByReason(t *testing.T) {
+	after, err := parseMetrics(strings.NewReader(metricsText))
 	if err != nil {
 		t.Fatal(err)
 	}
-	u := usage{before: meters{meterCPU: 0.5, meterSyncs("journal"): 7}, after: after}
+	u := usage{before: metricValues{meterCPU: 0.5, meterSyncs("journal"): 7}, after: after}
 	by, all := u.syncs()
 	if all != 13 || by["journal"] != 10 || by["direct"] != 3 || by["checkpoint"] != 0 {
 		t.Errorf("%d syncs: %v", all, by)
@@ -61,13 +61,13 @@ func TestSyncsOfARunAreCountedByReason(t *testing.T) {
 	}
 }
 
-func TestMetricsThatAreNoneAreAnError(t *testing.T) {
-	if _, err := parseMeters(strings.NewReader("<html> <body>\n")); err == nil {
+func TestInvalidMetricsAreRejected(t *testing.T) {
+	if _, err := parseMetrics(strings.NewReader("<html> <body>\n")); err == nil {
 		t.Error("a page of something else was read as metrics")
 	}
 }
 
-func TestSettingsOutOfBoundsAreRefused(t *testing.T) {
+func TestInvalidSettingsAreRejected(t *testing.T) {
 	tests := []struct {
 		shape  string
 		change func(*Settings)
@@ -94,7 +94,7 @@ func TestSettingsOutOfBoundsAreRefused(t *testing.T) {
 	for _, tt := range tests {
 		s := Defaults(tt.shape)
 		s.OwnBroker = true
-		x, err := shapeOf(tt.shape)
+		x, err := workloadByName(tt.shape)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +109,7 @@ func TestSettingsOutOfBoundsAreRefused(t *testing.T) {
 	}
 }
 
-func TestTheFloorIsMeasured(t *testing.T) {
+func TestFloorIsMeasured(t *testing.T) {
 	const long = 50 * time.Millisecond
 	syncs, answered := NewLatencies(), NewLatencies()
 	dir := t.TempDir()

@@ -78,7 +78,7 @@ func streamingFloor(ctx context.Context, dir string, long time.Duration) (perSec
 			b := make([]byte, streamBlock)
 			for {
 				if _, err := io.ReadFull(conn, b); err != nil {
-					return ended(err)
+					return ignoreEOF(err)
 				}
 				crc32.Checksum(b, castagnoli)
 			}
@@ -95,7 +95,7 @@ func streamingFloor(ctx context.Context, dir string, long time.Duration) (perSec
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // ignoreEOF returns nil for io.EOF, which means that the connection was closed between messages.
-func ended(err error) error {
+func ignoreEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil
 	}
@@ -231,7 +231,7 @@ func receivedFloor(ctx context.Context, f vfs.File, long time.Duration, flush in
 			}
 		}
 		close(full)
-		return errors.Join(<-synced, ended(err))
+		return errors.Join(<-synced, ignoreEOF(err))
 	}
 	if err := overLoopback(send, receive); err != nil {
 		return 0, err
@@ -339,7 +339,7 @@ func answerBytes(conn net.Conn, work func() error) error {
 	b := make([]byte, 1)
 	for {
 		if _, err := io.ReadFull(conn, b); err != nil {
-			return ended(err)
+			return ignoreEOF(err)
 		}
 		if err := work(); err != nil {
 			return err

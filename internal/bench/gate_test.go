@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 )
 
-func TestWritersStayNearTheSlowestReader(t *testing.T) {
+func TestGateLimitsLeadOverSlowestReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const slow, fast = 0, 1
 		g := NewGate(10, 2)

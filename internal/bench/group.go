@@ -22,12 +22,12 @@ func (r *run) group(ctx context.Context) error {
 	if err := r.floorBefore(ctx); err != nil {
 		return err
 	}
-	g := &sharing{
+	g := &groupRun{
 		run: r, polls: NewLatencies(), commits: NewLatencies(), kept: NewLatencies(), settled: NewLatencies(),
 		v: NewVerifier(r.content, r.ledger),
 	}
 	var took time.Duration
-	spent, err := r.spend(ctx, func() (err error) {
+	spent, err := r.measureUsage(ctx, func() (err error) {
 		took, err = g.follow(ctx)
 		return err
 	})
@@ -72,7 +72,7 @@ type GroupTimes struct {
 const readerName = "bench"
 
 // groupRun holds the state of the group workload.
-type sharing struct {
+type groupRun struct {
 	*run
 	// polls holds steady-state poll latencies, and kept those of unaffected members during a join. settled
 	// holds the rebalance durations.
@@ -102,45 +102,45 @@ const (
 
 // member is one member of the benchmark's group.
 type member struct {
-	*sharing
+	*groupRun
 	*client.Member
 	index int
 	left  chan struct{} // closed to make the member leave
 	gone  chan struct{} // closed when the member has left
 	// joinPolls holds the member's poll latencies during the current join.
-	while []time.Duration
+	joinPolls []time.Duration
 }
 
 // follow runs the write load while the members read and an extra member repeatedly joins and leaves. It returns
 // the time until all records were read.
-func (s *sharing) follow(ctx context.Context) (time.Duration, error) {
+func (s *groupRun) follow(ctx context.Context) (time.Duration, error) {
 	ctx, s.cancel = context.WithCancelCause(ctx)
 	defer s.cancel(nil)
 	defer s.reading.Wait() // by then all records are read or ctx is canceled
-	s.tell("%d members join", s.Members)
+	s.progressf("%d members join", s.Members)
 	for range s.Members + 1 {
 		if _, err := s.dial(ctx); err != nil {
 			return 0, err
 		}
 	}
 	for i := range s.Members {
-		m, err := s.enter(ctx, i)
+		m, err := s.startMember(ctx, i)
 		if err != nil {
 			s.cancel(err)
 			return 0, err
 		}
 		s.members = append(s.members, m)
 	}
-	if _, err := s.settle(ctx, s.Members); err != nil {
+	if _, err := s.awaitAssignment(ctx, s.Members); err != nil {
 		s.cancel(err)
 		return 0, err
 	}
-	s.tell("writing, with %d members, and %d joins", s.Members, s.Joins)
+	s.progressf("writing, with %d members, and %d joins", s.Members, s.Joins)
 	began := time.Now()
 	writing, stop := context.WithCancel(ctx)
 	var coming sync.WaitGroup
 	coming.Go(func() {
-		if err := s.come(ctx, writing.Done()); err != nil {
+		if err := s.churn(ctx, writing.Done()); err != nil {
 			s.cancel(err)
 		}
 	})
@@ -157,13 +157,13 @@ func (s *sharing) follow(ctx context.Context) (time.Duration, error) {
 }
 
 // startMember joins member i to the group on its own connection and starts its read loop.
-func (s *sharing) enter(ctx context.Context, i int) (*member, error) {
+func (s *groupRun) startMember(ctx context.Context, i int) (*member, error) {
 	joined, err := s.clients[s.Connections+i].Join(ctx, s.names[0], readerName,
 		client.MemberName(strconv.Itoa(i)), client.PollWait(pollWait))
 	if err != nil {
 		return nil, err
 	}
-	m := &member{sharing: s, Member: joined, index: i, left: make(chan struct{}), gone: make(chan struct{})}
+	m := &member{groupRun: s, Member: joined, index: i, left: make(chan struct{}), gone: make(chan struct{})}
 	s.reading.Go(func() {
 		defer close(m.gone)
 		if err := m.readAll(ctx); err != nil {
@@ -208,7 +208,7 @@ func (m *member) done(got time.Time) bool {
 	default:
 	}
 	target := m.target.Load()
-	return target > 0 && (m.read.Load() >= target || time.Since(got) > patience)
+	return target > 0 && (m.read.Load() >= target || time.Since(got) > stallTimeout)
 }
 
 // take verifies the records of a poll and files its latency under the phase in which it started.
@@ -220,7 +220,7 @@ func (m *member) take(recs []record.Record, phase int64, took time.Duration) err
 	case phase%phases == quiet && phase == m.phase.Load():
 		m.polls.Add(m.index, took)
 	case phase%phases != leaving: // the poll overlapped a join
-		m.while = append(m.while, took)
+		m.joinPolls = append(m.joinPolls, took)
 	}
 	if !m.Verify {
 		return nil
@@ -234,7 +234,7 @@ func (m *member) take(recs []record.Record, phase int64, took time.Duration) err
 }
 
 // churn runs Joins join-and-leave cycles at regular intervals, or fewer if writing ends first.
-func (s *sharing) come(ctx context.Context, written <-chan struct{}) error {
+func (s *groupRun) churn(ctx context.Context, written <-chan struct{}) error {
 	ticks := time.NewTicker(s.Duration / time.Duration(s.Joins+1))
 	defer ticks.Stop()
 	for s.joins < s.Joins {
@@ -252,18 +252,18 @@ func (s *sharing) come(ctx context.Context, written <-chan struct{}) error {
 }
 
 // join adds a member, waits for the rebalance, and removes the member again.
-func (s *sharing) join(ctx context.Context) error {
-	before, err := s.settle(ctx, s.Members)
+func (s *groupRun) join(ctx context.Context) error {
+	before, err := s.awaitAssignment(ctx, s.Members)
 	if err != nil {
 		return err
 	}
 	began := time.Now()
 	s.phase.Add(1)
-	m, err := s.enter(ctx, s.Members)
+	m, err := s.startMember(ctx, s.Members)
 	if err != nil {
 		return err
 	}
-	after, err := s.settle(ctx, s.Members+1)
+	after, err := s.awaitAssignment(ctx, s.Members+1)
 	if err != nil {
 		return err
 	}
@@ -271,19 +271,19 @@ func (s *sharing) join(ctx context.Context) error {
 	s.phase.Add(1)
 	close(m.left)
 	<-m.gone
-	if _, err := s.settle(ctx, s.Members); err != nil {
+	if _, err := s.awaitAssignment(ctx, s.Members); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, m := range s.members {
 		if name := strconv.Itoa(i); before[name] == after[name] {
-			for _, took := range m.while {
+			for _, took := range m.joinPolls {
 				s.kept.Add(i, took)
 			}
-			s.keptPolls += len(m.while)
+			s.keptPolls += len(m.joinPolls)
 		}
-		m.while = nil
+		m.joinPolls = nil
 	}
 	s.phase.Add(1)
 	return nil
@@ -291,10 +291,10 @@ func (s *sharing) join(ctx context.Context) error {
 
 // awaitAssignment waits until the group has the given number of members, each with an assignment. It returns
 // the number of assigned parts by member name.
-func (s *sharing) settle(ctx context.Context, members int) (map[string]int, error) {
+func (s *groupRun) awaitAssignment(ctx context.Context, members int) (map[string]int, error) {
 	looks := time.NewTicker(time.Millisecond)
 	defer looks.Stop()
-	for since := time.Now(); time.Since(since) < patience; {
+	for since := time.Now(); time.Since(since) < stallTimeout; {
 		info, err := s.clients[0].DescribeGroup(ctx, s.names[0], readerName)
 		if err != nil {
 			return nil, err
@@ -313,11 +313,11 @@ func (s *sharing) settle(ctx context.Context, members int) (map[string]int, erro
 			return nil, context.Cause(ctx)
 		}
 	}
-	return nil, status.New(status.Unavailable, "%d members had no shares after %s", members, patience)
+	return nil, status.New(status.Unavailable, "%d members had no shares after %s", members, stallTimeout)
 }
 
 // times summarizes the measurements.
-func (s *sharing) times() *GroupTimes {
+func (s *groupRun) times() *GroupTimes {
 	commits, settled, kept := s.commits.Quantiles(), s.settled.Quantiles(), s.kept.Quantiles()
 	return &GroupTimes{
 		CommitP50: commits.P50, CommitP99: commits.P99, CommitMax: commits.Max,

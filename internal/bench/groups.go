@@ -18,9 +18,9 @@ func (r *run) groups(ctx context.Context) error {
 	if _, err := r.warm(ctx); err != nil {
 		return err
 	}
-	c := &crowd{run: r, times: NewLatencies(), polls: NewLatencies(), commits: NewLatencies()}
+	c := &groupsRun{run: r, times: NewLatencies(), polls: NewLatencies(), commits: NewLatencies()}
 	for i := range r.Alternations {
-		r.tell("writing without groups, and then with %d, %d of %d", r.Groups, i+1, r.Alternations)
+		r.progressf("writing without groups, and then with %d, %d of %d", r.Groups, i+1, r.Alternations)
 		if err := c.alternate(ctx, i); err != nil {
 			return err
 		}
@@ -54,7 +54,7 @@ type GroupsTimes struct {
 }
 
 // groupsRun holds the state of the groups workload, in which each group has one member.
-type crowd struct {
+type groupsRun struct {
 	*run
 	// times, written and took are the write latencies, record count and elapsed time with the groups running.
 	times   *Latencies
@@ -67,14 +67,14 @@ type crowd struct {
 }
 
 // alternate runs one round: without groups, with the baseline server, and with groups.
-func (c *crowd) alternate(ctx context.Context, turn int) error {
+func (c *groupsRun) alternate(ctx context.Context, turn int) error {
 	written, took, err := c.write(ctx, NewLatencies())
 	if err != nil {
 		return err
 	}
 	without := float64(written) / took.Seconds()
 	if c.hasDisk() {
-		if err := c.besideLeast(ctx, without); err != nil {
+		if err := c.writeWithBaseline(ctx, without); err != nil {
 			return err
 		}
 	}
@@ -104,15 +104,15 @@ func (c *crowd) alternate(ctx context.Context, turn int) error {
 		if err := members[i].Close(); err != nil {
 			return err
 		}
-		return c.clients[0].DeleteGroup(ctx, c.names[0], nameOf(turn, i))
+		return c.clients[0].DeleteGroup(ctx, c.names[0], groupName(turn, i))
 	})
 }
 
 // writeWithBaseline runs the write load while the baseline server handles each group's polls and commits.
-func (c *crowd) besideLeast(ctx context.Context, without float64) error {
+func (c *groupsRun) writeWithBaseline(ctx context.Context, without float64) error {
 	asked := exchange{
 		callers: c.Groups, connections: c.Connections, rate: float64(c.Groups) / c.PollEvery.Seconds(),
-		steps: []request{{tells: c.KeySize + c.Payload}, {asks: cursorBytes, synced: true}},
+		steps: []request{{responseBytes: c.KeySize + c.Payload}, {requestBytes: cursorBytes, synced: true}},
 	}
 	return withPrepared(c.home, 1, func(files []vfs.File) error {
 		working, stop := context.WithCancel(ctx)
@@ -133,20 +133,20 @@ func (c *crowd) besideLeast(ctx context.Context, without float64) error {
 const cursorBytes = 64
 
 // write runs the write load once, and returns the number of acknowledged records and the elapsed time.
-func (c *crowd) write(ctx context.Context, times *Latencies) (uint64, time.Duration, error) {
+func (c *groupsRun) write(ctx context.Context, times *Latencies) (uint64, time.Duration, error) {
 	before := c.ledger.Acked()
 	took, err := (&load{run: c.run, times: times}).write(ctx)
 	return c.ledger.Acked() - before, took, err
 }
 
 // groupName returns the name of group i. Each round uses new groups, which start at the end of the topic.
-func nameOf(turn, i int) string { return fmt.Sprintf("bench-%d-%d", turn, i) }
+func groupName(turn, i int) string { return fmt.Sprintf("bench-%d-%d", turn, i) }
 
 // join creates the groups and returns their members.
-func (c *crowd) join(ctx context.Context, turn int) ([]*client.Member, error) {
+func (c *groupsRun) join(ctx context.Context, turn int) ([]*client.Member, error) {
 	members := make([]*client.Member, c.Groups)
 	err := c.eachGroup(ctx, func(ctx context.Context, i int) (err error) {
-		members[i], err = c.clients[i%len(c.clients)].Join(ctx, c.names[0], nameOf(turn, i),
+		members[i], err = c.clients[i%len(c.clients)].Join(ctx, c.names[0], groupName(turn, i),
 			client.BeginAt(client.End()), client.PollWait(pollWait))
 		return err
 	})
@@ -154,9 +154,9 @@ func (c *crowd) join(ctx context.Context, turn int) ([]*client.Member, error) {
 }
 
 // eachGroup calls do for each group, with bounded concurrency.
-func (c *crowd) eachGroup(ctx context.Context, do func(ctx context.Context, i int) error) error {
+func (c *groupsRun) eachGroup(ctx context.Context, do func(ctx context.Context, i int) error) error {
 	all, ctx := errgroup.WithContext(ctx)
-	all.SetLimit(creating)
+	all.SetLimit(createConcurrency)
 	for i := range c.Groups {
 		all.Go(func() error { return do(ctx, i) })
 	}
@@ -164,7 +164,7 @@ func (c *crowd) eachGroup(ctx context.Context, do func(ctx context.Context, i in
 }
 
 // follow polls and commits once per PollEvery until written is closed.
-func (c *crowd) follow(ctx context.Context, written <-chan struct{}, m *client.Member, i int, start time.Time) error {
+func (c *groupsRun) follow(ctx context.Context, written <-chan struct{}, m *client.Member, i int, start time.Time) error {
 	pace := paceOf(i, c.Groups, float64(c.Groups)/c.PollEvery.Seconds())
 	for n := uint64(0); ; n++ {
 		select {

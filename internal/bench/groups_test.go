@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-func TestGroupsAreThereInEverySecondTurn(t *testing.T) {
+func TestGroupsWorkloadAlternates(t *testing.T) {
 	opts := serve(t)
 	opts.Dir = t.TempDir()
-	r, err := Run(t.Context(), Groups, few(Groups, func(s *Settings) {
+	r, err := Run(t.Context(), Groups, shortSettings(Groups, func(s *Settings) {
 		s.Records, s.Duration, s.Rate = 0, 100*time.Millisecond, 1000
 		s.Groups, s.PollEvery, s.Alternations = 5, 20*time.Millisecond, 2
 	}), opts)
@@ -23,7 +23,7 @@ func TestGroupsAreThereInEverySecondTurn(t *testing.T) {
 	}
 }
 
-func TestMedianOfAnEvenNumberLiesBetween(t *testing.T) {
+func TestMedianAveragesMiddleValues(t *testing.T) {
 	if got := Median([]float64{4, 1, 3, 2}); got != 2.5 {
 		t.Errorf("%g, want 2.5", got)
 	}

@@ -34,7 +34,7 @@ const (
 
 // idleTopics writes one record to each of many topics, and then measures their cost while idle.
 func (r *run) idleTopics(ctx context.Context) error {
-	r.tell("writing a record to each")
+	r.progressf("writing a record to each")
 	began, value, first := time.Now(), make([]byte, r.Payload), NewLatencies()
 	write := func(ctx context.Context, name string) error {
 		sent := time.Now()
@@ -46,7 +46,7 @@ func (r *run) idleTopics(ctx context.Context) error {
 		return err
 	}
 	took, times := time.Since(began), &TopicsTimes{}
-	busy, err := scrape(ctx, r.meters)
+	busy, err := scrape(ctx, r.metricsAddrs)
 	if err != nil {
 		return err
 	}
@@ -55,15 +55,15 @@ func (r *run) idleTopics(ctx context.Context) error {
 	if err := r.probeTopics(ctx, times); err != nil {
 		return err
 	}
-	r.tell("waiting")
-	before, err := scrape(ctx, r.meters)
+	r.progressf("waiting")
+	before, err := scrape(ctx, r.metricsAddrs)
 	if err != nil {
 		return err
 	}
 	if tasks.Pause(ctx, idleFor); ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	after, err := scrape(ctx, r.meters)
+	after, err := scrape(ctx, r.metricsAddrs)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (r *run) idleTopics(ctx context.Context) error {
 	r.result.TopicsTimes = times
 	r.result.Latency, r.result.Quantiles = "from sending a topic's first record to its acknowledgement, 64 at a time", first.Quantiles()
 	r.count(uint64(len(r.names)), took)
-	r.result.spent(idle, 0, false)
+	r.result.setUsage(idle, 0, false)
 	return r.restartTopics(ctx, times)
 }
 
@@ -99,7 +99,7 @@ func (r *run) probeTopics(ctx context.Context, times *TopicsTimes) error {
 			return err
 		}},
 	} {
-		r.tell("timing %s", probe.what)
+		r.progressf("timing %s", probe.what)
 		l := NewLatencies()
 		for i := range topicProbes {
 			began := time.Now()
@@ -115,7 +115,7 @@ func (r *run) probeTopics(ctx context.Context, times *TopicsTimes) error {
 
 // restartTopics measures the startup time after a clean stop and after a kill.
 func (r *run) restartTopics(ctx context.Context, times *TopicsTimes) error {
-	r.tell("starting again after a stop, then after kill -9")
+	r.progressf("starting again after a stop, then after kill -9")
 	r.disconnect()
 	if err := r.stop(); err != nil {
 		return err
@@ -124,7 +124,7 @@ func (r *run) restartTopics(ctx context.Context, times *TopicsTimes) error {
 		return err
 	}
 	times.Stopped = micros(r.broker.Recovery)
-	now, err := scrape(ctx, r.meters)
+	now, err := scrape(ctx, r.metricsAddrs)
 	if err != nil {
 		return err
 	}

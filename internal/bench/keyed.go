@@ -20,15 +20,15 @@ func (r *run) keyed(ctx context.Context) error {
 	for _, c := range r.clients {
 		load.Stores = append(load.Stores, quireKeys{c.Cache(r.names[0]), c.Counter(r.names[0])})
 	}
-	r.tell("writing")
+	r.progressf("writing")
 	writes, wrote, err := load.Write(ctx)
 	if err != nil {
 		return err
 	}
-	r.tell("reading, and comparing")
+	r.progressf("reading, and comparing")
 	var reads *Latencies
 	var read uint64
-	spent, err := r.spend(ctx, func() (err error) {
+	spent, err := r.measureUsage(ctx, func() (err error) {
 		reads, read, err = load.Read(ctx)
 		return err
 	})

@@ -34,15 +34,15 @@ type exchange struct {
 // request describes one kind of request and its response.
 type request struct {
 	// requestBytes and responseBytes are the payload sizes, excluding the tag that starts each message.
-	asks, tells int
+	requestBytes, responseBytes int
 	// synced requires the request to be durable before the response is sent.
 	synced bool
 }
 
 // tagBytes is the size of a message's tag. Its first byte is the step index and the rest identifies the caller.
-const numberBytes = 4
+const tagBytes = 4
 
-func numberOf(caller, step int) uint32 { return uint32(caller)<<8 | uint32(step) }
+func makeTag(caller, step int) uint32 { return uint32(caller)<<8 | uint32(step) }
 
 // perSecond runs the exchange for the given duration and returns the completed sequences per second.
 func (e exchange) perSecond(ctx context.Context, dir string, long time.Duration) (perSecond float64, err error) {
@@ -59,33 +59,33 @@ func (e exchange) perSecond(ctx context.Context, dir string, long time.Duration)
 
 // run runs the callers until stop is closed, with durable requests written to the zero-filled file f. It
 // returns the number of completed sequences.
-func (e exchange) run(enough <-chan struct{}, f vfs.File) (uint64, error) {
+func (e exchange) run(stop <-chan struct{}, f vfs.File) (uint64, error) {
 	var rounds atomic.Uint64
-	s := leastServer{exchange: e, f: f, come: make(chan struct{}, 1)}
+	s := baselineServer{exchange: e, f: f, wake: make(chan struct{}, 1)}
 	synced := make(chan error, 1)
 	go func() { synced <- s.sync() }()
 	var connections errgroup.Group
 	for i := range e.connections {
 		connections.Go(func() error {
-			ask := func(conn net.Conn) error { return e.ask(conn, i, enough, &rounds) }
+			ask := func(conn net.Conn) error { return e.runCallers(conn, i, stop, &rounds) }
 			return overLoopback(ask, s.serve)
 		})
 	}
 	err := connections.Wait()
-	close(s.come)
+	close(s.wake)
 	return rounds.Load(), errors.Join(err, <-synced)
 }
 
 // runCallers runs the callers of one connection.
-func (e exchange) ask(conn net.Conn, connection int, enough <-chan struct{}, rounds *atomic.Uint64) error {
+func (e exchange) runCallers(conn net.Conn, connection int, enough <-chan struct{}, rounds *atomic.Uint64) error {
 	var calling, reading sync.WaitGroup
 	woken := make([]chan struct{}, e.callers)
 	for i := connection; i < e.callers; i += e.connections {
 		woken[i] = make(chan struct{}, 1)
 		calling.Go(func() {
-			for n := range e.turns(i, enough) {
-				request := make([]byte, numberBytes+e.steps[n].asks)
-				binary.LittleEndian.PutUint32(request, numberOf(i, n))
+			for n := range e.pacedSteps(i, enough) {
+				request := make([]byte, tagBytes+e.steps[n].requestBytes)
+				binary.LittleEndian.PutUint32(request, makeTag(i, n))
 				if _, err := conn.Write(request); err != nil {
 					return
 				}
@@ -101,7 +101,7 @@ func (e exchange) ask(conn net.Conn, connection int, enough <-chan struct{}, rou
 	var broken error
 	reading.Go(func() {
 		broken = e.read(conn, func(number uint32, answer *bufio.Reader) error {
-			_, err := answer.Discard(e.steps[number&0xff].tells)
+			_, err := answer.Discard(e.steps[number&0xff].responseBytes)
 			woken[number>>8] <- struct{}{}
 			return err
 		})
@@ -116,7 +116,7 @@ func (e exchange) ask(conn net.Conn, connection int, enough <-chan struct{}, rou
 }
 
 // pacedSteps yields a caller's step indexes, pacing each sequence to the configured rate.
-func (e exchange) turns(caller int, enough <-chan struct{}) iter.Seq[int] {
+func (e exchange) pacedSteps(caller int, enough <-chan struct{}) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		pace, began := paceOf(caller, e.callers, e.rate), time.Now()
 		for round := uint64(0); ; round++ {
@@ -139,10 +139,10 @@ func (e exchange) turns(caller int, enough <-chan struct{}) iter.Seq[int] {
 
 // read reads each message's tag and calls take to consume the rest, until the peer closes the connection.
 func (e exchange) read(conn net.Conn, take func(number uint32, rest *bufio.Reader) error) error {
-	r, number := bufio.NewReaderSize(conn, 64<<10), make([]byte, numberBytes)
+	r, number := bufio.NewReaderSize(conn, 64<<10), make([]byte, tagBytes)
 	for {
 		if _, err := io.ReadFull(r, number); err != nil {
-			return ended(err)
+			return ignoreEOF(err)
 		}
 		if err := take(binary.LittleEndian.Uint32(number), r); err != nil {
 			return err
@@ -151,44 +151,44 @@ func (e exchange) read(conn net.Conn, take func(number uint32, rest *bufio.Reade
 }
 
 // baselineServer is the server side of an exchange.
-type leastServer struct {
+type baselineServer struct {
 	exchange
 	f    vfs.File
-	come chan struct{} // signals that requests are waiting for a sync
+	wake chan struct{} // signals that requests are waiting for a sync
 
-	mu    sync.Mutex
-	asked []asked
+	mu      sync.Mutex
+	pending []syncBatch
 }
 
 // syncBatch holds the durable requests read from one connection, and the responses to send after the sync.
-type asked struct {
+type syncBatch struct {
 	conn     net.Conn
 	requests []byte
 	answers  []byte
 }
 
 // serve handles one connection. It answers non-durable requests directly and queues durable ones for sync.
-func (s *leastServer) serve(conn net.Conn) error {
+func (s *baselineServer) serve(conn net.Conn) error {
 	var answers []byte
-	lasting := asked{conn: conn}
+	lasting := syncBatch{conn: conn}
 	return s.read(conn, func(number uint32, rest *bufio.Reader) (err error) {
 		step := s.steps[number&0xff]
 		told := &answers
 		if step.synced {
 			told = &lasting.answers
 			n := len(lasting.requests)
-			lasting.requests = append(lasting.requests, make([]byte, step.asks)...)
+			lasting.requests = append(lasting.requests, make([]byte, step.requestBytes)...)
 			_, err = io.ReadFull(rest, lasting.requests[n:])
 		} else {
-			_, err = rest.Discard(step.asks)
+			_, err = rest.Discard(step.requestBytes)
 		}
-		*told = append(binary.LittleEndian.AppendUint32(*told, number), make([]byte, step.tells)...)
+		*told = append(binary.LittleEndian.AppendUint32(*told, number), make([]byte, step.responseBytes)...)
 		if err != nil || rest.Buffered() > 0 {
 			return err
 		}
 		if len(lasting.answers) > 0 {
-			s.hand(lasting)
-			lasting = asked{conn: conn}
+			s.enqueue(lasting)
+			lasting = syncBatch{conn: conn}
 		}
 		if len(answers) > 0 {
 			_, err = conn.Write(answers)
@@ -198,25 +198,25 @@ func (s *leastServer) serve(conn net.Conn) error {
 	})
 }
 
-func (s *leastServer) hand(a asked) {
+func (s *baselineServer) enqueue(a syncBatch) {
 	s.mu.Lock()
-	s.asked = append(s.asked, a)
+	s.pending = append(s.pending, a)
 	s.mu.Unlock()
 	select {
-	case s.come <- struct{}{}:
+	case s.wake <- struct{}{}:
 	default:
 	}
 }
 
 // sync is the group commit loop. It writes and syncs all queued requests and then sends their responses. After
 // an error it closes their connections instead.
-func (s *leastServer) sync() (err error) {
+func (s *baselineServer) sync() (err error) {
 	var block []byte
 	at := int64(0)
-	for range s.come {
+	for range s.wake {
 		s.mu.Lock()
-		taken := s.asked
-		s.asked = nil
+		taken := s.pending
+		s.pending = nil
 		s.mu.Unlock()
 		block = block[:0]
 		for _, a := range taken {

@@ -8,11 +8,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-func TestWhatAsksAndWaitsIsSetAgainstTheLeastServer(t *testing.T) {
+func TestRequestWorkloadsReportBaselineRatio(t *testing.T) {
 	opts := serve(t)
 	opts.Dir, opts.FloorTime = t.TempDir(), 20*time.Millisecond
 	for _, shape := range []string{Cache, Counter, Queue} {
-		s := few(shape, func(s *Settings) {
+		s := shortSettings(shape, func(s *Settings) {
 			s.Keys, s.Connections, s.Batch = 100, 3, 2
 			if shape != Queue {
 				s.Records, s.Duration = 0, 20*time.Millisecond
@@ -39,8 +39,8 @@ var errDisk = errors.New("the disk is broken")
 func (brokenDisk) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
 func (brokenDisk) SyncData() error                        { return errDisk }
 
-func TestTheLeastServerEndsWithItsDisk(t *testing.T) {
-	e := exchange{callers: 4, connections: 1, steps: []request{{tells: 10}, {asks: 10, synced: true}}}
+func TestBaselineServerStopsOnDiskError(t *testing.T) {
+	e := exchange{callers: 4, connections: 1, steps: []request{{responseBytes: 10}, {requestBytes: 10, synced: true}}}
 	if _, err := e.run(t.Context().Done(), brokenDisk{}); !errors.Is(err, errDisk) {
 		t.Errorf("%v, want %v", err, errDisk)
 	}

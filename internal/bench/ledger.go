@@ -81,7 +81,7 @@ func (l *Ledger) total() (n uint64) {
 }
 
 // outcome returns the outcome of a sent record. failed is false if it was acknowledged.
-func (l *Ledger) fate(id ID) (outcome status.Outcome, failed bool) {
+func (l *Ledger) outcome(id ID) (outcome status.Outcome, failed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	outcome, failed = l.failed[id]

@@ -137,7 +137,7 @@ func (w *worker) next(n uint64) (id ID, rec record.Record, at time.Duration, ok 
 	if at, ok = w.pace.wait(w.ctx.Done(), n, time.Since(w.began)); !ok {
 		return id, rec, at, false
 	}
-	if w.Duration > 0 && !w.unpaced && at >= w.Duration+w.outage.longer(w.index) {
+	if w.Duration > 0 && !w.unpaced && at >= w.Duration+w.outage.overtime(w.index) {
 		return id, rec, at, false
 	}
 	id = w.ledger.Sending(w.index)
@@ -159,17 +159,17 @@ func (w *worker) unbatched() {
 		}
 		if _, err := w.client.Produce(w.ctx, w.topic(id.N), rec); err != nil {
 			w.ledger.Failed(id, err)
-			if final(err) {
+			if isFatal(err) {
 				return
 			}
 			continue
 		}
-		w.answered(at)
+		w.recordAck(at)
 	}
 }
 
 // recordAck records the acknowledgement of a record that was sent at the given time.
-func (w *worker) answered(sent time.Duration) {
+func (w *worker) recordAck(sent time.Duration) {
 	w.acked.beat()
 	w.outage.acked(w.index, w.began.Add(sent))
 	w.times.Add(w.index, time.Since(w.began)-sent)
@@ -192,11 +192,11 @@ func (w *worker) batched() {
 		id := ID{w.index, answered}
 		answered++
 		if err == nil {
-			w.answered(ring[id.N&mask])
+			w.recordAck(ring[id.N&mask])
 			return
 		}
 		w.ledger.Failed(id, err)
-		if final(err) {
+		if isFatal(err) {
 			select {
 			case <-broken:
 			default:
@@ -234,7 +234,7 @@ func (w *worker) sendAll(
 func ringSize(n int) int { return 1 << bits.Len(uint(n-1)) }
 
 // isFatal reports whether a worker should stop after err.
-func final(err error) bool {
+func isFatal(err error) bool {
 	switch status.CodeOf(err) {
 	case status.Overloaded, status.DiskFull, status.Timeout, status.LimitReached:
 		return false

@@ -66,7 +66,7 @@ func (l *badLogins) drain() (err error) {
 func (l *badLogins) readRefusal() error {
 	nc := l.conns[l.refused%len(l.conns)]
 	l.refused++
-	if err := nc.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := nc.SetReadDeadline(time.Now().Add(stallTimeout)); err != nil {
 		return err
 	}
 	l.in.Reset(nc)

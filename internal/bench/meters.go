@@ -14,23 +14,23 @@ import (
 
 // metricValues is a snapshot of /metrics, keyed by name and labels and summed over the nodes of a cluster. It
 // is nil if metrics are unavailable.
-type meters map[string]float64
+type metricValues map[string]float64
 
 // scrapeTimeout and scrapeBytes limit the duration and size of one scrape.
 const (
-	scrapeLimit = 10 * time.Second
-	scrapeBytes = 4 << 20
+	scrapeTimeout = 10 * time.Second
+	scrapeBytes   = 4 << 20
 )
 
 // scrape fetches and sums the metrics of the brokers at the given HTTP addresses.
-func scrape(ctx context.Context, addrs []string) (sum meters, err error) {
+func scrape(ctx context.Context, addrs []string) (sum metricValues, err error) {
 	for _, addr := range addrs {
 		m, err := scrapeOne(ctx, addr)
 		if err != nil {
 			return nil, err
 		}
 		if sum == nil {
-			sum = meters{}
+			sum = metricValues{}
 		}
 		for name, value := range m {
 			sum[name] += value
@@ -39,8 +39,8 @@ func scrape(ctx context.Context, addrs []string) (sum meters, err error) {
 	return sum, nil
 }
 
-func scrapeOne(ctx context.Context, addr string) (meters, error) {
-	ctx, cancel := context.WithTimeout(ctx, scrapeLimit)
+func scrapeOne(ctx context.Context, addr string) (metricValues, error) {
+	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/metrics", nil)
 	if err != nil {
@@ -54,12 +54,12 @@ func scrapeOne(ctx context.Context, addr string) (meters, error) {
 	if resp.StatusCode != http.StatusOK {
 		return nil, status.New(status.Unavailable, "cannot read the broker's metrics: %s", resp.Status)
 	}
-	return parseMeters(io.LimitReader(resp.Body, scrapeBytes))
+	return parseMetrics(io.LimitReader(resp.Body, scrapeBytes))
 }
 
 // parseMetrics parses the Prometheus text format: a name with labels, a space and a value.
-func parseMeters(r io.Reader) (meters, error) {
-	m := meters{}
+func parseMetrics(r io.Reader) (metricValues, error) {
+	m := metricValues{}
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
 		line := lines.Text()
@@ -92,7 +92,7 @@ func meterSyncs(kind string) string { return `quire_fsync_seconds_count{kind="` 
 var syncKinds = []string{"journal", "direct", "checkpoint"}
 
 // usage is the broker's resource usage between two scrapes.
-type usage struct{ before, after meters }
+type usage struct{ before, after metricValues }
 
 func (u usage) known() bool { return u.before != nil && u.after != nil }
 

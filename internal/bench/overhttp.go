@@ -76,11 +76,11 @@ func HTTP(ctx context.Context, s HTTPSettings, opts Options) (_ *HTTPResult, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(home)) }()
 	line := append(opts.Program[:len(opts.Program):len(opts.Program)], "--data", filepath.Join(home, "data"), "--http", "127.0.0.1:0", "--log-level", "warn")
-	b, err := fleet.Launch(ctx, fleet.Command{Line: line, Env: opts.Env, Log: filepath.Join(home, "log")}, startLimit)
+	b, err := fleet.Launch(ctx, fleet.Command{Line: line, Env: opts.Env, Log: filepath.Join(home, "log")}, startTimeout)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, b.Stop(stopLimit)) }()
+	defer func() { err = errors.Join(err, b.Stop(stopTimeout)) }()
 	h := &overHTTP{HTTPSettings: s, addr: b.HTTP, result: &HTTPResult{HTTPSettings: s}}
 	for _, part := range []struct {
 		what string
@@ -114,12 +114,12 @@ func (h *overHTTP) create(ctx context.Context, topic string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	_, err = answered(http.DefaultClient.Do(req))
+	_, err = readResponse(http.DefaultClient.Do(req))
 	return path + "/records", err
 }
 
 // readResponse reads and closes the response body. A status of 300 or more is an error.
-func answered(resp *http.Response, err error) ([]byte, error) {
+func readResponse(resp *http.Response, err error) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +162,7 @@ func (h *overHTTP) appends(ctx context.Context) error {
 				if _, err := c.Write(request); err != nil {
 					return err
 				}
-				if _, err := answered(http.ReadResponse(in, nil)); err != nil {
+				if _, err := readResponse(http.ReadResponse(in, nil)); err != nil {
 					return err
 				}
 				times.Add(i, time.Since(sent))
@@ -196,13 +196,13 @@ func (h *overHTTP) each(ctx context.Context, n int, work func(i int, c net.Conn,
 }
 
 // repeatReader is a request body that repeats the same lines.
-type repeated struct {
+type repeatReader struct {
 	lines []byte
 	size  int64 // bytes remaining
 	at    int
 }
 
-func (r *repeated) Read(p []byte) (int, error) {
+func (r *repeatReader) Read(p []byte) (int, error) {
 	if r.size == 0 {
 		return 0, io.EOF
 	}
@@ -219,7 +219,7 @@ func (h *overHTTP) lines(ctx context.Context) error {
 		return err
 	}
 	line := fmt.Sprintf("{\"key\":\"k\",\"value\":\"%s\"}\n", strings.Repeat("x", h.Payload))
-	body := &repeated{lines: []byte(strings.Repeat(line, 1000)), size: int64(len(line)) * int64(h.Records)}
+	body := &repeatReader{lines: []byte(strings.Repeat(line, 1000)), size: int64(len(line)) * int64(h.Records)}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+h.addr+path, body)
 	if err != nil {
 		return err
@@ -229,7 +229,7 @@ func (h *overHTTP) lines(ctx context.Context) error {
 	all := float64(h.Records)
 	begin := time.Now()
 	err = h.cost(ctx, &h.result.CPU.In, func() (float64, error) {
-		_, err := answered(http.DefaultClient.Do(req))
+		_, err := readResponse(http.DefaultClient.Do(req))
 		h.result.RecordsIn = all / time.Since(begin).Seconds()
 		return all, err
 	})
@@ -252,7 +252,7 @@ func (h *overHTTP) readAll(ctx context.Context, path string) error {
 			return err
 		}
 		resp, err := http.DefaultClient.Do(req)
-		answer, err := answered(resp, err)
+		answer, err := readResponse(resp, err)
 		if err != nil {
 			return err
 		}
@@ -286,7 +286,7 @@ func (h *overHTTP) events(ctx context.Context) error {
 		}
 		following <- struct{}{}
 		for n := 0; n < most && err == nil; {
-			_ = c.SetReadDeadline(time.Now().Add(patience))
+			_ = c.SetReadDeadline(time.Now().Add(stallTimeout))
 			var line []byte
 			if line, err = in.ReadSlice('\n'); err != nil {
 				break
@@ -336,7 +336,7 @@ func (h *overHTTP) write(ctx context.Context, path string, n int, before float64
 		if err != nil {
 			return err
 		}
-		if _, err := answered(http.DefaultClient.Do(req)); err != nil {
+		if _, err := readResponse(http.DefaultClient.Do(req)); err != nil {
 			return err
 		}
 		if i == n/2 {
@@ -356,7 +356,7 @@ func (h *overHTTP) inUse(ctx context.Context) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if _, err := answered(http.DefaultClient.Do(req)); err != nil {
+	if _, err := readResponse(http.DefaultClient.Do(req)); err != nil {
 		return 0, err
 	}
 	m, err := scrape(ctx, []string{h.addr})

@@ -14,10 +14,10 @@ func (r *run) produce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.tell("writing")
+	r.progressf("writing")
 	times := NewLatencies()
 	var took time.Duration
-	spent, err := r.spend(ctx, func() (err error) {
+	spent, err := r.measureUsage(ctx, func() (err error) {
 		took, err = (&load{run: r, records: r.Records, times: times}).write(ctx)
 		return err
 	})
@@ -39,7 +39,7 @@ func (r *run) produce(ctx context.Context) error {
 // warm writes to each topic before the measurement, because a topic's first record creates its segment, which
 // costs two extra commit rounds. It returns the number of acknowledged records.
 func (r *run) warm(ctx context.Context) (uint64, error) {
-	r.tell("writing the first records")
+	r.progressf("writing the first records")
 	workers := uint64(r.content.plan.Workers)
 	each := (uint64(r.content.plan.Topics) + workers - 1) / workers
 	l := &load{run: r, records: each * workers, unpaced: true, times: NewLatencies()}

@@ -15,7 +15,7 @@ func (r *run) queue(ctx context.Context) error {
 	if err := r.floorBefore(ctx); err != nil {
 		return err
 	}
-	r.tell("writing %d records", r.Records)
+	r.progressf("writing %d records", r.Records)
 	if _, err := (&load{run: r, records: r.Records, unpaced: true, times: NewLatencies()}).write(ctx); err != nil {
 		return err
 	}
@@ -29,9 +29,9 @@ func (r *run) queue(ctx context.Context) error {
 	if _, err := r.clients[0].Queue(r.names[0], readerName).Set(ctx, nil); err != nil { // creates the queue
 		return err
 	}
-	r.tell("claiming and acknowledging")
+	r.progressf("claiming and acknowledging")
 	var took time.Duration
-	spent, err := r.spend(ctx, func() (err error) {
+	spent, err := r.measureUsage(ctx, func() (err error) {
 		took, err = q.Work(ctx)
 		return err
 	})
@@ -108,16 +108,16 @@ type QueueLoad struct {
 	began time.Time
 	mu    sync.Mutex
 	// delivered and acked are sets of sequence numbers, indexed by writer.
-	handed, acked   []bitmap
-	nHanded, nAcked uint64
-	over            time.Time // time of the last acknowledgement
+	delivered, acked   []bitmap
+	nDelivered, nAcked uint64
+	over               time.Time // time of the last acknowledgement
 }
 
 // Work runs the workers until the queue is empty or Duration has passed, and returns the elapsed time.
 func (l *QueueLoad) Work(ctx context.Context) (time.Duration, error) {
 	l.Cycles, l.Claims = NewLatencies(), NewLatencies()
-	l.handed, l.acked = make([]bitmap, l.Content.plan.Workers), make([]bitmap, l.Content.plan.Workers)
-	if err := l.hasAll(ctx); err != nil {
+	l.delivered, l.acked = make([]bitmap, l.Content.plan.Workers), make([]bitmap, l.Content.plan.Workers)
+	if err := l.checkDepth(ctx); err != nil {
 		return 0, err
 	}
 	working, cancel := context.WithCancelCause(ctx)
@@ -136,7 +136,7 @@ func (l *QueueLoad) Work(ctx context.Context) (time.Duration, error) {
 	if err := context.Cause(working); err != nil {
 		return 0, err
 	}
-	return l.over.Sub(l.began), l.hasAll(ctx)
+	return l.over.Sub(l.began), l.checkDepth(ctx)
 }
 
 // Acked counts the records that were acknowledged.
@@ -154,10 +154,10 @@ func (l *QueueLoad) Times() *QueueTimes {
 
 // checkDepth verifies that the queue's depth equals the records written minus the records consumed. No request
 // may be in flight.
-func (l *QueueLoad) hasAll(ctx context.Context) error {
+func (l *QueueLoad) checkDepth(ctx context.Context) error {
 	depth, err := l.Queues[0].Depth(ctx)
 	if want := l.Ledger.Acked() - l.Acked(); err == nil && depth != want {
-		err = broken("the queue has %d records, and not %d", depth, want)
+		err = violation("the queue has %d records, and not %d", depth, want)
 	}
 	return err
 }
@@ -177,8 +177,8 @@ func (l *QueueLoad) work(ctx context.Context, worker int) error {
 			return err
 		}
 		if len(recs) == 0 { // other workers hold the last records, or the queue is stuck
-			if time.Since(got) > patience {
-				return status.New(status.Unavailable, "the queue has handed out nothing for %s", patience)
+			if time.Since(got) > stallTimeout {
+				return status.New(status.Unavailable, "the queue has handed out nothing for %s", stallTimeout)
 			}
 			time.Sleep(time.Millisecond)
 			continue
@@ -192,7 +192,7 @@ func (l *QueueLoad) work(ctx context.Context, worker int) error {
 		if err := q.Ack(ctx); err != nil {
 			return err
 		}
-		l.Cycles.Add(worker, l.settle(ids).Sub(l.began)-at)
+		l.Cycles.Add(worker, l.markAcked(ids).Sub(l.began)-at)
 	}
 	return nil
 }
@@ -201,7 +201,7 @@ func (l *QueueLoad) work(ctx context.Context, worker int) error {
 func (l *QueueLoad) more() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.nHanded < l.Ledger.Acked()
+	return l.nDelivered < l.Ledger.Acked()
 }
 
 // take verifies claimed records. A redelivery is an error, because workers acknowledge long before a lease
@@ -220,18 +220,18 @@ func (l *QueueLoad) take(recs []record.Record) ([]ID, error) {
 	for _, id := range ids {
 		switch {
 		case l.acked[id.Worker].has(id.N):
-			return nil, broken("record %d of worker %d was handed out after it was acknowledged", id.N, id.Worker)
-		case l.handed[id.Worker].has(id.N):
-			return nil, broken("record %d of worker %d was handed out to two", id.N, id.Worker)
+			return nil, violation("record %d of worker %d was handed out after it was acknowledged", id.N, id.Worker)
+		case l.delivered[id.Worker].has(id.N):
+			return nil, violation("record %d of worker %d was handed out to two", id.N, id.Worker)
 		}
-		l.handed[id.Worker].set(id.N)
-		l.nHanded++
+		l.delivered[id.Worker].set(id.N)
+		l.nDelivered++
 	}
 	return ids, nil
 }
 
 // markAcked marks records as acknowledged and returns the current time.
-func (l *QueueLoad) settle(ids []ID) time.Time {
+func (l *QueueLoad) markAcked(ids []ID) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, id := range ids {

@@ -12,53 +12,53 @@ import (
 )
 
 // fakeQueue is a WorkQueue that delivers a fixed list of records, which a test may corrupt.
-type list struct {
+type fakeQueue struct {
 	records []record.Record
 	depth   uint64
 	claimed int
 }
 
-func (l *list) Claim(_ context.Context, n int) ([]record.Record, error) {
+func (l *fakeQueue) Claim(_ context.Context, n int) ([]record.Record, error) {
 	n = min(n, len(l.records))
 	out := l.records[:n]
 	l.records, l.claimed = l.records[n:], n
 	return out, nil
 }
 
-func (l *list) Ack(context.Context) error {
+func (l *fakeQueue) Ack(context.Context) error {
 	l.depth -= uint64(l.claimed)
 	return nil
 }
 
-func (l *list) Depth(context.Context) (uint64, error) { return l.depth, nil }
+func (l *fakeQueue) Depth(context.Context) (uint64, error) { return l.depth, nil }
 
 // newFakeQueueLoad returns a load with 100 records per writer, and the queue that holds them.
-func listed(t *testing.T) (*QueueLoad, *list) {
+func newFakeQueueLoad(t *testing.T) (*QueueLoad, *fakeQueue) {
 	w := write(t)
-	q := &list{depth: uint64(len(w.records))}
+	q := &fakeQueue{depth: uint64(len(w.records))}
 	for _, r := range w.records {
 		q.records = append(q.records, record.Record{Key: r.key, Value: r.value})
 	}
 	return &QueueLoad{Settings: Settings{Batch: 2}, Queues: []WorkQueue{q}, Content: w.content, Ledger: w.ledger}, q
 }
 
-func TestWhatAQueueDoesWrongIsSeen(t *testing.T) {
+func TestQueueLoadDetectsViolations(t *testing.T) {
 	tests := []struct {
 		name string
-		harm func(q *list)
+		harm func(q *fakeQueue)
 		want string
 	}{
-		{"nothing", func(*list) {}, ""},
-		{"a record comes after its ack", func(q *list) { q.records = slices.Insert(q.records, 10, q.records[3]) }, "after it was acknowledged"},
-		{"a record is given to two", func(q *list) { q.records = slices.Insert(q.records, 10, q.records[10]) }, "handed out to two"},
-		{"a record is lost", func(q *list) { q.records = q.records[1:] }, "handed out nothing"},
-		{"a record was lost before", func(q *list) { q.depth-- }, "the queue has 199 records, and not 200"},
-		{"a value is another", func(q *list) { q.records[7].Value[63]++ }, "another value"},
+		{"nothing", func(*fakeQueue) {}, ""},
+		{"a record comes after its ack", func(q *fakeQueue) { q.records = slices.Insert(q.records, 10, q.records[3]) }, "after it was acknowledged"},
+		{"a record is given to two", func(q *fakeQueue) { q.records = slices.Insert(q.records, 10, q.records[10]) }, "handed out to two"},
+		{"a record is lost", func(q *fakeQueue) { q.records = q.records[1:] }, "handed out nothing"},
+		{"a record was lost before", func(q *fakeQueue) { q.depth-- }, "the queue has 199 records, and not 200"},
+		{"a value is another", func(q *fakeQueue) { q.records[7].Value[63]++ }, "another value"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l, q := listed(t)
+				l, q := newFakeQueueLoad(t)
 				tt.harm(q)
 				_, err := l.Work(t.Context())
 				switch {
@@ -72,9 +72,9 @@ func TestWhatAQueueDoesWrongIsSeen(t *testing.T) {
 	}
 }
 
-func TestAFixedRateOfClaimsIsKept(t *testing.T) {
+func TestQueueLoadKeepsFixedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, _ := listed(t)
+		l, _ := newFakeQueueLoad(t)
 		l.Rate, l.Duration = 100, time.Second
 		took, err := l.Work(t.Context())
 		if want := 980 * time.Millisecond; err != nil || took != want || l.Acked() != 100 || l.Times().Left != 100 {

@@ -16,7 +16,7 @@ func (r *run) rebuild(ctx context.Context) error {
 	if err := r.hasKey(ctx, 0); err != nil {
 		return err
 	}
-	r.tell("kill -9")
+	r.progressf("kill -9")
 	began := time.Now()
 	if r.cluster != nil {
 		if err := r.cluster.kill(0); err != nil {
@@ -34,7 +34,7 @@ func (r *run) rebuild(ctx context.Context) error {
 		return err
 	}
 	took := time.Since(began)
-	r.tell("comparing")
+	r.progressf("comparing")
 	for i := 0; i < r.Keys; i += max(r.Keys/rebuildSample, 1) {
 		if err := r.hasKey(ctx, i); err != nil {
 			return err

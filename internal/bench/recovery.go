@@ -19,12 +19,12 @@ func (r *run) recovery(ctx context.Context) error {
 	unknown, _ := r.ledger.Errors()
 	times := &RecoveryTimes{Acknowledged: r.ledger.Acked(), Unknown: unknown}
 	if r.Cold {
-		r.tell("dropping the data from the page cache")
+		r.progressf("dropping the data from the page cache")
 		if err := dropCache(r.data); err != nil {
 			return err
 		}
 	}
-	r.tell("starting again")
+	r.progressf("starting again")
 	if err := r.start(ctx); err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (r *run) recovery(ctx context.Context) error {
 	if len(first.Records) == 0 && times.Acknowledged > 0 {
 		return status.New(status.DataCorrupt, "the first topic is empty after the start")
 	}
-	now, err := scrape(ctx, r.meters)
+	now, err := scrape(ctx, r.metricsAddrs)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (r *run) recovery(ctx context.Context) error {
 	r.result.Quantiles = Quantiles{us, us, us, us}
 	r.result.RecoveryTimes = times
 	r.count(times.Acknowledged, took)
-	r.result.spent(usage{before: meters{}, after: now}, 0, false)
+	r.result.setUsage(usage{before: metricValues{}, after: now}, 0, false)
 	return r.verifyRecovered(ctx)
 }
 
@@ -67,7 +67,7 @@ func (r *run) verifyRecovered(ctx context.Context) error {
 // been sent.
 func (r *run) writeUntilKilled(ctx context.Context) error {
 	enough := r.Records
-	r.tell("writing %d records, then kill -9", enough)
+	r.progressf("writing %d records, then kill -9", enough)
 	writing, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	killed := false

@@ -23,17 +23,17 @@ import (
 const (
 	sliceBroker = iota
 	sliceQuiet
-	sliceLeast
+	sliceBaseline
 	sliceKinds
 
-	sliceTime = transport.SlowRefusal / (3 * sliceKinds)
+	sliceTime = transport.RejectionDelay / (3 * sliceKinds)
 )
 
 func sliceAt(at time.Duration) int { return int(at/sliceTime) % sliceKinds }
 
 // refusals measures how a flood of failed logins affects the latency of writers.
 func (r *run) refusals(ctx context.Context, b *fleet.Broker, url string, times *SecureTimes) error {
-	r.tell("writing beside %d bad logins a second, and without", r.Logins)
+	r.progressf("writing beside %d bad logins a second, and without", r.Logins)
 	least, leastPin, err := r.launchRefuser(ctx)
 	if err != nil {
 		return err
@@ -58,13 +58,13 @@ func (r *run) refusals(ctx context.Context, b *fleet.Broker, url string, times *
 	began := time.Now()
 	var flood errgroup.Group
 	flood.Go(func() (err error) {
-		times.Refused, err = r.flood(trying, began, [sliceKinds]*badLogins{sliceBroker: &atBroker, sliceLeast: &atLeast})
+		times.Refused, err = r.flood(trying, began, [sliceKinds]*badLogins{sliceBroker: &atBroker, sliceBaseline: &atLeast})
 		return err
 	})
-	tasks.Pause(ctx, transport.SlowRefusal) // wait until responses arrive at the request rate
+	tasks.Pause(ctx, transport.RejectionDelay) // wait until responses arrive at the request rate
 	p99, err := r.writeInSlices(ctx, c, began)
 	stop()
-	times.Refusals, times.LeastRefusals = p99[sliceBroker]/p99[sliceQuiet], p99[sliceLeast]/p99[sliceQuiet]
+	times.Refusals, times.LeastRefusals = p99[sliceBroker]/p99[sliceQuiet], p99[sliceBaseline]/p99[sliceQuiet]
 	return errors.Join(err, flood.Wait(), atBroker.drain(), atLeast.drain())
 }
 

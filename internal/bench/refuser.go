@@ -24,7 +24,7 @@ func Refuse(ctx context.Context, listen string, out io.Writer) error {
 		return err
 	}
 	certificates := transport.NewCertificates(time.Now)
-	certificates.Use(authority)
+	certificates.SetAuthority(authority)
 	ln, err := tls.Listen("tcp", listen, certificates.Config())
 	if err != nil {
 		return err
@@ -52,7 +52,7 @@ func refuse(ctx context.Context, nc net.Conn) {
 		if _, err := io.ReadFull(nc, request); err != nil {
 			return
 		}
-		tasks.Pause(ctx, transport.SlowRefusal)
+		tasks.Pause(ctx, transport.RejectionDelay)
 		if _, err := io.WriteString(nc, "HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n"); err != nil {
 			return
 		}
@@ -62,7 +62,7 @@ func refuse(ctx context.Context, nc net.Conn) {
 // launchRefuser starts Refuse in a separate process. In this process, its wakeups would be cheaper than a
 // broker's and skew the comparison.
 func (r *run) launchRefuser(ctx context.Context) (_ *fleet.Broker, pin string, _ error) {
-	p, err := fleet.Launch(ctx, fleet.Command{Line: r.Refuser, Env: r.Env, Log: filepath.Join(r.home, "refuser.log")}, startLimit)
+	p, err := fleet.Launch(ctx, fleet.Command{Line: r.Refuser, Env: r.Env, Log: filepath.Join(r.home, "refuser.log")}, startTimeout)
 	if err != nil {
 		return nil, "", err
 	}

@@ -108,7 +108,7 @@ func (r *Result) Count(operations uint64, took time.Duration, weight float64) {
 }
 
 // setUsage fills in the resource usage of the broker and of this process.
-func (r *Result) spent(u usage, own time.Duration, ownKnown bool) {
+func (r *Result) setUsage(u usage, own time.Duration, ownKnown bool) {
 	each := func(d time.Duration) *float64 {
 		v := micros(d) / float64(max(r.Operations, 1))
 		return &v

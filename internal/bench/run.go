@@ -41,15 +41,15 @@ type Options struct {
 type run struct {
 	Options
 	Settings
-	shape shape
+	shape workload
 
 	// home is the run's temporary directory, and data is the broker's directory inside it.
 	home, data string
 	broker     *fleet.Broker
 	cluster    *cluster
 	// metricsAddrs holds the HTTP addresses of the brokers to scrape.
-	meters  []string
-	clients []*client.Client
+	metricsAddrs []string
+	clients      []*client.Client
 	// names holds the topic names.
 	names []string
 
@@ -74,7 +74,7 @@ func Run(ctx context.Context, shape string, s Settings, opts Options) (*Result, 
 
 func newRun(shape string, s Settings, opts Options) (*run, error) {
 	s.OwnBroker = opts.Addr == ""
-	x, err := shapeOf(shape)
+	x, err := workloadByName(shape)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +150,7 @@ func (r *run) prepare() (remove func() error, err error) {
 	r.data = filepath.Join(r.home, "data")
 	r.result.Machine = MachineOf(r.home)
 	if r.OwnBroker && r.durable() && r.result.Machine.Filesystem == "tmpfs" {
-		r.tell("the data is on a tmpfs, which is memory: name a directory on a disk with --dir")
+		r.progressf("the data is on a tmpfs, which is memory: name a directory on a disk with --dir")
 	}
 	return func() error {
 		if err := os.RemoveAll(r.home); err != nil {
@@ -175,10 +175,10 @@ func (r *run) start(ctx context.Context) (err error) {
 		err = r.startCluster(ctx)
 	case r.OwnBroker:
 		if r.broker, err = r.launch(ctx); err == nil {
-			r.Addr, r.meters = r.broker.Addr, []string{r.broker.HTTP}
+			r.Addr, r.metricsAddrs = r.broker.Addr, []string{r.broker.HTTP}
 		}
 	case r.Metrics != "":
-		r.meters = []string{r.Metrics}
+		r.metricsAddrs = []string{r.Metrics}
 	}
 	if err != nil {
 		return err
@@ -194,8 +194,8 @@ func (r *run) start(ctx context.Context) (err error) {
 // startTimeout and stopTimeout limit how long a broker started by the run may take to become ready and to shut
 // down.
 const (
-	startLimit = 10 * time.Minute
-	stopLimit  = 30 * time.Second
+	startTimeout = 10 * time.Minute
+	stopTimeout  = 30 * time.Second
 )
 
 // launch starts a broker on the run's data directory.
@@ -203,19 +203,19 @@ func (r *run) launch(ctx context.Context) (*fleet.Broker, error) { return r.laun
 
 func (r *run) launchOn(ctx context.Context, data string, flags ...string) (*fleet.Broker, error) {
 	line := slices.Concat(r.Program, []string{"--data", data, "--http", "127.0.0.1:0", "--log-level", "warn"}, flags)
-	return fleet.Launch(ctx, fleet.Command{Line: line, Env: r.Env, Log: data + ".log"}, startLimit)
+	return fleet.Launch(ctx, fleet.Command{Line: line, Env: r.Env, Log: data + ".log"}, startTimeout)
 }
 
 // stop shuts the broker down with SIGTERM.
 func (r *run) stop() error {
-	if err := r.broker.Stop(stopLimit); err != nil {
-		return status.New(status.Internal, "the broker did not stop cleanly: %w: %s", err, r.broker.LastWords(lastWords))
+	if err := r.broker.Stop(stopTimeout); err != nil {
+		return status.New(status.Internal, "the broker did not stop cleanly: %w: %s", err, r.broker.LogTail(logTailLines))
 	}
 	return nil
 }
 
 // logTailLines is the number of broker log lines included in an error.
-const lastWords = 4
+const logTailLines = 4
 
 // dial opens another connection. The run closes it at the end.
 func (r *run) dial(ctx context.Context) (*client.Client, error) {
@@ -258,13 +258,13 @@ func (r *run) explain(err error) error {
 	if r.broker == nil {
 		return err
 	}
-	if said := r.broker.LastWords(lastWords); said != "" {
+	if said := r.broker.LogTail(logTailLines); said != "" {
 		return fmt.Errorf("%w; the broker said last: %s", err, said)
 	}
 	return err
 }
 
-func (r *run) tell(format string, args ...any) {
+func (r *run) progressf(format string, args ...any) {
 	if r.Tell != nil {
 		r.Tell(fmt.Sprintf(format, args...))
 	}
@@ -272,10 +272,10 @@ func (r *run) tell(format string, args ...any) {
 
 // measureUsage runs work and measures the resource usage of the broker and of this process. The returned
 // function stores it in the result; call it after count.
-func (r *run) spend(ctx context.Context, work func() error) (spent func(), err error) {
+func (r *run) measureUsage(ctx context.Context, work func() error) (spent func(), err error) {
 	var u usage
-	look := func(m *meters) (err error) {
-		*m, err = scrape(ctx, r.meters)
+	look := func(m *metricValues) (err error) {
+		*m, err = scrape(ctx, r.metricsAddrs)
 		return err
 	}
 	if err := look(&u.before); err != nil {
@@ -292,7 +292,7 @@ func (r *run) spend(ctx context.Context, work func() error) (spent func(), err e
 	if r.result.Floor != nil {
 		r.result.Floor.FlushBytes = u.flushBytes()
 	}
-	return func() { r.result.spent(u, after-before, known) }, nil
+	return func() { r.result.setUsage(u, after-before, known) }, nil
 }
 
 // hasDisk reports whether the run can write to the broker's disk.
@@ -303,7 +303,7 @@ func (r *run) floorBefore(ctx context.Context) error {
 	if !r.durable() || r.shape.name == Fetch || !r.hasDisk() {
 		return nil
 	}
-	r.tell("measuring the floor: small syncs, alone and as answers, a growing file, the loopback")
+	r.progressf("measuring the floor: small syncs, alone and as answers, a growing file, the loopback")
 	r.result.Floor = &Floor{}
 	return r.smallSyncs(ctx)
 }
@@ -381,4 +381,4 @@ func (r *run) readingFloor(ctx context.Context) error {
 }
 
 // stallTimeout is how long a run waits without progress before it gives up.
-const patience = 30 * time.Second
+const stallTimeout = 30 * time.Second

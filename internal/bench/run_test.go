@@ -53,7 +53,7 @@ func serve(t *testing.T) Options {
 }
 
 // shortSettings returns the settings for a short run.
-func few(shape string, change func(*Settings)) Settings {
+func shortSettings(shape string, change func(*Settings)) Settings {
 	s := Defaults(shape)
 	s.Seed, s.Records, s.Duration, s.Keys = 42, 500, 0, 20
 	if change != nil {
@@ -62,7 +62,7 @@ func few(shape string, change func(*Settings)) Settings {
 	return s
 }
 
-func TestRunsCountWhatTheyCheck(t *testing.T) {
+func TestRunsCountAndVerifyRecords(t *testing.T) {
 	opts := serve(t)
 	tests := []struct {
 		name  string
@@ -70,29 +70,29 @@ func TestRunsCountWhatTheyCheck(t *testing.T) {
 		s     Settings
 		want  uint64
 	}{
-		{"batched", Produce, few(Produce, nil), 500},
-		{"one in flight", Produce, few(Produce, func(s *Settings) { s.Batched, s.InFlight = false, 1 }), 500},
-		{"unbatched", Produce, few(Produce, func(s *Settings) { s.Batched, s.InFlight, s.Connections = false, 16, 2 }), 500},
-		{"many topics", Produce, few(Produce, func(s *Settings) { s.Topics = 20 }), 500},
-		{"many topics, few writers", Produce, few(Produce, func(s *Settings) { s.Batched, s.InFlight, s.Topics = false, 3, 20 }), 500},
-		{"several producers", Produce, few(Produce, func(s *Settings) { s.Connections = 3 }), 500},
-		{"compressed, a tight buffer", Produce, few(Produce, func(s *Settings) {
+		{"batched", Produce, shortSettings(Produce, nil), 500},
+		{"one in flight", Produce, shortSettings(Produce, func(s *Settings) { s.Batched, s.InFlight = false, 1 }), 500},
+		{"unbatched", Produce, shortSettings(Produce, func(s *Settings) { s.Batched, s.InFlight, s.Connections = false, 16, 2 }), 500},
+		{"many topics", Produce, shortSettings(Produce, func(s *Settings) { s.Topics = 20 }), 500},
+		{"many topics, few writers", Produce, shortSettings(Produce, func(s *Settings) { s.Batched, s.InFlight, s.Topics = false, 3, 20 }), 500},
+		{"several producers", Produce, shortSettings(Produce, func(s *Settings) { s.Connections = 3 }), 500},
+		{"compressed, a tight buffer", Produce, shortSettings(Produce, func(s *Settings) {
 			s.Compression, s.Buffer, s.BatchBytes, s.Linger = "s2", 4096, 2048, time.Millisecond
 		}), 500},
-		{"one key", Produce, few(Produce, func(s *Settings) { s.Batched, s.InFlight, s.Keys = false, 8, 1 }), 500},
-		{"fetch", Fetch, few(Fetch, func(s *Settings) { s.Readers, s.Topics, s.Probes = 2, 3, 20 }), 1000},
-		{"fanout", Fanout, few(Fanout, func(s *Settings) { s.Subscribers, s.Ahead = 3, 16 }), 1500},
-		{"fanout, unbatched", Fanout, few(Fanout, func(s *Settings) {
+		{"one key", Produce, shortSettings(Produce, func(s *Settings) { s.Batched, s.InFlight, s.Keys = false, 8, 1 }), 500},
+		{"fetch", Fetch, shortSettings(Fetch, func(s *Settings) { s.Readers, s.Topics, s.Probes = 2, 3, 20 }), 1000},
+		{"fanout", Fanout, shortSettings(Fanout, func(s *Settings) { s.Subscribers, s.Ahead = 3, 16 }), 1500},
+		{"fanout, unbatched", Fanout, shortSettings(Fanout, func(s *Settings) {
 			s.Batched, s.InFlight, s.Subscribers, s.Ahead = false, 8, 2, 4
 		}), 1000},
-		{"queue", Queue, few(Queue, func(s *Settings) { s.Workers, s.Connections = 3, 2 }), 500},
-		{"queue, many at a time", Queue, few(Queue, func(s *Settings) { s.Batch, s.Ranges = 30, 3 }), 500},
-		{"queue, not to its end", Queue, few(Queue, func(s *Settings) { s.Rate, s.Duration = 1000, 100*time.Millisecond }), 100},
-		{"group", Group, few(Group, func(s *Settings) {
+		{"queue", Queue, shortSettings(Queue, func(s *Settings) { s.Workers, s.Connections = 3, 2 }), 500},
+		{"queue, many at a time", Queue, shortSettings(Queue, func(s *Settings) { s.Batch, s.Ranges = 30, 3 }), 500},
+		{"queue, not to its end", Queue, shortSettings(Queue, func(s *Settings) { s.Rate, s.Duration = 1000, 100*time.Millisecond }), 100},
+		{"group", Group, shortSettings(Group, func(s *Settings) {
 			s.Records, s.Duration, s.Rate, s.Ranges, s.Members, s.Joins = 0, 300*time.Millisecond, 1000, 4, 2, 1
 		}), 300},
-		{"group, records that wait", Group, few(Group, func(s *Settings) { s.Ranges, s.Members = 1, 3 }), 500},
-		{"group, without keys", Group, few(Group, func(s *Settings) { s.Ranges, s.Members, s.Keyless = 2, 3, true }), 500},
+		{"group, records that wait", Group, shortSettings(Group, func(s *Settings) { s.Ranges, s.Members = 1, 3 }), 500},
+		{"group, without keys", Group, shortSettings(Group, func(s *Settings) { s.Ranges, s.Members, s.Keyless = 2, 3, true }), 500},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -140,10 +140,10 @@ func dial(t *testing.T, addr string) *client.Client {
 	return c
 }
 
-func TestDurableShapesAreSetAgainstTheFloor(t *testing.T) {
+func TestDurableWorkloadsReportFloor(t *testing.T) {
 	opts := serve(t)
 	opts.Dir = t.TempDir()
-	r, err := Run(t.Context(), Produce, few(Produce, nil), opts)
+	r, err := Run(t.Context(), Produce, shortSettings(Produce, nil), opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,20 +154,20 @@ func TestDurableShapesAreSetAgainstTheFloor(t *testing.T) {
 	if *r.P50ToSync <= 0 || *r.P50ToAnswered <= 0 || *r.BytesToFloor <= 0 {
 		t.Errorf("ratios: %g and %g", *r.P50ToSync, *r.BytesToFloor)
 	}
-	r, err = Run(t.Context(), Produce, few(Produce, func(s *Settings) { s.Batched, s.InFlight = false, 4 }), opts)
+	r, err = Run(t.Context(), Produce, shortSettings(Produce, func(s *Settings) { s.Batched, s.InFlight = false, 4 }), opts)
 	if err != nil || r.Floor.AnsweredRate <= 0 || r.RateToAnswered == nil || *r.RateToAnswered <= 0 {
 		t.Errorf("unbatched, with several in flight: %+v, %v", r.Floor, err)
 	}
-	r, err = Run(t.Context(), Produce, few(Produce, func(s *Settings) { s.Fsync = "1s" }), opts)
+	r, err = Run(t.Context(), Produce, shortSettings(Produce, func(s *Settings) { s.Fsync = "1s" }), opts)
 	if err != nil || r.Floor != nil {
 		t.Errorf("without a sync for each write: floor %+v, %v", r.Floor, err)
 	}
 }
 
-func TestARunThatLosesARecordFails(t *testing.T) {
+func TestRunFailsOnLostRecord(t *testing.T) {
 	opts := serve(t)
 	for _, shape := range []string{Produce, Fetch} {
-		r, err := newRun(shape, few(shape, nil), opts)
+		r, err := newRun(shape, shortSettings(shape, nil), opts)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -179,7 +179,7 @@ func TestARunThatLosesARecordFails(t *testing.T) {
 	}
 }
 
-func TestASubscriberThatGetsWhatNobodyWroteEndsTheRun(t *testing.T) {
+func TestFanoutFailsOnUnknownRecord(t *testing.T) {
 	opts := serve(t)
 	c := dial(t, opts.Addr)
 	told := false
@@ -194,16 +194,16 @@ func TestASubscriberThatGetsWhatNobodyWroteEndsTheRun(t *testing.T) {
 			}
 		}
 	}
-	_, err := Run(t.Context(), Fanout, few(Fanout, func(s *Settings) { s.Subscribers = 2 }), opts)
+	_, err := Run(t.Context(), Fanout, shortSettings(Fanout, func(s *Settings) { s.Subscribers = 2 }), opts)
 	if status.CodeOf(err) != status.DataCorrupt || !told {
 		t.Errorf("%v, want a record that was not written", err)
 	}
 }
 
-func TestAFixedRateIsKept(t *testing.T) {
+func TestProduceKeepsFixedRate(t *testing.T) {
 	opts := serve(t)
 	const rate = 1000
-	s := few(Produce, func(s *Settings) { s.Records, s.Rate, s.Verify = 200, rate, false })
+	s := shortSettings(Produce, func(s *Settings) { s.Records, s.Rate, s.Verify = 200, rate, false })
 	r, err := Run(t.Context(), Produce, s, opts)
 	if err != nil {
 		t.Fatal(err)
@@ -224,7 +224,7 @@ func TestInterruptedRunsLeaveNothing(t *testing.T) {
 			stop()
 		}
 	}
-	s := few(Produce, func(s *Settings) { s.Records, s.Duration = 0, time.Hour })
+	s := shortSettings(Produce, func(s *Settings) { s.Records, s.Duration = 0, time.Hour })
 	if r, err := Run(ctx, Produce, s, opts); err == nil || r != nil {
 		t.Errorf("%v, %v", r, err)
 	}
@@ -233,8 +233,8 @@ func TestInterruptedRunsLeaveNothing(t *testing.T) {
 	}
 }
 
-func TestNobodyAtTheAddress(t *testing.T) {
-	_, err := Run(t.Context(), Produce, few(Produce, nil), Options{Addr: "127.0.0.1:1"})
+func TestRunFailsWithoutBroker(t *testing.T) {
+	_, err := Run(t.Context(), Produce, shortSettings(Produce, nil), Options{Addr: "127.0.0.1:1"})
 	if status.CodeOf(err) != status.Unavailable {
 		t.Errorf("%v, want %s", err, status.Unavailable)
 	}

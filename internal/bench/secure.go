@@ -30,7 +30,7 @@ func (r *run) secure(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, b.Stop(stopLimit)) }()
+	defer func() { err = errors.Join(err, b.Stop(stopTimeout)) }()
 	file, err := os.ReadFile(filepath.Join(data, "admin-url"))
 	if err != nil {
 		return err
@@ -39,13 +39,13 @@ func (r *run) secure(ctx context.Context) (err error) {
 	if err := r.refusals(ctx, b, url, times); err != nil {
 		return err
 	}
-	r.tell("writing one record at a time, without TLS and with it")
+	r.progressf("writing one record at a time, without TLS and with it")
 	lone := r.Settings
 	lone.Batched, lone.InFlight, lone.Fsync = false, 1, "never"
 	if times.LoneRecord, err = r.pairs(ctx, url, lone, func(plain, secure *Result) float64 { return secure.P50 - plain.P50 }); err != nil {
 		return err
 	}
-	r.tell("the same with batches")
+	r.progressf("the same with batches")
 	times.Batches, err = r.pairs(ctx, url, r.Settings, func(plain, secure *Result) float64 {
 		r.count(secure.Operations, time.Duration(secure.Seconds*float64(time.Second)))
 		r.result.Latency, r.result.Quantiles = "of batched records over TLS, in the last turn", secure.Quantiles

@@ -124,7 +124,7 @@ func Defaults(shape string) Settings {
 		BatchBytes: client.DefaultBatchBytes, Buffer: client.DefaultMaxBuffered,
 		Compression: client.CompressionNone.String(), Fsync: "always", Verify: true,
 	}
-	if x, err := shapeOf(shape); err == nil && x.defaults != nil {
+	if x, err := workloadByName(shape); err == nil && x.defaults != nil {
 		x.defaults(&s)
 	}
 	return s
@@ -146,7 +146,7 @@ const (
 )
 
 // complete validates the settings and computes the derived ones.
-func (s *Settings) complete(x *shape) error {
+func (s *Settings) complete(x *workload) error {
 	s.KeySize = KeySize
 	for _, b := range []struct {
 		name              string
@@ -205,7 +205,7 @@ func (s *Settings) topInFlight() int64 {
 	return maxInFlight
 }
 
-func (s *Settings) completeShape(x *shape) error {
+func (s *Settings) completeShape(x *workload) error {
 	if s.Nodes > 1 && !s.OwnBroker {
 		return status.New(status.UsageError, "--nodes starts a cluster, so it goes without --addr")
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // workload defines one kind of benchmark.
-type shape struct {
+type workload struct {
 	name string
 	run  func(*run, context.Context) error
 	// topic is the topic type, or "" for a log.
@@ -21,21 +21,21 @@ type shape struct {
 	needs func(*Settings) (what string, ok bool)
 	// needsOwnBroker is set for disruptive workloads, such as those that kill the broker, which must not run
 	// against an external one.
-	alone bool
+	needsOwnBroker bool
 	// exchanges, if not nil, measures the baseline server with this workload's request pattern.
-	exchanges func(*run, *Floor, exchanging)
+	exchanges func(*run, *Floor, measureExchange)
 }
 
 // measureExchange returns how many sequences of steps per second the given number of callers complete against
 // the baseline server.
-type exchanging func(callers int, steps ...request) float64
+type measureExchange func(callers int, steps ...request) float64
 
 // receiptBytes is the approximate size of a queue receipt.
 const receiptBytes = 32
 
-func shapes() []shape {
-	return []shape{
-		{name: Produce, run: (*run).produce, exchanges: func(r *run, f *Floor, measure exchanging) {
+func workloads() []workload {
+	return []workload{
+		{name: Produce, run: (*run).produce, exchanges: func(r *run, f *Floor, measure measureExchange) {
 			if !r.Batched && r.InFlight > 1 {
 				f.AnsweredRate = measure(r.InFlight, r.writeRequest())
 			}
@@ -51,7 +51,7 @@ func shapes() []shape {
 		}, needs: func(s *Settings) (string, bool) {
 			return "one topic, and --subscribers and --ahead of at least 1", s.Subscribers > 0 && s.Ahead > 0 && s.Topics == 1
 		}},
-		{name: Recovery, run: (*run).recovery, alone: true, defaults: func(s *Settings) {
+		{name: Recovery, run: (*run).recovery, needsOwnBroker: true, defaults: func(s *Settings) {
 			s.Bytes, s.Duration, s.Buffer = 256<<20, 0, 8<<20
 		}},
 		{name: Split, run: (*run).split, defaults: func(s *Settings) {
@@ -68,15 +68,15 @@ func shapes() []shape {
 		{name: Cache, run: (*run).keyed, topic: "cache", defaults: keyedDefaults, needs: func(s *Settings) (string, bool) {
 			return "one topic, a --duration, --writers of at least 1, and as many --keys, since each writer has keys of its own",
 				s.Writers > 0 && s.Keys >= s.Writers && s.Topics == 1 && s.Duration > 0
-		}, exchanges: func(r *run, f *Floor, measure exchanging) {
-			f.AnsweredRate = measure(r.InFlight, request{asks: r.KeySize, tells: r.Payload})
+		}, exchanges: func(r *run, f *Floor, measure measureExchange) {
+			f.AnsweredRate = measure(r.InFlight, request{requestBytes: r.KeySize, responseBytes: r.Payload})
 			f.AnsweredWrites = measure(r.Writers, r.writeRequest())
 		}},
 		{name: Counter, run: (*run).keyed, topic: "counter", defaults: keyedDefaults, needs: func(s *Settings) (string, bool) {
 			return "one topic, --writers of at least 1 and a --duration", s.Writers > 0 && s.Topics == 1 && s.Duration > 0
-		}, exchanges: func(r *run, f *Floor, measure exchanging) {
-			f.AnsweredRate = measure(r.InFlight, request{asks: r.KeySize, tells: 8})
-			f.AnsweredWrites = measure(r.Writers, request{asks: r.KeySize + 8, synced: true})
+		}, exchanges: func(r *run, f *Floor, measure measureExchange) {
+			f.AnsweredRate = measure(r.InFlight, request{requestBytes: r.KeySize, responseBytes: 8})
+			f.AnsweredWrites = measure(r.Writers, request{requestBytes: r.KeySize + 8, synced: true})
 		}},
 		{name: Watch, run: (*run).watch, topic: "cache", defaults: func(s *Settings) {
 			s.Connections, s.Keys, s.Subscribers, s.Rate = 10, 100_000, 1000, 10
@@ -84,7 +84,7 @@ func shapes() []shape {
 			return "--subscribers, a --rate, a --duration, and a --payload above the least",
 				s.Subscribers > 0 && s.Rate > 0 && s.Duration > 0 && s.Payload > MinPayload
 		}},
-		{name: Vnodes, run: (*run).vnodes, alone: true, defaults: func(s *Settings) {
+		{name: Vnodes, run: (*run).vnodes, needsOwnBroker: true, defaults: func(s *Settings) {
 			s.Nodes, s.Topics, s.Connections, s.Duration = 3, 20_000, 3, 3*time.Second
 		}, needs: func(s *Settings) (string, bool) {
 			return "--topics of 8 to 24000, since more split a vnode by themselves", s.Topics >= usedTopics && s.Topics <= 24_000
@@ -95,12 +95,12 @@ func shapes() []shape {
 			return "--logins, --writers and --alternations of at least 1, a --duration of at most 10s, and no --addr",
 				s.OwnBroker && s.Logins > 0 && s.Writers > 0 && s.Alternations > 0 && s.Duration <= 10*time.Second
 		}},
-		{name: Topics, run: (*run).idleTopics, alone: true, defaults: func(s *Settings) {
+		{name: Topics, run: (*run).idleTopics, needsOwnBroker: true, defaults: func(s *Settings) {
 			s.Topics, s.Keys, s.Duration = 100_000, 1, 0
 		}, needs: func(s *Settings) (string, bool) {
 			return "one node, and --topics of at least 1000", s.Nodes == 1 && s.Topics >= topicProbes
 		}},
-		{name: Rebuild, run: (*run).rebuild, topic: "cache", alone: true, defaults: func(s *Settings) {
+		{name: Rebuild, run: (*run).rebuild, topic: "cache", needsOwnBroker: true, defaults: func(s *Settings) {
 			s.Keys, s.Payload = 1_000_000, 16
 		}},
 		{name: Queue, run: (*run).queue, defaults: func(s *Settings) {
@@ -108,9 +108,9 @@ func shapes() []shape {
 		}, needs: func(s *Settings) (string, bool) {
 			return "one topic, and --workers, --batch and --records of at least 1",
 				s.Workers > 0 && s.Batch > 0 && s.Records > 0 && s.Topics == 1
-		}, exchanges: func(r *run, f *Floor, measure exchanging) {
-			claim := request{tells: r.Batch * (r.KeySize + r.Payload)}
-			f.AnsweredRate = float64(r.Batch) * measure(r.Workers, claim, request{asks: r.Batch * receiptBytes, synced: true})
+		}, exchanges: func(r *run, f *Floor, measure measureExchange) {
+			claim := request{responseBytes: r.Batch * (r.KeySize + r.Payload)}
+			f.AnsweredRate = float64(r.Batch) * measure(r.Workers, claim, request{requestBytes: r.Batch * receiptBytes, synced: true})
 		}},
 		{name: Group, run: (*run).group, defaults: func(s *Settings) {
 			s.Ranges, s.Members, s.Joins, s.Rate, s.Duration = 64, 8, 50, 10_000, 20*time.Second
@@ -132,20 +132,22 @@ func shapes() []shape {
 func keyedDefaults(s *Settings) { s.Batched, s.Connections, s.InFlight, s.Writers = false, 50, 800, 64 }
 
 // writeRequest returns the baseline request that corresponds to writing one record.
-func (r *run) writeRequest() request { return request{asks: r.KeySize + r.Payload, synced: true} }
+func (r *run) writeRequest() request {
+	return request{requestBytes: r.KeySize + r.Payload, synced: true}
+}
 
 // workloadByName returns the workload with the given name.
-func shapeOf(name string) (shape, error) {
-	all := shapes()
-	if i := slices.IndexFunc(all, func(s shape) bool { return s.name == name }); i >= 0 {
+func workloadByName(name string) (workload, error) {
+	all := workloads()
+	if i := slices.IndexFunc(all, func(s workload) bool { return s.name == name }); i >= 0 {
 		return all[i], nil
 	}
-	return shape{}, status.New(status.UsageError, "there is no shape %q", name)
+	return workload{}, status.New(status.UsageError, "there is no shape %q", name)
 }
 
 // check returns an error if the settings are invalid for this workload.
-func (x *shape) check(s *Settings) error {
-	if x.alone && !s.OwnBroker {
+func (x *workload) check(s *Settings) error {
+	if x.needsOwnBroker && !s.OwnBroker {
 		return status.New(status.UsageError, "%s kills the broker, so it runs on one of its own, without --addr", x.name)
 	}
 	if x.needs == nil {

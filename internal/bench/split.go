@@ -21,7 +21,7 @@ func (r *run) split(ctx context.Context) error {
 	if err := r.floorBefore(ctx); err != nil {
 		return err
 	}
-	r.tell("writing, with a reader, and %d splits", r.Splits)
+	r.progressf("writing, with a reader, and %d splits", r.Splits)
 	x := &splitter{fan: f, calls: NewLatencies(), watched: []*pauses{f.acked, f.took}}
 	if r.Mixed {
 		a, err := r.attach(ctx)
@@ -30,7 +30,7 @@ func (r *run) split(ctx context.Context) error {
 		}
 		x.attached, x.watched = a, append(x.watched, a.group.pauses, a.queue.pauses)
 	}
-	spent, err := r.spend(ctx, func() error {
+	spent, err := r.measureUsage(ctx, func() error {
 		splitting, stop := context.WithCancel(ctx)
 		var splits sync.WaitGroup
 		splits.Go(func() { x.err = x.run(splitting) })
@@ -103,7 +103,7 @@ type splitter struct {
 }
 
 // pauseWindow is how long after a change pauses are still attributed to it.
-const around = 30 * time.Millisecond
+const pauseWindow = 30 * time.Millisecond
 
 func (x *splitter) run(ctx context.Context) error {
 	changes := []func(context.Context, string) error{x.splitOnce}
@@ -124,7 +124,7 @@ func (x *splitter) run(ctx context.Context) error {
 			return err
 		}
 		x.changed++
-		if tasks.Pause(ctx, min(around, every/2)); ctx.Err() != nil {
+		if tasks.Pause(ctx, min(pauseWindow, every/2)); ctx.Err() != nil {
 			return nil
 		}
 		for _, p := range x.watched {

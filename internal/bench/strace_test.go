@@ -45,7 +45,7 @@ func TestSyncsAreThoseThatStraceSees(t *testing.T) {
 		{"direct", func(s *Settings) { s.Records, s.Payload, s.BatchBytes, s.Buffer = 5000, 64<<10, 256<<10, 1<<20 }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r, err := Run(t.Context(), Produce, few(Produce, tt.change), opts)
+			r, err := Run(t.Context(), Produce, shortSettings(Produce, tt.change), opts)
 			if err != nil {
 				t.Fatal(err)
 			}

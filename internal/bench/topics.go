@@ -12,11 +12,11 @@ import (
 )
 
 // createConcurrency is the number of topics created concurrently, which lets the broker batch their syncs.
-const creating = 64
+const createConcurrency = 64
 
 // createTopics creates the topics. Their names include the seed, to avoid collisions with other runs.
 func (r *run) createTopics(ctx context.Context) error {
-	r.tell("making %d topic(s)", r.Topics)
+	r.progressf("making %d topic(s)", r.Topics)
 	r.names = make([]string, r.Topics)
 	for i := range r.names {
 		r.names[i] = fmt.Sprintf("bench-%x-%d", r.Seed, i)
@@ -41,7 +41,7 @@ func (r *run) deleteTopics() error {
 	if len(r.clients) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), stallTimeout)
 	defer cancel()
 	return r.eachTopic(ctx, func(ctx context.Context, name string) error {
 		return r.clients[0].DeleteTopic(ctx, name)
@@ -54,7 +54,7 @@ func (r *run) eachTopic(ctx context.Context, f func(context.Context, string) err
 	defer cancel(nil)
 	names := make(chan string)
 	var working sync.WaitGroup
-	for range min(creating, len(r.names)) {
+	for range min(createConcurrency, len(r.names)) {
 		working.Go(func() {
 			for name := range names {
 				if err := f(ctx, name); err != nil {
@@ -81,7 +81,7 @@ func (r *run) verify(ctx context.Context) (there uint64, err error) {
 	if !r.Verify {
 		return 0, nil
 	}
-	r.tell("reading back and comparing")
+	r.progressf("reading back and comparing")
 	v := NewVerifier(r.content, r.ledger)
 	began := time.Now()
 	for i, name := range r.names {
@@ -93,7 +93,7 @@ func (r *run) verify(ctx context.Context) (there uint64, err error) {
 	if err := v.Complete(); err != nil {
 		return v.Read(), err
 	}
-	r.tell("%d records compared in %s", v.Read(), time.Since(began).Round(time.Millisecond))
+	r.progressf("%d records compared in %s", v.Read(), time.Since(began).Round(time.Millisecond))
 	r.result.Verified = true
 	return v.Read(), nil
 }

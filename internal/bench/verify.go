@@ -42,11 +42,11 @@ func (v *Verifier) Check(key, value []byte) error {
 		return err
 	}
 	if v.content.plan.Topic(id.Worker, id.N) != v.topic {
-		return broken("record %d of worker %d came from another topic", id.N, id.Worker)
+		return violation("record %d of worker %d came from another topic", id.N, id.Worker)
 	}
 	last := &v.last[v.content.lane(id.Worker, k)]
 	if id.N < *last {
-		return broken("record %d of worker %d came again or too late: record %d of the same key came before it",
+		return violation("record %d of worker %d came again or too late: record %d of the same key came before it",
 			id.N, id.Worker, *last-1)
 	}
 	*last = id.N + 1
@@ -58,18 +58,18 @@ func (v *Verifier) Check(key, value []byte) error {
 // recognize verifies that key and value match a record that was sent, and returns its ID and key index.
 func recognize(c *Content, l *Ledger, key, value []byte) (id ID, k int, err error) {
 	if len(value) != c.payload {
-		return id, 0, broken("a record of %d bytes came, %d were written", len(value), c.payload)
+		return id, 0, violation("a record of %d bytes came, %d were written", len(value), c.payload)
 	}
 	id, x := c.identify(value)
 	if id.Worker >= c.plan.Workers || id.N >= l.sent[id.Worker].Load() {
-		return id, 0, broken("a record came that was not written")
+		return id, 0, violation("a record came that was not written")
 	}
 	k = c.key(id.Worker, x)
 	switch {
-	case !same(value[MinPayload:], x):
-		err = broken("record %d of worker %d came with another value", id.N, id.Worker)
+	case !matchesFill(value[MinPayload:], x):
+		err = violation("record %d of worker %d came with another value", id.N, id.Worker)
 	case string(key) != string(c.keys[k]):
-		err = broken("record %d of worker %d came with another key", id.N, id.Worker)
+		err = violation("record %d of worker %d came with another key", id.N, id.Worker)
 	}
 	return id, k, err
 }
@@ -84,34 +84,34 @@ func (v *Verifier) Complete() error {
 			if v.seen[w].has(n) {
 				continue
 			}
-			if _, failed := v.ledger.fate(ID{w, n}); !failed {
+			if _, failed := v.ledger.outcome(ID{w, n}); !failed {
 				if missing++; missing == 1 {
 					first = n
 				}
 			}
 		}
 		if missing > 0 {
-			return broken("%d acknowledged records of worker %d are lost, the first is number %d of %d",
+			return violation("%d acknowledged records of worker %d are lost, the first is number %d of %d",
 				missing, w, first, sent)
 		}
 	}
-	return v.refused()
+	return v.checkRejected()
 }
 
 // checkRejected returns an error if a record was read although its write was definitely rejected.
-func (v *Verifier) refused() error {
+func (v *Verifier) checkRejected() error {
 	v.ledger.mu.Lock()
 	defer v.ledger.mu.Unlock()
 	for id, outcome := range v.ledger.failed {
 		if outcome == status.No && v.seen[id.Worker].has(id.N) {
-			return broken("record %d of worker %d was refused and is there", id.N, id.Worker)
+			return violation("record %d of worker %d was refused and is there", id.N, id.Worker)
 		}
 	}
 	return nil
 }
 
 // violation returns the error for a violated guarantee.
-func broken(format string, args ...any) error {
+func violation(format string, args ...any) error {
 	return status.New(status.DataCorrupt, format, args...)
 }
 

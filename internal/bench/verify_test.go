@@ -36,7 +36,7 @@ func (w *written) make(id ID) kv {
 }
 
 // verify passes the records to a new verifier and returns its result.
-func (w *written) verdict() error {
+func (w *written) verify() error {
 	v := NewVerifier(w.content, w.ledger)
 	v.Topic(0)
 	for _, r := range w.records {
@@ -57,7 +57,7 @@ func (w *written) swap(i int) {
 	}
 }
 
-func TestVerifierSeesWhatWentWrong(t *testing.T) {
+func TestVerifierDetectsViolations(t *testing.T) {
 	overloaded, unknown := status.New(status.Overloaded, "busy"), status.New(status.Unknown, "gone")
 	tests := []struct {
 		name string
@@ -97,7 +97,7 @@ func TestVerifierSeesWhatWentWrong(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			w := write(t)
 			tt.harm(w)
-			err := w.verdict()
+			err := w.verify()
 			switch {
 			case tt.want == "" && err != nil:
 				t.Errorf("%v, want nothing", err)
@@ -110,7 +110,7 @@ func TestVerifierSeesWhatWentWrong(t *testing.T) {
 	}
 }
 
-func TestRecordsOfAnotherTopicAreSeen(t *testing.T) {
+func TestVerifierDetectsWrongTopic(t *testing.T) {
 	plan := Plan{Workers: 1, Topics: 2}
 	c, l := NewContent(5, 32, 10, plan), NewLedger(plan.Workers)
 	v := NewVerifier(c, l)
@@ -126,7 +126,7 @@ func TestRecordsOfAnotherTopicAreSeen(t *testing.T) {
 	}
 }
 
-func TestLedgerSaysWhenTooManyFail(t *testing.T) {
+func TestLedgerSignalsTooManyFailures(t *testing.T) {
 	l := NewLedger(1)
 	for range MaxErrors + 10 {
 		l.Failed(l.Sending(0), status.New(status.Overloaded, "busy"))

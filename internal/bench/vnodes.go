@@ -42,13 +42,13 @@ const (
 // vnodes measures how splitting the catalog affects clients.
 func (r *run) vnodes(ctx context.Context) (err error) {
 	times := &VnodeTimes{}
-	r.tell("writing, reading and creating topics")
+	r.progressf("writing, reading and creating topics")
 	for range 2 { // the first iteration is a warm-up
 		if times.Before, err = r.vnodePhase(ctx, func() error { return nil }); err != nil {
 			return err
 		}
 	}
-	r.tell("the same while the catalog grows to %d vnodes", grownVnodes)
+	r.progressf("the same while the catalog grows to %d vnodes", grownVnodes)
 	times.Growing, err = r.vnodePhase(ctx, func() error {
 		began := time.Now()
 		defer func() { times.Growth = micros(time.Since(began)) }()

@@ -17,15 +17,15 @@ func (r *run) watch(ctx context.Context) error {
 	if err := r.fill(ctx); err != nil {
 		return err
 	}
-	r.tell("joining")
+	r.progressf("joining")
 	joined, err := r.join(ctx)
 	if err != nil {
 		return err
 	}
-	r.tell("watching one key")
+	r.progressf("watching one key")
 	deliveries := NewLatencies()
 	var seen uint64
-	spent, err := r.spend(ctx, func() (err error) {
+	spent, err := r.measureUsage(ctx, func() (err error) {
 		seen, err = r.watchOne(ctx, deliveries)
 		return err
 	})
@@ -49,7 +49,7 @@ type WatchTimes struct {
 
 // fill writes a value for every key of the cache.
 func (r *run) fill(ctx context.Context) error {
-	r.tell("writing %d keys", r.Keys)
+	r.progressf("writing %d keys", r.Keys)
 	p := r.clients[0].NewProducer(r.names[0], client.MaxBuffered(r.Buffer))
 	value := make([]byte, r.Payload)
 	for i, key := range r.content.keys {
@@ -70,7 +70,7 @@ func valueOf(i int, value []byte) {
 
 // isValueOf reports whether value is the expected value of key i.
 func (r *run) isValueOf(i int, value []byte) bool {
-	return len(value) == r.Payload && binary.LittleEndian.Uint64(value) == uint64(i) && same(value[MinPayload:], uint64(i))
+	return len(value) == r.Payload && binary.LittleEndian.Uint64(value) == uint64(i) && matchesFill(value[MinPayload:], uint64(i))
 }
 
 // join starts a watch and returns how long it takes to receive all existing values.

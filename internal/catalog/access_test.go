@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestAccessIsChangedByWhoeverHasSeenTheLastChange(t *testing.T) {
+func TestPutAccessRequiresLatestToken(t *testing.T) {
 	s := New()
 	put := func(name, value string, before, token byte) PutAccess {
 		c := PutAccess{Entry: Access{Name: name, Value: []byte(value)}, Token: identity(token)}
@@ -39,7 +39,7 @@ func TestAccessIsChangedByWhoeverHasSeenTheLastChange(t *testing.T) {
 	malformed(t, s, PutAccess{Entry: Access{Name: "x", Value: []byte("1")}, Before: identity(4)})
 }
 
-func TestAccessHasALimit(t *testing.T) {
+func TestAccessEntriesAreLimited(t *testing.T) {
 	s := New()
 	token := identity(1)
 	for i := range MaxAccess {
@@ -51,7 +51,7 @@ func TestAccessHasALimit(t *testing.T) {
 }
 
 // Backups are built from excerpts, and the CA key would let anyone with a backup impersonate the cluster.
-func TestSecretsStayInTheCluster(t *testing.T) {
+func TestExcerptOmitsSecrets(t *testing.T) {
 	s := example(t)
 	secret := []byte("the key of the authority")
 	apply(t, s, PutAccess{Entry: Access{Name: "authority", Value: secret}, Token: identity(1)})

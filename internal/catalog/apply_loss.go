@@ -28,12 +28,12 @@ func (c NoteLoss) apply(s *State) (Result, error) {
 	case int(c.Before) > len(s.losses):
 		return Result{}, fmt.Errorf("%w: vnode %d knows of %d lost nodes, not %d", ErrConflict, s.vnode, len(s.losses), c.Before)
 	}
-	s.note(c.Loss)
+	s.applyLoss(c.Loss)
 	return Result{}, nil
 }
 
 // markLost marks a node as permanently lost in the root vnode and applies the loss to the root's topics.
-func (s *State) lose(n *Node, accepted bool) {
+func (s *State) markLost(n *Node, accepted bool) {
 	next := *n
 	next.Lost, next.Draining, next.Written = true, false, 0
 	s.putNode(&next)
@@ -41,18 +41,18 @@ func (s *State) lose(n *Node, accepted bool) {
 	if i := slices.IndexFunc(s.nodes, func(n *Node) bool { return !n.Lost && !n.Draining }); i >= 0 && accepted {
 		loss.Heir = s.nodes[i].Store
 	}
-	s.note(loss)
+	s.applyLoss(loss)
 }
 
 // applyLoss records the loss of a node and drops the segment deletions that its store will never confirm. If
 // data loss was accepted, it also restores the ranges that lost their majority.
-func (s *State) note(l Loss) {
+func (s *State) applyLoss(l Loss) {
 	if s.sharded() {
 		s.losses = append(s.losses, l)
 	}
 	maps.DeleteFunc(s.retired, func(r retiredCopy, _ ident.TopicID) bool { return r.store == l.Store })
 	if l.Accepted {
-		s.goOnWithout(l)
+		s.forceQuorum(l)
 	}
 }
 
@@ -67,7 +67,7 @@ func (s *State) lost(store ident.StoreID) bool {
 // forceQuorum restores the ranges whose open segment has no majority without the lost node (R13). It shrinks
 // the replica set to the survivors, or opens a new segment on gone.Heir if there are none. Records held only by
 // lost nodes are gone, even if they were acknowledged.
-func (s *State) goOnWithout(gone Loss) {
+func (s *State) forceQuorum(gone Loss) {
 	for _, t := range slices.Clone(s.ordered) {
 		for _, r := range t.Ranges {
 			if r.Open == nil || !r.Open.On(gone.Store) {
@@ -95,7 +95,7 @@ func (s *State) goOnWithout(gone Loss) {
 				continue
 			}
 			next.Epoch, next.Owner = r.Epoch+1, Owner{Store: gone.Heir, Process: gone.Process}
-			t = s.succeed(t, &next, EmptySeal(*r.Open), []ident.StoreID{gone.Heir}).Topic
+			t = s.rollSegment(t, &next, EmptySeal(*r.Open), []ident.StoreID{gone.Heir}).Topic
 		}
 	}
 }

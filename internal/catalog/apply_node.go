@@ -42,7 +42,7 @@ func (c PutNode) apply(s *State) (Result, error) {
 		if holder.Store != c.Replaces {
 			return Result{}, status.New(status.NodeExists, "node %s exists, with store %v", holder.Name, holder.Store)
 		}
-		s.lose(holder, false)
+		s.markLost(holder, false)
 	}
 	next := c.Node
 	next.Attrs, next.Joined, next.Draining, next.Written = maps.Clone(c.Node.Attrs), known.Joined, known.Draining, known.Written
@@ -60,7 +60,7 @@ func (c RemoveNode) apply(s *State) (Result, error) {
 	case n.Process != c.Process:
 		return Result{}, fmt.Errorf("%w: store %v has process %v, not %v", ErrConflict, c.Store, n.Process, c.Process)
 	}
-	s.lose(n, c.AcceptLoss)
+	s.markLost(n, c.AcceptLoss)
 	return Result{}, nil
 }
 

@@ -33,16 +33,16 @@ func (c Grant) apply(s *State) (Result, error) {
 	var retired []Retired
 	if c.Seal.End == r.Open.Base {
 		retired = s.appendRetired(nil, t.ID, r.Open)
-		if err := s.roomToRetire(len(retired)); err != nil {
+		if err := s.checkRetiredLimit(len(retired)); err != nil {
 			return Result{}, err
 		}
-	} else if err := r.roomToSeal(MaxSegments + grantReserve); err != nil {
+	} else if err := r.checkSegmentLimit(MaxSegments + grantReserve); err != nil {
 		return Result{}, err
 	}
 	s.retire(retired)
 	next := *r
 	next.Epoch, next.Owner = r.Epoch+1, c.Owner
-	res := s.succeed(t, &next, c.Seal, slots)
+	res := s.rollSegment(t, &next, c.Seal, slots)
 	res.Retired = retired
 	return res, nil
 }
@@ -66,7 +66,7 @@ func (c Roll) apply(s *State) (Result, error) {
 	if c.Seal.End == r.Open.Base {
 		return Result{}, fmt.Errorf("%w: roll of %v: %v is empty", ErrMalformed, r.ID, r.Open.ID)
 	}
-	if err := r.roomToSeal(MaxSegments); err != nil {
+	if err := r.checkSegmentLimit(MaxSegments); err != nil {
 		return Result{}, err
 	}
 	slots, err := slotsFor(r.Owner.Store, c.Replicas, r.Open.Replicas)
@@ -74,12 +74,12 @@ func (c Roll) apply(s *State) (Result, error) {
 		return Result{}, err
 	}
 	next := *r
-	return s.succeed(t, &next, c.Seal, slots), nil
+	return s.rollSegment(t, &next, c.Seal, slots), nil
 }
 
 // rollSegment seals the open segment of next, unless it is empty, and opens a new one on slots under next's
 // epoch. next must be a private copy of one of t's ranges.
-func (s *State) succeed(t *Topic, next *Range, seal Seal, slots []ident.StoreID) Result {
+func (s *State) rollSegment(t *Topic, next *Range, seal Seal, slots []ident.StoreID) Result {
 	open := next.Open
 	if seal.End != open.Base {
 		// Older versions of the range may share the backing array. That is safe because their slices end before
@@ -123,7 +123,7 @@ func (c Trim) apply(s *State) (Result, error) {
 	for j := range r.Segments[:i+1] {
 		retired = s.appendRetired(retired, t.ID, &r.Segments[j].OpenSegment)
 	}
-	if err := s.roomToRetire(len(retired)); err != nil {
+	if err := s.checkRetiredLimit(len(retired)); err != nil {
 		return Result{}, err
 	}
 	s.retire(retired)
@@ -205,7 +205,7 @@ func (r *Range) checkSeal(seal Seal) error {
 	case seal.Users > uint64(seal.End-r.Open.Base):
 		return malformed("%d user records in %d", seal.Users, seal.End-r.Open.Base)
 	case seal.End != r.Open.Base && seal.LastTime < r.LastTime:
-		return malformed("append time runs back from %s to %s", when(r.LastTime), when(seal.LastTime))
+		return malformed("append time runs back from %s to %s", formatTime(r.LastTime), formatTime(seal.LastTime))
 	}
 	return nil
 }
@@ -237,7 +237,7 @@ func (r *Range) firstKept() ident.SegmentID {
 	}
 }
 
-func (r *Range) roomToSeal(limit int) error {
+func (r *Range) checkSegmentLimit(limit int) error {
 	if len(r.Segments) >= limit {
 		return status.New(status.LimitReached, "range %v has %d sealed segments, the most that it may have",
 			r.ID, len(r.Segments))
@@ -245,7 +245,7 @@ func (r *Range) roomToSeal(limit int) error {
 	return nil
 }
 
-func (s *State) roomToRetire(n int) error {
+func (s *State) checkRetiredLimit(n int) error {
 	if len(s.retired)+n > MaxRetired {
 		return status.New(status.LimitReached, "%d copies of segments wait to be deleted, and %d more are over the limit of %d",
 			len(s.retired), n, MaxRetired)
@@ -265,4 +265,4 @@ func (s *State) appendRetired(list []Retired, topic ident.TopicID, g *OpenSegmen
 	return list
 }
 
-func when(t ident.Timestamp) string { return t.Time().Format(time.RFC3339) }
+func formatTime(t ident.Timestamp) string { return t.Time().Format(time.RFC3339) }

@@ -45,7 +45,7 @@ func (c AssignReplicas) apply(s *State) (Result, error) {
 				return Result{}, fmt.Errorf("%w: store %v gets %v, while others that are not lost give it up", ErrMalformed, store, c.Segment)
 			}
 		}
-		if err := s.roomToRetire(len(retired)); err != nil {
+		if err := s.checkRetiredLimit(len(retired)); err != nil {
 			return Result{}, err
 		}
 		s.retire(retired)

@@ -14,7 +14,7 @@ func (c Split) apply(s *State) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	r, err := t.ending(c.Ending)
+	r, err := t.rangeToEnd(c.Ending)
 	if err != nil {
 		return Result{}, err
 	}
@@ -27,7 +27,7 @@ func (c Split) apply(s *State) (Result, error) {
 	if c.At <= r.KeyRange.First || c.At > r.KeyRange.Last {
 		return Result{}, fmt.Errorf("%w: split of %v %v at %016x", ErrMalformed, r.ID, r.KeyRange, uint64(c.At))
 	}
-	if err := t.RoomToSplit(); err != nil {
+	if err := t.CheckCanSplit(); err != nil {
 		return Result{}, err
 	}
 	below, err := slotsFor(r.Owner.Store, c.Below, r.Open.Replicas)
@@ -38,7 +38,7 @@ func (c Split) apply(s *State) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	retired, err := s.endable(t, c.Ending)
+	retired, err := s.checkCanEnd(t, c.Ending)
 	if err != nil {
 		return Result{}, err
 	}
@@ -50,11 +50,11 @@ func (c Split) apply(s *State) (Result, error) {
 	child.KeyRange = keyspace.KeyRange{First: c.At, Last: r.KeyRange.Last}
 	child.ByLoad = c.ByLoad
 	s.addChild(next, child, above, parent)
-	return s.reshaped(next, retired), nil
+	return s.finishSplitOrMerge(next, retired), nil
 }
 
 // CheckCanSplit returns an error if the topic has reached its max-ranges setting.
-func (t *Topic) RoomToSplit() error {
+func (t *Topic) CheckCanSplit() error {
 	if n := t.ActiveRanges(); n >= int(t.Settings.MaxRanges) {
 		return status.NewPermanent(status.LimitReached, "topic %s has %d ranges, and max-ranges=%d", t.Name.Short(), n, t.Settings.MaxRanges)
 	}
@@ -66,11 +66,11 @@ func (c Merge) apply(s *State) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	left, err := t.ending(c.Left)
+	left, err := t.rangeToEnd(c.Left)
 	if err != nil {
 		return Result{}, err
 	}
-	right, err := t.ending(c.Right)
+	right, err := t.rangeToEnd(c.Right)
 	if err != nil {
 		return Result{}, err
 	}
@@ -90,7 +90,7 @@ func (c Merge) apply(s *State) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	retired, err := s.endable(t, c.Left, c.Right)
+	retired, err := s.checkCanEnd(t, c.Left, c.Right)
 	if err != nil {
 		return Result{}, err
 	}
@@ -100,12 +100,12 @@ func (c Merge) apply(s *State) (Result, error) {
 		KeyRange: keyspace.KeyRange{First: left.KeyRange.First, Last: right.KeyRange.Last},
 		Epoch:    max(left.Epoch, right.Epoch) + 1, Owner: left.Owner, ByLoad: left.ByLoad,
 	}, slots, l, r)
-	return s.reshaped(next, retired), nil
+	return s.finishSplitOrMerge(next, retired), nil
 }
 
 // rangeToEnd returns the range that e refers to, after validating e against it. A sealed range is returned
 // unchecked, because the command may be a duplicate of the one that sealed it.
-func (t *Topic) ending(e Ending) (*Range, error) {
+func (t *Topic) rangeToEnd(e Ending) (*Range, error) {
 	r, ok := t.Range(e.Range)
 	switch {
 	case !ok:
@@ -126,17 +126,17 @@ func (e *Ending) ended(r *Range) bool {
 
 // checkCanEnd returns an error if sealing the ranges would exceed a limit. Otherwise it returns the replicas of
 // their empty open segments, which must be retired.
-func (s *State) endable(t *Topic, ends ...Ending) ([]Retired, error) {
+func (s *State) checkCanEnd(t *Topic, ends ...Ending) ([]Retired, error) {
 	var retired []Retired
 	for _, e := range ends {
 		r := t.must(e.Range)
 		if e.Seal.End == r.Open.Base {
 			retired = s.appendRetired(retired, t.ID, r.Open)
-		} else if err := r.roomToSeal(MaxSegments + grantReserve); err != nil {
+		} else if err := r.checkSegmentLimit(MaxSegments + grantReserve); err != nil {
 			return nil, err
 		}
 	}
-	return retired, s.roomToRetire(len(retired))
+	return retired, s.checkRetiredLimit(len(retired))
 }
 
 // end returns a permanently sealed copy of the range.
@@ -166,12 +166,12 @@ func (s *State) addChild(t *Topic, child Range, slots []ident.StoreID, parents .
 	}
 	s.nextRange = ownID(s, s.nextRange+1)
 	s.nextSegment = ownID(s, s.nextSegment+1)
-	s.homes[child.ID] = t.ID
+	s.rangeTopics[child.ID] = t.ID
 	t.Ranges = append(t.Ranges, &child)
 }
 
 // finishSplitOrMerge stores the updated topic, prunes its oldest sealed ranges and retires the given replicas.
-func (s *State) reshaped(t *Topic, retired []Retired) Result {
+func (s *State) finishSplitOrMerge(t *Topic, retired []Retired) Result {
 	s.prune(t)
 	s.retire(retired)
 	s.put(t)
@@ -189,7 +189,7 @@ func (s *State) prune(t *Topic) {
 			i++
 			continue
 		}
-		delete(s.homes, r.ID)
+		delete(s.rangeTopics, r.ID)
 		t.Ranges = slices.Delete(t.Ranges, i, i+1)
 		over--
 		for _, id := range r.Children {

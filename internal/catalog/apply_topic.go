@@ -27,7 +27,7 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 		}
 		return res, nil
 	}
-	if d, ok := s.gone[c.ID]; ok {
+	if d, ok := s.tombstonesByID[c.ID]; ok {
 		return Result{}, fmt.Errorf("%w: topic %s %v was created and has been deleted", ErrConflict, d.Name, c.ID)
 	}
 	if forgotten := s.deletions - uint64(len(s.tombstones)); c.Deletions < forgotten || c.Deletions > s.deletions {
@@ -74,7 +74,7 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 	}
 	s.nextRange = ownID(s, s.nextRange+1)
 	s.nextSegment = ownID(s, s.nextSegment+1)
-	s.homes[r.ID] = t.ID
+	s.rangeTopics[r.ID] = t.ID
 	s.put(t)
 	return Result{Topic: t, Opened: *r.Open}, nil
 }
@@ -188,7 +188,7 @@ func (c OpenSession) apply(s *State) (Result, error) {
 }
 
 func (c DeleteTopic) apply(s *State) (Result, error) {
-	if _, ok := s.gone[c.Topic]; ok {
+	if _, ok := s.tombstonesByID[c.Topic]; ok {
 		return Result{Repeated: true}, nil
 	}
 	t, err := s.find(c.Topic)
@@ -204,12 +204,12 @@ func (c DeleteTopic) apply(s *State) (Result, error) {
 			retired = s.appendRetired(retired, t.ID, r.Open)
 		}
 	}
-	if err := s.roomToRetire(len(retired)); err != nil {
+	if err := s.checkRetiredLimit(len(retired)); err != nil {
 		return Result{}, err
 	}
 	s.remove(t)
 	s.retire(retired)
-	s.bury(Tombstone{ID: t.ID, Name: t.Name, Deleted: c.Deleted})
+	s.addTombstone(Tombstone{ID: t.ID, Name: t.Name, Deleted: c.Deleted})
 	return Result{Retired: retired}, nil
 }
 
@@ -218,8 +218,8 @@ func (s *State) find(id ident.TopicID) (*Topic, error) {
 	if t, ok := s.byID[id]; ok {
 		return t, nil
 	}
-	if d, ok := s.gone[id]; ok {
-		return nil, status.New(status.TopicNotFound, "topic %s was deleted at %s", d.Name.Short(), when(d.Deleted))
+	if d, ok := s.tombstonesByID[id]; ok {
+		return nil, status.New(status.TopicNotFound, "topic %s was deleted at %s", d.Name.Short(), formatTime(d.Deleted))
 	}
 	return nil, status.New(status.TopicNotFound, "there is no topic of identity %v", id)
 }

@@ -39,23 +39,23 @@ func (c SplitVnode) apply(s *State) (Result, error) {
 	case c.Child > s.child() || s.vnode == Root && !s.table.Has(c.Child):
 		return Result{}, fmt.Errorf("%w: it is not the turn of vnode %d", ErrConflict, c.Child)
 	}
-	return Result{Child: s.halve()}, nil
+	return Result{Child: s.splitOffChild()}, nil
 }
 
 // splitOffChild moves half of the name space from s into a new child state and returns the child. Both keep all
 // tombstones, so that a command prepared before the split gets the same result after it. Retired segments of
 // deleted topics stay with s. It does not write to any existing map or slice of s; Catalog.Draft depends on
 // that.
-func (s *State) halve() *State {
+func (s *State) splitOffChild() *State {
 	child := empty()
 	child.vnode = s.child()
 	s.depth++
 	child.depth, child.namespaces, child.losses = s.depth, s.namespaces, slices.Clip(s.losses)
-	child.tombstones, child.gone, child.deletions = slices.Clip(s.tombstones), maps.Clone(s.gone), s.deletions
+	child.tombstones, child.tombstonesByID, child.deletions = slices.Clip(s.tombstones), maps.Clone(s.tombstonesByID), s.deletions
 	child.nextRange, child.nextSegment = ownID(child, s.nextRange), ownID(child, s.nextSegment)
 	s.nextRange, s.nextSegment = ownID(s, s.nextRange), ownID(s, s.nextSegment)
-	child.takeOwn(s.ordered, s.Ranges()/2)
-	s.takeOwn(s.ordered, s.Ranges()/2)
+	child.rebuildIndexes(s.ordered, s.Ranges()/2)
+	s.rebuildIndexes(s.ordered, s.Ranges()/2)
 	retired := s.retired
 	s.retired = map[retiredCopy]ident.TopicID{}
 	for r, topic := range retired {
@@ -70,10 +70,10 @@ func (s *State) halve() *State {
 
 // rebuildIndexes replaces the vnode's indexes with new ones holding those of the given topics that it owns.
 // ranges is a capacity hint.
-func (s *State) takeOwn(topics []*Topic, ranges int) {
+func (s *State) rebuildIndexes(topics []*Topic, ranges int) {
 	n := len(topics) / 2
 	s.ordered, s.byID, s.byName = make([]*Topic, 0, n), make(map[ident.TopicID]*Topic, n), make(map[Name]*Topic, n)
-	s.homes = make(map[ident.RangeID]ident.TopicID, ranges)
+	s.rangeTopics = make(map[ident.RangeID]ident.TopicID, ranges)
 	for _, t := range topics {
 		if !s.owns(t.Name.hash()) {
 			continue
@@ -81,7 +81,7 @@ func (s *State) takeOwn(topics []*Topic, ranges int) {
 		s.ordered = append(s.ordered, t)
 		s.byID[t.ID], s.byName[t.Name] = t, t
 		for _, r := range t.Ranges {
-			s.homes[r.ID] = t.ID
+			s.rangeTopics[r.ID] = t.ID
 		}
 	}
 }

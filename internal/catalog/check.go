@@ -96,8 +96,8 @@ func (s *State) checkTopics(used *usedIDs) error {
 			return fmt.Errorf("topic %s: %w", t.Name, err)
 		}
 	}
-	if len(s.homes) != len(used.ranges) {
-		return fmt.Errorf("%d ranges have a topic, there are %d", len(s.homes), len(used.ranges))
+	if len(s.rangeTopics) != len(used.ranges) {
+		return fmt.Errorf("%d ranges have a topic, there are %d", len(s.rangeTopics), len(used.ranges))
 	}
 	return nil
 }
@@ -202,8 +202,8 @@ func (s *State) checkIDs(t *Topic, used *usedIDs) error {
 		if r.ID < 1 || r.ID >= s.nextRange || used.ranges[r.ID] || i > 0 && t.Ranges[i-1].ID >= r.ID {
 			return fmt.Errorf("range %v is there twice, out of order, or not below the counter %d", r.ID, s.nextRange)
 		}
-		if s.homes[r.ID] != t.ID {
-			return fmt.Errorf("range %v is of topic %v, not %v", r.ID, s.homes[r.ID], t.ID)
+		if s.rangeTopics[r.ID] != t.ID {
+			return fmt.Errorf("range %v is of topic %v, not %v", r.ID, s.rangeTopics[r.ID], t.ID)
 		}
 		used.ranges[r.ID] = true
 		for j := range r.Segments {
@@ -239,7 +239,7 @@ func (s *State) checkRetired(used *usedIDs) error {
 		if s.lost(r.Store) {
 			return fmt.Errorf("retired segment %v waits for the lost store %v", r.Segment, r.Store)
 		}
-		_, gone := s.gone[r.Topic]
+		_, gone := s.tombstonesByID[r.Topic]
 		// A topic that is neither live nor tombstoned is valid only if tombstones have been dropped.
 		forgotten := s.deletions > uint64(len(s.tombstones))
 		if r.Topic.IsZero() || r.Store.IsZero() || !live && !gone && !forgotten {
@@ -251,15 +251,15 @@ func (s *State) checkRetired(used *usedIDs) error {
 
 func (s *State) checkTombstones() error {
 	n := len(s.tombstones)
-	if n != len(s.gone) || uint64(n) != min(s.deletions, MaxTombstones) {
+	if n != len(s.tombstonesByID) || uint64(n) != min(s.deletions, MaxTombstones) {
 		return fmt.Errorf("%d tombstones of %d ids after %d deletions, at most %d",
-			n, len(s.gone), s.deletions, MaxTombstones)
+			n, len(s.tombstonesByID), s.deletions, MaxTombstones)
 	}
 	for _, t := range s.tombstones {
 		if err := t.Name.check(); err != nil {
 			return fmt.Errorf("tombstone: %w", err)
 		}
-		if _, live := s.byID[t.ID]; live || t.ID.IsZero() || s.gone[t.ID] != t {
+		if _, live := s.byID[t.ID]; live || t.ID.IsZero() || s.tombstonesByID[t.ID] != t {
 			return fmt.Errorf("tombstone of topic %s: id %v", t.Name, t.ID)
 		}
 	}

@@ -77,7 +77,7 @@ func example(t testing.TB) *State {
 func topic(s *State, id byte) *Topic { return s.byID[identity(id)] }
 
 // Each case violates one invariant, which Check must detect.
-func TestCheckFindsEachBreach(t *testing.T) {
+func TestCheckDetectsEachViolation(t *testing.T) {
 	orders := func(s *State) *Topic { return topic(s, 1) }
 	rng := func(s *State) *Range { return orders(s).Ranges[0] }
 	split := func(s *State) *Topic { return topic(s, 3) }
@@ -175,9 +175,9 @@ func TestCheckFindsEachBreach(t *testing.T) {
 		"retired of no topic":    func(s *State) { s.retire([]Retired{{1, identity(77), store1}}) },
 		"retired of a lost node": func(s *State) { s.retire([]Retired{{6, identity(2), store2}}) },
 		"retired of two topics":  func(s *State) { s.retire([]Retired{{1, identity(2), identity(0xd3)}}) },
-		"range of no topic":      func(s *State) { delete(s.homes, 1) },
-		"range of another topic": func(s *State) { s.homes[1] = identity(3) },
-		"range that is gone":     func(s *State) { s.homes[2] = identity(2) },
+		"range of no topic":      func(s *State) { delete(s.rangeTopics, 1) },
+		"range of another topic": func(s *State) { s.rangeTopics[1] = identity(3) },
+		"range that is gone":     func(s *State) { s.rangeTopics[2] = identity(2) },
 		"node out of order":      func(s *State) { s.nodes[0], s.nodes[1] = s.nodes[1], s.nodes[0] },
 		"node of odd name":       func(s *State) { s.nodes[0].Name = "a b" },
 		"node without process":   func(s *State) { s.nodes[0].Process = ident.Incarnation{} },
@@ -185,14 +185,14 @@ func TestCheckFindsEachBreach(t *testing.T) {
 		"too many nodes":         func(s *State) { s.nodes = make([]*Node, MaxNodes+1) },
 		"deletion not counted":   func(s *State) { s.deletions = 0 },
 		"deletions without one":  func(s *State) { s.deletions = 2 },
-		"tombstone index":        func(s *State) { delete(s.gone, identity(2)) },
+		"tombstone index":        func(s *State) { delete(s.tombstonesByID, identity(2)) },
 		"tombstone and live": func(s *State) {
 			dead := Tombstone{identity(1), orders(s).Name, 1}
-			s.tombstones, s.gone = []Tombstone{dead}, map[ident.TopicID]Tombstone{identity(1): dead}
+			s.tombstones, s.tombstonesByID = []Tombstone{dead}, map[ident.TopicID]Tombstone{identity(1): dead}
 		},
 		"tombstone of odd name": func(s *State) {
 			s.tombstones[0].Name.Topic = ""
-			s.gone[identity(2)] = s.tombstones[0]
+			s.tombstonesByID[identity(2)] = s.tombstones[0]
 		},
 	} {
 		t.Run(strings.ReplaceAll(name, " ", "-"), func(t *testing.T) {
@@ -222,6 +222,6 @@ func reidentify(s *State, id ident.TopicID) {
 func (s *State) restore(t *Topic) {
 	s.put(t)
 	for _, r := range t.Ranges {
-		s.homes[r.ID] = t.ID
+		s.rangeTopics[r.ID] = t.ID
 	}
 }

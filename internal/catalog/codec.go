@@ -26,11 +26,11 @@ var errUnknownFields = errors.New("it has parts that this version does not know,
 // MarshalCommand encodes a command deterministically. It returns an error wrapping ErrMalformed if the format
 // cannot represent the command.
 func MarshalCommand(c Command) ([]byte, error) {
-	return marshalCommand(c, max(since(c), releasedVersion))
+	return marshalCommand(c, max(minCommandVersion(c), releasedVersion))
 }
 
 func marshalCommand(c Command, version uint32) ([]byte, error) {
-	if version < since(c) {
+	if version < minCommandVersion(c) {
 		return nil, fmt.Errorf("%w: version %d has no %T", ErrMalformed, version, c)
 	}
 	m, err := commandToPB(c)
@@ -87,18 +87,18 @@ func checkVersion(what string, got, known uint32) error {
 }
 
 // minCommandVersion returns the oldest format version that can represent c.
-func since(c Command) uint32 {
+func minCommandVersion(c Command) uint32 {
 	first, slots := uint32(1), 0
 	switch c := c.(type) {
 	case CreateTopic:
 		if c.AnyNamespace {
 			return 7
 		}
-		if first, slots = sinceSettings(c.Settings), len(c.Replicas); c.OwnEpochs {
+		if first, slots = minSettingsVersion(c.Settings), len(c.Replicas); c.OwnEpochs {
 			first = max(first, 6)
 		}
 	case AlterTopic:
-		first = sinceSettings(c.Settings)
+		first = minSettingsVersion(c.Settings)
 	case Grant:
 		slots = len(c.Replicas)
 	case Roll:
@@ -125,7 +125,7 @@ func since(c Command) uint32 {
 }
 
 // minSettingsVersion returns the oldest format version that can represent s.
-func sinceSettings(s Settings) uint32 {
+func minSettingsVersion(s Settings) uint32 {
 	if s.SplitBytes != defaultSplitBytes {
 		return 7
 	}

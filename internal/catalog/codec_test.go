@@ -71,7 +71,7 @@ func encode(t testing.TB, c Command) []byte {
 	return b
 }
 
-func TestCommandsComeBackAsTheyWere(t *testing.T) {
+func TestCommandRoundTrip(t *testing.T) {
 	for _, c := range append(commands(), ConfirmRetired{}, DeleteTopic{}, Roll{}) {
 		back, err := UnmarshalCommand(encode(t, c))
 		if err != nil || !reflect.DeepEqual(back, c) {
@@ -80,7 +80,7 @@ func TestCommandsComeBackAsTheyWere(t *testing.T) {
 	}
 }
 
-func TestCommandsThatBytesCannotSayAreNotEncoded(t *testing.T) {
+func TestMarshalRejectsUnrepresentableCommands(t *testing.T) {
 	lossy := DefaultSettings()
 	lossy.SegmentAge++
 	for _, c := range []Command{
@@ -94,7 +94,7 @@ func TestCommandsThatBytesCannotSayAreNotEncoded(t *testing.T) {
 	}
 }
 
-func TestCommandBytesAreRefused(t *testing.T) {
+func TestUnmarshalRejectsInvalidCommands(t *testing.T) {
 	good := encode(t, commands()[0])
 	newer := &pb.Command{Version: CommandVersion + 1, Command: &pb.Command_Trim{Trim: &pb.Trim{}}}
 	noKind := &pb.Command{Version: CommandVersion}
@@ -148,7 +148,7 @@ func withField99(b []byte) []byte {
 	return protowire.AppendVarint(b, 1)
 }
 
-func TestSnapshotComesBackAsItWas(t *testing.T) {
+func TestSnapshotRoundTrip(t *testing.T) {
 	for name, s := range map[string]*State{"empty": New(), "example": example(t), "many chunks": manySegments(t)} {
 		chunks := snapshot(s)
 		loaded, err := load(chunks)
@@ -196,7 +196,7 @@ func TestSnapshotChunksAreBounded(t *testing.T) {
 	}
 }
 
-func TestSnapshotIsOfTheMomentOfTheCall(t *testing.T) {
+func TestSnapshotIgnoresLaterCommands(t *testing.T) {
 	s := example(t)
 	before := snapshot(s)
 	late := s.Snapshot()
@@ -222,7 +222,7 @@ func TestSnapshotIsOfTheMomentOfTheCall(t *testing.T) {
 	}
 }
 
-func TestSnapshotCanBeLeftHalfway(t *testing.T) {
+func TestSnapshotIterationCanStopEarly(t *testing.T) {
 	n := 0
 	for range manySegments(t).Snapshot() {
 		if n++; n == 2 {

@@ -4,7 +4,7 @@ import "testing"
 
 // Key versions and queue receipts contain an epoch. A topic recreated under the same name must not reuse the
 // epochs of the deleted one.
-func TestATopicHasEpochsOfItsOwn(t *testing.T) {
+func TestRecreatedTopicGetsNewEpochs(t *testing.T) {
 	s := New()
 	seen := map[uint64]bool{}
 	for i := range byte(20) {

@@ -11,12 +11,12 @@ import (
 func (c *Catalog) Excerpt(topics []*Topic) *State {
 	whole := *c.Root()
 	whole.depth, whole.table, whole.losses = 0, nil, nil
-	whole.tombstones, whole.gone = slices.Clone(whole.tombstones), maps.Clone(whole.gone)
-	for _, s := range c.seen[1:] {
+	whole.tombstones, whole.tombstonesByID = slices.Clone(whole.tombstones), maps.Clone(whole.tombstonesByID)
+	for _, s := range c.visible[1:] {
 		whole.nextRange, whole.nextSegment = max(whole.nextRange, s.nextRange), max(whole.nextSegment, s.nextSegment)
 		for _, t := range s.tombstones {
-			if _, known := whole.gone[t.ID]; !known && s.owns(t.Name.hash()) {
-				whole.bury(t)
+			if _, known := whole.tombstonesByID[t.ID]; !known && s.owns(t.Name.hash()) {
+				whole.addTombstone(t)
 			}
 		}
 	}
@@ -31,17 +31,17 @@ func (c *Catalog) Excerpt(topics []*Topic) *State {
 // contain the private key of its certificate authority.
 func (s *State) Excerpt(topics []*Topic) *State {
 	e := *s
-	e.byID, e.byName, e.homes = map[ident.TopicID]*Topic{}, map[Name]*Topic{}, map[ident.RangeID]ident.TopicID{}
+	e.byID, e.byName, e.rangeTopics = map[ident.TopicID]*Topic{}, map[Name]*Topic{}, map[ident.RangeID]ident.TopicID{}
 	e.access, e.accessToken = nil, ident.Incarnation{}
 	e.ordered, e.retired = nil, map[retiredCopy]ident.TopicID{}
-	e.tombstones, e.gone = slices.Clone(s.tombstones), maps.Clone(s.gone)
+	e.tombstones, e.tombstonesByID = slices.Clone(s.tombstones), maps.Clone(s.tombstonesByID)
 	for _, t := range topics {
-		if _, gone := e.gone[t.ID]; gone {
+		if _, gone := e.tombstonesByID[t.ID]; gone {
 			continue
 		}
 		e.put(t)
 		for _, r := range t.Ranges {
-			e.homes[r.ID] = t.ID
+			e.rangeTopics[r.ID] = t.ID
 			e.nextRange = max(e.nextRange, r.ID+1)
 			for _, g := range r.All() {
 				e.nextSegment = max(e.nextSegment, g.ID+1)
@@ -64,13 +64,13 @@ func (s *State) End(topic ident.TopicID, in ident.RangeID, seal Seal) error {
 	next := *r
 	// The backing array is shared with the original state, so copy it before appending.
 	next.Segments = slices.Clone(r.Segments)
-	s.succeed(t, &next, seal, r.Open.Replicas)
+	s.rollSegment(t, &next, seal, r.Open.Replicas)
 	return nil
 }
 
 // TrimThrough removes the oldest sealed segments of a range, up to and including through, as retention would.
 // It is meant for an Excerpt and leaves no retired entries.
-func (s *State) Leave(topic ident.TopicID, in ident.RangeID, through ident.SegmentID) error {
+func (s *State) TrimThrough(topic ident.TopicID, in ident.RangeID, through ident.SegmentID) error {
 	t, err := s.find(topic)
 	if err != nil {
 		return err

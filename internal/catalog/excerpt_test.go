@@ -6,7 +6,7 @@ import (
 )
 
 // Both the excerpt stored in a backup and the catalog restored from it must satisfy all invariants.
-func TestAnExcerptMovesToAnotherStore(t *testing.T) {
+func TestExcerptMovesToAnotherStore(t *testing.T) {
 	s := example(t)
 	before := snapshot(s)
 	topics := slices.Collect(s.After(Name{}))
@@ -32,7 +32,7 @@ func TestAnExcerptMovesToAnotherStore(t *testing.T) {
 			if len(r.Segments) < 2 {
 				continue
 			}
-			if err := e.Leave(topic.ID, r.ID, r.Segments[0].ID); err != nil {
+			if err := e.TrimThrough(topic.ID, r.ID, r.Segments[0].ID); err != nil {
 				t.Fatal(err)
 			}
 			if now, _ := mustTopic(t, e, topic).Range(r.ID); now.Start != r.Segments[1].Base {

@@ -74,7 +74,7 @@ func TestEarlierCommandsAreRead(t *testing.T) {
 	for version := uint32(1); version < CommandVersion; version++ {
 		var then []Command
 		for _, c := range commands() {
-			if c := asOf(version, c); since(c) <= version {
+			if c := asOf(version, c); minCommandVersion(c) <= version {
 				then = append(then, c)
 			}
 		}

@@ -59,7 +59,7 @@ func (n *Node) Level() int {
 }
 
 // UserAttrs returns a copy of the node's attributes without the internal ones.
-func (n *Node) Described() map[string]string {
+func (n *Node) UserAttrs() map[string]string {
 	attrs := maps.Clone(n.Attrs)
 	delete(attrs, levelAttribute)
 	delete(attrs, exposedAttribute)
@@ -82,7 +82,7 @@ func (s Settings) Level() int {
 	if s.DuplicateWindow > time.Hour { // the maximum below level 4
 		return 4
 	}
-	switch sinceSettings(s) {
+	switch minSettingsVersion(s) {
 	case 7:
 		return 3
 	case 6:

@@ -14,7 +14,7 @@ import (
 
 // A node of the first release advertises no level, and keeps the cluster at level 1 until it is upgraded or
 // replaced.
-func TestTheLevelIsTheOneThatAllNodesHave(t *testing.T) {
+func TestClusterLevelIsMinimumOfNodes(t *testing.T) {
 	s := New()
 	equal(t, s.Level(), Level)
 	attrs := map[string]string{"zone": "a"}
@@ -36,10 +36,10 @@ func TestTheLevelIsTheOneThatAllNodesHave(t *testing.T) {
 	equal(t, s.Level(), Level)
 }
 
-func TestPeopleSeeTheAttributesThatTheyGave(t *testing.T) {
+func TestUserAttrsOmitInternalAttributes(t *testing.T) {
 	attrs := map[string]string{"zone": "a"}
 	n := Node{Attrs: WithLevel(attrs)}
-	if got := n.Described(); !maps.Equal(got, attrs) {
+	if got := n.UserAttrs(); !maps.Equal(got, attrs) {
 		t.Errorf("%v of %v", got, n.Attrs)
 	}
 	full := map[string]string{}
@@ -52,7 +52,7 @@ func TestPeopleSeeTheAttributesThatTheyGave(t *testing.T) {
 }
 
 // Data that the released format can represent must be written in that format, so that older nodes can read it.
-func TestOnlyWhatIsNewIsWrittenInANewVersion(t *testing.T) {
+func TestEncodingUsesOldestPossibleVersion(t *testing.T) {
 	s := New()
 	old := createOrders(identity(1))
 	for name, c := range map[string]struct {
@@ -68,21 +68,21 @@ func TestOnlyWhatIsNewIsWrittenInANewVersion(t *testing.T) {
 			t.Errorf("%s needs level %d", name, level)
 		}
 	}
-	equal(t, s.since(), uint32(5))
+	equal(t, s.minVersion(), uint32(5))
 	apply(t, s, old)
 	old.Settings.DuplicateWindow = 0
 	apply(t, s, AlterTopic{Topic: old.ID, Version: 1, Token: identity(7), Settings: old.Settings})
-	equal(t, s.since(), uint32(6))
+	equal(t, s.minVersion(), uint32(6))
 	if _, err := load(slices.Collect(s.snapshot(5))); err == nil {
 		t.Error("a snapshot of version 5 with another window is taken")
 	}
 }
 
-func TestATopicOfAnotherNamespaceNeedsVersion7(t *testing.T) {
+func TestNonDefaultNamespaceNeedsVersion7(t *testing.T) {
 	s := New()
 	create := createOrders(identity(1))
 	create.Name, create.AnyNamespace = Name{"acme", "eu", "orders"}, true
-	equal(t, since(create), uint32(7))
+	equal(t, minCommandVersion(create), uint32(7))
 	decoded, err := UnmarshalCommand(encode(t, create))
 	if err != nil {
 		t.Fatal(err)

@@ -51,7 +51,7 @@ func TestTopicsAreBounded(t *testing.T) {
 }
 
 // A duplicate CreateTopic must be rejected even after the topic's tombstone has been dropped.
-func TestForgottenTopicsDoNotComeBack(t *testing.T) {
+func TestLateCreateFailsAfterTombstoneIsDropped(t *testing.T) {
 	s := New()
 	for n := range MaxTombstones + 1 {
 		for _, c := range []Command{createNumbered(n, s.Deletions()), DeleteTopic{Topic: numbered(n)}} {
@@ -113,7 +113,7 @@ func TestRetiredSegmentsAreBounded(t *testing.T) {
 }
 
 // At MaxSegments, rolls are rejected but grants still succeed, up to grantReserve more segments.
-func TestARangeAtItsLimitIsStillGranted(t *testing.T) {
+func TestGrantSucceedsAtSegmentLimit(t *testing.T) {
 	s, id := New(), identity(1)
 	apply(t, s, createOrders(id))
 	r := *topicOf(t, s, id).Ranges[0]

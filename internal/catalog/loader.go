@@ -231,7 +231,7 @@ func (l *Loader) addTopic(t *Topic) error {
 	if t.Sessions > 0 && l.version < 3 {
 		return fmt.Errorf("topic %s has sessions, which version %d has not", t.Name, l.version)
 	}
-	if l.version < sinceSettings(t.Settings) {
+	if l.version < minSettingsVersion(t.Settings) {
 		return fmt.Errorf("topic %s has settings which version %d has not", t.Name, l.version)
 	}
 	l.topic, l.rng = t, nil
@@ -249,7 +249,7 @@ func (l *Loader) addRange(r *Range) error {
 	}
 	l.rng = r
 	l.topic.Ranges = append(l.topic.Ranges, r)
-	l.state.homes[r.ID] = l.topic.ID
+	l.state.rangeTopics[r.ID] = l.topic.ID
 	if r.Open != nil {
 		return l.checkSlots(r.Open)
 	}
@@ -295,7 +295,7 @@ func (l *Loader) addTombstone(t Tombstone) error {
 		t.Name.Tenant, t.Name.Namespace = scope.Tenant, scope.Namespace
 	}
 	l.state.tombstones = append(l.state.tombstones, t)
-	l.state.gone[t.ID] = t
+	l.state.tombstonesByID[t.ID] = t
 	return nil
 }
 

@@ -34,7 +34,7 @@ func exampleItems(t testing.TB) []*pb.SnapshotItem {
 	return slices.Collect(s.items(SnapshotVersion, s.retiredInOrder()))
 }
 
-func TestLoaderRefusesWhatIsNotASnapshot(t *testing.T) {
+func TestLoaderRejectsInvalidSnapshots(t *testing.T) {
 	items := exampleItems(t)
 	at := func(match func(*pb.SnapshotItem) bool) int {
 		i := slices.IndexFunc(items, match)

@@ -17,7 +17,7 @@ func heapOf(build func() *State) (*State, uint64) {
 	return s, after.HeapAlloc - min(before.HeapAlloc, after.HeapAlloc)
 }
 
-func TestATopicCostsLittleMemory(t *testing.T) {
+func TestTopicMemoryFootprint(t *testing.T) {
 	const topics, limit = 10_000, 2 << 10
 	created, size := heapOf(func() *State { return many(t, topics) })
 	if perTopic := size / topics; perTopic > limit {

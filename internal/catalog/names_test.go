@@ -37,7 +37,7 @@ func TestParseNameReadsShortAndLongForms(t *testing.T) {
 	}
 }
 
-func TestParseNameSaysWhatIsWrong(t *testing.T) {
+func TestParseNameErrorMessages(t *testing.T) {
 	for _, tc := range []struct{ in, says string }{
 		{"", "the topic name is empty"},
 		{"a//c", "the namespace name is empty"},
@@ -75,7 +75,7 @@ func TestParseNameSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestReservedNamesAreForTheBroker(t *testing.T) {
+func TestReservedNamesAreInternal(t *testing.T) {
 	for in, internal := range map[string]bool{
 		"_quire": true, "_quire/groups/x": true, "a/_quire2/x": true, "orders": false, "a/b/c": false,
 	} {
@@ -92,7 +92,7 @@ func TestReservedNamesAreForTheBroker(t *testing.T) {
 	}
 }
 
-func TestNamesAreInOrderPartByPart(t *testing.T) {
+func TestNamesCompareByPart(t *testing.T) {
 	names := []Name{
 		{"a", "a", "z"}, {"a", "a-b", "a"}, {"a", "b", "a"}, {"a", "b", "b"}, {"a.b", "a", "a"}, {"b", "a", "a"},
 	}

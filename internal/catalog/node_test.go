@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestAClusterIsFoundedOnce(t *testing.T) {
+func TestClusterIDIsSetOnce(t *testing.T) {
 	s := New()
 	equal(t, s.Cluster(), ident.Incarnation{})
 	malformed(t, s, FoundCluster{})
@@ -17,7 +17,7 @@ func TestAClusterIsFoundedOnce(t *testing.T) {
 	equal(t, s.Cluster(), identity(1))
 }
 
-func TestANodeRegistersEachOfItsProcessesOnce(t *testing.T) {
+func TestPutNodeRegistersProcessOnce(t *testing.T) {
 	s := New()
 	first := PutNode{Node: Node{Store: store1, Process: identity(1), Name: "n1", Peer: "n1:4601", Joined: 5}}
 	apply(t, s, first)
@@ -38,7 +38,7 @@ func TestANodeRegistersEachOfItsProcessesOnce(t *testing.T) {
 }
 
 // RemoveNode requires the node's current process, and is idempotent and permanent.
-func TestANodeIsRemovedForEver(t *testing.T) {
+func TestNodeRemovalIsPermanent(t *testing.T) {
 	s := New()
 	malformed(t, s, RemoveNode{Store: store1, Process: identity(1)})
 	apply(t, s, PutNode{Node: Node{Store: store1, Process: identity(1), Name: "n1"}})
@@ -49,7 +49,7 @@ func TestANodeIsRemovedForEver(t *testing.T) {
 	apply(t, s, PutNode{Node: Node{Store: store2, Process: identity(4), Name: "n1"}})
 }
 
-func TestANameHasOneNodeUntilAnotherReplacesIt(t *testing.T) {
+func TestNodeNameIsUniqueUntilReplaced(t *testing.T) {
 	s := New()
 	apply(t, s, PutNode{Node: Node{Store: store2, Process: identity(1), Name: "n1"}})
 	topic := createOrders(identity(9))
@@ -79,7 +79,7 @@ func TestANameHasOneNodeUntilAnotherReplacesIt(t *testing.T) {
 	})
 }
 
-func TestNodesAreRefused(t *testing.T) {
+func TestPutNodeRejectsInvalidNodes(t *testing.T) {
 	s := New()
 	good := Node{Store: store1, Process: identity(1), Name: "n1"}
 	with := func(change func(*Node)) PutNode {

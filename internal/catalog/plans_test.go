@@ -6,7 +6,7 @@ import (
 )
 
 // Operator plans for a node, such as draining, survive restarts and end when the node is removed.
-func TestPlansForNodesOutliveTheirProcesses(t *testing.T) {
+func TestNodePlansSurviveRestart(t *testing.T) {
 	s := New()
 	put := PutNode{Node: Node{Store: store1, Process: identity(1), Name: "n1"}}
 	apply(t, s, put)

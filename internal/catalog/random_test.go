@@ -27,7 +27,7 @@ type reading struct {
 	copy  Topic
 }
 
-func TestRandomHistoriesKeepTheInvariants(t *testing.T) {
+func TestRandomHistoriesPreserveInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := &history{state: New(), replica: New()}
 		t.Repeat(map[string]func(*rapid.T){

@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestCreateTopicIsRefused(t *testing.T) {
+func TestCreateTopicRejections(t *testing.T) {
 	s := New()
 	apply(t, s, createOrders(identity(1)))
 	with := func(change func(*CreateTopic)) CreateTopic {
@@ -31,7 +31,7 @@ func TestCreateTopicIsRefused(t *testing.T) {
 	refuseWith(t, s, status.InvalidArgument, with(func(c *CreateTopic) { c.Settings = Settings{} }))
 }
 
-func TestOnlyNewLogsGetAKeyIndex(t *testing.T) {
+func TestKeyIndexRequiresNewLogTopic(t *testing.T) {
 	s := New()
 	indexed := DefaultSettings()
 	indexed.KeyIndex = true
@@ -51,7 +51,7 @@ func TestOnlyNewLogsGetAKeyIndex(t *testing.T) {
 	}
 }
 
-func TestOnlyLogsMayBeWeak(t *testing.T) {
+func TestWeakDurabilityRequiresLogTopic(t *testing.T) {
 	for _, weak := range []map[string]string{{"ack": "primary"}, {"fsync": "never"}, {"fsync": "1s"}} {
 		settings, err := ParseSettings(weak)
 		if err != nil || !settings.Weak() {
@@ -77,7 +77,7 @@ func TestOnlyLogsMayBeWeak(t *testing.T) {
 	}
 }
 
-func TestAlterTopicIsRefused(t *testing.T) {
+func TestAlterTopicRejections(t *testing.T) {
 	s := New()
 	apply(t, s, createOrders(identity(1)))
 	good := AlterTopic{Topic: identity(1), Version: 1, Token: identity(9), Settings: DefaultSettings()}
@@ -97,7 +97,7 @@ func TestAlterTopicIsRefused(t *testing.T) {
 	refuseWith(t, s, status.TopicNotFound, DeleteTopic{Topic: identity(2)})
 }
 
-func TestGrantAndRollCompareWhatWasRead(t *testing.T) {
+func TestGrantAndRollRejectStaleState(t *testing.T) {
 	s, id := New(), identity(1)
 	apply(t, s, createOrders(id))
 	apply(t, s, Roll{
@@ -136,7 +136,7 @@ func TestGrantAndRollCompareWhatWasRead(t *testing.T) {
 	apply(t, s, Grant{Topic: id, Range: 1, Epoch: 1, Version: 2, Open: 2, Seal: EmptySeal(*r.Open), Owner: process2})
 }
 
-func TestOfTwoGrantsOneIsApplied(t *testing.T) {
+func TestConcurrentGrantsHaveOneWinner(t *testing.T) {
 	s, id := New(), identity(1)
 	open := apply(t, s, createOrders(id)).Opened
 	grant := Grant{Topic: id, Range: 1, Epoch: 1, Version: 1, Open: 1, Seal: EmptySeal(open), Owner: process2}
@@ -147,7 +147,7 @@ func TestOfTwoGrantsOneIsApplied(t *testing.T) {
 	repeat(t, s, grant)
 }
 
-func TestTrimTakesSealedSegmentsFromTheFront(t *testing.T) {
+func TestTrimRemovesOldestSealedSegments(t *testing.T) {
 	s, id := New(), identity(1)
 	apply(t, s, createOrders(id))
 	for n := range 5 {
@@ -184,7 +184,7 @@ func TestTrimTakesSealedSegmentsFromTheFront(t *testing.T) {
 	apply(t, s, back)
 }
 
-func TestASealedRangeTakesNoGrantAndNoRoll(t *testing.T) {
+func TestSealedRangeRejectsGrantAndRoll(t *testing.T) {
 	s, id := New(), identity(1)
 	apply(t, s, createOrders(id))
 	dead := *topicOf(t, s, id).Ranges[0]
@@ -195,7 +195,7 @@ func TestASealedRangeTakesNoGrantAndNoRoll(t *testing.T) {
 	conflict(t, s, Grant{Topic: id, Range: 1, Epoch: 1, Version: 1, Open: 1, Seal: seal, Owner: process2})
 }
 
-func TestConfirmNamesABoundedNumber(t *testing.T) {
+func TestConfirmRetiredIsBounded(t *testing.T) {
 	s, full := New(), ConfirmRetired{}
 	s.nextSegment = counterBound
 	for n := range MaxConfirm {
@@ -210,7 +210,7 @@ func TestConfirmNamesABoundedNumber(t *testing.T) {
 	}
 }
 
-func TestTheLongestNameEncodes(t *testing.T) {
+func TestLongestNameEncodes(t *testing.T) {
 	part := strings.Repeat("x", MaxNamePart)
 	c := createOrders(identity(1))
 	c.Name = Name{part, part, part}

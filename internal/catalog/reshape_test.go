@@ -28,7 +28,7 @@ func splitOrders(t *testing.T) (*State, *Topic, Split) {
 
 // A boundary keeps its ByLoad mark through other splits and merges, until the ranges on both sides of it are
 // merged.
-func TestASplitByLoadIsRemembered(t *testing.T) {
+func TestSplitByLoadIsRemembered(t *testing.T) {
 	s, topic, _ := splitOrders(t)
 	byLoad := func() (list []bool) {
 		for _, r := range topic.Ranges {
@@ -49,11 +49,11 @@ func TestASplitByLoadIsRemembered(t *testing.T) {
 	reshape(Split{Topic: topic.ID, Ending: empty(high), At: half + 100, ByLoad: true}, false, false, true)
 	reshape(Split{Topic: topic.ID, Ending: empty(topic.Ranges[4]), At: half + 200}, false, false, true, false)
 	reshape(Merge{Topic: topic.ID, Left: empty(topic.Ranges[5]), Right: empty(topic.Ranges[6])}, false, false, true)
-	equal(t, s.since(), uint32(6))
+	equal(t, s.minVersion(), uint32(6))
 	reshape(Merge{Topic: topic.ID, Left: empty(topic.Ranges[3]), Right: empty(topic.Ranges[7])}, false, false)
 }
 
-func TestASplitEndsTheParentAndContinuesItTwice(t *testing.T) {
+func TestSplitSealsParentAndCreatesTwoChildren(t *testing.T) {
 	s, topic, split := splitOrders(t)
 	parent, low, high := topic.Ranges[0], topic.Ranges[1], topic.Ranges[2]
 	equal(t, parent.Children, []ident.RangeID{2, 3})
@@ -83,7 +83,7 @@ func TestASplitEndsTheParentAndContinuesItTwice(t *testing.T) {
 	conflict(t, s, other)
 }
 
-func TestAMergeEndsBothAndContinuesThemOnce(t *testing.T) {
+func TestMergeSealsParentsAndCreatesOneChild(t *testing.T) {
 	s, topic, _ := splitOrders(t)
 	merge := Merge{
 		Topic: topic.ID,
@@ -102,7 +102,7 @@ func TestAMergeEndsBothAndContinuesThemOnce(t *testing.T) {
 	}
 }
 
-func TestReshapingIsRefused(t *testing.T) {
+func TestSplitAndMergeRejections(t *testing.T) {
 	s, topic, _ := splitOrders(t)
 	low, high := topic.Ranges[1], topic.Ranges[2]
 	empty := func(r *Range) Ending { return endingOf(r, EmptySeal(*r.Open)) }
@@ -126,7 +126,7 @@ func TestReshapingIsRefused(t *testing.T) {
 	refuseWith(t, s, status.TopicNotFound, Split{Topic: identity(9), Ending: empty(low), At: 1})
 }
 
-func TestOldStubsAreForgottenOnceTheirRecordsAre(t *testing.T) {
+func TestOldSealedRangesArePrunedAfterTrim(t *testing.T) {
 	s := New()
 	topic := apply(t, s, createOrders(identity(0xa1))).Topic
 	// Each iteration splits the first range and merges it again.

@@ -13,29 +13,29 @@ func (c *Catalog) Route(cmd Command) Vnode {
 	case CreateTopic:
 		return c.Of(cmd.Name).vnode
 	case AlterTopic:
-		return c.home(cmd.Topic)
+		return c.vnodeOfTopic(cmd.Topic)
 	case DeleteTopic:
-		return c.home(cmd.Topic)
+		return c.vnodeOfTopic(cmd.Topic)
 	case Grant:
-		return c.home(cmd.Topic)
+		return c.vnodeOfTopic(cmd.Topic)
 	case Roll:
-		return c.home(cmd.Topic)
+		return c.vnodeOfTopic(cmd.Topic)
 	case Split:
-		return c.home(cmd.Topic)
+		return c.vnodeOfTopic(cmd.Topic)
 	case Merge:
-		return c.home(cmd.Topic)
+		return c.vnodeOfTopic(cmd.Topic)
 	case OpenSession:
-		return c.home(cmd.Topic)
+		return c.vnodeOfTopic(cmd.Topic)
 	case AssignReplicas:
-		return c.home(cmd.Topic)
+		return c.vnodeOfTopic(cmd.Topic)
 	case Trim:
-		return c.home(cmd.Topic)
+		return c.vnodeOfTopic(cmd.Topic)
 	case SplitVnode:
 		return cmd.Child.Parent()
 	case NoteLoss:
 		return cmd.Vnode
 	case ConfirmRetired:
-		for _, s := range c.seen {
+		for _, s := range c.visible {
 			if slices.ContainsFunc(cmd.Retired, func(r Retired) bool { return s.retired[retiredCopy{r.Segment, r.Store}] == r.Topic }) {
 				return s.vnode
 			}
@@ -46,7 +46,7 @@ func (c *Catalog) Route(cmd Command) Vnode {
 
 // vnodeOfTopic returns the vnode that holds a topic or its tombstone. For an unknown topic it returns the root,
 // which will report that the topic does not exist.
-func (c *Catalog) home(id ident.TopicID) Vnode {
+func (c *Catalog) vnodeOfTopic(id ident.TopicID) Vnode {
 	if t, ok := c.Topic(id); ok {
 		return c.Of(t.Name).vnode
 	}

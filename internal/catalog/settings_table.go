@@ -77,25 +77,25 @@ var settingsTable = []Setting{
 			"makes it in another zone",
 		get: getSpreadMode, set: setSpreadMode,
 	},
-	size("segment-bytes", "1GiB", 64<<10, 16<<30, false,
+	sizeSetting("segment-bytes", "1GiB", 64<<10, 16<<30, false,
 		"an open segment is sealed and the next one opened when it has this size",
 		func(s *Settings) *uint64 { return &s.SegmentBytes }),
-	span("segment-age", "1h", time.Second, 30*day, false,
+	durationSetting("segment-age", "1h", time.Second, 30*day, false,
 		"an open segment that is not empty is sealed and the next one opened at this age",
 		func(s *Settings) *time.Duration { return &s.SegmentAge }),
-	size("retention-bytes", "0", 1, 1<<50, true,
+	sizeSetting("retention-bytes", "0", 1, 1<<50, true,
 		"a topic's oldest sealed segment is deleted while the others still hold this much, "+
 			"in a cache with the values that were written longest ago; 0 keeps everything; not for counters",
 		func(s *Settings) *uint64 { return &s.RetentionBytes }),
-	span("retention-age", "0", time.Second, 36_500*day, true,
+	durationSetting("retention-age", "0", time.Second, 36_500*day, true,
 		"sealed segments are deleted when their newest record is older than this, "+
 			"in a cache with their values; 0 keeps everything; not for counters",
 		func(s *Settings) *time.Duration { return &s.RetentionAge }),
-	size("retention-hold-bytes", "0", 1, 1<<50, true,
+	sizeSetting("retention-hold-bytes", "0", 1, 1<<50, true,
 		"what retention would delete and groups or queues still need is kept while the topic holds no more "+
 			"than this; 0 keeps nothing for them",
 		func(s *Settings) *uint64 { return &s.RetentionHoldBytes }),
-	size("max-value-bytes", "1MiB", 1, record.MaxValueBound, false,
+	sizeSetting("max-value-bytes", "1MiB", 1, record.MaxValueBound, false,
 		"the most bytes that a record's value may have",
 		func(s *Settings) *uint64 { return &s.MaxValueBytes }),
 	{
@@ -103,14 +103,14 @@ var settingsTable = []Setting{
 		Meaning: "the most ranges that take records; a topic that has more keeps them",
 		get:     func(s *Settings) string { return strconv.FormatUint(uint64(s.MaxRanges), 10) }, set: setMaxRanges,
 	},
-	size("split-rate", "32MiB", 64<<10, 1<<40, true,
+	sizeSetting("split-rate", "32MiB", 64<<10, 1<<40, true,
 		"a range to which this much is written each second is split, and merged again when little is written; 0 leaves "+
 			"the ranges as they are",
 		func(s *Settings) *uint64 { return &s.SplitRate }),
-	size("split-bytes", "64GiB", 64<<10, 1<<50, true,
+	sizeSetting("split-bytes", "64GiB", 64<<10, 1<<50, true,
 		"a range whose sealed segments have this much is split, unless split-rate is 0; 0 is never",
 		func(s *Settings) *uint64 { return &s.SplitBytes }),
-	span("duplicate-window", "2m", time.Second, 7*24*time.Hour, true,
+	durationSetting("duplicate-window", "2m", time.Second, 7*24*time.Hour, true,
 		"how long a record with the same key and message ID (the header "+record.MessageIDHeader+
 			") is a duplicate; 0 stores every record. Puts, deletes and adds have at least 2h",
 		func(s *Settings) *time.Duration { return &s.DuplicateWindow }),
@@ -135,7 +135,7 @@ const (
 const defaultDuplicateWindow = 2 * time.Minute
 
 // sizeSetting returns the table row for a byte size between low and high. If orZero is set, 0 is also valid.
-func size(name, def string, low, high uint64, orZero bool, meaning string, field func(*Settings) *uint64) Setting {
+func sizeSetting(name, def string, low, high uint64, orZero bool, meaning string, field func(*Settings) *uint64) Setting {
 	def, zero := canonicalSize(def), ""
 	if orZero {
 		zero = "0, or "
@@ -159,7 +159,7 @@ func size(name, def string, low, high uint64, orZero bool, meaning string, field
 }
 
 // durationSetting returns the table row for a duration between low and high. If orZero is set, 0 is also valid.
-func span(name, def string, low, high time.Duration, orZero bool, meaning string,
+func durationSetting(name, def string, low, high time.Duration, orZero bool, meaning string,
 	field func(*Settings) *time.Duration,
 ) Setting {
 	zero := ""
@@ -231,7 +231,7 @@ func setReplicas(s *Settings, text string) error {
 		s.Replicas = 0
 		return nil
 	}
-	n, err := count(text, MaxReplicas)
+	n, err := parseCount(text, MaxReplicas)
 	if err == nil {
 		s.Replicas = uint8(n)
 	}
@@ -251,7 +251,7 @@ func setSpreadMin(s *Settings, text string) error {
 		s.SpreadMin = 0
 		return nil
 	}
-	n, err := count(text, MaxReplicas)
+	n, err := parseCount(text, MaxReplicas)
 	if err == nil && n < 2 {
 		err = errBounds
 	}
@@ -277,7 +277,7 @@ func setSpreadMode(s *Settings, text string) error {
 }
 
 func setMaxRanges(s *Settings, text string) error {
-	n, err := count(text, MaxRanges)
+	n, err := parseCount(text, MaxRanges)
 	if err == nil {
 		s.MaxRanges = uint32(n)
 	}
@@ -293,14 +293,14 @@ func setKeyIndex(s *Settings, text string) error {
 }
 
 // parseCount parses an integer between 1 and limit.
-func count(text string, most uint64) (uint64, error) {
+func parseCount(text string, limit uint64) (uint64, error) {
 	n, err := strconv.ParseUint(text, 10, 64)
 	switch {
 	case errors.Is(err, strconv.ErrRange):
 		return 0, errBounds
 	case err != nil:
 		return 0, errors.New("it is no number")
-	case n < 1 || n > most:
+	case n < 1 || n > limit:
 		return 0, errBounds
 	}
 	return n, nil

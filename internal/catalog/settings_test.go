@@ -134,7 +134,7 @@ var settingValues = []struct{ name, in, out string }{
 	{"key-index", "yes", ""},
 }
 
-func TestSettingsAreReadWithinTheirBounds(t *testing.T) {
+func TestSettingsParseWithinBounds(t *testing.T) {
 	for _, tc := range settingValues {
 		s, err := ParseSettings(map[string]string{tc.name: tc.in})
 		if tc.out == "" {
@@ -156,7 +156,7 @@ func TestSettingsAreReadWithinTheirBounds(t *testing.T) {
 	}
 }
 
-func TestSettingErrorsNameSettingValueAndWhatIsAllowed(t *testing.T) {
+func TestSettingErrorMessages(t *testing.T) {
 	for _, tc := range []struct{ name, value, says string }{
 		{
 			"segment-bytes", "1KiB",
@@ -188,7 +188,7 @@ func TestSettingErrorsNameSettingValueAndWhatIsAllowed(t *testing.T) {
 	}
 }
 
-func TestSettingsChangeAllOrNone(t *testing.T) {
+func TestSettingsChangeAtomically(t *testing.T) {
 	before := DefaultSettings()
 	s, err := before.With(map[string]string{"ack": "primary", "segment-age": "1ms"})
 	if err == nil || s != (Settings{}) || before != DefaultSettings() {
@@ -212,7 +212,7 @@ func TestSettingsTextIsCanonical(t *testing.T) {
 	})
 }
 
-func TestCheckRefusesWhatTextCannotSay(t *testing.T) {
+func TestSettingsCheckRejectsUnrepresentableValues(t *testing.T) {
 	for name, change := range map[string]func(*Settings){
 		"ack":             func(s *Settings) { s.Ack = 3 },
 		"fsync":           func(s *Settings) { s.Fsync = -2 },

@@ -18,8 +18,8 @@ import (
 //
 // Like State, a Catalog is not safe for concurrent use.
 type Catalog struct {
-	states [MaxVnodes]*State
-	seen   []*State // in ascending vnode order
+	states  [MaxVnodes]*State
+	visible []*State // in ascending vnode order
 }
 
 // NewCatalog returns a catalog initialized from the state of one vnode.
@@ -40,7 +40,7 @@ func (c *Catalog) Draft() *Catalog {
 			draft.states[v] = new(*s)
 		}
 	}
-	draft.look()
+	draft.refreshVisible()
 	return draft
 }
 
@@ -51,7 +51,7 @@ func (c *Catalog) Restore(s *State) {
 	if before != nil {
 		c.fill(before)
 	}
-	c.look()
+	c.refreshVisible()
 }
 
 // Apply applies a command from the log of vnode v; see State.Apply.
@@ -63,7 +63,7 @@ func (c *Catalog) Apply(v Vnode, cmd Command) (Result, error) {
 	res, err := s.Apply(cmd)
 	if res.Child != nil {
 		c.fill(res.Child)
-		c.look()
+		c.refreshVisible()
 	}
 	return res, err
 }
@@ -75,16 +75,16 @@ func (c *Catalog) fill(earlier *State) {
 		c.states[earlier.vnode] = earlier
 	}
 	for earlier.depth < c.states[earlier.vnode].depth {
-		c.fill(earlier.halve())
+		c.fill(earlier.splitOffChild())
 	}
 }
 
 // refreshVisible recomputes the list of visible vnodes.
-func (c *Catalog) look() {
-	c.seen = []*State{c.Root()}
+func (c *Catalog) refreshVisible() {
+	c.visible = []*State{c.Root()}
 	for v := Root + 1; v < MaxVnodes; v++ {
-		if parent := c.states[v.Parent()]; slices.Contains(c.seen, parent) && v < parent.child() {
-			c.seen = append(c.seen, c.states[v])
+		if parent := c.states[v.Parent()]; slices.Contains(c.visible, parent) && v < parent.child() {
+			c.visible = append(c.visible, c.states[v])
 		}
 	}
 }
@@ -101,14 +101,14 @@ func (c *Catalog) State(v Vnode) *State {
 func (c *Catalog) Root() *State { return c.states[Root] }
 
 // Vnodes returns the states of the visible vnodes in ascending order. The caller must not modify the slice.
-func (c *Catalog) Vnodes() []*State { return c.seen }
+func (c *Catalog) Vnodes() []*State { return c.visible }
 
 // Table returns the vnode table, which includes vnodes that are not yet split off.
 func (c *Catalog) Table() Table { return c.Root().table }
 
 // Of returns the state of the vnode that owns the name.
 func (c *Catalog) Of(n Name) *State {
-	if len(c.seen) == 1 {
+	if len(c.visible) == 1 {
 		return c.Root()
 	}
 	s, hash := c.Root(), n.hash()
@@ -122,7 +122,7 @@ func (c *Catalog) Of(n Name) *State {
 
 // first calls find on each visible vnode and returns the first match.
 func first[K, V any](c *Catalog, find func(*State, K) (V, bool), key K) (v V, ok bool) {
-	for _, s := range c.seen {
+	for _, s := range c.visible {
 		if v, ok = find(s, key); ok {
 			break
 		}
@@ -144,7 +144,7 @@ func (c *Catalog) Deleted(id ident.TopicID) (Tombstone, bool) { return first(c, 
 
 // Len returns the number of topics.
 func (c *Catalog) Len() (n int) {
-	for _, s := range c.seen {
+	for _, s := range c.visible {
 		n += s.Len()
 	}
 	return n
@@ -152,20 +152,20 @@ func (c *Catalog) Len() (n int) {
 
 // Deletions returns a counter that increases with each topic deletion. A vnode split may increase it too.
 func (c *Catalog) Deletions() (n uint64) {
-	for _, s := range c.seen {
+	for _, s := range c.visible {
 		n += s.deletions
 	}
 	return n
 }
 
 // HasDroppedTombstones reports whether some deleted topics are no longer remembered.
-func (c *Catalog) Forgetful() bool {
-	return slices.ContainsFunc(c.seen, func(s *State) bool { return s.deletions > MaxTombstones })
+func (c *Catalog) HasDroppedTombstones() bool {
+	return slices.ContainsFunc(c.visible, func(s *State) bool { return s.deletions > MaxTombstones })
 }
 
 // NextSegment returns an ID greater than all allocated segment IDs.
 func (c *Catalog) NextSegment() (id ident.SegmentID) {
-	for _, s := range c.seen {
+	for _, s := range c.visible {
 		id = max(id, s.nextSegment)
 	}
 	return id
@@ -174,7 +174,7 @@ func (c *Catalog) NextSegment() (id ident.SegmentID) {
 // Topics returns all topics, grouped by vnode.
 func (c *Catalog) Topics() []*Topic {
 	list := make([]*Topic, 0, c.Len())
-	for _, s := range c.seen {
+	for _, s := range c.visible {
 		list = append(list, s.ordered...)
 	}
 	return list
@@ -191,7 +191,7 @@ func (c *Catalog) After(n Name) iter.Seq[*Topic] {
 				rests = slices.Insert(rests, at, rest)
 			}
 		}
-		for _, s := range c.seen {
+		for _, s := range c.visible {
 			insert(s.after(n))
 		}
 		for len(rests) > 0 && yield(rests[0][0]) {

@@ -8,7 +8,7 @@ import (
 )
 
 // Every command that opens a segment must use the replica slots that it was given.
-func TestEachCommandPlacesWhatItOpens(t *testing.T) {
+func TestCommandsSetReplicasOfNewSegments(t *testing.T) {
 	s, id, store3 := New(), identity(1), identity(0xd3)
 	slots := func(stores ...ident.StoreID) []ident.StoreID { return stores }
 	create := createOrders(id)
@@ -53,7 +53,7 @@ func TestEachCommandPlacesWhatItOpens(t *testing.T) {
 	equal(t, s.RetiredOn(store3), []Retired{{2, id, store3}})
 }
 
-func TestSlotsAreRefused(t *testing.T) {
+func TestInvalidSlotsAreRejected(t *testing.T) {
 	for name, slots := range map[string][]ident.StoreID{
 		"not the writer's": {store2, {}},
 		"one twice":        {store1, {}, store2, store2},
@@ -84,7 +84,7 @@ func TestSlotsAreRefused(t *testing.T) {
 	}
 }
 
-func TestTheTopicOfARangeIsFound(t *testing.T) {
+func TestTopicOfFindsOwningTopic(t *testing.T) {
 	s := example(t)
 	for id, want := range map[ident.RangeID]byte{1: 1, 3: 3, 4: 3, 5: 3} {
 		if got, ok := s.TopicOf(id); !ok || got != topic(s, want) {
@@ -98,7 +98,7 @@ func TestTheTopicOfARangeIsFound(t *testing.T) {
 
 // Creating or altering a topic to require more zones than exist is rejected. Once accepted, the requirement
 // does not block unrelated changes.
-func TestDemandedZonesHaveToBeThere(t *testing.T) {
+func TestSpreadMinRequiresEnoughZones(t *testing.T) {
 	s := New()
 	apply(t, s, FoundCluster{ID: identity(0xc1)})
 	put := func(n byte, store ident.StoreID, attrs map[string]string) PutNode {

@@ -18,10 +18,10 @@ const MaxChunk = 256 << 10
 // Snapshot encodes the state as a sequence of chunks of at most MaxChunk bytes, for a Loader to read. Equal
 // states produce equal chunks. The state is captured at the time of the call, so another goroutine may consume
 // the sequence while further commands are applied. The consumer owns each chunk.
-func (s *State) Snapshot() iter.Seq[[]byte] { return s.snapshot(s.since()) }
+func (s *State) Snapshot() iter.Seq[[]byte] { return s.snapshot(s.minVersion()) }
 
 // minVersion returns the oldest format version that can represent the state, but at least releasedVersion.
-func (s *State) since() uint32 {
+func (s *State) minVersion() uint32 {
 	if s.sharded() {
 		return 7
 	}
@@ -30,7 +30,7 @@ func (s *State) since() uint32 {
 		if _, listed := s.namespace(t.Name); !listed {
 			return 7
 		}
-		version = max(version, sinceSettings(t.Settings))
+		version = max(version, minSettingsVersion(t.Settings))
 		if slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.ByLoad }) {
 			version = max(version, 6)
 		}

@@ -33,16 +33,16 @@ type State struct {
 	byName  map[Name]*Topic
 	ordered []*Topic
 	// rangeTopics maps each range to its topic.
-	homes map[ident.RangeID]ident.TopicID
+	rangeTopics map[ident.RangeID]ident.TopicID
 
 	// retired maps each replica awaiting deletion to the topic that it belonged to.
 	retired map[retiredCopy]ident.TopicID
 
 	// tombstones lists the remembered deleted topics, oldest first, and tombstonesByID indexes them. deletions
 	// counts all deletions ever.
-	tombstones []Tombstone
-	gone       map[ident.TopicID]Tombstone
-	deletions  uint64
+	tombstones     []Tombstone
+	tombstonesByID map[ident.TopicID]Tombstone
+	deletions      uint64
 
 	// nextRange and nextSegment are the next IDs to allocate.
 	nextRange   ident.RangeID
@@ -58,13 +58,13 @@ func New() *State {
 
 func empty() *State {
 	return &State{
-		byID:        map[ident.TopicID]*Topic{},
-		byName:      map[Name]*Topic{},
-		homes:       map[ident.RangeID]ident.TopicID{},
-		retired:     map[retiredCopy]ident.TopicID{},
-		gone:        map[ident.TopicID]Tombstone{},
-		nextRange:   1,
-		nextSegment: 1,
+		byID:           map[ident.TopicID]*Topic{},
+		byName:         map[Name]*Topic{},
+		rangeTopics:    map[ident.RangeID]ident.TopicID{},
+		retired:        map[retiredCopy]ident.TopicID{},
+		tombstonesByID: map[ident.TopicID]Tombstone{},
+		nextRange:      1,
+		nextSegment:    1,
 	}
 }
 
@@ -89,7 +89,7 @@ func (s *State) Topic(id ident.TopicID) (*Topic, bool) {
 
 // TopicOf returns the topic that a range belongs to.
 func (s *State) TopicOf(id ident.RangeID) (*Topic, bool) {
-	if topic, ok := s.homes[id]; ok {
+	if topic, ok := s.rangeTopics[id]; ok {
 		return s.Topic(topic)
 	}
 	return nil, false
@@ -109,7 +109,7 @@ func (s *State) after(n Name) []*Topic {
 
 // Deleted returns the tombstone of a deleted topic, if it is still remembered.
 func (s *State) Deleted(id ident.TopicID) (Tombstone, bool) {
-	t, ok := s.gone[id]
+	t, ok := s.tombstonesByID[id]
 	return t, ok
 }
 
@@ -176,7 +176,7 @@ func (s *State) remove(t *Topic) {
 	delete(s.byID, t.ID)
 	delete(s.byName, t.Name)
 	for _, r := range t.Ranges {
-		delete(s.homes, r.ID)
+		delete(s.rangeTopics, r.ID)
 	}
 }
 
@@ -187,13 +187,13 @@ func (s *State) retire(list []Retired) {
 }
 
 // addTombstone records a deleted topic and drops the oldest tombstones beyond MaxTombstones.
-func (s *State) bury(t Tombstone) {
+func (s *State) addTombstone(t Tombstone) {
 	s.deletions++
 	s.tombstones = append(s.tombstones, t)
-	s.gone[t.ID] = t
+	s.tombstonesByID[t.ID] = t
 	if over := len(s.tombstones) - MaxTombstones; over > 0 {
 		for _, old := range s.tombstones[:over] {
-			delete(s.gone, old.ID)
+			delete(s.tombstonesByID, old.ID)
 		}
 		s.tombstones = s.tombstones[over:]
 	}

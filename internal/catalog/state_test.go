@@ -49,7 +49,7 @@ func TestTopicsAreListedInNameOrder(t *testing.T) {
 	}
 }
 
-func TestListsOfTheCallerAreItsOwn(t *testing.T) {
+func TestReturnedSlicesAreCopies(t *testing.T) {
 	s := example(t)
 	s.Namespaces()[0].Tenant = "x"
 	for i := range s.RetiredOn(store1) {
@@ -64,7 +64,7 @@ func TestListsOfTheCallerAreItsOwn(t *testing.T) {
 	}
 }
 
-func TestFindGivesTheSegmentOfAnOffset(t *testing.T) {
+func TestFindReturnsSegmentForOffset(t *testing.T) {
 	r := topic(example(t), 1).Ranges[0]
 	for _, tc := range []struct {
 		at ident.Offset

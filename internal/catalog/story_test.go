@@ -96,7 +96,7 @@ func repeat(t *testing.T, s *State, c Command) Result {
 
 func snapshot(s *State) [][]byte { return slices.Collect(s.Snapshot()) }
 
-func TestLifeOfATopic(t *testing.T) {
+func TestTopicLifecycle(t *testing.T) {
 	s, id := New(), identity(0xa1)
 
 	// A new topic has one granted range over all keys, with an open segment.

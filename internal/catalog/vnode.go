@@ -99,7 +99,7 @@ func (s *State) Vnode() Vnode { return s.vnode }
 func (s *State) Parts() int { return 1 << s.depth }
 
 // Ranges returns the number of ranges in the vnode, including sealed ones.
-func (s *State) Ranges() int { return len(s.homes) }
+func (s *State) Ranges() int { return len(s.rangeTopics) }
 
 // child returns the vnode that the next split of this one creates.
 func (s *State) child() Vnode { return s.vnode | 1<<s.depth }

@@ -43,7 +43,7 @@ func reloaded(t rapid.TB, s *State) *State {
 	return again
 }
 
-func TestSplitsOfVnodesLoseAndDoubleNothing(t *testing.T) {
+func TestVnodeSplitsPreserveTopics(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c, made, live, retired := NewCatalog(New()), 0, 0, 0
 		anyTopic := func(t *rapid.T) *Topic { return rapid.SampledFrom(c.Topics()).Draw(t, "topic") }
@@ -82,13 +82,13 @@ func TestSplitsOfVnodesLoseAndDoubleNothing(t *testing.T) {
 			retired -= len(reloaded(t, s).retired)
 		}
 		whole := reloaded(t, c.Excerpt(listed)) // fails if any ID is used twice
-		if len(listed) != live || retired != 0 || len(whole.gone) != made-live {
-			t.Fatalf("%d topics of %d, %d tombstones of %d; %d retired copies are missing", len(listed), live, len(whole.gone), made-live, retired)
+		if len(listed) != live || retired != 0 || len(whole.tombstonesByID) != made-live {
+			t.Fatalf("%d topics of %d, %d tombstones of %d; %d retired copies are missing", len(listed), live, len(whole.tombstonesByID), made-live, retired)
 		}
 	})
 }
 
-func TestSnapshotsOfVnodesComeInAnyOrder(t *testing.T) {
+func TestVnodeSnapshotsArriveInAnyOrder(t *testing.T) {
 	behind, ahead := many(t, 40), grow(t, NewCatalog(many(t, 60)), 7)
 	rapid.Check(t, func(t *rapid.T) {
 		c := NewCatalog(reloaded(t, behind))
@@ -107,7 +107,7 @@ func TestSnapshotsOfVnodesComeInAnyOrder(t *testing.T) {
 	})
 }
 
-func TestASplitOfADraftLeavesTheCatalogToItsReaders(t *testing.T) {
+func TestDraftSplitLeavesOriginalUnchanged(t *testing.T) {
 	c := lostNode(t)
 	routed(t, c, DeleteTopic{Topic: numbered(1)})
 	before := [][][]byte{snapshot(c.State(0)), snapshot(c.State(1))}
@@ -118,7 +118,7 @@ func TestASplitOfADraftLeavesTheCatalogToItsReaders(t *testing.T) {
 	}
 }
 
-func TestOneVnodeTakesTheCommandsOfAName(t *testing.T) {
+func TestNameRoutesToOneVnode(t *testing.T) {
 	c := grow(t, NewCatalog(New()), 4)
 	create := createNumbered(1, 0)
 	for _, s := range c.Vnodes() {
@@ -129,7 +129,7 @@ func TestOneVnodeTakesTheCommandsOfAName(t *testing.T) {
 	routed(t, c, create)
 }
 
-func TestCommandsOfVnodesThatComeLateOrEarly(t *testing.T) {
+func TestVnodeCommandsOutOfOrder(t *testing.T) {
 	c := grow(t, NewCatalog(New()), 2)
 	repeat(t, c.Root(), AddVnodes{[]Vnode{1}})
 	repeat(t, c.Root(), SplitVnode{1})
@@ -160,7 +160,7 @@ func lostNode(t *testing.T) *Catalog {
 	return grow(t, c, 2)
 }
 
-func TestEveryVnodeDoesWithoutALostNode(t *testing.T) {
+func TestNodeLossReachesEveryVnode(t *testing.T) {
 	for _, s := range lostNode(t).Vnodes() {
 		if s.Len() == 0 || len(s.RetiredOn(store1)) > 0 {
 			t.Errorf("vnode %d has %d topics, and waits for %v", s.Vnode(), s.Len(), s.RetiredOn(store1))
@@ -171,7 +171,7 @@ func TestEveryVnodeDoesWithoutALostNode(t *testing.T) {
 	}
 }
 
-func TestZonesAreAskedOfTheRoot(t *testing.T) {
+func TestAdmitChecksZonesAgainstRoot(t *testing.T) {
 	c := grow(t, NewCatalog(New()), 4)
 	for n := range 8 {
 		create := createNumbered(n, 0)

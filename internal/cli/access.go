@@ -47,10 +47,10 @@ func (a *app) accessCreateCommand() *cobra.Command {
 	flags.StringSliceVar(&who.Roles, "role", nil, "admin, monitor (metrics and the state of the cluster), backup (takes backups), or a role created with 'quire access role'")
 	flags.BoolVar(&who.External, "external", false, "no token: a client certificate (serve --tls-client-ca) or an identity provider (--oidc-issuer) says who it is")
 	flags.StringVar(&who.Tenant, "tenant", "", "the tenant that a new name belongs to; its short names of topics are those of that tenant")
-	spanVar(flags, &expires, "expires", 0, "after how long the token ends, such as 90d; 0 is never")
+	durationVar(flags, &expires, "expires", 0, "after how long the token ends, such as 90d; 0 is never")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		who.Name = args[0]
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			url, asked, err := c.Grant(ctx, who, expires)
 			if err != nil {
 				return err
@@ -82,7 +82,7 @@ func (a *app) accessRoleCommand() *cobra.Command {
 	cmd.Flags().StringArrayVar(&role.Allow, "allow", nil, ruleHelp)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		role.Name = args[0]
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			_, _, err := c.Grant(ctx, role, 0)
 			if err == nil && a.json {
 				return a.printJSON(map[string]any{"role": role.Name, "allow": role.Allow})
@@ -99,7 +99,7 @@ func (a *app) accessListCommand() *cobra.Command {
 		Example: "  quire access list",
 	}
 	cmd.RunE = a.run(func(ctx context.Context, _ []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			list, err := c.ListAccess(ctx)
 			if err != nil {
 				return err
@@ -190,7 +190,7 @@ func (a *app) accessRevokeCommand() *cobra.Command {
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		who.Name = args[0]
 		token := strings.Join(args[1:], "")
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			err := c.Revoke(ctx, who, token)
 			if err == nil && a.json {
 				return a.printJSON(map[string]any{"revoked": who.Name})
@@ -209,7 +209,7 @@ func (a *app) accessExplainCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(3),
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			allowed, why, err := c.ExplainAccess(ctx, args[0], args[1], args[2])
 			if err != nil {
 				return err
@@ -232,7 +232,7 @@ func (a *app) accessCACommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 	}
 	cmd.RunE = a.run(func(ctx context.Context, _ []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			text, err := c.Authority(ctx)
 			if err == nil {
 				_, err = a.stdout.Write(text)

@@ -27,13 +27,13 @@ func (a *app) append(ctx context.Context, topic string, in *input, with *extras,
 		}
 		with.add(&it)
 		recs = append(recs, it.rec)
-		if bytes += weigh(&it.rec); bytes > client.MaxBatchBytes || len(recs) > client.MaxBatchRecords {
+		if bytes += recordSize(&it.rec); bytes > client.MaxBatchBytes || len(recs) > client.MaxBatchRecords {
 			return status.New(status.BatchTooLarge, "with a condition all records are one batch, of at most %d and %d bytes",
 				client.MaxBatchRecords, client.MaxBatchBytes)
 		}
 	}
 	begin := time.Now()
-	return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+	return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 		version, err := c.Append(ctx, topic, recs, condition)
 		if err != nil {
 			return err

@@ -54,7 +54,7 @@ func (a *app) backupCreateCommand() *cobra.Command {
 				return usage("--keep is %d; it must be 0 or more", cfg.Keep)
 			}
 			var err error
-			if cfg.Rate, err = rateOf(rate); err != nil {
+			if cfg.Rate, err = parseRate(rate); err != nil {
 				return err
 			}
 			return a.backupCreate(ctx, args[0], cfg)
@@ -82,7 +82,7 @@ type backupOut struct {
 	Missing []string `json:"missing,omitempty"`
 }
 
-func backupJSON(b *backup.About) backupOut {
+func backupJSON(b *backup.Summary) backupOut {
 	return backupOut{b.Name, b.Began, b.Ended, b.Topics, b.Segments, b.Records, b.Bytes, b.Access.KeyID(), missingAccess(b.Coverage())}
 }
 
@@ -92,13 +92,13 @@ func (a *app) backupCreate(ctx context.Context, dir string, cfg backup.Config) e
 		return err
 	}
 	defer c.Close()
-	meter := a.meterOf("backup", &cfg.Progress)
-	done, err := backup.In(vfs.Default, dir).Create(ctx, c, cfg)
+	meter := a.newByteMeter("backup", &cfg.Progress)
+	done, err := backup.NewDir(vfs.Default, dir).Create(ctx, c, cfg)
 	meter.End()
 	if err != nil {
 		return explainBackup(dir, err)
 	}
-	a.warnBackupCoverage(&done.About)
+	a.warnBackupCoverage(&done.Summary)
 	for _, l := range done.Lost {
 		fmt.Fprintf(a.stderr, "topic %s: the cluster has lost %d records, which the backup lacks as well\n", l.Topic, l.Records)
 	}
@@ -107,7 +107,7 @@ func (a *app) backupCreate(ctx context.Context, dir string, cfg backup.Config) e
 			backupOut
 			Copied  uint64 `json:"copied_bytes"`
 			Removed int    `json:"removed"`
-		}{backupJSON(&done.About), done.Copied, done.Removed})
+		}{backupJSON(&done.Summary), done.Copied, done.Removed})
 	}
 	_, err = fmt.Fprintf(a.stdout, "backup %s: topics=%d records=%d bytes=%d copied=%d removed=%d\n",
 		done.Name, done.Topics, done.Records, done.Bytes, done.Copied, done.Removed)
@@ -138,7 +138,7 @@ type byteMeter struct {
 
 // newByteMeter returns a byteMeter and stores the callback that updates it in *progress. The bar restarts when
 // the total changes.
-func (a *app) meterOf(name string, progress *func(done, all uint64)) *byteMeter {
+func (a *app) newByteMeter(name string, progress *func(done, all uint64)) *byteMeter {
 	m := &byteMeter{meter: &meter{}}
 	*progress = func(done, all uint64) {
 		if all != m.all {
@@ -157,7 +157,7 @@ func (a *app) backupListCommand() *cobra.Command {
 		Example: "  quire backup list /backup/quire",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(_ context.Context, args []string) error {
-			list, bad, err := backup.In(vfs.Default, args[0]).List()
+			list, bad, err := backup.NewDir(vfs.Default, args[0]).List()
 			if err != nil {
 				return err
 			}
@@ -203,14 +203,14 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 func (a *app) backupVerify(ctx context.Context, dir, name, keyFile string) error {
 	key, err := a.backupKey(keyFile)
 	if err == nil && key != nil {
-		err = backup.In(vfs.Default, dir).CheckKey(name, key)
+		err = backup.NewDir(vfs.Default, dir).CheckKey(name, key)
 	}
 	if err != nil {
 		return err
 	}
 	var progress func(done, all uint64)
-	meter := a.meterOf("verify", &progress)
-	v, err := backup.In(vfs.Default, dir).Verify(ctx, name, progress)
+	meter := a.newByteMeter("verify", &progress)
+	v, err := backup.NewDir(vfs.Default, dir).Verify(ctx, name, progress)
 	meter.End()
 	if err != nil {
 		return err
@@ -248,7 +248,7 @@ func (a *app) backupVerify(ctx context.Context, dir, name, keyFile string) error
 
 func (a *app) backupRestoreCommand() *cobra.Command {
 	var data, keyFile string
-	var into backup.Into
+	var into backup.TopicTarget
 	rate := backupRate
 	cmd := &cobra.Command{
 		Use:   "restore DIR",
@@ -283,7 +283,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		case keyFile != "":
 			return usage("--key-file needs --data: a running cluster keeps its own identities and certificate authority")
 		}
-		if into.Rate, err = rateOf(rate); err != nil {
+		if into.Rate, err = parseRate(rate); err != nil {
 			return err
 		}
 		return a.backupTopics(ctx, args[0], into)
@@ -300,7 +300,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 }
 
 // parseRate parses the value of --rate as bytes per second.
-func rateOf(text string) (int64, error) {
+func parseRate(text string) (int64, error) {
 	n, err := catalog.ParseSize(text)
 	if err != nil {
 		return 0, usage("--rate: %v", err)
@@ -310,8 +310,8 @@ func rateOf(text string) (int64, error) {
 
 func (a *app) backupRestore(ctx context.Context, dir string, to backup.Target) error {
 	to.FS = vfs.Default
-	meter := a.meterOf("restore", &to.Progress)
-	b, err := backup.In(vfs.Default, dir).Restore(ctx, to)
+	meter := a.newByteMeter("restore", &to.Progress)
+	b, err := backup.NewDir(vfs.Default, dir).Restore(ctx, to)
 	meter.End()
 	if err != nil {
 		return explainBackup(dir, err)
@@ -319,10 +319,10 @@ func (a *app) backupRestore(ctx context.Context, dir string, to backup.Target) e
 	for _, name := range b.Without {
 		fmt.Fprintf(a.stderr, "topic %s is not in the backup: it was left out\n", name)
 	}
-	a.sayLater(b.Later)
+	a.printDeferredSettings(b.Later)
 	a.warnRestoreCoverage(&b, to.Path)
 	if a.json {
-		out := backupJSON(&b.About)
+		out := backupJSON(&b.Summary)
 		out.Missing = missingAccess(b.AccessRestored)
 		return a.printJSON(out)
 	}
@@ -331,7 +331,7 @@ func (a *app) backupRestore(ctx context.Context, dir string, to backup.Target) e
 }
 
 // printDeferredSettings prints the commands that reapply topic settings which the restore left out.
-func (a *app) sayLater(list []backup.Setting) {
+func (a *app) printDeferredSettings(list []backup.Setting) {
 	for _, s := range list {
 		when := "when there are enough nodes"
 		if s.Name == "retention-age" {
@@ -341,15 +341,15 @@ func (a *app) sayLater(list []backup.Setting) {
 	}
 }
 
-func (a *app) backupTopics(ctx context.Context, dir string, into backup.Into) error {
+func (a *app) backupTopics(ctx context.Context, dir string, into backup.TopicTarget) error {
 	c, err := a.dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	into.Client = c
-	meter := a.meterOf("restore", &into.Progress)
-	done, err := backup.In(vfs.Default, dir).RestoreTopics(ctx, into)
+	meter := a.newByteMeter("restore", &into.Progress)
+	done, err := backup.NewDir(vfs.Default, dir).RestoreTopics(ctx, into)
 	if meter.End(); err != nil {
 		err = explainBackup(dir, err)
 	}
@@ -357,7 +357,7 @@ func (a *app) backupTopics(ctx context.Context, dir string, into backup.Into) er
 		fmt.Fprintf(a.stderr, "%s was left incomplete by a restore that was cut off, and is deleted\n", name)
 	}
 	for _, t := range done.Topics {
-		a.sayLater(t.Later)
+		a.printDeferredSettings(t.Later)
 		if t.Streams > 0 {
 			fmt.Fprintf(a.stderr, "topic %s: its Durable Streams have new offsets, so their readers must start again from offset -1\n", t.As)
 		}

@@ -54,7 +54,7 @@ func (a *app) backupKeySetCommand() *cobra.Command {
 			return withHint(usage("the key must come from --key-file or %s: other users of this host can see arguments", backupKeyVariable),
 				"create one with: head -c 32 /dev/urandom | base64 >backup.key")
 		}
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			id, err := c.SetBackupKey(ctx, secret)
 			if err != nil {
 				return err
@@ -76,7 +76,7 @@ func (a *app) backupKeyRemoveCommand() *cobra.Command {
 		Example: "  quire backup key remove",
 		Args:    cobra.NoArgs,
 		RunE: a.run(func(ctx context.Context, _ []string) error {
-			return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				if err := c.RemoveBackupKey(ctx); err != nil {
 					return err
 				}
@@ -134,7 +134,7 @@ func missingAccess(c backup.Coverage) []string {
 }
 
 // warnBackupCoverage prints what a restore of a new backup will lack.
-func (a *app) warnBackupCoverage(b *backup.About) {
+func (a *app) warnBackupCoverage(b *backup.Summary) {
 	switch b.Coverage() {
 	case backup.NoAccess:
 		fmt.Fprintln(a.stderr, "warning: this broker cannot export tenants, roles, identities, quotas, tokens or the certificate authority, so the backup has none: upgrade the broker")

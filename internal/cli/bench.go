@@ -36,38 +36,38 @@ func (a *app) benchCommand() *cobra.Command {
 		GroupID: groupBroker,
 	}
 	cmd.AddCommand(
-		a.benchShape(bench.Produce, "Measure writing",
+		a.benchWorkloadCommand(bench.Produce, "Measure writing",
 			"  quire bench produce\n  quire bench produce --unbatched --in-flight 64\n  quire bench produce --topics 1000 --rate 100000"),
-		a.benchShape(bench.Fetch, "Measure reading what is not in the broker's memory",
+		a.benchWorkloadCommand(bench.Fetch, "Measure reading what is not in the broker's memory",
 			"  quire bench fetch --records 1000000\n  quire bench fetch --readers 2 --cold"),
-		a.benchShape(bench.Fanout, "Measure subscribers that follow the tail",
+		a.benchWorkloadCommand(bench.Fanout, "Measure subscribers that follow the tail",
 			"  quire bench fanout --subscribers 10\n  quire bench fanout --subscribers 1 --rate 1000"),
-		a.benchShape(bench.Recovery, "Measure the start after kill -9",
+		a.benchWorkloadCommand(bench.Recovery, "Measure the start after kill -9",
 			"  quire bench recovery --bytes 2GiB --cold\n  quire bench recovery --topics 10000 --bytes 16MiB --unbatched --in-flight 64"),
-		a.benchShape(bench.Split, "Measure the pauses of splitting a topic under load",
+		a.benchWorkloadCommand(bench.Split, "Measure the pauses of splitting a topic under load",
 			"  quire bench split\n  quire bench split --splits 20 --rate 10000 --duration 10s\n  quire bench split --mixed --nodes 3 --duration 60s"),
-		a.benchShape(bench.Failover, "Measure how long writers wait when a node of a cluster is killed",
+		a.benchWorkloadCommand(bench.Failover, "Measure how long writers wait when a node of a cluster is killed",
 			"  quire bench failover\n  quire bench failover --topics 1000 --follower"),
-		a.benchShape(bench.Cache, "Measure a cache: puts, then gets",
+		a.benchWorkloadCommand(bench.Cache, "Measure a cache: puts, then gets",
 			"  quire bench cache\n  quire bench cache --connections 1 --in-flight 1 --writers 1\n  quire bench cache --nodes 3"),
-		a.benchShape(bench.Counter, "Measure counters: adds, then gets",
+		a.benchWorkloadCommand(bench.Counter, "Measure counters: adds, then gets",
 			"  quire bench counter\n  quire bench counter --keys 1"),
-		a.benchShape(bench.Watch, "Measure watchers of a cache: of all values, then of one key",
+		a.benchWorkloadCommand(bench.Watch, "Measure watchers of a cache: of all values, then of one key",
 			"  quire bench watch\n  quire bench watch --subscribers 100 --rate 100"),
-		a.benchShape(bench.Queue, "Measure workers that claim from a queue and acknowledge",
+		a.benchWorkloadCommand(bench.Queue, "Measure workers that claim from a queue and acknowledge",
 			"  quire bench queue\n  quire bench queue --batch 100\n  quire bench queue --batch 100 --rate 50000"),
-		a.benchShape(bench.Group, "Measure members that share a topic, and what they see when one more joins",
+		a.benchWorkloadCommand(bench.Group, "Measure members that share a topic, and what they see when one more joins",
 			"  quire bench group\n  quire bench group --members 3 --ranges 16 --rate 50000\n"+
 				"  quire bench group --ranges 1 --records 30000 --work 5ms"),
-		a.benchShape(bench.Groups, "Measure what many groups cost the writers of a topic",
+		a.benchWorkloadCommand(bench.Groups, "Measure what many groups cost the writers of a topic",
 			"  quire bench groups\n  quire bench groups --groups 100 --poll-every 100ms"),
-		a.benchShape(bench.Vnodes, "Measure what clients notice while the catalog grows to 16 vnodes",
+		a.benchWorkloadCommand(bench.Vnodes, "Measure what clients notice while the catalog grows to 16 vnodes",
 			"  quire bench vnodes\n  quire bench vnodes --nodes 1"),
-		a.benchShape(bench.Secure, "Measure what TLS costs, and what writers notice of refused logins",
+		a.benchWorkloadCommand(bench.Secure, "Measure what TLS costs, and what writers notice of refused logins",
 			"  quire bench secure\n  quire bench secure --writers 64"),
-		a.benchShape(bench.Topics, "Measure what many topics cost that nobody uses",
+		a.benchWorkloadCommand(bench.Topics, "Measure what many topics cost that nobody uses",
 			"  quire bench topics\n  quire bench topics --topics 10000"),
-		a.benchShape(bench.Rebuild, "Measure how long a cache is away when its broker is killed",
+		a.benchWorkloadCommand(bench.Rebuild, "Measure how long a cache is away when its broker is killed",
 			"  quire bench rebuild --keys 10000000\n  quire bench rebuild --nodes 3"),
 		a.benchRefuser(),
 	)
@@ -91,7 +91,7 @@ type benchFlags struct {
 	floor               time.Duration
 }
 
-func (a *app) benchShape(shape, short, example string) *cobra.Command {
+func (a *app) benchWorkloadCommand(shape, short, example string) *cobra.Command {
 	s := bench.Defaults(shape)
 	var f benchFlags
 	cmd := &cobra.Command{
@@ -114,7 +114,7 @@ func (a *app) benchShape(shape, short, example string) *cobra.Command {
 			_, _ = crand.Read(b[:]) // never fails
 			s.Seed = binary.LittleEndian.Uint64(b[:])
 		}
-		opts := bench.Options{Metrics: f.metrics, Dir: f.dir, Timeout: a.timeout, FloorTime: f.floor, Tell: a.tellBench}
+		opts := bench.Options{Metrics: f.metrics, Dir: f.dir, Timeout: a.timeout, FloorTime: f.floor, Tell: a.printBenchProgress}
 		if flags.Changed("addr") {
 			addr, err := a.address()
 			if err != nil {
@@ -235,7 +235,7 @@ func addProducerFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *
 	flags.StringVar(&s.Compression, "compression", s.Compression, "none, s2 or zstd")
 }
 
-func (a *app) tellBench(what string) { fmt.Fprintf(a.stderr, "quire bench: %s\n", what) }
+func (a *app) printBenchProgress(what string) { fmt.Fprintf(a.stderr, "quire bench: %s\n", what) }
 
 // bench runs a workload and prints its result. If the run fails after the measurement, the result is printed
 // before the error is returned.

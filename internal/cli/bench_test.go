@@ -14,7 +14,7 @@ import (
 // figures. It also runs the demo with a persistent data directory.
 func TestBenchScripts(t *testing.T) {
 	commands := maps.Clone(scriptCommands)
-	commands["tells"] = tells
+	commands["tells"] = printsStderr
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/bench",
 		RequireExplicitExec: true,
@@ -28,7 +28,7 @@ func TestBenchScripts(t *testing.T) {
 }
 
 // printsStderr implements "tells PATTERN", which waits until the background program's stderr matches.
-func tells(ts *testscript.TestScript, _ bool, args []string) {
-	p := of(ts).other
+func printsStderr(ts *testscript.TestScript, _ bool, args []string) {
+	p := scriptProcesses(ts).other
 	p.stderr.match(ts, p, regexp.MustCompile("(?m)"+args[0]))
 }

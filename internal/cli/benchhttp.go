@@ -49,7 +49,7 @@ func (a *app) benchHTTPCommand() *cobra.Command {
 		if err != nil {
 			return status.New(status.Internal, "cannot find the program to start as a broker: %w", err)
 		}
-		r, err := bench.HTTP(ctx, s, bench.Options{Program: []string{program, "serve"}, Env: withoutSettings(a.environ), Dir: dir, Tell: a.tellBench})
+		r, err := bench.HTTP(ctx, s, bench.Options{Program: []string{program, "serve"}, Env: withoutSettings(a.environ), Dir: dir, Tell: a.printBenchProgress})
 		if err != nil {
 			return err
 		}

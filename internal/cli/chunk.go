@@ -24,7 +24,7 @@ const (
 // readChunks reads the input in a new goroutine and sends chunks until the input ends or ctx is canceled. A
 // blocked read cannot be interrupted, so the goroutine is never waited for: if ctx is canceled during a read of
 // stdin, it may live until the process exits.
-func read(ctx context.Context, in *input) <-chan chunk {
+func readChunks(ctx context.Context, in *input) <-chan chunk {
 	chunks := make(chan chunk)
 	go func() {
 		defer close(chunks)

@@ -45,9 +45,9 @@ func Main(
 	// Ignore SIGPIPE so that a closed pipe (head, less) shows up as a write error and the command can clean up.
 	signal.Ignore(syscall.SIGPIPE)
 
-	a := &app{stdin: stdin, stdout: &answer{escapeIfTerminal(stdout)}, stderr: stderr, environ: environ, terminal: isTerminal(stdout)}
+	a := &app{stdin: stdin, stdout: &stdoutWriter{escapeIfTerminal(stdout)}, stderr: stderr, environ: environ, terminal: isTerminal(stdout)}
 	root := a.root()
-	root.SetArgs(numbersLast(root, args))
+	root.SetArgs(moveNegativeDelta(root, args))
 	root.SetIn(stdin)
 	root.SetOut(a.stdout)
 	root.SetErr(stderr)
@@ -92,13 +92,13 @@ func (a *app) root() *cobra.Command {
 		a.doctorCommand(),
 		a.benchCommand(),
 		a.topicCommand(),
-		a.completesTopic(a.produceCommand(), cobra.ShellCompDirectiveDefault),
-		a.completesTopic(a.consumeCommand(), cobra.ShellCompDirectiveNoFileComp),
+		a.withTopicCompletion(a.produceCommand(), cobra.ShellCompDirectiveDefault),
+		a.withTopicCompletion(a.consumeCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.cacheCommand(),
 		a.counterCommand(),
 		a.groupCommand(),
 		a.queueCommand(),
-		a.completesTopic(a.whyCommand(), cobra.ShellCompDirectiveNoFileComp),
+		a.withTopicCompletion(a.whyCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.accessCommand(), a.tenantCommand(),
 		a.versionCommand(),
 	)
@@ -128,7 +128,7 @@ func (a *app) run(f func(ctx context.Context, args []string) error) func(*cobra.
 		}
 		ctx, stop := interruptible(cmd.Context())
 		defer stop()
-		return ours(f(ctx, args))
+		return withCode(f(ctx, args))
 	}
 }
 

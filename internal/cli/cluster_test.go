@@ -15,7 +15,7 @@ import (
 // ports NAME sets the variable NAME to the first port of a free block below the ephemeral range.
 func ports(ts *testscript.TestScript, _ bool, args []string) {
 	for range 200 {
-		first := 10000 + 100*((os.Getpid()+int(given.Add(1)))%200) // a different block for each script
+		first := 10000 + 100*((os.Getpid()+int(portBlocks.Add(1)))%200) // a different block for each script
 		if free(first, 40) {
 			ts.Setenv(args[0], fmt.Sprint(first))
 			return
@@ -25,7 +25,7 @@ func ports(ts *testscript.TestScript, _ bool, args []string) {
 }
 
 // portBlocks counts the port blocks tried by the scripts, which run in parallel.
-var given atomic.Int64
+var portBlocks atomic.Int64
 
 func free(first, n int) bool {
 	for port := first; port < first+n; port++ {
@@ -40,7 +40,7 @@ func free(first, n int) bool {
 
 // killOther sends SIGKILL to the background program and waits for it.
 func killOther(ts *testscript.TestScript, _ bool, _ []string) {
-	p := of(ts).other
+	p := scriptProcesses(ts).other
 	ts.Check(p.cmd.Process.Kill())
 	p.wait(ts)
 }
@@ -49,7 +49,7 @@ func killOther(ts *testscript.TestScript, _ bool, _ []string) {
 func gone(ts *testscript.TestScript, _ bool, args []string) {
 	again := time.NewTicker(20 * time.Millisecond)
 	defer again.Stop()
-	late := time.After(patience)
+	late := time.After(waitTimeout)
 	for _, addr := range args {
 		for {
 			c, err := net.Dial("tcp", addr)
@@ -68,7 +68,7 @@ func gone(ts *testscript.TestScript, _ bool, args []string) {
 
 // killNode NAME… sends SIGKILL to the named nodes of the background cluster.
 func killNode(ts *testscript.TestScript, _ bool, args []string) {
-	p := of(ts).other
+	p := scriptProcesses(ts).other
 	for _, name := range args {
 		found := p.stdout.match(ts, p, regexp.MustCompile(`(?m)^`+name+` .* pid=(\d+) `))
 		pid, err := strconv.Atoi(found[1])
@@ -84,7 +84,7 @@ func until(ts *testscript.TestScript, _ bool, args []string) {
 	pattern := regexp.MustCompile(args[0])
 	again := time.NewTicker(100 * time.Millisecond)
 	defer again.Stop()
-	for late := time.After(patience); ; {
+	for late := time.After(waitTimeout); ; {
 		_ = ts.Exec(args[1], args[2:]...) // only the output matters, not the exit status
 		out := ts.ReadFile("stdout")
 		if pattern.MatchString(out) {

@@ -8,16 +8,16 @@ import (
 )
 
 // completionTimeout limits how long shell completion waits for topic names.
-const completionLimit = time.Second
+const completionTimeout = time.Second
 
 // withTopicCompletion makes the shell complete the first argument of cmd with topic names, if a broker is
 // reachable. The directive others applies to the remaining arguments.
-func (a *app) completesTopic(cmd *cobra.Command, others cobra.ShellCompDirective) *cobra.Command {
+func (a *app) withTopicCompletion(cmd *cobra.Command, others cobra.ShellCompDirective) *cobra.Command {
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, others
 		}
-		a.timeout = min(a.timeout, completionLimit)
+		a.timeout = min(a.timeout, completionTimeout)
 		topics, err := a.listTopics(cmd.Context(), false)
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp

@@ -153,7 +153,7 @@ const envPrefix = "QUIRE_"
 func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 	text := k.String
 	cfg = serveConfig{data: text("data"), listen: text("listen"), node: text("node")}
-	cfg.http, cfg.redis = address(text("http")), address(text("redis"))
+	cfg.http, cfg.redis = optionalAddress(text("http")), optionalAddress(text("redis"))
 	if cfg.redisPrefixes, err = parsePrefixes(text("redis-topics")); err != nil {
 		return cfg, err
 	}
@@ -223,7 +223,7 @@ func parsePrefixes(text string) (list []redis.Prefix, err error) {
 }
 
 // optionalAddress returns the listen address of an optional server, or "" if the server is turned off.
-func address(text string) string {
+func optionalAddress(text string) string {
 	if strings.EqualFold(text, "off") || text == "false" {
 		return ""
 	}
@@ -231,7 +231,7 @@ func address(text string) string {
 }
 
 // maxSecretBytes is the maximum length of the cluster secret.
-const maxSecret = 4 << 10
+const maxSecretBytes = 4 << 10
 
 // parseCluster parses the cluster settings. It returns nil for a standalone broker, which is one without a
 // secret file.
@@ -255,8 +255,8 @@ func parseCluster(text func(string) string) (*daemon.ClusterConfig, error) {
 			"all brokers of a cluster have a file with the same secret; openssl rand -hex 32 makes a good one")
 	}
 	secret = bytes.TrimSpace(secret)
-	if len(secret) < 16 || len(secret) > maxSecret {
-		return nil, withHint(usage("the secret in %s has %d bytes; it has 16 to %d", path, len(secret), maxSecret),
+	if len(secret) < 16 || len(secret) > maxSecretBytes {
+		return nil, withHint(usage("the secret in %s has %d bytes; it has 16 to %d", path, len(secret), maxSecretBytes),
 			"openssl rand -hex 32 makes a good one")
 	}
 	c := &daemon.ClusterConfig{Name: text("node"), Peer: text("peer"), Secret: secret, Attributes: map[string]string{}}

@@ -33,11 +33,11 @@ func (a *app) address() (string, error) {
 		}
 		return a.addr, nil
 	}
-	return fromFile(a.addr)
+	return expandFileArg(a.addr)
 }
 
 // expandFileArg returns the trimmed contents of FILE if text has the form @FILE, and otherwise text itself.
-func fromFile(text string) (string, error) {
+func expandFileArg(text string) (string, error) {
 	path, file := strings.CutPrefix(text, "@")
 	if !file {
 		return text, nil
@@ -74,7 +74,7 @@ func (a *app) connect(ctx context.Context, opts ...client.Option) (*client.Clien
 		return nil, err
 	}
 	if token := a.getenv("QUIRE_TOKEN", ""); token != "" {
-		opts = append(opts, client.WithToken(func(context.Context) (string, error) { return fromFile(token) }))
+		opts = append(opts, client.WithToken(func(context.Context) (string, error) { return expandFileArg(token) }))
 	}
 	c, err := client.Dial(ctx, addr, append(opts, client.OnShortDuplicateWindow(a.warnShortWindow()),
 		client.WithName("quire/"+buildVersion().Version), client.WithDialTimeout(a.timeout))...)
@@ -85,12 +85,12 @@ func (a *app) connect(ctx context.Context, opts ...client.Option) (*client.Clien
 }
 
 // withClient connects to the broker and calls request. --timeout applies to each of the two steps.
-func (a *app) ask(ctx context.Context, request func(context.Context, *client.Client) error) error {
-	return a.askAndWait(ctx, 0, request)
+func (a *app) withClient(ctx context.Context, request func(context.Context, *client.Client) error) error {
+	return a.withClientWait(ctx, 0, request)
 }
 
 // withClientWait is like withClient, but extends the timeout by wait for a long poll.
-func (a *app) askAndWait(ctx context.Context, wait time.Duration, request func(context.Context, *client.Client) error) error {
+func (a *app) withClientWait(ctx context.Context, wait time.Duration, request func(context.Context, *client.Client) error) error {
 	c, err := a.dial(ctx)
 	if err != nil {
 		return err
@@ -102,7 +102,7 @@ func (a *app) askAndWait(ctx context.Context, wait time.Duration, request func(c
 }
 
 // runUntilInterrupt connects to the broker and calls request without a timeout. An interrupt is not an error.
-func (a *app) stay(ctx context.Context, request func(context.Context, *client.Client) error) error {
+func (a *app) runUntilInterrupt(ctx context.Context, request func(context.Context, *client.Client) error) error {
 	c, err := a.dialFor(ctx, true)
 	if err != nil {
 		return err

@@ -52,7 +52,7 @@ func (a *app) consumeCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 	}
 	flags := cmd.Flags()
-	from := flags.String("from", "start", "where to begin: "+placeForms)
+	from := flags.String("from", "start", "where to begin: "+positionHelp)
 	flags.Uint64Var(&f.max, "max", 0, "end after so many records; 0 is no limit")
 	flags.BoolVar(&f.follow, "follow", false, "wait for more records at the end")
 	key := flags.String("key", "", "only records with this key")
@@ -80,7 +80,7 @@ func (a *app) consumeCommand() *cobra.Command {
 			consume = a.consumeGroup
 		}
 		return a.run(func(ctx context.Context, args []string) (err error) {
-			if f.from, err = a.place(*from); err != nil {
+			if f.from, err = a.parsePosition(*from); err != nil {
 				return err
 			}
 			return consume(ctx, args[0], f)
@@ -90,7 +90,7 @@ func (a *app) consumeCommand() *cobra.Command {
 }
 
 // recordReader is the interface that consume needs from both a bounded read and a subscription.
-type reading interface {
+type recordReader interface {
 	All() iter.Seq2[record.Record, error]
 	Cursor() string
 	Version() string
@@ -104,7 +104,7 @@ func (a *app) consume(ctx context.Context, topic string, f consumeFlags) error {
 	defer c.Close()
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
-	r, err := begin(reading, c, topic, f)
+	r, err := openReader(reading, c, topic, f)
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (a *app) consume(ctx context.Context, topic string, f consumeFlags) error {
 		// An interrupt is the normal way to stop --follow.
 		err = nil
 	case err != nil:
-		err = &cliError{err: err, told: true, exit: a.tell(err)}
+		err = &cliError{err: err, printed: true, exit: a.printError(err)}
 	}
 	if e := a.printCursor(r.Cursor()); err == nil {
 		err = e
@@ -131,7 +131,7 @@ func (a *app) consume(ctx context.Context, topic string, f consumeFlags) error {
 }
 
 // openReader starts a subscription if --follow is set, and otherwise a read up to the current end of the topic.
-func begin(ctx context.Context, c *client.Client, topic string, f consumeFlags) (reading, error) {
+func openReader(ctx context.Context, c *client.Client, topic string, f consumeFlags) (recordReader, error) {
 	var reads []client.ReadOption
 	var subscribes []client.SubscribeOption
 	filter := func(by client.FilterOption) { reads, subscribes = append(reads, by), append(subscribes, by) }
@@ -163,7 +163,7 @@ func (a *app) printCursor(cursor string) error {
 }
 
 // print prints the records and gaps from r. It stops after max records, unless max is 0.
-func (p *printer) print(r reading, max uint64) error {
+func (p *printer) print(r recordReader, max uint64) error {
 	var n uint64
 	for rec, err := range r.All() {
 		var gap *client.GapError

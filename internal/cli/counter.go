@@ -26,7 +26,7 @@ func (a *app) counterCommand() *cobra.Command {
 	for _, sub := range []*cobra.Command{
 		a.counterAddCommand(), a.counterGetCommand(), a.counterTouchCommand(), a.counterDeleteCommand(), a.counterScanCommand(), a.counterWatchCommand(),
 	} {
-		cmd.AddCommand(a.completesTopic(sub, cobra.ShellCompDirectiveNoFileComp))
+		cmd.AddCommand(a.withTopicCompletion(sub, cobra.ShellCompDirectiveNoFileComp))
 	}
 	return cmd
 }
@@ -34,7 +34,7 @@ func (a *app) counterCommand() *cobra.Command {
 func (a *app) counterAddCommand() *cobra.Command {
 	var producer string
 	var sequence uint64
-	var time lifetime
+	var time ttlFlags
 	cmd := &cobra.Command{
 		Use:   "add TOPIC KEY DELTA",
 		Short: "Add to a counter and print the sum",
@@ -65,7 +65,7 @@ func (a *app) counterAddCommand() *cobra.Command {
 		if cmd.Flags().Changed("producer") {
 			opts = append(opts, client.Sequence(producer, sequence))
 		}
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			sum, err := c.Counter(args[0]).Add(ctx, []byte(args[1]), delta, opts...)
 			if err != nil {
 				return err
@@ -76,9 +76,9 @@ func (a *app) counterAddCommand() *cobra.Command {
 	return cmd
 }
 
-// numbersLast moves the arguments of `counter add` after "--", in their order, so that a negative key or
+// moveNegativeDelta moves the arguments of `counter add` after "--", in their order, so that a negative key or
 // delta is not parsed as a flag.
-func numbersLast(root *cobra.Command, args []string) []string {
+func moveNegativeDelta(root *cobra.Command, args []string) []string {
 	cmd, _, err := root.Find(args)
 	if err != nil || cmd.CommandPath() != "quire counter add" || slices.Contains(args, "--") {
 		return args
@@ -103,14 +103,14 @@ func numbersLast(root *cobra.Command, args []string) []string {
 }
 
 func (a *app) counterGetCommand() *cobra.Command {
-	var by freshness
+	var by consistencyFlag
 	cmd := &cobra.Command{
 		Use:     "get TOPIC KEY",
 		Short:   "Print the sum of a counter",
 		Example: "  quire counter get visits /home",
 		Args:    cobra.ExactArgs(2),
 		RunE: a.run(func(ctx context.Context, args []string) error {
-			return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				sum, err := c.Counter(args[0]).Get(ctx, []byte(args[1]), by.options()...)
 				if err != nil {
 					return err
@@ -133,10 +133,10 @@ func (a *app) counterTouchCommand() *cobra.Command {
 		Example: "  quire counter touch logins ada --ttl 10m",
 		Args:    cobra.ExactArgs(2),
 	}
-	spanVar(cmd.Flags(), &ttl, "ttl", 0, "how long the counter stays from now on; 0 is for ever")
+	durationVar(cmd.Flags(), &ttl, "ttl", 0, "how long the counter stays from now on; 0 is for ever")
 	_ = cmd.MarkFlagRequired("ttl")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			return c.Counter(args[0]).Touch(ctx, []byte(args[1]), ttl)
 		})
 	})
@@ -153,7 +153,7 @@ func (a *app) counterDeleteCommand() *cobra.Command {
 	}
 	messageID := messageIDFlag(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			if err := c.Counter(args[0]).DeleteWith(ctx, []byte(args[1]), messageID()...); err != nil {
 				return err
 			}
@@ -177,7 +177,7 @@ func (a *app) counterScanCommand() *cobra.Command {
 	}
 	f.add(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			return scan(ctx, a, &f, c.Counter(args[0]).ScanPage, func(out *bufio.Writer, sum *client.Sum) error {
 				_, err := out.Write(a.sumLine(sum))
 				return err
@@ -199,7 +199,7 @@ func (a *app) counterWatchCommand() *cobra.Command {
 	}
 	f.add(cmd, "begin with the sums that are there")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.stay(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.runUntilInterrupt(ctx, func(ctx context.Context, c *client.Client) error {
 			for sum, err := range c.Counter(args[0]).Watch(ctx, f.config()) {
 				gap := (*client.GapError)(nil)
 				switch {

@@ -16,12 +16,12 @@ import (
 // It has its own parser because encoding/csv does not expose the original text of a row.
 type csvSource struct {
 	in    *lineReader
-	shape *shape
+	shape *inputFormat
 	// names holds the field names from the header, which is at line headerLine. headerRead is set once header
 	// detection has run.
-	names  []string
-	named  uint64
-	headed bool
+	names      []string
+	headerLine uint64
+	headerRead bool
 	// padded reports whether the header has a space after every separator. Such spaces are then not data.
 	padded bool
 	// columns holds the indexes of the fields selected by the flags.
@@ -29,23 +29,23 @@ type csvSource struct {
 	rec     csvRecord
 	// peeked is set if header detection read one row ahead. That row is in rec, unless the read failed with
 	// peekErr.
-	held  bool
-	ahead error
-	remarks
+	peeked  bool
+	peekErr error
+	inputWarnings
 }
 
 func (s *csvSource) next() (item, error) {
-	if !s.headed {
-		if err := s.head(); err != nil {
+	if !s.headerRead {
+		if err := s.readHeader(); err != nil {
 			return item{}, err
 		}
-		s.headed = true
+		s.headerRead = true
 	}
-	err := s.ahead
-	if !s.held {
+	err := s.peekErr
+	if !s.peeked {
 		err = s.read()
 	}
-	s.held, s.ahead = false, nil
+	s.peeked, s.peekErr = false, nil
 	if err != nil {
 		return item{}, err
 	}
@@ -55,7 +55,7 @@ func (s *csvSource) next() (item, error) {
 // item converts the current row to a record.
 func (s *csvSource) item() (item, error) {
 	it := item{rec: record.Record{Key: s.shape.key}, line: s.rec.line}
-	if err := s.fits(); err != nil {
+	if err := s.checkFieldCount(); err != nil {
 		return item{}, err
 	}
 	if at := s.columns.value; at >= 0 {
@@ -65,22 +65,22 @@ func (s *csvSource) item() (item, error) {
 	}
 	if at := s.columns.key; at >= 0 {
 		if it.rec.Key = s.text(at); len(it.rec.Key) == 0 {
-			s.remark(emptyKey, "line %d has no text in the field %s, and an empty key", it.line, s.shape.keyField)
+			s.warn(emptyKey, "line %d has no text in the field %s, and an empty key", it.line, s.shape.keyField)
 		}
 	}
 	if at := s.columns.id; at >= 0 {
-		if err := identify(&it.rec, bytes.TrimSpace(s.rec.field(at))); err != nil {
+		if err := setMessageID(&it.rec, bytes.TrimSpace(s.rec.field(at))); err != nil {
 			return item{}, malformed(it.line, "%w", err)
 		}
 	}
 	if at := s.columns.time; at >= 0 {
 		var err error
-		if it.rec.Time, err = s.when(it.line, string(bytes.TrimSpace(s.rec.field(at)))); err != nil {
+		if it.rec.Time, err = s.parseTime(it.line, string(bytes.TrimSpace(s.rec.field(at)))); err != nil {
 			return item{}, malformed(it.line, "%w", err)
 		}
 	}
 	s.checkText(it.line, it.rec.Value)
-	it.remark = s.take()
+	it.warning = s.drain()
 	return it, nil
 }
 
@@ -95,7 +95,7 @@ func (s *csvSource) text(i int) []byte {
 		text = bytes.TrimLeft(text, " ")
 	}
 	if bytes.HasPrefix(text, []byte{' '}) || i == s.columns.key && len(bytes.TrimSpace(text)) < len(text) {
-		s.remark(spaceInField, "line %d: the spaces around %.40q in field %d are stored with it", s.rec.line, text, i+1)
+		s.warn(spaceInField, "line %d: the spaces around %.40q in field %d are stored with it", s.rec.line, text, i+1)
 	}
 	return text
 }
@@ -103,21 +103,21 @@ func (s *csvSource) text(i int) []byte {
 // checkFieldCount compares the number of fields in the current row with the header. A mismatch suggests an
 // unquoted separator. It is an error if a selected field is missing or ambiguous, and otherwise at most a
 // warning.
-func (s *csvSource) fits() error {
+func (s *csvSource) checkFieldCount() error {
 	have, want := len(s.rec.ends), len(s.names)
 	if last := s.columns.last(); last >= have {
 		return malformed(s.rec.line, "the record has %d fields, and field %d is asked for", have, last+1)
 	}
-	if have == want || want == 0 || have > want && s.rec.filled(want) == 0 {
+	if have == want || want == 0 || have > want && s.rec.countNonBlank(want) == 0 {
 		return nil
 	}
 	if have > want && s.columns.last() > 0 {
 		bad := malformed(s.rec.line, "the record has %d fields, and line %d names %d: which of them is field %d is not certain",
-			have, s.named, want, s.columns.last()+1)
+			have, s.headerLine, want, s.columns.last()+1)
 		bad.hint = "put a field in quotes that has the separator in it, or say --delimiter"
 		return bad
 	}
-	s.remark(otherWidth, "line %d has %d fields, and line %d names %d", s.rec.line, have, s.named, want)
+	s.warn(fieldCountMismatch, "line %d has %d fields, and line %d names %d", s.rec.line, have, s.headerLine, want)
 	return nil
 }
 
@@ -146,14 +146,14 @@ func (s *csvSource) scan() error {
 			more, ok := r.scan(line, s.in.line)
 			if !ok {
 				return malformed(s.in.line, "field %d goes on after its closing quote; it begins in line %d",
-					len(r.ends)+1, r.opened)
+					len(r.ends)+1, r.quoteLine)
 			}
 			if !more {
 				return nil
 			}
 			line, err = s.in.next(maxLine - len(r.text))
 			if errors.Is(err, io.EOF) || status.CodeOf(err) == status.RecordTooLarge {
-				return malformed(r.opened, "the quote that opens field %d is never closed", len(r.ends)+1)
+				return malformed(r.quoteLine, "the quote that opens field %d is never closed", len(r.ends)+1)
 			}
 			if err != nil {
 				return err
@@ -167,8 +167,8 @@ type csvRecord struct {
 	// comma is the field separator.
 	comma byte
 	// line is the row's first line, and quoteLine is the line where its last quoted field starts.
-	line, opened uint64
-	text         []byte
+	line, quoteLine uint64
+	text            []byte
 	// ends holds the end offset of each field in text. The next field starts after the separator at that
 	// offset.
 	ends  []int
@@ -186,7 +186,7 @@ const (
 	// quote ("").
 	afterQuote
 	// afterQuotedField follows a space after the closing quote.
-	closed
+	afterQuotedField
 )
 
 func (r *csvRecord) reset(line uint64) {
@@ -211,11 +211,11 @@ func (r *csvRecord) scan(line []byte, number uint64) (more, ok bool) {
 		case c == '"' && r.state == afterQuote:
 			r.state = inQuotes
 		case c == '"' && r.state == atField && (i == 0 || line[i-1] != ' ' || r.quoted(line[i:])):
-			r.state, r.opened = inQuotes, number
+			r.state, r.quoteLine = inQuotes, number
 		case c == ' ' && r.state == atField:
 			// An opening quote may still follow the space.
 		case c == ' ' && r.state >= afterQuote:
-			r.state = closed
+			r.state = afterQuotedField
 		case r.state >= afterQuote && c != '\r' && c != '\n':
 			return false, false
 		case r.state == atField:
@@ -278,11 +278,11 @@ func (r *csvRecord) padded() bool {
 			return false
 		}
 	}
-	return r.filled(1) > 0
+	return r.countNonBlank(1) > 0
 }
 
 // countNonBlank returns the number of non-blank fields at index from or later.
-func (r *csvRecord) filled(from int) (n int) {
+func (r *csvRecord) countNonBlank(from int) (n int) {
 	for i := from; i < len(r.ends); i++ {
 		if len(bytes.TrimSpace(r.raw(i))) > 0 {
 			n++

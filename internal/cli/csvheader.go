@@ -21,15 +21,15 @@ type columns struct{ key, value, id, time int }
 func (c *columns) last() int { return max(c.key, c.value, c.id, c.time) }
 
 // readHeader detects the separator, reads the header and resolves the selected fields to columns.
-func (s *csvSource) head() error {
-	if err := s.separate(); err != nil {
+func (s *csvSource) readHeader() error {
+	if err := s.detectSeparator(); err != nil {
 		return err
 	}
 	switch {
 	case s.shape.headless():
-		return s.locate()
+		return s.resolveColumns()
 	case s.shape.header == nil && s.shape.byName():
-		return s.search()
+		return s.findHeader()
 	}
 	if err := s.read(); err != nil {
 		if n := s.shape.header; errors.Is(err, io.EOF) && n != nil && *n > 1 {
@@ -37,18 +37,18 @@ func (s *csvSource) head() error {
 		}
 		return err
 	}
-	if err := s.locate(); err != nil || s.shape.header != nil {
+	if err := s.resolveColumns(); err != nil || s.shape.header != nil {
 		return err
 	}
-	return s.doubt()
+	return s.rejectTitleLine()
 }
 
 // maxPreambleLines limits how far findHeader searches for the header.
-const preamble = 20
+const maxPreambleLines = 20
 
 // findHeader looks for the row that contains the selected field names. Rows above it, such as a title, must
 // have fewer non-blank fields.
-func (s *csvSource) search() error {
+func (s *csvSource) findHeader() error {
 	var missing error
 	for fullest := 0; ; {
 		err := s.read()
@@ -58,12 +58,12 @@ func (s *csvSource) search() error {
 		if err != nil {
 			return err
 		}
-		filled := s.rec.filled(0)
-		err = s.locate()
+		filled := s.rec.countNonBlank(0)
+		err = s.resolveColumns()
 		switch {
 		case err == nil && filled > fullest:
 			return nil
-		case missing != nil && (err == nil || filled <= fullest && fullest > 1 || s.rec.line > preamble):
+		case missing != nil && (err == nil || filled <= fullest && fullest > 1 || s.rec.line > maxPreambleLines):
 			return missing
 		case filled > fullest:
 			missing, fullest = err, filled
@@ -73,40 +73,40 @@ func (s *csvSource) search() error {
 
 // rejectTitleLine returns an error if the first row looks like a title rather than a header. It reads one row
 // ahead for comparison and keeps it for next.
-func (s *csvSource) doubt() error {
+func (s *csvSource) rejectTitleLine() error {
 	filled, first := 0, strings.TrimSpace(s.names[0])
 	for _, name := range s.names {
 		if strings.TrimSpace(name) != "" {
 			filled++
 		}
 	}
-	s.held, s.ahead = true, s.read()
+	s.peeked, s.peekErr = true, s.read()
 	title := len(s.names) == 1 && strings.HasPrefix(first, "#")
 	switch {
-	case s.ahead != nil:
+	case s.peekErr != nil:
 	case first == "" && filled == len(s.names)-1: // an unnamed index column
 	case len(s.names) == 1 && !s.shape.anyField(): // a single column whose values contain commas
 	default:
-		title = title || 2*filled <= s.rec.filled(0)
+		title = title || 2*filled <= s.rec.countNonBlank(0)
 	}
 	if !title {
 		return nil
 	}
-	return withHint(status.New(status.InvalidArgument, "line %d: %q looks like a title, and not like the names of the fields", s.named, first),
+	return withHint(status.New(status.InvalidArgument, "line %d: %q looks like a title, and not like the names of the fields", s.headerLine, first),
 		"say in which line the fields are named, with --header-line")
 }
 
 // resolveColumns treats the current row as the header, unless the input has none, and looks up the selected
 // fields.
-func (s *csvSource) locate() error {
+func (s *csvSource) resolveColumns() error {
 	if !s.shape.headless() {
-		s.named, s.names = s.rec.line, make([]string, len(s.rec.ends))
+		s.headerLine, s.names = s.rec.line, make([]string, len(s.rec.ends))
 		s.padded = s.rec.padded()
 		for i := range s.names {
 			s.names[i] = string(s.rec.field(i))
 		}
 		if bytes.IndexByte(s.rec.text, '\r') >= 0 && bytes.IndexByte(s.rec.text, '"') < 0 {
-			return malformed(s.named, "the names of the fields have a carriage return in them: a line ends with LF or CRLF")
+			return malformed(s.headerLine, "the names of the fields have a carriage return in them: a line ends with LF or CRLF")
 		}
 	}
 	for _, c := range []struct {
@@ -122,7 +122,7 @@ func (s *csvSource) locate() error {
 			continue
 		}
 		if *c.at = s.shape.column(s.names, c.name); *c.at < 0 {
-			return withHint(usage("line %d names no field %q, and has %d fields", s.named, c.name, len(s.names)),
+			return withHint(usage("line %d names no field %q, and has %d fields", s.headerLine, c.name, len(s.names)),
 				"the fields are %s", strings.Join(s.names, ", "))
 		}
 	}
@@ -131,7 +131,7 @@ func (s *csvSource) locate() error {
 
 // column returns the index of the field with the given name or one-based number, or -1. It prefers an exact
 // match, then one that ignores surrounding spaces, then one that also ignores case.
-func (s *shape) column(names []string, name string) int {
+func (s *inputFormat) column(names []string, name string) int {
 	for _, same := range []func(a, b string) bool{
 		func(a, b string) bool { return a == b },
 		func(a, b string) bool { return strings.TrimSpace(a) == strings.TrimSpace(b) },
@@ -154,10 +154,10 @@ const separators = ",;\t|"
 
 // detectSeparator skips to the header line and determines the field separator from --delimiter, a sep= line or
 // the first rows.
-func (s *csvSource) separate() error {
+func (s *csvSource) detectSeparator() error {
 	s.rec.comma = s.shape.comma
 	for {
-		lines, err := s.in.look(1)
+		lines, err := s.in.peek(1)
 		if err != nil || len(lines) == 0 {
 			return err
 		}
@@ -175,9 +175,9 @@ func (s *csvSource) separate() error {
 	if s.rec.comma != 0 {
 		return nil
 	}
-	lines, err := s.in.look(1)
-	if err == nil && !(s.shape.headless() && len(candidates(lines, false)) < 2) {
-		lines, err = s.in.look(2)
+	lines, err := s.in.peek(1)
+	if err == nil && !(s.shape.headless() && len(candidateSeparators(lines, false)) < 2) {
+		lines, err = s.in.peek(2)
 	}
 	if err != nil {
 		return err
@@ -186,9 +186,9 @@ func (s *csvSource) separate() error {
 		s.rec.comma = ',' // even if the values contain other separators
 		return nil
 	}
-	found := candidates(lines, s.shape.header == nil)
+	found := candidateSeparators(lines, s.shape.header == nil)
 	if len(found) > 1 && s.shape.byName() {
-		found = s.withNames(lines[0], found)
+		found = s.filterByHeader(lines[0], found)
 	}
 	switch {
 	case len(found) == 0:
@@ -214,14 +214,14 @@ func sepLine(line []byte) byte {
 // candidateSeparators returns the separators that best fit the first two lines. From best to worst, a separator
 // occurs equally often in both lines, in both lines, only in the second line (if the first may be a title), or
 // only in the first.
-func candidates(lines [][]byte, titled bool) (found []byte) {
+func candidateSeparators(lines [][]byte, titled bool) (found []byte) {
 	best := 0
 	for i := range len(separators) {
 		c, fit := separators[i], 0
-		first := outside(lines[0], c)
+		first := countUnquoted(lines[0], c)
 		second := first
 		if len(lines) > 1 {
-			second = outside(lines[1], c)
+			second = countUnquoted(lines[1], c)
 		}
 		switch {
 		case first > 0 && first == second:
@@ -244,7 +244,7 @@ func candidates(lines [][]byte, titled bool) (found []byte) {
 }
 
 // countUnquoted counts the occurrences of comma in line that are outside quotes.
-func outside(line []byte, comma byte) (n int) {
+func countUnquoted(line []byte, comma byte) (n int) {
 	quoted := false
 	for _, c := range line {
 		if c == '"' {
@@ -258,7 +258,7 @@ func outside(line []byte, comma byte) (n int) {
 
 // filterByHeader returns the separators in found with which line contains all selected field names. If there
 // are none, it returns found.
-func (s *csvSource) withNames(line []byte, found []byte) (left []byte) {
+func (s *csvSource) filterByHeader(line []byte, found []byte) (left []byte) {
 	for _, c := range found {
 		if s.hasNames(line, c) {
 			left = append(left, c)
@@ -274,5 +274,5 @@ func (s *csvSource) withNames(line []byte, found []byte) (left []byte) {
 func (s *csvSource) hasNames(line []byte, comma byte) bool {
 	probe := csvSource{shape: s.shape, in: s.in, rec: csvRecord{comma: comma}}
 	_, ok := probe.rec.scan(line, 1)
-	return ok && probe.locate() == nil
+	return ok && probe.resolveColumns() == nil
 }

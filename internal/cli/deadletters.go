@@ -23,10 +23,10 @@ func (a *app) queueDeadCommand() *cobra.Command {
 	cmd.RunE = needsSubcommand
 	for _, sub := range []*cobra.Command{
 		a.deadListCommand(),
-		a.deadSettleCommand("redrive", "Append dead letters to their topic again, each once, for all who read it", (*client.Queue).Redrive),
-		a.deadSettleCommand("discard", "Throw dead letters away", (*client.Queue).Discard),
+		a.deadLetterActionCommand("redrive", "Append dead letters to their topic again, each once, for all who read it", (*client.Queue).Redrive),
+		a.deadLetterActionCommand("discard", "Throw dead letters away", (*client.Queue).Discard),
 	} {
-		cmd.AddCommand(a.completesTopic(sub, cobra.ShellCompDirectiveNoFileComp))
+		cmd.AddCommand(a.withTopicCompletion(sub, cobra.ShellCompDirectiveNoFileComp))
 	}
 	return cmd
 }
@@ -39,7 +39,7 @@ func (a *app) deadListCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(2),
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.atQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
+		return a.withQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
 			out := bufio.NewWriter(a.stdout)
 			for letter, err := range q.DeadLetters(ctx) {
 				if err == nil {
@@ -68,7 +68,7 @@ func (a *app) printLetter(out *bufio.Writer, l *client.DeadLetter) error {
 	return err
 }
 
-func (a *app) deadSettleCommand(name, short string, settle func(*client.Queue, context.Context, ...string) error) *cobra.Command {
+func (a *app) deadLetterActionCommand(name, short string, settle func(*client.Queue, context.Context, ...string) error) *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{
 		Use:     name + " TOPIC QUEUE [ID...]",
@@ -81,7 +81,7 @@ func (a *app) deadSettleCommand(name, short string, settle func(*client.Queue, c
 		if all == (len(args) > 2) {
 			return usage("name dead letters, or say --all")
 		}
-		return a.atQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
+		return a.withQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
 			ids := args[2:]
 			if all {
 				for letter, err := range q.DeadLetters(ctx) {

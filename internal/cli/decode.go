@@ -25,7 +25,7 @@ type decoder struct {
 
 func (d *decoder) Read(p []byte) (int, error) {
 	if d.out == nil {
-		text, err := unpack(d.in)
+		text, err := decompress(d.in)
 		if err != nil {
 			return 0, err
 		}
@@ -38,17 +38,17 @@ func (d *decoder) Read(p []byte) (int, error) {
 		return n, err
 	case bad.Guess != "":
 		return n, withHint(status.New(status.InvalidArgument, "line 1: %w", err),
-			"say --encoding %s, or --encoding %s for bytes as they are", bad.Guess, asTheyAre)
+			"say --encoding %s, or --encoding %s for bytes as they are", bad.Guess, binaryEncoding)
 	}
 	return n, withHint(status.New(status.InvalidArgument, "%w", err), "export the file again as UTF-8")
 }
 
 // binaryEncoding is the value of --encoding that disables decompression and transcoding.
-const asTheyAre = "binary"
+const binaryEncoding = "binary"
 
 // newDecoder returns a reader that yields the input as UTF-8 text. name is the value of --encoding.
-func decoded(in io.Reader, name string) (io.Reader, error) {
-	if name == asTheyAre {
+func newDecoder(in io.Reader, name string) (io.Reader, error) {
+	if name == binaryEncoding {
 		return in, nil
 	}
 	if name == "" {
@@ -57,17 +57,17 @@ func decoded(in io.Reader, name string) (io.Reader, error) {
 	plain, err := htmlindex.Get(name)
 	if err != nil {
 		return nil, withHint(usage("--encoding %q is not known", name),
-			"it is the name of an encoding, such as utf-8, utf-16le, windows-1252 or shift_jis, or %s", asTheyAre)
+			"it is the name of an encoding, such as utf-8, utf-16le, windows-1252 or shift_jis, or %s", binaryEncoding)
 	}
 	return &decoder{in: in, plain: plain}, nil
 }
 
 // Magic numbers of the file formats that are recognized.
 const (
-	gzipped   = "\x1f\x8b"
-	zstandard = "\x28\xb5\x2f\xfd"
-	zipped    = "PK\x03\x04"
-	oldOffice = "\xd0\xcf\x11\xe0"
+	gzipMagic = "\x1f\x8b"
+	zstdMagic = "\x28\xb5\x2f\xfd"
+	zipMagic  = "PK\x03\x04"
+	oleMagic  = "\xd0\xcf\x11\xe0"
 )
 
 // headSize is the size of the buffer used to peek at the magic number. It is small so that later, larger reads
@@ -76,45 +76,45 @@ const headSize = 4 << 10
 
 // decompress returns a reader that decompresses gzip or zstd input and passes other input through. It rejects
 // zip archives and Office workbooks.
-func unpack(in io.Reader) (io.Reader, error) {
+func decompress(in io.Reader) (io.Reader, error) {
 	r := bufio.NewReaderSize(in, headSize)
-	found, err := jsonl.PeekPrefix(r, gzipped, zstandard, zipped, oldOffice)
+	found, err := jsonl.PeekPrefix(r, gzipMagic, zstdMagic, zipMagic, oleMagic)
 	if err != nil {
 		return nil, err
 	}
 	var out io.Reader = r
 	switch found {
-	case gzipped:
+	case gzipMagic:
 		out, err = gzip.NewReader(r)
-	case zstandard:
-		out, err = zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxUnpack))
-	case zipped, oldOffice:
+	case zstdMagic:
+		out, err = zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxDecompressBytes))
+	case zipMagic, oleMagic:
 		return nil, withHint(status.New(status.InvalidArgument, "the input is a workbook or an archive, and no text"),
 			"save the sheet as CSV UTF-8, or unpack the archive")
 	default:
 		return out, nil
 	}
 	if err != nil {
-		return nil, damaged(err)
+		return nil, corruptInputError(err)
 	}
-	return &unpacked{out}, nil
+	return &decompressReader{out}, nil
 }
 
 // maxDecompressBytes limits the memory that zstd input can make the decoder allocate.
-const maxUnpack = 128 << 20
+const maxDecompressBytes = 128 << 20
 
 // decompressReader wraps a decompressor and reports its errors as corrupt input.
-type unpacked struct{ in io.Reader }
+type decompressReader struct{ in io.Reader }
 
-func (u *unpacked) Read(p []byte) (int, error) {
+func (u *decompressReader) Read(p []byte) (int, error) {
 	n, err := u.in.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
-		err = damaged(err)
+		err = corruptInputError(err)
 	}
 	return n, err
 }
 
-func damaged(err error) error {
+func corruptInputError(err error) error {
 	return withHint(status.New(status.InvalidArgument, "the compressed input is damaged or cut off: %w", err),
 		"make or copy the file again")
 }

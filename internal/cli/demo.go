@@ -40,7 +40,7 @@ func (a *app) demo(ctx context.Context, dir string) error {
 		Dir:     dir,
 		Program: []string{program, "serve"},
 		Env:     withoutSettings(a.environ),
-		Tell:    a.tellStep,
+		OnStep:  a.printStep,
 		Meter: func(label string, total int64) demo.Meter {
 			return a.meter(label, total, plainCount)
 		},
@@ -48,7 +48,7 @@ func (a *app) demo(ctx context.Context, dir string) error {
 }
 
 // printStep prints one step of the demo.
-func (a *app) tellStep(s demo.Step) error {
+func (a *app) printStep(s demo.Step) error {
 	if a.json {
 		out := map[string]any{"step": s.Name}
 		for key, value := range s.Facts {

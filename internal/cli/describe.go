@@ -82,7 +82,7 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 		Example: "  quire topic describe orders",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
-			return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				d, err := c.DescribeTopic(ctx, args[0])
 				if err != nil {
 					return err

@@ -17,7 +17,7 @@ type cliError struct {
 	exit int
 	hint string
 	// printed is set if the error has already been shown to the user.
-	told bool
+	printed bool
 }
 
 func (e *cliError) Error() string { return e.err.Error() }
@@ -34,7 +34,7 @@ func failed(err error) error { return &cliError{err: err, exit: 1} }
 
 // withCode assigns a status code to a command's error if it has none. Any error that reaches exit without a
 // code must therefore come from cobra's argument parsing.
-func ours(err error) error {
+func withCode(err error) error {
 	var coded *status.Error
 	switch {
 	case err == nil || isPipe(err) || errors.As(err, &coded):
@@ -58,12 +58,12 @@ func (a *app) exit(cmd *cobra.Command, err error) int {
 		err = withHint(status.New(status.UsageError, "%s", firstLine(err.Error())),
 			"see `%s --help`", cmd.CommandPath())
 	}
-	return a.tell(err)
+	return a.printError(err)
 }
 
 // printError prints err and its hint, unless it was already printed, and returns its exit status.
-func (a *app) tell(err error) int {
-	err = ours(err)
+func (a *app) printError(err error) int {
+	err = withCode(err)
 	var coded *status.Error
 	if !errors.As(err, &coded) {
 		return 0
@@ -78,7 +78,7 @@ func (a *app) tell(err error) int {
 		if own.exit != 0 {
 			exit = own.exit
 		}
-		told = told || own.told
+		told = told || own.printed
 	}
 	if !told {
 		code := " (" + string(coded.Code) + ")"

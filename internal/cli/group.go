@@ -21,11 +21,11 @@ func (a *app) groupCommand() *cobra.Command {
 	}
 	for _, sub := range []*cobra.Command{
 		a.readersCommand("groups", (*client.Client).Groups), a.groupDescribeCommand(), a.groupResetCommand(),
-		a.forgetCommand("GROUP", "Forget a group", func(ctx context.Context, c *client.Client, topic, name string) error {
+		a.deleteReaderCommand("GROUP", "Forget a group", func(ctx context.Context, c *client.Client, topic, name string) error {
 			return c.DeleteGroup(ctx, topic, name)
 		}),
 	} {
-		cmd.AddCommand(a.completesTopic(sub, cobra.ShellCompDirectiveNoFileComp))
+		cmd.AddCommand(a.withTopicCompletion(sub, cobra.ShellCompDirectiveNoFileComp))
 	}
 	return cmd
 }
@@ -39,7 +39,7 @@ func (a *app) readersCommand(what string, list func(*client.Client, context.Cont
 		Args:    cobra.ExactArgs(1),
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			for name, err := range list(c, ctx, args[0]) {
 				if err != nil {
 					return err
@@ -60,7 +60,7 @@ func (a *app) readersCommand(what string, list func(*client.Client, context.Cont
 }
 
 // deleteReaderCommand returns the delete subcommand for groups or queues.
-func (a *app) forgetCommand(arg, short string, remove func(context.Context, *client.Client, string, string) error) *cobra.Command {
+func (a *app) deleteReaderCommand(arg, short string, remove func(context.Context, *client.Client, string, string) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "delete TOPIC " + arg,
 		Short:   short,
@@ -69,7 +69,7 @@ func (a *app) forgetCommand(arg, short string, remove func(context.Context, *cli
 		Args:    cobra.ExactArgs(2),
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			if err := remove(ctx, c, args[0], args[1]); err != nil {
 				return err
 			}
@@ -90,7 +90,7 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(2),
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			info, err := c.DescribeGroup(ctx, args[0], args[1])
 			if err != nil {
 				return err
@@ -103,7 +103,7 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 				rows = append(rows, []string{name, parts, number(records), fmt.Sprintf("%.1f", secondsSince(oldest))})
 			}
 			for _, m := range info.Members {
-				row(nameOf(&m), fmt.Sprint(m.Parts), m.Lag.Records, m.Lag.Oldest)
+				row(memberName(&m), fmt.Sprint(m.Parts), m.Lag.Records, m.Lag.Oldest)
 			}
 			row("all", "", info.Lag.Records, info.Lag.Oldest)
 			return a.table("MEMBER PARTS LAG SECONDS", rows)
@@ -113,7 +113,7 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 }
 
 // memberName returns the member's name, or its ID if it has no name.
-func nameOf(m *client.MemberInfo) string {
+func memberName(m *client.MemberInfo) string {
 	if m.Name != "" {
 		return m.Name
 	}
@@ -149,7 +149,7 @@ func groupOf(info *client.GroupInfo) groupOut {
 	out := groupOut{lagOut{info.Lag.Records, secondsSince(info.Lag.Oldest)}, info.Cursor, []readerOut{}}
 	for i := range info.Members {
 		m := &info.Members[i]
-		out.Members = append(out.Members, readerOut{nameOf(m), m.Parts, lagOut{m.Lag.Records, secondsSince(m.Lag.Oldest)}})
+		out.Members = append(out.Members, readerOut{memberName(m), m.Parts, lagOut{m.Lag.Records, secondsSince(m.Lag.Oldest)}})
 	}
 	return out
 }
@@ -162,11 +162,11 @@ func (a *app) groupResetCommand() *cobra.Command {
 		Example: "  quire group reset orders billing --to 2016-01-01T00:00:00Z",
 		Args:    cobra.ExactArgs(2),
 	}
-	cmd.Flags().StringVar(&to, "to", "", placeForms)
+	cmd.Flags().StringVar(&to, "to", "", positionHelp)
 	_ = cmd.MarkFlagRequired("to")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
-			place, err := a.place(to)
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+			place, err := a.parsePosition(to)
 			if err != nil {
 				return err
 			}

@@ -100,7 +100,7 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 		Example: "  quire cluster remove n3",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
-			return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				remove := c.RemoveNode
 				if acceptLoss {
 					remove = c.RemoveNodeAndLose
@@ -121,7 +121,7 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 }
 
 func (a *app) health(ctx context.Context, show func(*client.ClusterStatus) error) error {
-	return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+	return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 		s, err := c.ClusterStatus(ctx)
 		if err != nil {
 			return err
@@ -229,7 +229,7 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 		_, err := fmt.Fprintf(a.stdout, "this broker is alone: %d topics, internal ones included, each with one copy\n", s.Topics)
 		return err
 	}
-	fmt.Fprintf(a.stdout, "nodes: %d of %d are alive%s\n", out.Nodes-len(out.Dead), out.Nodes, listed("; missing: ", out.Dead))
+	fmt.Fprintf(a.stdout, "nodes: %d of %d are alive%s\n", out.Nodes-len(out.Dead), out.Nodes, prefixedList("; missing: ", out.Dead))
 	if s.Led {
 		fmt.Fprintf(a.stdout, "control plane: %s leads, %d of %d voters are alive\n", out.Leader, out.Voters, out.VotersWanted)
 	} else {
@@ -241,7 +241,7 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 			len(out.Leaderless), len(s.Vnodes))
 	}
 	if full := fullDisks(s); len(full) > 0 {
-		fmt.Fprintf(a.stdout, "disks: no room for records%s; free space, or lower retention\n", listed(" at ", full))
+		fmt.Fprintf(a.stdout, "disks: no room for records%s; free space, or lower retention\n", prefixedList(" at ", full))
 	}
 	a.printPlans(s)
 	if s.UnhealthyTopics == 0 {
@@ -279,7 +279,7 @@ func fullDisks(s *client.ClusterStatus) (names []string) {
 }
 
 // prefixedList returns lead followed by the comma-separated names, or "" if there are none.
-func listed(lead string, names []string) string {
+func prefixedList(lead string, names []string) string {
 	if len(names) == 0 {
 		return ""
 	}

@@ -46,7 +46,7 @@ func (a *app) input(files []string, f *produceFlags) (*input, error) {
 		if len(files) > 0 || shape.format != "lines" || shape.anyField() {
 			return nil, usage("--value writes one record: it goes with neither FILE, --format nor the names of fields")
 		}
-		return a.single(f)
+		return a.singleInput(f)
 	}
 	if f.messageID != nil {
 		return nil, usage("--message-id is for --value: the records of an input have theirs in the field that --id-field names")
@@ -66,22 +66,22 @@ func (a *app) input(files []string, f *produceFlags) (*input, error) {
 }
 
 // singleInput returns an input with the one record given by --value.
-func (a *app) single(f *produceFlags) (*input, error) {
-	value, err := a.valueOf(*f.value)
+func (a *app) singleInput(f *produceFlags) (*input, error) {
+	value, err := a.readValue(*f.value)
 	if err != nil {
 		return nil, err
 	}
 	rec := record.Record{Key: f.shape.key, Value: value}
 	if f.messageID != nil {
-		if err := identify(&rec, []byte(*f.messageID)); err != nil {
+		if err := setMessageID(&rec, []byte(*f.messageID)); err != nil {
 			return nil, usage("--message-id: %w", err)
 		}
 	}
-	return &input{source: &once{item: &item{rec: rec, line: 1}}, file: io.NopCloser(nil)}, nil
+	return &input{source: &singleSource{item: &item{rec: rec, line: 1}}, file: io.NopCloser(nil)}, nil
 }
 
 // readValue returns a value given as an argument, or the contents of stdin if arg is "-".
-func (a *app) valueOf(arg string) ([]byte, error) {
+func (a *app) readValue(arg string) ([]byte, error) {
 	if arg != "-" {
 		return []byte(arg), nil
 	}
@@ -117,9 +117,9 @@ func (a *app) open(files []string) (*input, error) {
 }
 
 // singleSource is a source that yields one record.
-type once struct{ item *item }
+type singleSource struct{ item *item }
 
-func (o *once) next() (item, error) {
+func (o *singleSource) next() (item, error) {
 	if o.item == nil {
 		return item{}, io.EOF
 	}

@@ -18,8 +18,8 @@ import (
 // accepts any object.
 type jsonSource struct {
 	in    *lineReader
-	shape *shape
-	remarks
+	shape *inputFormat
+	inputWarnings
 }
 
 func (s *jsonSource) next() (item, error) {
@@ -35,7 +35,7 @@ func (s *jsonSource) next() (item, error) {
 		it := item{line: s.in.line}
 		it.rec.Key = s.shape.key
 		err = s.parse(line, &it)
-		if errors.Is(err, jsonl.ErrOther) {
+		if errors.Is(err, jsonl.ErrNotRecord) {
 			continue
 		}
 		if err != nil {
@@ -45,7 +45,7 @@ func (s *jsonSource) next() (item, error) {
 			}
 			return item{}, bad
 		}
-		it.remark = s.take()
+		it.warning = s.drain()
 		return it, nil
 	}
 }
@@ -57,7 +57,7 @@ func hintJSON(line []byte, err error) string {
 		return "each line is one object: `jq -c '.[]'` makes such lines of an array"
 	case errors.Is(err, jsonl.ErrUTF8):
 		return "say with --encoding what it is"
-	case errors.Is(err, jsonl.ErrCut) || strings.Contains(err.Error(), "unexpected end of JSON"):
+	case errors.Is(err, jsonl.ErrTruncated) || strings.Contains(err.Error(), "unexpected end of JSON"):
 		return "each line is one whole object: `jq -c .` makes such lines"
 	case errors.Is(err, jsonl.ErrField) || errors.Is(err, jsonl.ErrText):
 		return "name the fields that have the key and the value, with --key-field and --value-field"
@@ -67,17 +67,17 @@ func hintJSON(line []byte, err error) string {
 
 func (s *jsonSource) parse(line []byte, it *item) error {
 	if !s.shape.anyField() {
-		when := func(text string) (time.Time, error) { return s.when(it.line, text) }
+		when := func(text string) (time.Time, error) { return s.parseTime(it.line, text) }
 		return jsonl.Parse(bytes.Clone(line), &it.rec, when)
 	}
 	if !utf8.Valid(line) {
 		return jsonl.ErrUTF8
 	}
-	return s.pick(line, it)
+	return s.extractFields(line, it)
 }
 
 // extractFields builds a record from the selected fields. Without --value-field, the value is the whole object.
-func (s *jsonSource) pick(line []byte, it *item) error {
+func (s *jsonSource) extractFields(line []byte, it *item) error {
 	var object map[string]json.RawMessage
 	if err := json.Unmarshal(line, &object); err != nil {
 		return err
@@ -101,13 +101,13 @@ func (s *jsonSource) pick(line []byte, it *item) error {
 			return err
 		}
 		if len(rec.Key) == 0 {
-			s.remark(emptyKey, "line %d has no text in the field %s", it.line, name)
+			s.warn(emptyKey, "line %d has no text in the field %s", it.line, name)
 		}
 	}
 	if name := s.shape.idField; name != "" {
 		id, err := get(name)
 		if err == nil {
-			err = identify(rec, id)
+			err = setMessageID(rec, id)
 		}
 		if err != nil {
 			return err
@@ -116,7 +116,7 @@ func (s *jsonSource) pick(line []byte, it *item) error {
 	if name := s.shape.timeField; name != "" {
 		text, err := get(name)
 		if err == nil {
-			rec.Time, err = s.when(it.line, string(text))
+			rec.Time, err = s.parseTime(it.line, string(text))
 		}
 		return err
 	}

@@ -25,14 +25,14 @@ func (a *app) cacheCommand() *cobra.Command {
 	for _, sub := range []*cobra.Command{
 		a.cachePutCommand(), a.cacheGetCommand(), a.cacheTouchCommand(), a.cacheDeleteCommand(), a.cacheScanCommand(), a.cacheWatchCommand(),
 	} {
-		cmd.AddCommand(a.completesTopic(sub, cobra.ShellCompDirectiveNoFileComp))
+		cmd.AddCommand(a.withTopicCompletion(sub, cobra.ShellCompDirectiveNoFileComp))
 	}
 	return cmd
 }
 
 func (a *app) cachePutCommand() *cobra.Command {
-	var time lifetime
-	var cond condition
+	var time ttlFlags
+	var cond conditionFlags
 	cmd := &cobra.Command{
 		Use:   "put TOPIC KEY VALUE",
 		Short: "Give a key a value",
@@ -47,12 +47,12 @@ func (a *app) cachePutCommand() *cobra.Command {
 	cond.flags(cmd, true)
 	messageID := messageIDFlag(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		value, err := a.valueOf(args[2])
+		value, err := a.readValue(args[2])
 		if err != nil {
 			return err
 		}
 		opts := slices.Concat(cond.options(), time.options(), messageID())
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			version, err := c.Cache(args[0]).Put(ctx, []byte(args[1]), value, opts...)
 			if err != nil {
 				return err
@@ -64,17 +64,17 @@ func (a *app) cachePutCommand() *cobra.Command {
 }
 
 // ttlFlags holds --ttl and --keep-ttl.
-type lifetime struct {
+type ttlFlags struct {
 	ttl  time.Duration
 	keep bool
 }
 
-func (l *lifetime) flags(cmd *cobra.Command, ttl, keep string) {
-	spanVar(cmd.Flags(), &l.ttl, "ttl", 0, ttl)
+func (l *ttlFlags) flags(cmd *cobra.Command, ttl, keep string) {
+	durationVar(cmd.Flags(), &l.ttl, "ttl", 0, ttl)
 	cmd.Flags().BoolVar(&l.keep, "keep-ttl", false, keep)
 }
 
-func (l *lifetime) options() (opts []client.PutOption) {
+func (l *ttlFlags) options() (opts []client.PutOption) {
 	if l.ttl != 0 {
 		opts = append(opts, client.TTL(l.ttl))
 	}
@@ -86,7 +86,7 @@ func (l *lifetime) options() (opts []client.PutOption) {
 
 func (a *app) cacheTouchCommand() *cobra.Command {
 	var ttl time.Duration
-	var cond condition
+	var cond conditionFlags
 	cmd := &cobra.Command{
 		Use:   "touch TOPIC KEY",
 		Short: "Change how long the value of a key stays",
@@ -95,12 +95,12 @@ func (a *app) cacheTouchCommand() *cobra.Command {
 		Example: "  quire cache touch sessions ada --ttl 30m",
 		Args:    cobra.ExactArgs(2),
 	}
-	spanVar(cmd.Flags(), &ttl, "ttl", 0, "how long the value stays from now on; 0 is for ever")
+	durationVar(cmd.Flags(), &ttl, "ttl", 0, "how long the value stays from now on; 0 is for ever")
 	_ = cmd.MarkFlagRequired("ttl")
 	cond.flags(cmd, false)
 	messageID := messageIDFlag(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			version, err := c.Cache(args[0]).Touch(ctx, []byte(args[1]), ttl, append(cond.options(), messageID()...)...)
 			if err != nil {
 				return err
@@ -112,13 +112,13 @@ func (a *app) cacheTouchCommand() *cobra.Command {
 }
 
 // conditionFlags holds the flags that make a write conditional.
-type condition struct {
+type conditionFlags struct {
 	absent  bool
 	version string
 	changed func(flag string) bool
 }
 
-func (c *condition) flags(cmd *cobra.Command, absent bool) {
+func (c *conditionFlags) flags(cmd *cobra.Command, absent bool) {
 	c.changed = cmd.Flags().Changed
 	if absent {
 		cmd.Flags().BoolVar(&c.absent, "if-absent", false, "only if the key has no value")
@@ -126,7 +126,7 @@ func (c *condition) flags(cmd *cobra.Command, absent bool) {
 	cmd.Flags().StringVar(&c.version, "if-version", "", "only if the key still has the value of this version")
 }
 
-func (c *condition) options() (opts []client.PutOption) {
+func (c *conditionFlags) options() (opts []client.PutOption) {
 	if c.absent {
 		opts = append(opts, client.IfAbsent())
 	}
@@ -139,27 +139,27 @@ func (c *condition) options() (opts []client.PutOption) {
 }
 
 // consistencyFlag is the value of --read, which selects the consistency of a read.
-type freshness string
+type consistencyFlag string
 
-func (f *freshness) flag(cmd *cobra.Command) {
+func (f *consistencyFlag) flag(cmd *cobra.Command) {
 	cmd.Flags().Var(f, "read", "what the answer rests on: lease, quorum (asks a majority of the brokers) or stale-ok (asks nobody else)")
 }
 
-func (f *freshness) String() string { return string(*f) }
+func (f *consistencyFlag) String() string { return string(*f) }
 
 // Type implements pflag.Value.
-func (f *freshness) Type() string { return "string" }
+func (f *consistencyFlag) Type() string { return "string" }
 
 // Set implements pflag.Value.
-func (f *freshness) Set(s string) error {
-	switch *f = freshness(s); s {
+func (f *consistencyFlag) Set(s string) error {
+	switch *f = consistencyFlag(s); s {
 	case "lease", "quorum", "stale-ok":
 		return nil
 	}
 	return errors.New("it is none of lease, quorum, stale-ok")
 }
 
-func (f *freshness) options() []client.GetOption {
+func (f *consistencyFlag) options() []client.GetOption {
 	switch *f {
 	case "quorum":
 		return []client.GetOption{client.ByQuorum()}
@@ -179,7 +179,7 @@ func (a *app) printVersion(version string) error {
 
 func (a *app) cacheGetCommand() *cobra.Command {
 	var version string
-	var by freshness
+	var by consistencyFlag
 	cmd := &cobra.Command{
 		Use:     "get TOPIC KEY",
 		Short:   "Print the value of a key",
@@ -190,7 +190,7 @@ func (a *app) cacheGetCommand() *cobra.Command {
 	cmd.Flags().StringVar(&version, "version", "", "the value that the key had in this version, as long as it is there")
 	by.flag(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			item, found, err := c.Cache(args[0]).GetVersion(ctx, []byte(args[1]), version, by.options()...)
 			if err != nil {
 				return err
@@ -206,7 +206,7 @@ func (a *app) cacheGetCommand() *cobra.Command {
 }
 
 func (a *app) cacheDeleteCommand() *cobra.Command {
-	var cond condition
+	var cond conditionFlags
 	cmd := &cobra.Command{
 		Use:     "delete TOPIC KEY",
 		Short:   "Take the value of a key away",
@@ -216,7 +216,7 @@ func (a *app) cacheDeleteCommand() *cobra.Command {
 	cond.flags(cmd, false)
 	messageID := messageIDFlag(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			if err := c.Cache(args[0]).Delete(ctx, []byte(args[1]), append(cond.options(), messageID()...)...); err != nil {
 				return err
 			}
@@ -240,7 +240,7 @@ func (a *app) cacheScanCommand() *cobra.Command {
 	}
 	f.add(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			return scan(ctx, a, &f, c.Cache(args[0]).ScanPage, func(out *bufio.Writer, item *client.Item) error { return a.printItem(out, item, true) })
 		})
 	})
@@ -308,7 +308,7 @@ func (a *app) cacheWatchCommand() *cobra.Command {
 	}
 	f.add(cmd, "begin with the values that are there")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.stay(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.runUntilInterrupt(ctx, func(ctx context.Context, c *client.Client) error {
 			w := f.config()
 			for {
 				missed, err := a.watchCache(ctx, c.Cache(args[0]), w)
@@ -341,7 +341,7 @@ func (a *app) watchCache(ctx context.Context, c *client.Cache, w client.WatchCon
 // printGap reports missed changes in the same format as consume.
 func (a *app) printGap(g client.Gap) error {
 	if !a.json {
-		return tellGap(a.stderr, g)
+		return warnGap(a.stderr, g)
 	}
 	_, err := a.stdout.Write(gapJSON(g))
 	return err

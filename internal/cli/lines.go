@@ -22,8 +22,8 @@ type lineReader struct {
 	long []byte
 	// peeked holds lines that were read ahead and that next has yet to return. err, if set, is returned after
 	// them.
-	held [][]byte
-	err  error
+	peeked [][]byte
+	err    error
 	// cr also accepts input whose lines all end with a bare CR, as on classic Mac OS.
 	cr bool
 }
@@ -36,8 +36,8 @@ func newLineReader(in io.Reader) *lineReader {
 // the line is longer than room bytes.
 func (r *lineReader) next(room int) (line []byte, err error) {
 	r.line++
-	if len(r.held) > 0 {
-		line, r.held = r.held[0], r.held[1:]
+	if len(r.peeked) > 0 {
+		line, r.peeked = r.peeked[0], r.peeked[1:]
 		return line, nil
 	}
 	if r.err == nil {
@@ -45,8 +45,8 @@ func (r *lineReader) next(room int) (line []byte, err error) {
 	}
 	if r.line == 1 && r.cr && r.err == nil && !bytes.HasSuffix(line, []byte{'\n'}) && bytes.IndexByte(line, '\r') >= 0 {
 		// The input has no LF, so this line is all of it. Split it at each CR.
-		r.held = bytes.SplitAfter(bytes.ReplaceAll(line, []byte{'\r'}, []byte{'\n'}), []byte{'\n'})
-		line, r.held = r.held[0], r.held[1:]
+		r.peeked = bytes.SplitAfter(bytes.ReplaceAll(line, []byte{'\r'}, []byte{'\n'}), []byte{'\n'})
+		line, r.peeked = r.peeked[0], r.peeked[1:]
 	}
 	return line, r.err
 }
@@ -74,7 +74,7 @@ func (r *lineReader) read(room int) ([]byte, error) {
 }
 
 // peek returns up to n upcoming non-blank lines without consuming them.
-func (r *lineReader) look(n int) (lines [][]byte, err error) {
+func (r *lineReader) peek(n int) (lines [][]byte, err error) {
 	const most = 100 // limit on buffered lines, including blank ones
 	begin := r.line
 	var held [][]byte
@@ -89,7 +89,7 @@ func (r *lineReader) look(n int) (lines [][]byte, err error) {
 			lines = append(lines, line)
 		}
 	}
-	r.line, r.held = begin, append(held, r.held...)
+	r.line, r.peeked = begin, append(held, r.peeked...)
 	if errors.Is(err, io.EOF) || len(lines) > 0 {
 		err = nil // next returns the error after the peeked lines
 	}

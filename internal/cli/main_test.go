@@ -19,11 +19,11 @@ import (
 )
 
 // failingWriter is a writer that always returns err.
-type failing struct{ err error }
+type failingWriter struct{ err error }
 
-func (f failing) Write([]byte) (int, error) { return 0, f.err }
+func (f failingWriter) Write([]byte) (int, error) { return 0, f.err }
 
-func TestAnAnswerThatCannotBeWrittenIsAFailureUnlessItsReaderHadEnough(t *testing.T) {
+func TestStdoutErrorFailsExceptForClosedPipe(t *testing.T) {
 	for _, tt := range []struct {
 		err  error
 		exit int
@@ -34,7 +34,7 @@ func TestAnAnswerThatCannotBeWrittenIsAFailureUnlessItsReaderHadEnough(t *testin
 		{io.ErrClosedPipe, 0, ""},
 	} {
 		var stderr bytes.Buffer
-		exit := cli.Main(t.Context(), []string{"version"}, nil, failing{tt.err}, &stderr, nil)
+		exit := cli.Main(t.Context(), []string{"version"}, nil, failingWriter{tt.err}, &stderr, nil)
 		if exit != tt.exit || !strings.HasPrefix(stderr.String(), tt.said) || tt.said == "" && stderr.Len() > 0 {
 			t.Errorf("%v: exit status %d, stderr %q", tt.err, exit, &stderr)
 		}
@@ -70,13 +70,13 @@ func broker(t *testing.T) string {
 }
 
 // stallingProxy is a TCP proxy that discards the broker's responses once stuck is set.
-type sluggish struct {
+type stallingProxy struct {
 	net.Listener
 	target string
 	stuck  atomic.Bool
 }
 
-func (s *sluggish) serve() {
+func (s *stallingProxy) serve() {
 	for {
 		c, err := s.Accept()
 		if err != nil {
@@ -95,7 +95,7 @@ func (s *sluggish) serve() {
 	}
 }
 
-func (s *sluggish) answer(c net.Conn, p []byte) (int, error) {
+func (s *stallingProxy) answer(c net.Conn, p []byte) (int, error) {
 	if s.stuck.Load() {
 		return len(p), nil
 	}
@@ -130,12 +130,12 @@ func (h *hook) Read(p []byte) (int, error) {
 	return 0, io.EOF
 }
 
-func TestAProduceGivesUpWhenNoAnswerComesForTheTimeOfTheFlag(t *testing.T) {
+func TestProduceTimesOutWithoutAcks(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	proxy := &sluggish{Listener: l, target: broker(t)}
+	proxy := &stallingProxy{Listener: l, target: broker(t)}
 	defer proxy.Close()
 	go proxy.serve()
 	environ := []string{"QUIRE_ADDR=" + l.Addr().String()}
@@ -158,7 +158,7 @@ func TestAProduceGivesUpWhenNoAnswerComesForTheTimeOfTheFlag(t *testing.T) {
 	}
 }
 
-func TestAProduceThatIsRefusedSaysWhatBecameOfEachLine(t *testing.T) {
+func TestProduceReportsRejectedLines(t *testing.T) {
 	environ := []string{"QUIRE_ADDR=" + broker(t)}
 	quire := func(args ...string) (stdout string) {
 		t.Helper()
@@ -187,7 +187,7 @@ func TestAProduceThatIsRefusedSaysWhatBecameOfEachLine(t *testing.T) {
 	}
 }
 
-func TestCancelingTheContextIsAnInterrupt(t *testing.T) {
+func TestContextCancelActsAsInterrupt(t *testing.T) {
 	environ := []string{"QUIRE_ADDR=" + broker(t)}
 	if exit := cli.Main(t.Context(), []string{"topic", "create", "t"}, nil, io.Discard, io.Discard, environ); exit != 0 {
 		t.Fatalf("topic create: exit status %d", exit)

@@ -35,9 +35,9 @@ func (a *app) consumeGroup(ctx context.Context, topic string, f consumeFlags) er
 	defer stop()
 	p := a.newPrinter(f, stop)
 	p.isCounter = a.counterDetector(reading, c, topic)
-	p.reader.unread = unreadOf(fileOf(a.stdout))
+	p.reader.unread = pipeProbe(fileOf(a.stdout))
 	if !f.follow {
-		p.reader.patience = readerIdle
+		p.reader.idleTimeout = readerIdleTimeout
 	}
 	err = p.printMember(reading, c, m, &f, func() (uint64, error) {
 		info, err := c.DescribeGroup(reading, topic, f.group)
@@ -54,15 +54,15 @@ func (a *app) consumeGroup(ctx context.Context, topic string, f consumeFlags) er
 
 // otherMembersTimeout is how long an idle member waits for the group's remaining records. It is long enough for
 // the session of a dead member to expire.
-const othersLeft = 11 * time.Second
+const otherMembersTimeout = 11 * time.Second
 
 // printMember polls, prints and commits records until --max is reached. Without --follow it also stops when the
 // group has caught up, or when it has printed as many records as the group's initial lag. lag returns the
 // current lag.
-func (p *printer) printMember(ctx context.Context, c *client.Client, m *client.Member, f *consumeFlags, behind func() (uint64, error)) error {
+func (p *printer) printMember(ctx context.Context, c *client.Client, m *client.Member, f *consumeFlags, lag func() (uint64, error)) error {
 	most := f.max
 	if !f.follow {
-		left, err := behind()
+		left, err := lag()
 		if err != nil || left == 0 {
 			return err
 		}
@@ -72,17 +72,17 @@ func (p *printer) printMember(ctx context.Context, c *client.Client, m *client.M
 	}
 	last := time.Now()
 	for n := uint64(0); most == 0 || n < most; {
-		recs, err := m.PollMax(ctx, f.atOnce(n))
+		recs, err := m.PollMax(ctx, f.pollLimit(n))
 		var gap *client.GapError
 		switch {
 		case errors.As(err, &gap):
 			err = p.gap(gap.Gap)
 		case err == nil && len(recs) == 0:
-			left, err := behind()
+			left, err := lag()
 			if err != nil || left == 0 {
 				return err
 			}
-			if min(time.Since(last), time.Since(c.ThrottledUntil())) > othersLeft {
+			if min(time.Since(last), time.Since(c.ThrottledUntil())) > otherMembersTimeout {
 				_, err = fmt.Fprintf(p.stderr, "%d records are left to other members of the group\n", left)
 				return err
 			}
@@ -90,7 +90,7 @@ func (p *printer) printMember(ctx context.Context, c *client.Client, m *client.M
 		}
 		last = time.Now()
 		if err == nil {
-			err = p.hand(ctx, recs)
+			err = p.deliver(ctx, recs)
 		}
 		if err != nil {
 			return err
@@ -127,7 +127,7 @@ func commit(ctx context.Context, follow bool, try func(context.Context) error) e
 
 // pollLimit returns the maximum size of the next poll after n records, or 0 for no limit. A poll is committed
 // as a whole, so it must not exceed --commit-every or the rest of --max.
-func (f *consumeFlags) atOnce(n uint64) int {
+func (f *consumeFlags) pollLimit(n uint64) int {
 	const most = 1 << 20
 	limit := f.every
 	if f.max > 0 && (limit == 0 || f.max-n < limit) {
@@ -137,11 +137,11 @@ func (f *consumeFlags) atOnce(n uint64) int {
 }
 
 // deliver prints recs and waits until the reader of stdout has read them.
-func (p *printer) hand(ctx context.Context, recs []record.Record) error {
+func (p *printer) deliver(ctx context.Context, recs []record.Record) error {
 	// Write the last record only after the others have been read. A reader that comes back for it has processed
 	// them, whereas a program like head stops reading once it has enough.
 	for _, part := range [][]record.Record{recs[:max(len(recs)-1, 0)], recs[max(len(recs)-1, 0):]} {
-		if err := p.reader.take(ctx, func() error { return p.records(part) }); err != nil {
+		if err := p.reader.writeAndWait(ctx, func() error { return p.records(part) }); err != nil {
 			return err
 		}
 	}

@@ -60,7 +60,7 @@ func (l *line) hangUp() {
 	l.conns = nil
 }
 
-func TestWhatIsFollowedGoesOnAfterAnOutageThatIsLongerThanTheTimeLimit(t *testing.T) {
+func TestFollowSurvivesOutageLongerThanTimeout(t *testing.T) {
 	addr := broker(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -105,7 +105,7 @@ func TestWhatIsFollowedGoesOnAfterAnOutageThatIsLongerThanTheTimeLimit(t *testin
 	}
 	wait := func(want string) {
 		t.Helper()
-		late := time.After(patience)
+		late := time.After(waitTimeout)
 		for i := range follows {
 			for got := ""; !strings.Contains(got, want); {
 				select {

@@ -17,7 +17,7 @@ import (
 // quire runs a command line, fails the test unless it succeeds, and returns its output.
 func quire(t *testing.T, addr string, stdin io.Reader, args ...string) (stdout, stderr string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	var out, told bytes.Buffer
 	if exit := cli.Main(ctx, args, stdin, &out, &told, []string{"QUIRE_ADDR=" + addr}); exit != 0 {
@@ -26,7 +26,7 @@ func quire(t *testing.T, addr string, stdin io.Reader, args ...string) (stdout, 
 	return out.String(), told.String()
 }
 
-func TestWholeRecordsDoNotWaitForTheOneThatIsBeingWritten(t *testing.T) {
+func TestProduceSendsCompleteRecordsBeforePartialOne(t *testing.T) {
 	addr := broker(t)
 	for _, tt := range []struct{ format, begun, rest, want string }{
 		{"lines", "one\ntwo\nthr", "ee\n", "one\ntwo\nthree\n"},
@@ -56,7 +56,7 @@ func TestWholeRecordsDoNotWaitForTheOneThatIsBeingWritten(t *testing.T) {
 				if !strings.HasPrefix(said, "produced=3 ") {
 					t.Error(said)
 				}
-			case <-time.After(patience):
+			case <-time.After(waitTimeout):
 				t.Fatal("the produce does not end")
 			}
 			if got, _ := quire(t, addr, nil, "consume", tt.format); got != tt.want {
@@ -67,7 +67,7 @@ func TestWholeRecordsDoNotWaitForTheOneThatIsBeingWritten(t *testing.T) {
 }
 
 // If the pipe's reader exits early, as head does, the unread records go to the group's next member.
-func TestAGroupGoesOnAtWhatThePipesReaderHasNotRead(t *testing.T) {
+func TestGroupRedeliversRecordsUnreadFromPipe(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		return // other platforms cannot report a pipe's unread bytes
 	}
@@ -100,7 +100,7 @@ func TestAGroupGoesOnAtWhatThePipesReaderHasNotRead(t *testing.T) {
 				if exit != 0 {
 					t.Errorf("exit status %d", exit)
 				}
-			case <-time.After(patience):
+			case <-time.After(waitTimeout):
 				t.Fatal("the consume does not end")
 			}
 			_ = w.Close()
@@ -112,7 +112,7 @@ func TestAGroupGoesOnAtWhatThePipesReaderHasNotRead(t *testing.T) {
 }
 
 // consume must not deadlock with a parent that waits for it to exit before reading its output.
-func TestAGroupsConsumeEndsBeforeItsOutputIsRead(t *testing.T) {
+func TestGroupConsumeExitsWithIdlePipeReader(t *testing.T) {
 	addr := broker(t)
 	quire(t, addr, nil, "topic", "create", "t")
 	var want strings.Builder
@@ -136,7 +136,7 @@ func TestAGroupsConsumeEndsBeforeItsOutputIsRead(t *testing.T) {
 		if exit != 0 {
 			t.Errorf("exit status %d", exit)
 		}
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("the consume waits for its reader")
 	}
 	if got, err := io.ReadAll(r); err != nil || string(got) != want.String() {

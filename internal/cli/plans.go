@@ -15,7 +15,7 @@ import (
 )
 
 // statusPollInterval is how often drain and rebalance poll the cluster for progress.
-const lookEvery = time.Second
+const statusPollInterval = time.Second
 
 func (a *app) clusterDrainCommand() *cobra.Command {
 	var cancel, noWait bool
@@ -28,14 +28,14 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 		Example: "  quire cluster drain n3\n  quire cluster drain n3 --cancel",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
-			return a.stay(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.runUntilInterrupt(ctx, func(ctx context.Context, c *client.Client) error {
 				if cancel {
-					return a.planned(c.CancelDrain(ctx, args[0]), "node", args[0], "stays")
+					return a.printPlanState(c.CancelDrain(ctx, args[0]), "node", args[0], "stays")
 				}
 				if err := c.DrainNode(ctx, args[0]); err != nil || noWait {
-					return a.planned(err, "node", args[0], "is drained; `quire cluster status` says how far it is")
+					return a.printPlanState(err, "node", args[0], "is drained; `quire cluster status` says how far it is")
 				}
-				return a.planned(a.drained(ctx, c, args[0]), "node", args[0], "is drained: `quire cluster remove "+args[0]+"` removes it")
+				return a.printPlanState(a.waitDrained(ctx, c, args[0]), "node", args[0], "is drained: `quire cluster remove "+args[0]+"` removes it")
 			})
 		}),
 	}
@@ -55,14 +55,14 @@ func (a *app) clusterRebalanceCommand() *cobra.Command {
 		Example: "  quire cluster rebalance",
 		Args:    cobra.NoArgs,
 		RunE: a.run(func(ctx context.Context, _ []string) error {
-			return a.stay(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.runUntilInterrupt(ctx, func(ctx context.Context, c *client.Client) error {
 				if cancel {
-					return a.planned(c.CancelRebalance(ctx), "segments", "", "stay where they are")
+					return a.printPlanState(c.CancelRebalance(ctx), "segments", "", "stay where they are")
 				}
 				if err := c.Rebalance(ctx); err != nil || noWait {
-					return a.planned(err, "segments", "", "are moved; `quire cluster status` says how far it is")
+					return a.printPlanState(err, "segments", "", "are moved; `quire cluster status` says how far it is")
 				}
-				return a.planned(a.rebalanced(ctx, c), "segments", "", "are where they belong")
+				return a.printPlanState(a.waitRebalanced(ctx, c), "segments", "", "are where they belong")
 			})
 		}),
 	}
@@ -72,7 +72,7 @@ func (a *app) clusterRebalanceCommand() *cobra.Command {
 }
 
 // printPlanState prints the state of a drain or rebalance. If err is not nil, it returns err instead.
-func (a *app) planned(err error, what, name, state string) error {
+func (a *app) printPlanState(err error, what, name, state string) error {
 	if err != nil {
 		return err
 	}
@@ -88,32 +88,32 @@ func (a *app) planned(err error, what, name, state string) error {
 
 // pollProgress polls the cluster status until check reports done, and shows a progress bar of the bytes to
 // copy.
-func (a *app) follow(
-	ctx context.Context, c *client.Client, name string, look func(*client.ClusterStatus) (left int64, done bool, err error),
+func (a *app) pollProgress(
+	ctx context.Context, c *client.Client, name string, check func(*client.ClusterStatus) (left int64, done bool, err error),
 ) error {
 	var progress func(done, all uint64)
-	meter, most := a.meterOf(name, &progress), int64(0)
+	meter, most := a.newByteMeter(name, &progress), int64(0)
 	defer func() { meter.End() }()
 	for {
 		s, err := c.ClusterStatus(ctx)
 		if err != nil {
 			return err
 		}
-		left, done, err := look(&s)
+		left, done, err := check(&s)
 		if err != nil || done {
 			return err
 		}
 		most = max(most, left)
 		progress(uint64(most-left), uint64(most))
-		if tasks.Pause(ctx, lookEvery); ctx.Err() != nil {
+		if tasks.Pause(ctx, statusPollInterval); ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
 }
 
 // waitDrained waits until the node leads no ranges and holds no replicas.
-func (a *app) drained(ctx context.Context, c *client.Client, name string) error {
-	return a.follow(ctx, c, "draining "+name, func(s *client.ClusterStatus) (left int64, done bool, err error) {
+func (a *app) waitDrained(ctx context.Context, c *client.Client, name string) error {
+	return a.pollProgress(ctx, c, "draining "+name, func(s *client.ClusterStatus) (left int64, done bool, err error) {
 		at := slices.IndexFunc(s.Nodes, func(n client.Node) bool { return n.Name == name })
 		if at < 0 {
 			return 0, true, nil // the node has been removed
@@ -127,15 +127,15 @@ func (a *app) drained(ctx context.Context, c *client.Client, name string) error 
 }
 
 // waitRebalanced waits until the rebalance has finished and no node has segments left to copy.
-func (a *app) rebalanced(ctx context.Context, c *client.Client) error {
-	return a.follow(ctx, c, "copying", func(s *client.ClusterStatus) (left int64, done bool, err error) {
-		_, left = missing(s)
+func (a *app) waitRebalanced(ctx context.Context, c *client.Client) error {
+	return a.pollProgress(ctx, c, "copying", func(s *client.ClusterStatus) (left int64, done bool, err error) {
+		_, left = pendingCopies(s)
 		return left, left == 0 && !s.Rebalancing, nil
 	})
 }
 
 // pendingCopies returns the number and total size of the segments that nodes still have to copy.
-func missing(s *client.ClusterStatus) (segments int, bytes int64) {
+func pendingCopies(s *client.ClusterStatus) (segments int, bytes int64) {
 	for _, n := range s.Nodes {
 		segments, bytes = segments+n.Missing, bytes+n.MissingBytes
 	}
@@ -157,7 +157,7 @@ func (a *app) printPlans(s *client.ClusterStatus) {
 	if s.Rebalancing {
 		fmt.Fprintln(a.stdout, "rebalance: segments are moved to where new ones would be")
 	}
-	if segments, bytes := missing(s); segments > 0 {
+	if segments, bytes := pendingCopies(s); segments > 0 {
 		fmt.Fprintf(a.stdout, "copies: %d segments with %s are being copied\n", segments, sizeText(bytes))
 	}
 }

@@ -37,7 +37,7 @@ type printer struct {
 }
 
 // flushDelay is the longest that a record stays buffered with --follow.
-const soon = 10 * time.Millisecond
+const flushDelay = 10 * time.Millisecond
 
 func (a *app) newPrinter(f consumeFlags, stop func()) *printer {
 	return &printer{
@@ -76,14 +76,14 @@ func recordJSON(dst []byte, rec record.Record, version string) []byte {
 // gap reports missing records: inline on stdout with --json, and otherwise on stderr.
 func (p *printer) gap(g client.Gap) error {
 	if !p.json {
-		return tellGap(p.stderr, g)
+		return warnGap(p.stderr, g)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.write(gapJSON(g))
 }
 
-func tellGap(stderr io.Writer, g client.Gap) error {
+func warnGap(stderr io.Writer, g client.Gap) error {
 	_, err := fmt.Fprintf(stderr, "quire: gap: %s\n", g)
 	return err
 }
@@ -100,7 +100,7 @@ func (p *printer) write(line []byte) error {
 	}
 	if p.follow && !p.armed {
 		p.armed = true
-		time.AfterFunc(soon, func() {
+		time.AfterFunc(flushDelay, func() {
 			if p.flush() != nil {
 				p.stop()
 			}

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-func TestRecordsAppearInJSONAsTheyAre(t *testing.T) {
+func TestRecordJSONIsLossless(t *testing.T) {
 	at := time.Date(2016, 1, 1, 0, 30, 4, 910_000_000, time.UTC)
 	for _, tt := range []struct {
 		rec  record.Record
@@ -41,7 +41,7 @@ func TestRecordsAppearInJSONAsTheyAre(t *testing.T) {
 	}
 }
 
-func TestGapsAreToldWhereTheyAre(t *testing.T) {
+func TestPrinterReportsGaps(t *testing.T) {
 	known := client.Gap{Reason: "retention", Records: 120, Known: true}
 	unknown := client.Gap{Reason: "lost"}
 	print := func(a *app) {
@@ -76,7 +76,7 @@ func TestGapsAreToldWhereTheyAre(t *testing.T) {
 	}
 }
 
-func TestWhatIsFollowedIsWrittenWithoutMoreToCome(t *testing.T) {
+func TestFollowFlushesWhenIdle(t *testing.T) {
 	out := make(chan string, 1)
 	a := &app{stdout: lines(func(p []byte) { out <- string(p) })}
 	p := a.newPrinter(consumeFlags{format: "value", follow: true}, func() {})

@@ -19,14 +19,16 @@ import (
 )
 
 // waitTimeout is how long a test waits for a process before it fails.
-const patience = time.Minute
+const waitTimeout = time.Minute
 
 // processes holds a script's broker and its background program.
 type processes struct{ broker, other *process }
 
 type processKey struct{}
 
-func of(ts *testscript.TestScript) *processes { return ts.Value(processKey{}).(*processes) }
+func scriptProcesses(ts *testscript.TestScript) *processes {
+	return ts.Value(processKey{}).(*processes)
+}
 
 // process is a process in the background whose output can be waited for.
 type process struct {
@@ -63,7 +65,7 @@ func (p *process) wait(ts *testscript.TestScript) (status int) {
 		} else {
 			ts.Check(err)
 		}
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		ts.Fatalf("the process does not end; stderr:\n%s", p.stderr)
 	}
 	_, _ = io.WriteString(ts.Stdout(), p.stdout.String())
@@ -85,7 +87,7 @@ func serve(ts *testscript.TestScript, _ bool, args []string) {
 		}
 	}
 	p := start(ts, append(line, args...))
-	of(ts).broker = p
+	scriptProcesses(ts).broker = p
 	m := p.stderr.match(ts, p, regexp.MustCompile(`(?m)^(?:{.*"msg":")?quire ready listen=\S+:(\d+) http=([^ "\n]+)(?:",.*})?$`))
 	ts.Setenv("QUIRE_ADDR", "127.0.0.1:"+m[1])
 	ts.Setenv("HTTP_ADDR", m[2])
@@ -93,7 +95,7 @@ func serve(ts *testscript.TestScript, _ bool, args []string) {
 
 // shutdown sends SIGTERM to the broker and requires a clean exit.
 func shutdown(ts *testscript.TestScript, _ bool, _ []string) {
-	p := of(ts).broker
+	p := scriptProcesses(ts).broker
 	ts.Check(p.cmd.Process.Signal(syscall.SIGTERM))
 	if got := p.wait(ts); got != 0 {
 		ts.Fatalf("the broker ended with status %d; stderr:\n%s", got, p.stderr)
@@ -102,7 +104,7 @@ func shutdown(ts *testscript.TestScript, _ bool, _ []string) {
 
 // kill9 sends SIGKILL to the broker and waits for it.
 func kill9(ts *testscript.TestScript, _ bool, _ []string) {
-	p := of(ts).broker
+	p := scriptProcesses(ts).broker
 	ts.Check(p.cmd.Process.Kill())
 	p.wait(ts)
 }
@@ -110,15 +112,17 @@ func kill9(ts *testscript.TestScript, _ bool, _ []string) {
 // pause suspends the broker with SIGSTOP for the rest of the script. Its connections stay open but get no
 // responses.
 func pause(ts *testscript.TestScript, _ bool, _ []string) {
-	ts.Check(of(ts).broker.cmd.Process.Signal(syscall.SIGSTOP))
+	ts.Check(scriptProcesses(ts).broker.cmd.Process.Signal(syscall.SIGSTOP))
 }
 
 // background PROGRAM ARGS… starts the background program.
-func background(ts *testscript.TestScript, _ bool, args []string) { of(ts).other = start(ts, args) }
+func background(ts *testscript.TestScript, _ bool, args []string) {
+	scriptProcesses(ts).other = start(ts, args)
+}
 
 // say TEXT writes a line to the background program's stdin.
 func say(ts *testscript.TestScript, _ bool, args []string) {
-	_, err := io.WriteString(of(ts).other.stdin, args[0]+"\n")
+	_, err := io.WriteString(scriptProcesses(ts).other.stdin, args[0]+"\n")
 	ts.Check(err)
 }
 
@@ -126,26 +130,26 @@ func say(ts *testscript.TestScript, _ bool, args []string) {
 // When it returns, the program must therefore have processed the first lines.
 func flood(ts *testscript.TestScript, _ bool, _ []string) {
 	const bytes = 1 << 20
-	_, err := io.WriteString(of(ts).other.stdin, strings.Repeat("a line of a flood\n", bytes/18))
+	_, err := io.WriteString(scriptProcesses(ts).other.stdin, strings.Repeat("a line of a flood\n", bytes/18))
 	ts.Check(err)
 }
 
 // prints PATTERN waits until the background program's stdout matches.
 func prints(ts *testscript.TestScript, _ bool, args []string) {
-	p := of(ts).other
+	p := scriptProcesses(ts).other
 	p.stdout.match(ts, p, regexp.MustCompile(args[0]))
 }
 
 // interrupt STATUS sends SIGINT to the background program, which must exit with STATUS.
 func interrupt(ts *testscript.TestScript, neg bool, args []string) {
-	ts.Check(of(ts).other.cmd.Process.Signal(os.Interrupt))
+	ts.Check(scriptProcesses(ts).other.cmd.Process.Signal(os.Interrupt))
 	ended(ts, neg, args)
 }
 
 // interrupts sends SIGINT repeatedly until the background program exits. It must be killed by the signal rather
 // than shut down cleanly.
 func interrupts(ts *testscript.TestScript, _ bool, _ []string) {
-	p := of(ts).other
+	p := scriptProcesses(ts).other
 	again := time.NewTicker(50 * time.Millisecond)
 	defer again.Stop()
 	for gone := false; !gone; {
@@ -166,7 +170,7 @@ func interrupts(ts *testscript.TestScript, _ bool, _ []string) {
 func ended(ts *testscript.TestScript, _ bool, args []string) {
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
-	if got := of(ts).other.wait(ts); got != want {
+	if got := scriptProcesses(ts).other.wait(ts); got != want {
 		ts.Fatalf("exit status %d, want %d", got, want)
 	}
 }
@@ -215,7 +219,7 @@ func (t *transcript) String() string {
 
 // match waits until the output of p matches.
 func (t *transcript) match(ts *testscript.TestScript, p *process, pattern *regexp.Regexp) []string {
-	late := time.After(patience)
+	late := time.After(waitTimeout)
 	for {
 		t.mu.Lock()
 		more, m := t.more, pattern.FindStringSubmatch(t.text.String())

@@ -22,9 +22,9 @@ type produceFlags struct {
 	value     *string
 	messageID *string
 	headers   []string
-	shape     shape
+	shape     inputFormat
 	delay     time.Duration
-	cond      condition
+	cond      conditionFlags
 }
 
 // extras holds the headers and the delay that the flags add to every record.
@@ -36,8 +36,8 @@ type extras struct {
 }
 
 func (e *extras) add(it *item) {
-	if it.remark != "" {
-		fmt.Fprintf(e.stderr, "quire: %s\n", oneLine(it.remark))
+	if it.warning != "" {
+		fmt.Fprintf(e.stderr, "quire: %s\n", oneLine(it.warning))
 	}
 	rec := &it.rec
 	if len(e.headers) > 0 {
@@ -86,7 +86,7 @@ func (a *app) produceCommand() *cobra.Command {
 	flags.StringArrayVar(&f.headers, "header", nil, "add a header k=v to all records; may be repeated")
 	f.shape.add(flags)
 	id := flags.String("message-id", "", "identity of the record that --value writes: the topic takes it once within its duplicate-window")
-	spanVar(flags, &f.delay, "delay", 0, "queues hand the records out after so long; other readers see them at once")
+	durationVar(flags, &f.delay, "delay", 0, "queues hand the records out after so long; other readers see them at once")
 	f.cond.changed = flags.Changed
 	flags.BoolVar(&f.cond.absent, "if-absent", false, "write all, or none if the key has a record")
 	flags.StringVar(&f.cond.version, "if-version", "", "write all, or none if the key's newest record is not of this version")
@@ -107,7 +107,7 @@ func (a *app) produceCommand() *cobra.Command {
 }
 
 func (a *app) produce(ctx context.Context, args []string, f produceFlags) error {
-	headers, err := headersOf(f.headers)
+	headers, err := parseHeaders(f.headers)
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (a *app) produce(ctx context.Context, args []string, f produceFlags) error 
 		return err
 	}
 
-	p := newProduction(c, topic, with, a.timeout)
+	p := newProduceRun(c, topic, with, a.timeout)
 	begin := time.Now()
 	bar := a.meter("", in.size, decor.SizeB1024(0))
 	err = p.run(ctx, in, func() { bar.Set(in.read.Load()) })
@@ -138,10 +138,10 @@ func (a *app) produce(ctx context.Context, args []string, f produceFlags) error 
 	if status.CodeOf(err) == status.UsageError {
 		return err
 	}
-	if err := a.produced(p.snapshot(), time.Since(begin)); err != nil {
+	if err := a.printProduced(p.snapshot(), time.Since(begin)); err != nil {
 		return err
 	}
-	return p.verdict(a.stderr, err)
+	return p.reportFailures(a.stderr, err)
 }
 
 // lookUp fetches the topic's settings, so that a wrong name or type is reported before any input is consumed.
@@ -157,10 +157,10 @@ func (a *app) lookUp(ctx context.Context, c *client.Client, topic string) (clien
 }
 
 // printProduced prints the summary line of produce.
-func (a *app) produced(r result, took time.Duration) error {
+func (a *app) printProduced(r result, took time.Duration) error {
 	if a.json {
 		return a.printJSON(map[string]any{
-			"produced": r.acked, "bytes": r.bytes, "seconds": took.Seconds(), "failed": r.lost(),
+			"produced": r.acked, "bytes": r.bytes, "seconds": took.Seconds(), "failed": r.unacked(),
 		})
 	}
 	_, err := fmt.Fprintf(a.stdout, "produced=%d bytes=%d seconds=%.3f\n", r.acked, r.bytes, took.Seconds())
@@ -168,7 +168,7 @@ func (a *app) produced(r result, took time.Duration) error {
 }
 
 // parseHeaders parses the k=v values of --header.
-func headersOf(pairs []string) ([]record.Header, error) {
+func parseHeaders(pairs []string) ([]record.Header, error) {
 	var headers []record.Header
 	for _, pair := range pairs {
 		k, v, ok := strings.Cut(pair, "=")

@@ -16,11 +16,11 @@ import (
 
 // produceRun streams the records of one produce command to a topic and tracks their outcomes. Its memory use is
 // bounded by the producer's buffer plus the few chunks in transit from the reading goroutine.
-type production struct {
+type produceRun struct {
 	producer *client.Producer
 	maxValue uint64
 	with     *extras
-	patience time.Duration
+	timeout  time.Duration
 	// throttled returns the time until which a quota delays the producer.
 	throttled func() time.Time
 
@@ -38,8 +38,8 @@ type result struct {
 	bytes uint64
 	// last is the input line of the last record sent. stoppedEarly is set if sending stopped before the end of
 	// the input.
-	last uint64
-	cut  bool
+	last         uint64
+	stoppedEarly bool
 	// failures holds the first few runs of records that were rejected or have an unknown outcome. failed counts
 	// all such records.
 	failures []failure
@@ -47,7 +47,7 @@ type result struct {
 }
 
 // unacked returns the number of records that were sent but not acknowledged.
-func (r *result) lost() uint64 { return r.sent - r.acked }
+func (r *result) unacked() uint64 { return r.sent - r.acked }
 
 // failure is a run of records that were not acknowledged for one reason.
 type failure struct {
@@ -60,12 +60,12 @@ type failure struct {
 // maxFailures is the maximum number of failure runs that are reported individually.
 const maxFailures = 10
 
-func newProduction(
-	c *client.Client, topic client.Topic, with *extras, patience time.Duration,
-) *production {
-	p := &production{
+func newProduceRun(
+	c *client.Client, topic client.Topic, with *extras, timeout time.Duration,
+) *produceRun {
+	p := &produceRun{
 		producer: c.NewProducer(topic.Name), maxValue: record.MaxValueBound,
-		with: with, patience: patience, throttled: c.ThrottledUntil,
+		with: with, timeout: timeout, throttled: c.ThrottledUntil,
 	}
 	// Check value sizes locally, because one oversized value would make the broker reject its whole batch.
 	if n, err := catalog.ParseSize(topic.Settings["max-value-bytes"]); err == nil {
@@ -77,14 +77,14 @@ func newProduction(
 // run sends all records of the input and waits for their acknowledgements. An input error, a broker error or
 // the cancellation of ctx stops the sending. run still waits for the records already sent, as long as responses
 // keep arriving. tick is called after each chunk.
-func (p *production) run(ctx context.Context, in *input, tick func()) error {
+func (p *produceRun) run(ctx context.Context, in *input, tick func()) error {
 	// Detach from ctx, so that buffered records are still flushed after a signal.
 	waiting, giveUp := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer giveUp(nil)
 	sending, stop := context.WithCancelCause(waiting)
 	defer stop(nil)
 	p.stop = stop
-	unwatch := p.watch(giveUp)
+	unwatch := p.startWatchdog(giveUp)
 	defer unwatch()
 
 	err := p.sendAll(ctx, sending, in, tick)
@@ -101,8 +101,8 @@ func (p *production) run(ctx context.Context, in *input, tick func()) error {
 }
 
 // sendAll sends records until the input ends or fails, or until ctx or sending is canceled.
-func (p *production) sendAll(ctx, sending context.Context, in *input, tick func()) error {
-	chunks := read(ctx, in)
+func (p *produceRun) sendAll(ctx, sending context.Context, in *input, tick func()) error {
+	chunks := readChunks(ctx, in)
 	for {
 		select {
 		case c, ok := <-chunks:
@@ -111,7 +111,7 @@ func (p *production) sendAll(ctx, sending context.Context, in *input, tick func(
 			}
 			for _, it := range c.items {
 				if err := p.send(sending, it); err != nil {
-					p.cutShort()
+					p.markStoppedEarly()
 					return err
 				}
 			}
@@ -120,35 +120,35 @@ func (p *production) sendAll(ctx, sending context.Context, in *input, tick func(
 				return c.err
 			}
 		case <-sending.Done():
-			p.cutShort()
+			p.markStoppedEarly()
 			return nil
 		case <-ctx.Done():
-			p.cutShort()
+			p.markStoppedEarly()
 			return status.New(status.Canceled, "stopped by a signal before the end of the input")
 		}
 	}
 }
 
 // markStoppedEarly records that part of the input was not sent.
-func (p *production) cutShort() {
+func (p *produceRun) markStoppedEarly() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.cut = true
+	p.stoppedEarly = true
 }
 
 // send passes one record to the producer. An error specific to the record is counted as its outcome. Any other
 // error is returned, and the record does not count as sent.
-func (p *production) send(ctx context.Context, it item) error {
+func (p *produceRun) send(ctx context.Context, it item) error {
 	p.with.add(&it)
 	rec := it.rec
-	size := weigh(&rec)
+	size := recordSize(&rec)
 	var err error
 	if uint64(len(rec.Value)) > p.maxValue {
 		err = status.New(status.RecordTooLarge, "the value has %d bytes, the topic takes %d", len(rec.Value), p.maxValue)
 	} else {
-		err = p.producer.Send(ctx, rec, func(err error) { p.settle(it.line, size, err) })
+		err = p.producer.Send(ctx, rec, func(err error) { p.recordOutcome(it.line, size, err) })
 	}
-	if err != nil && !ofOneRecord(err) {
+	if err != nil && !isRecordError(err) {
 		return err
 	}
 	p.mu.Lock()
@@ -156,13 +156,13 @@ func (p *production) send(ctx context.Context, it item) error {
 	p.last = it.line
 	p.mu.Unlock()
 	if err != nil {
-		p.settle(it.line, size, err)
+		p.recordOutcome(it.line, size, err)
 	}
 	return nil
 }
 
 // recordSize returns the total size of the record's key, value and headers.
-func weigh(rec *record.Record) uint64 {
+func recordSize(rec *record.Record) uint64 {
 	size := len(rec.Key) + len(rec.Value)
 	for _, h := range rec.Headers {
 		size += len(h.Key) + len(h.Value)
@@ -171,7 +171,7 @@ func weigh(rec *record.Record) uint64 {
 }
 
 // recordOutcome counts the outcome of one record.
-func (p *production) settle(line, size uint64, err error) {
+func (p *produceRun) recordOutcome(line, size uint64, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
@@ -179,7 +179,7 @@ func (p *production) settle(line, size uint64, err error) {
 		p.bytes += size
 		return
 	}
-	if !ofOneRecord(err) {
+	if !isRecordError(err) {
 		p.stop(err)
 	}
 	p.failed++
@@ -193,7 +193,7 @@ func (p *production) settle(line, size uint64, err error) {
 }
 
 // isRecordError reports whether err is specific to one record, so that later records may still succeed.
-func ofOneRecord(err error) bool {
+func isRecordError(err error) bool {
 	switch status.CodeOf(err) {
 	case status.RecordTooLarge, status.InvalidArgument:
 		return true
@@ -203,11 +203,11 @@ func ofOneRecord(err error) bool {
 
 // startWatchdog starts a goroutine that calls cancel if records are in flight and none completes within
 // --timeout. Time spent throttled by a quota does not count. The returned function stops the goroutine.
-func (p *production) watch(giveUp context.CancelCauseFunc) (stop func()) {
+func (p *produceRun) startWatchdog(cancel context.CancelCauseFunc) (stop func()) {
 	done := make(chan struct{})
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		ticks := time.NewTicker(max(p.patience/8, time.Millisecond))
+		ticks := time.NewTicker(max(p.timeout/8, time.Millisecond))
 		defer ticks.Stop()
 		before, since := uint64(0), time.Now()
 		for {
@@ -219,8 +219,8 @@ func (p *production) watch(giveUp context.CancelCauseFunc) (stop func()) {
 			now := p.snapshot()
 			if settled := now.acked + now.failed; settled != before || settled >= now.sent {
 				before, since = settled, time.Now()
-			} else if min(time.Since(since), time.Since(p.throttled())) >= p.patience {
-				giveUp(status.New(status.Timeout, "no record was acknowledged for %s", p.patience))
+			} else if min(time.Since(since), time.Since(p.throttled())) >= p.timeout {
+				cancel(status.New(status.Timeout, "no record was acknowledged for %s", p.timeout))
 				return
 			}
 		}
@@ -232,7 +232,7 @@ func (p *production) watch(giveUp context.CancelCauseFunc) (stop func()) {
 }
 
 // snapshot returns the current counts.
-func (p *production) snapshot() result {
+func (p *produceRun) snapshot() result {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.result
@@ -240,10 +240,10 @@ func (p *production) snapshot() result {
 
 // reportFailures prints the unacknowledged records to w and returns the command's final error. err is the error
 // returned by run.
-func (p *production) verdict(w io.Writer, err error) error {
+func (p *produceRun) reportFailures(w io.Writer, err error) error {
 	r := p.snapshot()
 	if r.sent > 1 {
-		r.nameFailures(w)
+		r.printFailures(w)
 	}
 	if err == nil && r.failed > 0 {
 		err = r.failures[0].err
@@ -252,15 +252,15 @@ func (p *production) verdict(w io.Writer, err error) error {
 		return err
 	}
 	var coded *status.Error
-	if r.lost() > 0 && errors.As(ours(err), &coded) {
-		err = status.New(coded.Code, "%d of %d records were not acknowledged: %s", r.lost(), r.sent, coded.Message)
+	if r.unacked() > 0 && errors.As(withCode(err), &coded) {
+		err = status.New(coded.Code, "%d of %d records were not acknowledged: %s", r.unacked(), r.sent, coded.Message)
 	}
 	return failed(err)
 }
 
 // printFailures prints which input lines were not acknowledged and why, and the last line sent if sending
 // stopped early.
-func (r *result) nameFailures(w io.Writer) {
+func (r *result) printFailures(w io.Writer) {
 	more := r.failed
 	for _, f := range r.failures {
 		lines := fmt.Sprintf("line %d was", f.first)
@@ -273,7 +273,7 @@ func (r *result) nameFailures(w io.Writer) {
 	if more > 0 {
 		fmt.Fprintf(w, "quire: and %d more records\n", more)
 	}
-	if r.cut {
+	if r.stoppedEarly {
 		fmt.Fprintf(w, "quire: nothing after line %d was sent\n", r.last)
 	}
 }

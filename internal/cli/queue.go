@@ -28,23 +28,23 @@ func (a *app) queueCommand() *cobra.Command {
 	}
 	for _, sub := range []*cobra.Command{
 		a.queueClaimCommand(),
-		a.settleCommand("ack", "Settle records for good", "  quire queue ack mails sender RECEIPT", nil, (*client.Queue).Ack),
+		a.receiptCommand("ack", "Settle records for good", "  quire queue ack mails sender RECEIPT", nil, (*client.Queue).Ack),
 		a.queueNackCommand(), a.queueExtendCommand(),
 		a.queueRejectCommand(),
 		a.readersCommand("queues", (*client.Client).Queues), a.queueDescribeCommand(), a.queueSetCommand(),
-		a.forgetCommand("QUEUE", "Forget a queue and its dead letters", func(ctx context.Context, c *client.Client, topic, name string) error {
+		a.deleteReaderCommand("QUEUE", "Forget a queue and its dead letters", func(ctx context.Context, c *client.Client, topic, name string) error {
 			return c.Queue(topic, name).Delete(ctx)
 		}),
 	} {
-		cmd.AddCommand(a.completesTopic(sub, cobra.ShellCompDirectiveNoFileComp))
+		cmd.AddCommand(a.withTopicCompletion(sub, cobra.ShellCompDirectiveNoFileComp))
 	}
 	cmd.AddCommand(a.queueDeadCommand())
 	return cmd
 }
 
 // withQueue is like withClient for the queue named by the first two arguments.
-func (a *app) atQueue(ctx context.Context, args []string, request func(context.Context, *client.Queue) error) error {
-	return a.ask(ctx, func(ctx context.Context, c *client.Client) error { return request(ctx, c.Queue(args[0], args[1])) })
+func (a *app) withQueue(ctx context.Context, args []string, request func(context.Context, *client.Queue) error) error {
+	return a.withClient(ctx, func(ctx context.Context, c *client.Client) error { return request(ctx, c.Queue(args[0], args[1])) })
 }
 
 func (a *app) queueClaimCommand() *cobra.Command {
@@ -59,10 +59,10 @@ func (a *app) queueClaimCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(2),
 	}
 	cmd.Flags().IntVar(&most, "max", 1, "take at most so many")
-	spanVar(cmd.Flags(), &lease, "lease", 30*time.Second, "how long they are yours, 1s to 12h")
-	spanVar(cmd.Flags(), &wait, "wait", 0, "how long to wait for a first one")
+	durationVar(cmd.Flags(), &lease, "lease", 30*time.Second, "how long they are yours, 1s to 12h")
+	durationVar(cmd.Flags(), &wait, "wait", 0, "how long to wait for a first one")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.askAndWait(ctx, wait, func(ctx context.Context, c *client.Client) error {
+		return a.withClientWait(ctx, wait, func(ctx context.Context, c *client.Client) error {
 			jobs, err := c.Queue(args[0], args[1]).Claim(ctx, most, client.Lease(lease), client.WaitFor(wait))
 			if err != nil {
 				return err
@@ -91,7 +91,7 @@ func (a *app) printJob(out *bufio.Writer, job *client.Job) error {
 }
 
 // receiptCommand returns a command that applies an operation, such as ack or extend, to a list of receipts.
-func (a *app) settleCommand(
+func (a *app) receiptCommand(
 	name, short, example string, flags func(*cobra.Command), settle func(*client.Queue, context.Context, ...string) error,
 ) *cobra.Command {
 	cmd := &cobra.Command{
@@ -106,7 +106,7 @@ func (a *app) settleCommand(
 		flags(cmd)
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.atQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
+		return a.withQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
 			var refused client.RefusedError
 			for receipts := range slices.Chunk(args[2:], client.MaxClaim) {
 				var some *client.RefusedError
@@ -128,10 +128,10 @@ func (a *app) settleCommand(
 func (a *app) queueNackCommand() *cobra.Command {
 	var delay time.Duration
 	var reason string
-	return a.settleCommand("nack", "Give records back to be handed out again",
+	return a.receiptCommand("nack", "Give records back to be handed out again",
 		"  quire queue nack mails sender RECEIPT --delay 1m --reason 'the server is down'",
 		func(cmd *cobra.Command) {
-			spanVar(cmd.Flags(), &delay, "delay", 0, "how long they are not to be handed out")
+			durationVar(cmd.Flags(), &delay, "delay", 0, "how long they are not to be handed out")
 			reasonVar(cmd, &reason)
 		},
 		func(q *client.Queue, ctx context.Context, receipts ...string) error {
@@ -141,7 +141,7 @@ func (a *app) queueNackCommand() *cobra.Command {
 
 func (a *app) queueRejectCommand() *cobra.Command {
 	var reason string
-	return a.settleCommand("reject", "Make dead letters of records", "  quire queue reject mails sender RECEIPT --reason 'no such address'",
+	return a.receiptCommand("reject", "Make dead letters of records", "  quire queue reject mails sender RECEIPT --reason 'no such address'",
 		func(cmd *cobra.Command) { reasonVar(cmd, &reason) },
 		func(q *client.Queue, ctx context.Context, receipts ...string) error {
 			return q.RejectWithReason(ctx, reason, receipts...)
@@ -154,9 +154,9 @@ func reasonVar(cmd *cobra.Command, reason *string) {
 
 func (a *app) queueExtendCommand() *cobra.Command {
 	var lease time.Duration
-	return a.settleCommand("extend", "Keep records for longer", "  quire queue extend mails sender RECEIPT --lease 10m",
+	return a.receiptCommand("extend", "Keep records for longer", "  quire queue extend mails sender RECEIPT --lease 10m",
 		func(cmd *cobra.Command) {
-			spanVar(cmd.Flags(), &lease, "lease", 30*time.Second, "how long they are yours from now on, 1s to 12h")
+			durationVar(cmd.Flags(), &lease, "lease", 30*time.Second, "how long they are yours from now on, 1s to 12h")
 		},
 		func(q *client.Queue, ctx context.Context, receipts ...string) error {
 			return q.Extend(ctx, lease, receipts...)
@@ -171,7 +171,7 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(2),
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.atQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
+		return a.withQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
 			info, err := q.Describe(ctx)
 			if err != nil {
 				return err
@@ -187,7 +187,7 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 				return a.printJSON(object)
 			}
 			_, err = fmt.Fprintf(a.stdout, "depth      %d\nin flight  %d\ndelayed    %d\ndead       %d\nmissed     %d\noldest     %.1fs\nsettings   %s\n",
-				info.Depth, info.InFlight, info.Delayed, info.Dead, info.Missed, secondsSince(info.Oldest), assignments(info.Settings))
+				info.Depth, info.InFlight, info.Delayed, info.Dead, info.Missed, secondsSince(info.Oldest), formatSettings(info.Settings))
 			if err == nil && len(info.Brokers) > 0 {
 				_, err = fmt.Fprintf(a.stdout, "brokers    %s\n", strings.Join(info.Brokers, " "))
 			}
@@ -198,7 +198,7 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 }
 
 // formatSettings formats settings as sorted name=value pairs.
-func assignments(values map[string]string) string {
+func formatSettings(values map[string]string) string {
 	var list []string
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		list = append(list, name+"="+values[name])
@@ -219,11 +219,11 @@ func (a *app) queueSetCommand() *cobra.Command {
 		Args:    cobra.MinimumNArgs(3),
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		values, err := settingsOf(args[2:])
+		values, err := parseSettings(args[2:])
 		if err != nil {
 			return err
 		}
-		return a.atQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
+		return a.withQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
 			all, err := q.Set(ctx, values)
 			if err != nil {
 				return err
@@ -231,7 +231,7 @@ func (a *app) queueSetCommand() *cobra.Command {
 			if a.json {
 				return a.printJSON(map[string]any{"settings": settingsJSON(all)})
 			}
-			_, err = fmt.Fprintln(a.stdout, assignments(all))
+			_, err = fmt.Fprintln(a.stdout, formatSettings(all))
 			return err
 		})
 	})

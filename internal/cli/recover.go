@@ -52,14 +52,14 @@ type recoveredOut struct {
 	Topics []string `json:"topics"`
 }
 
-func (a *app) printRecovered(dir string, r *node.Recovered) error {
+func (a *app) printRecovered(dir string, r *node.RecoveryReport) error {
 	if a.json {
 		out := recoveredOut{r.Node, []string{}, r.Lost, []string{}}
 		out.Left, out.Topics = append(out.Left, r.Left...), append(out.Topics, r.Topics...)
 		return a.printJSON(out)
 	}
 	fmt.Fprintf(a.stdout, "the cluster goes on with node %s, without %s\n", r.Node, strings.Join(r.Lost, ", "))
-	fmt.Fprintf(a.stdout, "start it now with `quire serve --data %s`%s\n", dir, listed(", and then ", r.Left))
+	fmt.Fprintf(a.stdout, "start it now with `quire serve --data %s`%s\n", dir, prefixedList(", and then ", r.Left))
 	if len(r.Topics) == 0 {
 		return nil
 	}

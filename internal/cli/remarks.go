@@ -10,8 +10,8 @@ import (
 
 // inputWarnings collects warnings about input that is suspicious but accepted. Each kind is reported once, with
 // the first record that triggers it.
-type remarks struct {
-	told [remarkKinds]bool
+type inputWarnings struct {
+	reported [numWarningKinds]bool
 	// text holds the pending warnings until drain is called.
 	text string
 	// binary disables the checks that apply only to text.
@@ -19,23 +19,23 @@ type remarks struct {
 	order  jsonl.DateOrder
 }
 
-type remarkKind uint8
+type warningKind uint8
 
 const (
-	notUTF8 remarkKind = iota
+	notUTF8 warningKind = iota
 	carriageReturn
 	emptyKey
-	otherWidth
+	fieldCountMismatch
 	noZone
 	spaceInField
-	remarkKinds
+	numWarningKinds
 )
 
-func (r *remarks) remark(kind remarkKind, format string, args ...any) {
-	if r.told[kind] {
+func (r *inputWarnings) warn(kind warningKind, format string, args ...any) {
+	if r.reported[kind] {
 		return
 	}
-	r.told[kind] = true
+	r.reported[kind] = true
 	if r.text != "" {
 		r.text += "; "
 	}
@@ -43,22 +43,22 @@ func (r *remarks) remark(kind remarkKind, format string, args ...any) {
 }
 
 // drain returns the pending warnings and clears them.
-func (r *remarks) take() string {
+func (r *inputWarnings) drain() string {
 	text := r.text
 	r.text = ""
 	return text
 }
 
 // checkText warns if value is not valid UTF-8.
-func (r *remarks) checkText(line uint64, value []byte) {
-	if !r.told[notUTF8] && !r.binary && !utf8.Valid(value) {
-		r.remark(notUTF8, "line %d is not UTF-8, and is taken as it stands: --encoding says what it is, such as windows-1252", line)
+func (r *inputWarnings) checkText(line uint64, value []byte) {
+	if !r.reported[notUTF8] && !r.binary && !utf8.Valid(value) {
+		r.warn(notUTF8, "line %d is not UTF-8, and is taken as it stands: --encoding says what it is, such as windows-1252", line)
 	}
 }
 
 // parseTime parses a timestamp from the input and warns if it has no time zone. Empty text yields the zero
 // time.
-func (r *remarks) when(line uint64, text string) (time.Time, error) {
+func (r *inputWarnings) parseTime(line uint64, text string) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
@@ -67,7 +67,7 @@ func (r *remarks) when(line uint64, text string) (time.Time, error) {
 		return t, fmt.Errorf("the time %q: %w", text, err)
 	}
 	if local {
-		r.remark(noZone, "line %d: the time %q names no zone, and is taken as UTC", line, text)
+		r.warn(noZone, "line %d: the time %q names no zone, and is taken as UTC", line, text)
 	}
 	return t, nil
 }

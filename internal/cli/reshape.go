@@ -81,7 +81,7 @@ func (a *app) topicCompactCommand() *cobra.Command {
 		Example: "  quire topic compact sessions",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
-			return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				d, err := c.DescribeTopic(ctx, args[0])
 				if err == nil {
 					err = c.CompactTopic(ctx, args[0])
@@ -108,7 +108,7 @@ func (a *app) topicCompactCommand() *cobra.Command {
 func (a *app) reshape(
 	ctx context.Context, done, name string, request func(context.Context, *client.Client) error,
 ) error {
-	return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+	return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 		if err := request(ctx, c); err != nil {
 			return err
 		}
@@ -151,25 +151,25 @@ func drawRanges(ranges []client.RangeInfo) string {
 			fill = "-"
 		}
 		line := strings.Repeat(" ", from) + strings.Repeat(fill, to-from+1) + strings.Repeat(" ", mapWidth-to-1)
-		fmt.Fprintf(&b, "%8s |%s|%s\n", "r"+number(r.ID), line, loadOf(r))
+		fmt.Fprintf(&b, "%8s |%s|%s\n", "r"+number(r.ID), line, formatLoad(r))
 	}
 	return b.String()
 }
 
 // formatLoad describes an active range's write rate, whether it was split automatically, and its hot key.
-func loadOf(r *client.RangeInfo) string {
+func formatLoad(r *client.RangeInfo) string {
 	if len(r.Children) > 0 {
 		return ""
 	}
 	var notes []string
 	if r.Rate > 0 {
-		notes = append(notes, rate(r))
+		notes = append(notes, formatRate(r))
 	}
 	if r.ByLoad {
 		notes = append(notes, "split by load or size")
 	}
 	if r.HotKey != nil {
-		notes = append(notes, hotKey(r))
+		notes = append(notes, formatHotKey(r))
 	}
 	if len(notes) == 0 {
 		return ""
@@ -178,10 +178,12 @@ func loadOf(r *client.RangeInfo) string {
 }
 
 // formatRate formats the write rate of a range.
-func rate(r *client.RangeInfo) string { return fmt.Sprintf("%.1f MiB/s", float64(r.Rate)/(1<<20)) }
+func formatRate(r *client.RangeInfo) string {
+	return fmt.Sprintf("%.1f MiB/s", float64(r.Rate)/(1<<20))
+}
 
 // formatHotKey describes the key that receives most of a range's writes.
-func hotKey(r *client.RangeInfo) string {
+func formatHotKey(r *client.RangeInfo) string {
 	return fmt.Sprintf("%d%% of it under the key %q, which no split relieves", r.HotPercent, r.HotKey)
 }
 

@@ -18,13 +18,13 @@ const scanCursor = " If --max\n" +
 // scanFlags holds the flags shared by `cache scan` and `counter scan`.
 type scanFlags struct {
 	prefix, from string
-	most         uint
+	maxKeys      uint
 }
 
 func (f *scanFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.prefix, "prefix", "", "only keys that begin with this")
 	cmd.Flags().StringVar(&f.from, "from", "", "where to go on: the cursor that the scan before has printed")
-	cmd.Flags().UintVar(&f.most, "max", 0, "end after so many keys; 0 is no limit")
+	cmd.Flags().UintVar(&f.maxKeys, "max", 0, "end after so many keys; 0 is no limit")
 }
 
 // scan fetches and prints keys page by page, up to --max. If more keys remain, it prints the cursor from which
@@ -34,7 +34,7 @@ func scan[T any](
 	page func(ctx context.Context, prefix []byte, cursor string, limit int) ([]T, string, error),
 	print func(*bufio.Writer, *T) error,
 ) error {
-	out, cursor, most := bufio.NewWriter(a.stdout), f.from, int(f.most)
+	out, cursor, most := bufio.NewWriter(a.stdout), f.from, int(f.maxKeys)
 	for n := 0; ; {
 		limit := 0
 		if most > 0 {

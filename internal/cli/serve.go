@@ -64,7 +64,7 @@ func (a *app) serve(ctx context.Context, cfg serveConfig) error {
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)
 	if cfg.insecure {
-		log.exposed(cfg.listen, cfg.http, cfg.redis)
+		log.warnExposed(cfg.listen, cfg.http, cfg.redis)
 	}
 	serving, served := context.WithCancel(ctx)
 	var releasing sync.WaitGroup

@@ -46,7 +46,7 @@ func asText(_ []string, a slog.Attr) slog.Attr {
 }
 
 // logAlways writes a JSON log line regardless of the configured log level.
-func (l *serveLog) said(level slog.Level, message string, attrs ...any) {
+func (l *serveLog) logAlways(level slog.Level, message string, attrs ...any) {
 	log := slog.New(slog.NewJSONHandler(escapeIfTerminal(l.out), &slog.HandlerOptions{Level: level, ReplaceAttr: asText}))
 	log.Log(context.Background(), level, message, attrs...)
 }
@@ -64,7 +64,7 @@ func (l *serveLog) ready(native, http, redis net.Addr) {
 		}
 	}
 	if l.json {
-		l.said(slog.LevelInfo, line, attrs...)
+		l.logAlways(slog.LevelInfo, line, attrs...)
 		return
 	}
 	fmt.Fprintln(l.out, line)
@@ -83,7 +83,7 @@ func (l *serveLog) firstAdmin(dir, url string) (func(), error) {
 	}
 	return func() {
 		if l.json {
-			l.said(slog.LevelWarn, "the first administrator logs in with the URL in a file", "file", path)
+			l.logAlways(slog.LevelWarn, "the first administrator logs in with the URL in a file", "file", path)
 			return
 		}
 		if !isTerminal(l.out) {
@@ -96,14 +96,14 @@ func (l *serveLog) firstAdmin(dir, url string) (func(), error) {
 }
 
 // warnExposed prints a warning for each non-loopback address that --insecure leaves unprotected.
-func (l *serveLog) exposed(addrs ...string) {
+func (l *serveLog) warnExposed(addrs ...string) {
 	const danger = "open to the network, without TLS or authentication: whoever reaches it can read, write and delete everything"
 	for _, addr := range addrs {
 		if private, err := node.IsLoopback(addr); err != nil || private {
 			continue
 		}
 		if l.json {
-			l.said(slog.LevelWarn, addr+" is "+danger, "addr", addr)
+			l.logAlways(slog.LevelWarn, addr+" is "+danger, "addr", addr)
 			continue
 		}
 		what, then, _ := strings.Cut(danger, ": ")
@@ -117,11 +117,11 @@ func (l *serveLog) failed(err error) error {
 	if err == nil || !l.json {
 		return err
 	}
-	err = ours(err)
+	err = withCode(err)
 	hint := status.Lookup(status.CodeOf(err)).Do
 	if own := (*cliError)(nil); errors.As(err, &own) && own.hint != "" {
 		hint = own.hint
 	}
-	l.said(slog.LevelError, err.Error(), "code", status.CodeOf(err), "hint", hint)
-	return &cliError{err: err, told: true}
+	l.logAlways(slog.LevelError, err.Error(), "code", status.CodeOf(err), "hint", hint)
+	return &cliError{err: err, printed: true}
 }

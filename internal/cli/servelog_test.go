@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestTheReadyLineIsTheSameTextInBothLogs(t *testing.T) {
+func TestReadyLineMatchesInTextAndJSON(t *testing.T) {
 	native, http := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 4600}, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 4680}
 	const want = "quire ready listen=127.0.0.1:4600 http=127.0.0.1:4680"
 	var text, object bytes.Buffer

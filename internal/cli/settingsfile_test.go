@@ -24,7 +24,7 @@ func settings(t *testing.T, content string) (map[string]any, error) {
 	return settingsFile(path, known)
 }
 
-func TestASettingIsTheTextThatStandsInItsFile(t *testing.T) {
+func TestSettingsFileKeepsLiteralText(t *testing.T) {
 	windows, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String("node: 010\r\n")
 	if err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func TestFoundWithMustBeMajorityOfJoin(t *testing.T) {
 	}
 }
 
-func TestAFileOfSettingsIsRefusedWithItsLine(t *testing.T) {
+func TestSettingsFileErrorsNameLine(t *testing.T) {
 	for content, want := range map[string]string{
 		"data: x\nlisen: y\n":     `has the unknown key "lisen" in line 2`,
 		"data: x\nnode:\n":        "invalid value for node in line 2: the value is missing",

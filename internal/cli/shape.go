@@ -13,7 +13,7 @@ import (
 )
 
 // inputFormat holds the flags that describe how to parse the input of produce.
-type shape struct {
+type inputFormat struct {
 	format, encoding string
 	// key is the default key for records that have none.
 	key []byte
@@ -27,9 +27,9 @@ type shape struct {
 }
 
 // add registers the flags, except for --key.
-func (s *shape) add(flags *pflag.FlagSet) {
+func (s *inputFormat) add(flags *pflag.FlagSet) {
 	flags.StringVar(&s.format, "format", "lines", "format of the input: lines, csv or jsonl")
-	flags.StringVar(&s.encoding, "encoding", "", "how text is written that is not UTF-8, such as windows-1252; "+asTheyAre+" takes the bytes as they are")
+	flags.StringVar(&s.encoding, "encoding", "", "how text is written that is not UTF-8, such as windows-1252; "+binaryEncoding+" takes the bytes as they are")
 	flags.StringVar(&s.keyField, "key-field", "", "field that is the key: its name, or in a CSV its number from 1")
 	flags.StringVar(&s.valueField, "value-field", "", "field that is the value; without it the whole record is")
 	flags.StringVar(&s.idField, "id-field", "", "field that identifies the record, which the topic takes once: see --message-id")
@@ -40,7 +40,7 @@ func (s *shape) add(flags *pflag.FlagSet) {
 }
 
 // check rejects invalid combinations of flags.
-func (s *shape) check() error {
+func (s *inputFormat) check() error {
 	switch {
 	case s.format != "lines" && s.format != "csv" && s.format != "jsonl":
 		return usage("--format %q is none of lines, csv, jsonl", s.format)
@@ -59,29 +59,29 @@ func (s *shape) check() error {
 }
 
 // source returns a source that parses records in this format.
-func (s *shape) source(in io.Reader) (source, error) {
-	text, err := decoded(in, s.encoding)
+func (s *inputFormat) source(in io.Reader) (source, error) {
+	text, err := newDecoder(in, s.encoding)
 	if err != nil {
 		return nil, err
 	}
-	lines, told := newLineReader(text), remarks{binary: s.encoding == asTheyAre, order: s.dates}
+	lines, told := newLineReader(text), inputWarnings{binary: s.encoding == binaryEncoding, order: s.dates}
 	lines.cr = s.format != "lines"
 	switch s.format {
 	case "csv":
-		return &csvSource{in: lines, shape: s, remarks: told}, nil
+		return &csvSource{in: lines, shape: s, inputWarnings: told}, nil
 	case "jsonl":
-		return &jsonSource{in: lines, shape: s, remarks: told}, nil
+		return &jsonSource{in: lines, shape: s, inputWarnings: told}, nil
 	}
-	return &lineSource{in: lines, key: s.key, remarks: told}, nil
+	return &lineSource{in: lines, key: s.key, inputWarnings: told}, nil
 }
 
-func (s *shape) anyField() bool { return s.keyField+s.valueField+s.idField+s.timeField != "" }
+func (s *inputFormat) anyField() bool { return s.keyField+s.valueField+s.idField+s.timeField != "" }
 
 // headless reports whether the CSV input has no header.
-func (s *shape) headless() bool { return s.header != nil && *s.header == 0 }
+func (s *inputFormat) headless() bool { return s.header != nil && *s.header == 0 }
 
 // byName reports whether any field is selected by name rather than by number.
-func (s *shape) byName() bool {
+func (s *inputFormat) byName() bool {
 	for _, name := range []string{s.keyField, s.valueField, s.idField, s.timeField} {
 		if _, err := strconv.ParseUint(name, 10, 16); err != nil && name != "" {
 			return true
@@ -91,7 +91,7 @@ func (s *shape) byName() bool {
 }
 
 // setMessageID adds a message ID header to rec. The ID must not be empty.
-func identify(rec *record.Record, id []byte) error {
+func setMessageID(rec *record.Record, id []byte) error {
 	if len(id) == 0 {
 		return errors.New("the identity of the record is empty")
 	}
@@ -125,7 +125,7 @@ func (s *separator) Set(text string) error {
 }
 
 // lineNumber is the flag value of --header-line. It sets the header field of an inputFormat.
-type lineNumber shape
+type lineNumber inputFormat
 
 func (l *lineNumber) String() string {
 	if l.header == nil {

@@ -21,9 +21,9 @@ import (
 
 // parseInput parses text and returns a transcript: the records as key=value, any warnings, and the error with
 // its hint.
-func told(t *testing.T, s shape, text string) (lines []string) {
+func parseInput(t *testing.T, s inputFormat, text string) (lines []string) {
 	t.Helper()
-	src := in(t, s, text)
+	src := openSource(t, s, text)
 	for {
 		it, err := src.next()
 		if errors.Is(err, io.EOF) {
@@ -37,25 +37,25 @@ func told(t *testing.T, s shape, text string) (lines []string) {
 			}
 			return append(lines, "refused: "+err.Error(), "hint: "+hint)
 		}
-		if it.remark != "" {
-			lines = append(lines, "remark: "+it.remark)
+		if it.warning != "" {
+			lines = append(lines, "remark: "+it.warning)
 		}
 		lines = append(lines, fmt.Sprintf("%s=%s", it.rec.Key, it.rec.Value))
 	}
 }
 
 // checkParse fails the test unless parseInput returns want.
-func same(t *testing.T, s shape, text string, want ...string) {
+func checkParse(t *testing.T, s inputFormat, text string, want ...string) {
 	t.Helper()
-	if diff := cmp.Diff(want, told(t, s, text)); diff != "" {
+	if diff := cmp.Diff(want, parseInput(t, s, text)); diff != "" {
 		t.Error(diff)
 	}
 }
 
 func line(n uint64) *uint64 { return &n }
 
-func TestACSVIsReadAsSpreadsheetsWriteIt(t *testing.T) {
-	byName, byNumber := shape{format: "csv", keyField: "Source"}, shape{format: "csv", keyField: "2"}
+func TestCSVAcceptsSpreadsheetDialects(t *testing.T) {
+	byName, byNumber := inputFormat{format: "csv", keyField: "Source"}, inputFormat{format: "csv", keyField: "2"}
 	for _, tt := range []struct{ name, input string }{
 		{"comma", "id,Source,size\n1,nc,2\n2,us,3\n"},
 		{"semicolon and decimal comma", "id;Source;size\r\n1;nc;2,5\r\n2;us;3,25\r\n"},
@@ -71,10 +71,10 @@ func TestACSVIsReadAsSpreadsheetsWriteIt(t *testing.T) {
 		{"an index without a name", ",Source,size\n0,nc,2\n1,us,3\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for _, s := range []shape{byName, byNumber} {
+			for _, s := range []inputFormat{byName, byNumber} {
 				s.valueField = ""
 				var keys []string
-				for _, l := range told(t, s, tt.input) {
+				for _, l := range parseInput(t, s, tt.input) {
 					key, _, _ := strings.Cut(l, "=")
 					keys = append(keys, key)
 				}
@@ -86,90 +86,90 @@ func TestACSVIsReadAsSpreadsheetsWriteIt(t *testing.T) {
 	}
 }
 
-func TestATitleAboveTheNamesOfACSVIsNoRecordAndNoHeader(t *testing.T) {
+func TestCSVTitleIsNotHeaderOrRecord(t *testing.T) {
 	const table = "Source,Depth,Magnitude\nNC,1.2,1.5\n"
 	for _, title := range []string{
 		"Quarry blasts 2016,,\n", "Quarry blasts 2016\n\n", "Quarry blasts 2016,,\n,,\n", "# Exported: 2016\n# By: us\n",
 	} {
 		t.Run(title, func(t *testing.T) {
-			same(t, shape{format: "csv", keyField: "Source"}, title+table, "NC=NC,1.2,1.5")
-			same(t, shape{format: "csv", keyField: "1", header: line(uint64(strings.Count(title, "\n") + 1))}, title+table, "NC=NC,1.2,1.5")
-			for _, s := range []shape{{format: "csv"}, {format: "csv", keyField: "1"}} {
+			checkParse(t, inputFormat{format: "csv", keyField: "Source"}, title+table, "NC=NC,1.2,1.5")
+			checkParse(t, inputFormat{format: "csv", keyField: "1", header: line(uint64(strings.Count(title, "\n") + 1))}, title+table, "NC=NC,1.2,1.5")
+			for _, s := range []inputFormat{{format: "csv"}, {format: "csv", keyField: "1"}} {
 				if !s.anyField() && !strings.ContainsAny(title, ",#") {
-					same(t, s, title+table, "remark: line 3 has 3 fields, and line 1 names 1", "=Source,Depth,Magnitude", "=NC,1.2,1.5")
+					checkParse(t, s, title+table, "remark: line 3 has 3 fields, and line 1 names 1", "=Source,Depth,Magnitude", "=NC,1.2,1.5")
 					continue
 				}
 				first, _, _ := strings.Cut(strings.TrimRight(strings.SplitN(title, "\n", 2)[0], ","), "\n")
-				same(t, s, title+table,
+				checkParse(t, s, title+table,
 					fmt.Sprintf("refused: line 1: %q looks like a title, and not like the names of the fields (invalid_argument)", first),
 					"hint: say in which line the fields are named, with --header-line")
 			}
 		})
 	}
-	same(t, shape{format: "csv", keyField: "1", header: line(0)}, "nc,1\nus,2\n", "nc=nc,1", "us=us,2")
-	same(t, shape{format: "csv", keyField: "1", header: line(1)}, "Source,,\nnc,1,2\n", "nc=nc,1,2")
-	same(t, shape{format: "csv", header: line(9)}, "Source\nnc\n", "refused: --header-line is 9, and there is no such line (usage)", "hint: ")
+	checkParse(t, inputFormat{format: "csv", keyField: "1", header: line(0)}, "nc,1\nus,2\n", "nc=nc,1", "us=us,2")
+	checkParse(t, inputFormat{format: "csv", keyField: "1", header: line(1)}, "Source,,\nnc,1,2\n", "nc=nc,1,2")
+	checkParse(t, inputFormat{format: "csv", header: line(9)}, "Source\nnc\n", "refused: --header-line is 9, and there is no such line (usage)", "hint: ")
 }
 
-func TestWhatACSVDoesNotTellForCertainIsAskedFor(t *testing.T) {
-	csv := func(key string) shape { return shape{format: "csv", keyField: key} }
+func TestCSVRejectsAmbiguousInput(t *testing.T) {
+	csv := func(key string) inputFormat { return inputFormat{format: "csv", keyField: key} }
 	const both = "Name;Size (m, wide);Year\nAnn;1,5;2016\n"
-	same(t, csv("1"), both, `refused: line 1: its fields may be separated by ',' or by ';' (invalid_argument)`, "hint: say which it is, with --delimiter")
-	same(t, csv("Year"), both, "2016=Ann;1,5;2016")
-	same(t, csv(""), both, "=Ann;1,5;2016")
-	same(t, shape{format: "csv", keyField: "1", comma: ';'}, both, "Ann=Ann;1,5;2016")
+	checkParse(t, csv("1"), both, `refused: line 1: its fields may be separated by ',' or by ';' (invalid_argument)`, "hint: say which it is, with --delimiter")
+	checkParse(t, csv("Year"), both, "2016=Ann;1,5;2016")
+	checkParse(t, csv(""), both, "=Ann;1,5;2016")
+	checkParse(t, inputFormat{format: "csv", keyField: "1", comma: ';'}, both, "Ann=Ann;1,5;2016")
 
 	const amount = "id,amount,Source\n1,12,nc\n2,12,50,us\n"
-	same(t, csv("Source"), amount, "nc=1,12,nc",
+	checkParse(t, csv("Source"), amount, "nc=1,12,nc",
 		"refused: line 3: the record has 4 fields, and line 1 names 3: which of them is field 3 is not certain (invalid_argument)",
 		"hint: put a field in quotes that has the separator in it, or say --delimiter")
-	same(t, csv("id"), amount, "1=1,12,nc", "remark: line 3 has 4 fields, and line 1 names 3", "2=2,12,50,us")
-	same(t, csv("id"), "id,Source\n1,nc\nTotal: 1\n", "1=1,nc", "remark: line 3 has 1 fields, and line 1 names 2", "Total: 1=Total: 1")
-	same(t, csv("Source"), "id,Source\n1,nc\nTotal,\n,\n2,\n", "nc=1,nc",
+	checkParse(t, csv("id"), amount, "1=1,12,nc", "remark: line 3 has 4 fields, and line 1 names 3", "2=2,12,50,us")
+	checkParse(t, csv("id"), "id,Source\n1,nc\nTotal: 1\n", "1=1,nc", "remark: line 3 has 1 fields, and line 1 names 2", "Total: 1=Total: 1")
+	checkParse(t, csv("Source"), "id,Source\n1,nc\nTotal,\n,\n2,\n", "nc=1,nc",
 		"remark: line 3 has no text in the field Source, and an empty key", "=Total,", "=2,")
 }
 
-func TestACSVOfOneColumnHasWholeTextsWhateverStandsInThem(t *testing.T) {
+func TestCSVSingleColumnKeepsSeparators(t *testing.T) {
 	for _, c := range []string{"|", ";", "\t"} {
 		texts := []string{"user" + c + "42", "user" + c + "43"}
 		input := "id\n" + texts[0] + "\n" + texts[1] + "\n"
-		same(t, shape{format: "csv", keyField: "id"}, input, texts[0]+"="+texts[0], texts[1]+"="+texts[1])
-		same(t, shape{format: "csv", valueField: " ID"}, input, "="+texts[0], "="+texts[1])
-		same(t, shape{format: "csv", keyField: "1", header: line(1)}, input, texts[0]+"="+texts[0], texts[1]+"="+texts[1])
-		same(t, shape{format: "csv", keyField: "id"}, "id,note\n"+texts[0]+",a"+c+"b\n", texts[0]+"="+texts[0]+",a"+c+"b")
-		same(t, shape{format: "csv", keyField: "id"}, "Users of 2016\nid"+c+"name\n42"+c+"ann\n", "42=42"+c+"ann") // a title
+		checkParse(t, inputFormat{format: "csv", keyField: "id"}, input, texts[0]+"="+texts[0], texts[1]+"="+texts[1])
+		checkParse(t, inputFormat{format: "csv", valueField: " ID"}, input, "="+texts[0], "="+texts[1])
+		checkParse(t, inputFormat{format: "csv", keyField: "1", header: line(1)}, input, texts[0]+"="+texts[0], texts[1]+"="+texts[1])
+		checkParse(t, inputFormat{format: "csv", keyField: "id"}, "id,note\n"+texts[0]+",a"+c+"b\n", texts[0]+"="+texts[0]+",a"+c+"b")
+		checkParse(t, inputFormat{format: "csv", keyField: "id"}, "Users of 2016\nid"+c+"name\n42"+c+"ann\n", "42=42"+c+"ann") // a title
 	}
 }
 
-func TestSpacesAroundATextOfACSVArePartOfItAndNotOfAName(t *testing.T) {
+func TestCSVKeepsSpacesInValuesButNotNames(t *testing.T) {
 	const input = "id, name ,when\n1, ann, 2016-01-03T04:34:59Z\n2,bob \t,\n3, \"eve \" ,\n"
 	want := []string{`remark: line 2: the spaces around " ann" in field 2 are stored with it`, " ann=1", "bob \t=2", "eve =3"}
 	for _, name := range []string{"name", " name ", "Name", "2"} {
-		same(t, shape{format: "csv", keyField: name, valueField: "id", timeField: "when"}, input, want...)
+		checkParse(t, inputFormat{format: "csv", keyField: name, valueField: "id", timeField: "when"}, input, want...)
 	}
-	same(t, shape{format: "csv", keyField: " id"}, "id, id\n1,2\n", "2=1,2") // an exact match takes precedence
+	checkParse(t, inputFormat{format: "csv", keyField: " id"}, "id, id\n1,2\n", "2=1,2") // an exact match takes precedence
 }
 
 func TestCSVPaddingAfterEverySeparatorIsSkipped(t *testing.T) {
 	const input = "id, name, note\n1, Ann, \" door, ring twice\"\n2,   Bob, none\n3, Eve , x\n"
-	same(t, shape{format: "csv", keyField: "name", valueField: "note"}, input,
+	checkParse(t, inputFormat{format: "csv", keyField: "name", valueField: "note"}, input,
 		"Ann= door, ring twice", "Bob=none", `remark: line 4: the spaces around "Eve " in field 2 are stored with it`, "Eve =x")
-	same(t, shape{format: "csv", keyField: "2"}, "id; name\n1; Ann\n", "Ann=1; Ann")
-	same(t, shape{format: "csv", keyField: "2", header: line(0)}, "1, Ann\n",
+	checkParse(t, inputFormat{format: "csv", keyField: "2"}, "id; name\n1; Ann\n", "Ann=1; Ann")
+	checkParse(t, inputFormat{format: "csv", keyField: "2", header: line(0)}, "1, Ann\n",
 		`remark: line 1: the spaces around " Ann" in field 2 are stored with it`, " Ann=1, Ann")
 }
 
-func TestAQuoteThatStaysOpenIsNamedWithItsLine(t *testing.T) {
+func TestCSVUnclosedQuoteReportsLine(t *testing.T) {
 	rows := strings.Repeat("3,4,some more text in an ordinary line\n", maxLine/32)
-	same(t, shape{format: "csv"}, "id,size,text\n1,2,ok\n2,\"15 inch,wide\n"+rows, "=1,2,ok",
+	checkParse(t, inputFormat{format: "csv"}, "id,size,text\n1,2,ok\n2,\"15 inch,wide\n"+rows, "=1,2,ok",
 		"refused: line 3: the quote that opens field 2 is never closed (invalid_argument)",
 		"hint: correct the input, or choose its format with --format")
-	same(t, shape{format: "csv"}, "id,size,text\n2,\"15 inch,wide\n3,4,\"ok\"\n",
+	checkParse(t, inputFormat{format: "csv"}, "id,size,text\n2,\"15 inch,wide\n3,4,\"ok\"\n",
 		"refused: line 3: field 2 goes on after its closing quote; it begins in line 2 (invalid_argument)",
 		"hint: correct the input, or choose its format with --format")
 }
 
-func TestTextIsReadInTheEncodingsOfItsPrograms(t *testing.T) {
+func TestInputDecodesEncodingsAndGzip(t *testing.T) {
 	inputs := map[string]string{
 		"lines": "one\r\nMüller\r\n", "csv": "name\r\none\r\nMüller\r\n", "jsonl": "{\"value\":\"one\"}\r\n{\"value\":\"Müller\"}\r\n",
 	}
@@ -201,59 +201,59 @@ func TestTextIsReadInTheEncodingsOfItsPrograms(t *testing.T) {
 				"gzip in two parts":       packed(text[:5]) + packed(text[5:]),
 				"gzip of byte order mark": packed("\ufeff" + text),
 			} {
-				t.Run(name, func(t *testing.T) { same(t, shape{format: format}, input, want...) })
+				t.Run(name, func(t *testing.T) { checkParse(t, inputFormat{format: format}, input, want...) })
 			}
-			same(t, shape{format: format, encoding: "windows-1252"}, written(charmap.Windows1252.NewEncoder(), text), want...)
-			same(t, shape{format: format, encoding: "utf-16le"},
+			checkParse(t, inputFormat{format: format, encoding: "windows-1252"}, written(charmap.Windows1252.NewEncoder(), text), want...)
+			checkParse(t, inputFormat{format: format, encoding: "utf-16le"},
 				written(unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewEncoder(), text), want...)
 		})
 	}
 }
 
-func TestBytesThatAreNoTextAreNamedOrTakenAsTheyAre(t *testing.T) {
-	lines, binary := shape{format: "lines"}, shape{format: "lines", encoding: asTheyAre}
-	same(t, lines, "one\nM\xfcller\nM\xfcller\n", "=one",
+func TestBinaryInputIsReportedOrPassedThrough(t *testing.T) {
+	lines, binary := inputFormat{format: "lines"}, inputFormat{format: "lines", encoding: binaryEncoding}
+	checkParse(t, lines, "one\nM\xfcller\nM\xfcller\n", "=one",
 		"remark: line 2 is not UTF-8, and is taken as it stands: --encoding says what it is, such as windows-1252", "=M\xfcller", "=M\xfcller")
-	same(t, binary, "\xff\xfeM\xfcller\n", "=\xff\xfeM\xfcller")
-	same(t, lines, "o\x00n\x00e\x00\n\x00", "refused: line 1: the input looks like UTF-16 without a byte order mark (invalid_argument)",
+	checkParse(t, binary, "\xff\xfeM\xfcller\n", "=\xff\xfeM\xfcller")
+	checkParse(t, lines, "o\x00n\x00e\x00\n\x00", "refused: line 1: the input looks like UTF-16 without a byte order mark (invalid_argument)",
 		"hint: say --encoding utf-16le, or --encoding binary for bytes as they are")
-	same(t, lines, "PK\x03\x04 xl/workbook.xml", "refused: the input is a workbook or an archive, and no text (invalid_argument)",
+	checkParse(t, lines, "PK\x03\x04 xl/workbook.xml", "refused: the input is a workbook or an archive, and no text (invalid_argument)",
 		"hint: save the sheet as CSV UTF-8, or unpack the archive")
-	same(t, lines, "one\rtwo\r", "remark: line 1 has carriage returns in it: a line ends with LF or CRLF", "=one\rtwo")
-	same(t, lines, "\x1f\x8b", "refused: the compressed input is damaged or cut off: unexpected EOF (invalid_argument)", "hint: make or copy the file again")
+	checkParse(t, lines, "one\rtwo\r", "remark: line 1 has carriage returns in it: a line ends with LF or CRLF", "=one\rtwo")
+	checkParse(t, lines, "\x1f\x8b", "refused: the compressed input is damaged or cut off: unexpected EOF (invalid_argument)", "hint: make or copy the file again")
 }
 
-func TestTheFieldsOfJSONLinesAreNamed(t *testing.T) {
-	events := shape{format: "jsonl", keyField: "user"}
-	same(t, events, `{"user":"ada","n":1}`+"\n"+` {"user":7, "n":[2]} `+"\n"+`{"user":null}`,
+func TestJSONLinesFieldSelection(t *testing.T) {
+	events := inputFormat{format: "jsonl", keyField: "user"}
+	checkParse(t, events, `{"user":"ada","n":1}`+"\n"+` {"user":7, "n":[2]} `+"\n"+`{"user":null}`,
 		`ada={"user":"ada","n":1}`, `7={"user":7, "n":[2]}`, "remark: line 3 has no text in the field user", `={"user":null}`)
-	same(t, events, `{"usr":"ada","n":1}`, "refused: line 1: there is no field user in it, but n, usr (invalid_argument)",
+	checkParse(t, events, `{"usr":"ada","n":1}`, "refused: line 1: there is no field user in it, but n, usr (invalid_argument)",
 		"hint: correct the input, or choose its format with --format")
 	events.valueField = "n"
-	same(t, events, `{"user":"ada","n":1.50}`+"\n"+`{"user":"ada","n":{"a": "b"}}`+"\n"+`{"user":"ada","n":"text"}`+"\n"+`{"user":"ada","n":{"base64":"/w=="}}`,
+	checkParse(t, events, `{"user":"ada","n":1.50}`+"\n"+`{"user":"ada","n":{"a": "b"}}`+"\n"+`{"user":"ada","n":"text"}`+"\n"+`{"user":"ada","n":{"base64":"/w=="}}`,
 		"ada=1.50", `ada={"a": "b"}`, "ada=text", "ada=\xff")
 
 	const unnamed = "hint: name the fields that have the key and the value, with --key-field and --value-field"
-	plain := shape{format: "jsonl"}
-	same(t, plain, `{"user":"ada"}`, `refused: line 1: json: unknown field "user" (invalid_argument)`, unnamed)
-	same(t, plain, `{"value":{"a":1}}`, `refused: line 1: keys and values are strings or {"base64": "…"} (invalid_argument)`, unnamed)
+	plain := inputFormat{format: "jsonl"}
+	checkParse(t, plain, `{"user":"ada"}`, `refused: line 1: json: unknown field "user" (invalid_argument)`, unnamed)
+	checkParse(t, plain, `{"value":{"a":1}}`, `refused: line 1: keys and values are strings or {"base64": "…"} (invalid_argument)`, unnamed)
 	for input, hint := range map[string]string{
 		`[{"value":"a"},`: "hint: each line is one object: `jq -c '.[]'` makes such lines of an array",
 		"{\n":             "hint: each line is one whole object: `jq -c .` makes such lines",
 	} {
-		if got := told(t, plain, input); got[len(got)-1] != hint {
+		if got := parseInput(t, plain, input); got[len(got)-1] != hint {
 			t.Errorf("%s: %q", input, got)
 		}
 	}
 }
 
-func TestARecordHasTheTimeAndTheIdentityOfItsFields(t *testing.T) {
+func TestInputFieldsSetTimeAndMessageID(t *testing.T) {
 	want := time.Date(2016, 1, 3, 4, 34, 59, 610e6, time.UTC)
 	for format, input := range map[string]string{
 		"csv":   "when,order\n2016/01/03 04:34:59.61,17\n,18\n",
 		"jsonl": `{"when":"2016-01-03T04:34:59.61Z","order":17}` + "\n" + `{"when":null,"order":"18"}`,
 	} {
-		src := in(t, shape{format: format, timeField: "when", idField: "order"}, input)
+		src := openSource(t, inputFormat{format: format, timeField: "when", idField: "order"}, input)
 		for i, want := range []time.Time{want, {}} {
 			it, err := src.next()
 			if err != nil || !it.rec.Time.Equal(want) {
@@ -266,15 +266,15 @@ func TestARecordHasTheTimeAndTheIdentityOfItsFields(t *testing.T) {
 			}
 		}
 	}
-	same(t, shape{format: "csv", idField: "order"}, "n,order\n1,\n",
+	checkParse(t, inputFormat{format: "csv", idField: "order"}, "n,order\n1,\n",
 		"refused: line 2: the identity of the record is empty (invalid_argument)",
 		"hint: correct the input, or choose its format with --format")
-	same(t, shape{format: "csv", timeField: "when"}, "when,n\n03.01.2016,1\n",
+	checkParse(t, inputFormat{format: "csv", timeField: "when"}, "when,n\n03.01.2016,1\n",
 		`refused: line 2: the time "03.01.2016": its first number may be the day or the month: say which with --date-order dmy or mdy (invalid_argument)`,
 		"hint: correct the input, or choose its format with --format")
 }
 
-func TestWhatConsumePrintsIsReadBackAsItWas(t *testing.T) {
+func TestConsumeJSONRoundTripsThroughProduce(t *testing.T) {
 	at := time.Date(2026, 12, 24, 7, 0, 0, 123456e3, time.UTC)
 	for _, want := range []record.Record{
 		{Key: []byte("k"), Value: []byte("v\n\xff"), Time: at, Headers: []record.Header{{Key: "h", Value: []byte("1")}, {Key: "h", Value: []byte("2")}}},
@@ -283,7 +283,7 @@ func TestWhatConsumePrintsIsReadBackAsItWas(t *testing.T) {
 		{Key: []byte("ends"), Value: []byte("v"), Time: at, Expires: at.Add(time.Hour), NotBefore: at.Add(time.Minute)},
 	} {
 		printed := recordJSON(nil, want, "vAQA")
-		it, err := in(t, shape{format: "jsonl"}, string(printed)).next()
+		it, err := openSource(t, inputFormat{format: "jsonl"}, string(printed)).next()
 		if err != nil {
 			t.Fatalf("%s: %v", printed, err)
 		}

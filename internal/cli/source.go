@@ -17,14 +17,14 @@ type item struct {
 	rec  record.Record
 	line uint64
 	// warning is a message about the record to show to the user. It is usually empty.
-	remark string
+	warning string
 }
 
 // lineSource yields each input line as the value of a record.
 type lineSource struct {
 	in  *lineReader
 	key []byte
-	remarks
+	inputWarnings
 }
 
 func (s *lineSource) next() (item, error) {
@@ -34,10 +34,10 @@ func (s *lineSource) next() (item, error) {
 	}
 	it := item{rec: record.Record{Key: s.key, Value: append([]byte{}, chomp(line)...)}, line: s.in.line}
 	if it.line == 1 && !s.binary && bytes.IndexByte(it.rec.Value, '\r') >= 0 {
-		s.remark(carriageReturn, "line 1 has carriage returns in it: a line ends with LF or CRLF")
+		s.warn(carriageReturn, "line 1 has carriage returns in it: a line ends with LF or CRLF")
 	}
 	s.checkText(it.line, it.rec.Value)
-	it.remark = s.take()
+	it.warning = s.drain()
 	return it, nil
 }
 

@@ -32,7 +32,7 @@ func collect(src source) (got []string, err error) {
 }
 
 // openSource returns a source that parses text in the given format.
-func in(t *testing.T, s shape, text string) source {
+func openSource(t *testing.T, s inputFormat, text string) source {
 	t.Helper()
 	err := s.check()
 	src, e := s.source(strings.NewReader(text))
@@ -42,9 +42,9 @@ func in(t *testing.T, s shape, text string) source {
 	return src
 }
 
-func TestEachLineIsAValueWhateverItsEnd(t *testing.T) {
+func TestLineSourceHandlesLineEndings(t *testing.T) {
 	long := strings.Repeat("x", 1<<20)
-	got, err := collect(in(t, shape{format: "lines"}, "a\nb\r\n\n"+long+"\nc\rd\nlast"))
+	got, err := collect(openSource(t, inputFormat{format: "lines"}, "a\nb\r\n\n"+long+"\nc\rd\nlast"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func TestEachLineIsAValueWhateverItsEnd(t *testing.T) {
 	}
 }
 
-func TestCSVKeepsTheTextOfARecordAndFindsItsKey(t *testing.T) {
+func TestCSVKeepsRowTextAndExtractsKey(t *testing.T) {
 	const header = "id,Source,note\r\n"
 	tests := []struct {
 		name, input, keyField string
@@ -76,7 +76,7 @@ func TestCSVKeepsTheTextOfARecordAndFindsItsKey(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got, err := collect(in(t, shape{format: "csv", keyField: tt.keyField}, tt.input))
+			got, err := collect(openSource(t, inputFormat{format: "csv", keyField: tt.keyField}, tt.input))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -88,7 +88,7 @@ func TestCSVKeepsTheTextOfARecordAndFindsItsKey(t *testing.T) {
 }
 
 func TestJSONLinesHaveKeysValuesHeadersAndBytes(t *testing.T) {
-	src := in(t, shape{format: "jsonl"}, `{"key":"a","value":"b","headers":{"h":"1","i":["2",{"base64":"/w=="}]}}
+	src := openSource(t, inputFormat{format: "jsonl"}, `{"key":"a","value":"b","headers":{"h":"1","i":["2",{"base64":"/w=="}]}}
 {"key":{"base64":"/wA="},"value":{"base64":""}}
 
 {"type":"gap","reason":"retention","records":3}
@@ -121,7 +121,7 @@ func TestJSONLinesHaveKeysValuesHeadersAndBytes(t *testing.T) {
 	}
 }
 
-func TestMalformedInputIsRefusedWithItsLine(t *testing.T) {
+func TestMalformedInputReportsLine(t *testing.T) {
 	tests := []struct {
 		name, format, keyField, input string
 		want                          string
@@ -144,7 +144,7 @@ func TestMalformedInputIsRefusedWithItsLine(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			_, err := collect(in(t, shape{format: tt.format, keyField: tt.keyField}, tt.input))
+			_, err := collect(openSource(t, inputFormat{format: tt.format, keyField: tt.keyField}, tt.input))
 			if err == nil || !strings.Contains(err.Error(), tt.want) || status.CodeOf(err) != tt.code {
 				t.Errorf("%v, want %q (%s)", err, tt.want, tt.code)
 			}
@@ -163,11 +163,11 @@ func (e *endlessLine) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestALineWithoutEndIsGivenUpAtTheLimit(t *testing.T) {
+func TestEndlessLineFailsAtLimit(t *testing.T) {
 	for _, format := range []string{"lines", "csv", "jsonl"} {
 		t.Run(format, func(t *testing.T) {
 			endless := &endlessLine{}
-			src, err := (&shape{format: format}).source(endless)
+			src, err := (&inputFormat{format: format}).source(endless)
 			if err == nil {
 				_, err = collect(src)
 			}

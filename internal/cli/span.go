@@ -9,25 +9,25 @@ import (
 )
 
 // durationFlag is a flag value for a non-negative duration. It accepts Go's syntax plus a unit for days.
-type span time.Duration
+type durationFlag time.Duration
 
 // durationVar defines a flag of type durationFlag.
-func spanVar(flags *pflag.FlagSet, d *time.Duration, name string, value time.Duration, what string) {
+func durationVar(flags *pflag.FlagSet, d *time.Duration, name string, value time.Duration, what string) {
 	*d = value
-	flags.Var((*span)(d), name, what)
+	flags.Var((*durationFlag)(d), name, what)
 }
 
-func (s *span) String() string { return time.Duration(*s).String() }
+func (s *durationFlag) String() string { return time.Duration(*s).String() }
 
 // Type implements pflag.Value.
-func (s *span) Type() string { return "duration" }
+func (s *durationFlag) Type() string { return "duration" }
 
 // Set implements pflag.Value.
-func (s *span) Set(text string) error {
+func (s *durationFlag) Set(text string) error {
 	d, err := catalog.ParseDuration(text)
 	if err != nil {
 		return err
 	}
-	*s = span(d)
+	*s = durationFlag(d)
 	return nil
 }

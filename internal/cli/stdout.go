@@ -16,9 +16,9 @@ func isPipe(err error) bool { return errors.Is(err, errPipe) }
 
 // stdoutWriter wraps stdout and translates its write errors, so that a closed pipe can be distinguished from
 // other output errors, and both from network errors.
-type answer struct{ w io.Writer }
+type stdoutWriter struct{ w io.Writer }
 
-func (a *answer) Write(p []byte) (int, error) {
+func (a *stdoutWriter) Write(p []byte) (int, error) {
 	n, err := a.w.Write(p)
 	switch {
 	case err == nil:
@@ -32,7 +32,7 @@ func (a *answer) Write(p []byte) (int, error) {
 
 // fileOf returns the file underlying stdout, or nil if it is not a file.
 func fileOf(stdout io.Writer) *os.File {
-	if a, ok := stdout.(*answer); ok {
+	if a, ok := stdout.(*stdoutWriter); ok {
 		stdout = a.w
 	}
 	file, _ := stdout.(*os.File)

@@ -11,18 +11,18 @@ type pipeReader struct {
 	// unread is the function returned by [pipeProbe], or nil if stdout cannot be probed.
 	unread func(wait time.Duration) (left int, gone bool)
 	// idleTimeout is how long to wait for a reader that makes no progress, or 0 to wait forever.
-	patience time.Duration
+	idleTimeout time.Duration
 	// left is the number of unread bytes when the last wait timed out. It is reset once the pipe is empty.
 	left int
 }
 
 // readerIdleTimeout is how long a command without --follow waits for an idle pipe reader. Waiting forever would
 // deadlock with a parent process that reads the output only after its child exits.
-const readerIdle = 3 * time.Second
+const readerIdleTimeout = 3 * time.Second
 
 // writeAndWait calls write and waits until the pipe is empty or the reader is considered idle. It returns
 // errPipe if the reader closes the pipe first.
-func (r *pipeReader) take(ctx context.Context, write func() error) error {
+func (r *pipeReader) writeAndWait(ctx context.Context, write func() error) error {
 	if r.unread == nil {
 		return write()
 	}
@@ -49,7 +49,7 @@ func (r *pipeReader) take(ctx context.Context, write func() error) error {
 			return errPipe
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case idle || r.patience > 0 && time.Since(since) >= r.patience:
+		case idle || r.idleTimeout > 0 && time.Since(since) >= r.idleTimeout:
 			r.left = left
 			return nil
 		}

@@ -10,7 +10,7 @@ import (
 // pipeProbe returns a function that reports how many bytes in the pipe are unread and whether the reader has
 // closed it. If bytes are unread, that function waits up to wait for the close. pipeProbe returns nil if file
 // is not a pipe.
-func unreadOf(file *os.File) func(wait time.Duration) (left int, gone bool) {
+func pipeProbe(file *os.File) func(wait time.Duration) (left int, gone bool) {
 	if info, err := file.Stat(); file == nil || err != nil || info.Mode()&os.ModeNamedPipe == 0 {
 		return nil
 	}

@@ -8,4 +8,4 @@ import (
 )
 
 // pipeProbe returns nil, because pipes are not probed on this platform. All written output counts as read.
-func unreadOf(*os.File) func(wait time.Duration) (left int, gone bool) { return nil }
+func pipeProbe(*os.File) func(wait time.Duration) (left int, gone bool) { return nil }

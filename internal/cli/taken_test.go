@@ -11,13 +11,13 @@ import (
 )
 
 // fakePipe simulates a pipe whose reader consumes one byte per `every`, or nothing if every is 0.
-type pipeful struct {
+type fakePipe struct {
 	left  int
 	every time.Duration
 	last  time.Time
 }
 
-func (p *pipeful) unread(wait time.Duration) (int, bool) {
+func (p *fakePipe) unread(wait time.Duration) (int, bool) {
 	<-time.After(wait)
 	for p.every > 0 && p.left > 0 && time.Since(p.last) >= p.every {
 		p.left, p.last = p.left-1, p.last.Add(p.every)
@@ -25,20 +25,20 @@ func (p *pipeful) unread(wait time.Duration) (int, bool) {
 	return p.left, false
 }
 
-func (p *pipeful) write() error {
+func (p *fakePipe) write() error {
 	p.left, p.last = p.left+10, time.Now()
 	return nil
 }
 
-func TestAReaderIsWaitedForWhileItReads(t *testing.T) {
+func TestPipeReaderWaitsWhileReaderProgresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pipeful{}
-		r := pipeReader{unread: p.unread, patience: readerIdle}
+		p := &fakePipe{}
+		r := pipeReader{unread: p.unread, idleTimeout: readerIdleTimeout}
 		take := func(every, atLeast, atMost time.Duration, left int) {
 			t.Helper()
 			begin := time.Now()
 			p.every, p.last = every, begin
-			if err := r.take(t.Context(), p.write); err != nil {
+			if err := r.writeAndWait(t.Context(), p.write); err != nil {
 				t.Fatal(err)
 			}
 			if took := time.Since(begin); took < atLeast || took > atMost || p.left != left {
@@ -46,25 +46,25 @@ func TestAReaderIsWaitedForWhileItReads(t *testing.T) {
 			}
 		}
 		const moment = 100 * time.Millisecond
-		take(readerIdle-time.Second, 10*(readerIdle-time.Second), 10*readerIdle, 0)
-		take(0, readerIdle, readerIdle+moment, 10)
+		take(readerIdleTimeout-time.Second, 10*(readerIdleTimeout-time.Second), 10*readerIdleTimeout, 0)
+		take(0, readerIdleTimeout, readerIdleTimeout+moment, 10)
 		take(0, 0, moment, 20) // the reader is still idle
 		p.left = 5
-		take(0, readerIdle, readerIdle+moment, 15) // the reader has made progress since
+		take(0, readerIdleTimeout, readerIdleTimeout+moment, 15) // the reader has made progress since
 		p.left = 0
 		take(time.Second, 10*time.Second, 10*time.Second+moment, 0)
 
-		r.patience = 0 // as with --follow
+		r.idleTimeout = 0 // as with --follow
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		p.every = 0
-		if err := r.take(ctx, p.write); !errors.Is(err, context.DeadlineExceeded) {
+		if err := r.writeAndWait(ctx, p.write); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a reader that is followed by was given up: %v", err)
 		}
 	})
 }
 
-func TestACommitOutlivesAnOutageOnlyWhereSomebodyFollows(t *testing.T) {
+func TestCommitRetriesOnlyWithFollow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, tt := range []struct {
 			follow bool

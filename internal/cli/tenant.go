@@ -63,7 +63,7 @@ func (a *app) quotaCommand(put func(*client.Client, context.Context, string, cli
 		if err != nil {
 			return err
 		}
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			asked, err := put(c, ctx, args[0], quota)
 			if err != nil {
 				return err
@@ -118,7 +118,7 @@ func (a *app) tenantListCommand() *cobra.Command {
 		Example: "  quire tenant list",
 	}
 	cmd.RunE = a.run(func(ctx context.Context, _ []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			list, err := c.ListTenants(ctx)
 			var rows [][]string
 			for _, t := range list {
@@ -142,7 +142,7 @@ func (a *app) tenantDeleteCommand() *cobra.Command {
 		Example: "  quire tenant delete acme",
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			err := c.DeleteTenant(ctx, args[0])
 			if err == nil && a.json {
 				return a.printJSON(map[string]any{"deleted": args[0]})

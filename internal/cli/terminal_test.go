@@ -33,7 +33,7 @@ func TestTablesAndErrorsAreAlwaysEscaped(t *testing.T) {
 		t.Errorf("table: %q, %v", out.String(), err)
 	}
 	out.Reset()
-	a.tell(withHint(status.New(status.InvalidArgument, "%s", hostile), "%s", hostile))
+	a.printError(withHint(status.New(status.InvalidArgument, "%s", hostile), "%s", hostile))
 	if strings.Count(out.String(), "\n") != 2 || strings.ContainsAny(out.String(), "\x1b\r\u009b\u202e") {
 		t.Errorf("error: %q", out.String())
 	}

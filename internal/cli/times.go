@@ -25,10 +25,10 @@ func readTime(text string, order jsonl.DateOrder) (t time.Time, local bool, err 
 }
 
 // positionHelp lists the accepted forms of a position in a topic, for help texts and hints.
-const placeForms = "start, end, a time such as 2026-12-24T07:00Z, a day (UTC), how long ago (90m, 7d), or a cursor"
+const positionHelp = "start, end, a time such as 2026-12-24T07:00Z, a day (UTC), how long ago (90m, 7d), or a cursor"
 
 // parsePosition parses the position at which to start reading. See positionHelp for the accepted forms.
-func (a *app) place(text string) (client.From, error) {
+func (a *app) parsePosition(text string) (client.From, error) {
 	text = strings.TrimSpace(text)
 	switch strings.ToLower(text) {
 	case "start":
@@ -46,7 +46,7 @@ func (a *app) place(text string) (client.From, error) {
 	t, local, err := readTime(text, "")
 	if err != nil {
 		return client.From{}, withHint(status.New(status.CursorInvalid, "%q is neither a cursor nor a time", text),
-			"use the cursor exactly as it was printed, or "+placeForms)
+			"use the cursor exactly as it was printed, or "+positionHelp)
 	}
 	if _, offset := t.Local().Zone(); local && offset != 0 && len(text) > len(time.DateOnly) {
 		fmt.Fprintf(a.stderr, "quire: %s is taken as UTC, since it names no zone\n", text)

@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestTimesAreReadAsTheyAreTyped(t *testing.T) {
+func TestReadTimeAcceptsCommonFormats(t *testing.T) {
 	want := time.Date(2026, 12, 24, 7, 0, 0, 0, time.UTC)
 	for text, local := range map[string]bool{
 		"2026-12-24T07:00:00Z": false, "2026-12-24T08:00:00.000+01:00": false, "2026-12-24 08:00:00 +0100": false,
@@ -36,7 +36,7 @@ func TestTimesAreReadAsTheyAreTyped(t *testing.T) {
 	}
 }
 
-func TestADateWithoutItsYearFirstNeedsItsOrder(t *testing.T) {
+func TestAmbiguousDateRequiresDateOrder(t *testing.T) {
 	for text, order := range map[string]jsonl.DateOrder{
 		"24.12.2026": jsonl.DayFirst, "24/12/2026 00:00": jsonl.DayFirst, "24-12-2026": jsonl.DayFirst, "12/24/2026": jsonl.MonthFirst, "12/24/2026 12:00 AM": jsonl.MonthFirst,
 	} {
@@ -49,7 +49,7 @@ func TestADateWithoutItsYearFirstNeedsItsOrder(t *testing.T) {
 	}
 }
 
-func TestAPlaceIsATimeOrACursorAndNothingInBetween(t *testing.T) {
+func TestPositionMustBeTimeOrCursor(t *testing.T) {
 	var stderr bytes.Buffer
 	a := &app{stderr: &stderr}
 	const cursor = "cgCK5icKvT9JyTUidN_O1DwBAgLIBAAqs3Vt"
@@ -57,18 +57,18 @@ func TestAPlaceIsATimeOrACursorAndNothingInBetween(t *testing.T) {
 		"start": client.Start(), "END": client.End(), cursor: client.Cursor(cursor), " " + cursor + "\n": client.Cursor(cursor),
 		"2026-12-24": client.At(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC)),
 	} {
-		if got, err := a.place(text); err != nil || got.String() != want.String() {
+		if got, err := a.parsePosition(text); err != nil || got.String() != want.String() {
 			t.Errorf("%q: %s, %v", text, got, err)
 		}
 	}
 	for _, text := range []string{"yesterday", "24.12.2026", "nonsense", "", "0"} {
-		_, err := a.place(text)
+		_, err := a.parsePosition(text)
 		if status.CodeOf(err) != status.CursorInvalid || !strings.Contains(err.Error(), "neither a cursor nor a time") {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
 	before := time.Now()
-	ago, err := a.place("90m")
+	ago, err := a.parsePosition("90m")
 	at, _, e := readTime(ago.String(), "")
 	if err != nil || e != nil || at.Before(before.Add(-90*time.Minute)) || at.After(time.Now().Add(-90*time.Minute)) {
 		t.Errorf("90m ago is %s: %v, %v", ago, err, e)

@@ -22,13 +22,13 @@ func (a *app) topicCommand() *cobra.Command {
 	}
 	cmd.AddCommand(
 		a.topicCreateCommand(), a.topicListCommand(),
-		a.completesTopic(a.topicDescribeCommand(), cobra.ShellCompDirectiveNoFileComp),
-		a.completesTopic(a.topicSetCommand(), cobra.ShellCompDirectiveNoFileComp),
-		a.completesTopic(a.topicDeleteCommand(), cobra.ShellCompDirectiveNoFileComp),
-		a.completesTopic(a.topicSplitCommand(), cobra.ShellCompDirectiveNoFileComp),
-		a.completesTopic(a.topicMergeCommand(), cobra.ShellCompDirectiveNoFileComp),
-		a.completesTopic(a.topicReassignCommand(), cobra.ShellCompDirectiveNoFileComp),
-		a.completesTopic(a.topicCompactCommand(), cobra.ShellCompDirectiveNoFileComp),
+		a.withTopicCompletion(a.topicDescribeCommand(), cobra.ShellCompDirectiveNoFileComp),
+		a.withTopicCompletion(a.topicSetCommand(), cobra.ShellCompDirectiveNoFileComp),
+		a.withTopicCompletion(a.topicDeleteCommand(), cobra.ShellCompDirectiveNoFileComp),
+		a.withTopicCompletion(a.topicSplitCommand(), cobra.ShellCompDirectiveNoFileComp),
+		a.withTopicCompletion(a.topicMergeCommand(), cobra.ShellCompDirectiveNoFileComp),
+		a.withTopicCompletion(a.topicReassignCommand(), cobra.ShellCompDirectiveNoFileComp),
+		a.withTopicCompletion(a.topicCompactCommand(), cobra.ShellCompDirectiveNoFileComp),
 	)
 	return cmd
 }
@@ -47,7 +47,7 @@ func needsSubcommand(cmd *cobra.Command, args []string) error {
 }
 
 // maxInitialRanges is the maximum value of `topic create --ranges`.
-const mostRanges = 256
+const maxInitialRanges = 256
 
 func (a *app) topicCreateCommand() *cobra.Command {
 	var topicType string
@@ -81,11 +81,11 @@ func (a *app) topicCreateCommand() *cobra.Command {
 		if keyIndex {
 			cfg.Settings["key-index"] = "true"
 		}
-		if ranges < 1 || ranges > mostRanges {
-			return usage("--ranges=%d is not allowed, allowed: 1 to %d", ranges, mostRanges)
+		if ranges < 1 || ranges > maxInitialRanges {
+			return usage("--ranges=%d is not allowed, allowed: 1 to %d", ranges, maxInitialRanges)
 		}
 		return a.run(func(ctx context.Context, args []string) error {
-			return a.topicAnswer(ctx, "created", func(ctx context.Context, c *client.Client) (client.Topic, error) {
+			return a.runTopicRequest(ctx, "created", func(ctx context.Context, c *client.Client) (client.Topic, error) {
 				t, err := c.CreateTopic(ctx, args[0], cfg)
 				for n := 1; n < ranges && err == nil; n++ {
 					// Each call splits the widest range, which keeps the ranges similar in width.
@@ -108,11 +108,11 @@ func (a *app) topicSetCommand() *cobra.Command {
 		Example: "  quire topic set orders retention-age=168h segment-bytes=67108864",
 		Args:    cobra.MinimumNArgs(2),
 		RunE: a.run(func(ctx context.Context, args []string) error {
-			changes, err := settingsOf(args[1:])
+			changes, err := parseSettings(args[1:])
 			if err != nil {
 				return err
 			}
-			return a.topicAnswer(ctx, "changed", func(ctx context.Context, c *client.Client) (client.Topic, error) {
+			return a.runTopicRequest(ctx, "changed", func(ctx context.Context, c *client.Client) (client.Topic, error) {
 				t, err := c.AlterTopic(ctx, args[0], changes)
 				return t, explainReplicas(err, changes)
 			})
@@ -129,7 +129,7 @@ func explainReplicas(err error, settings map[string]string) error {
 }
 
 // parseSettings parses key=value arguments. A key may use dashes, as in flags, or underscores, as in JSON.
-func settingsOf(args []string) (map[string]string, error) {
+func parseSettings(args []string) (map[string]string, error) {
 	changes := make(map[string]string, len(args))
 	for _, arg := range args {
 		key, value, ok := strings.Cut(arg, "=")
@@ -146,10 +146,10 @@ func settingsOf(args []string) (map[string]string, error) {
 }
 
 // runTopicRequest runs a request that returns a topic, and prints the topic.
-func (a *app) topicAnswer(
+func (a *app) runTopicRequest(
 	ctx context.Context, done string, request func(context.Context, *client.Client) (client.Topic, error),
 ) error {
-	return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+	return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 		t, err := request(ctx, c)
 		if err != nil {
 			return err
@@ -169,7 +169,7 @@ func (a *app) topicDeleteCommand() *cobra.Command {
 		Example: "  quire topic delete orders",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
-			return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				if err := c.DeleteTopic(ctx, args[0]); err != nil {
 					return err
 				}
@@ -223,7 +223,7 @@ func (a *app) listTopics(ctx context.Context, internal bool) (topics []client.To
 	if internal {
 		opts = append(opts, client.Internal())
 	}
-	err = a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+	err = a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 		for t, err := range c.Topics(ctx, opts...) {
 			if err != nil {
 				return err

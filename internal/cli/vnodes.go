@@ -71,7 +71,7 @@ func (a *app) growVnodesCommand() *cobra.Command {
 
 // addVnodes calls add to create vnodes, and then lists all vnodes.
 func (a *app) addVnodes(ctx context.Context, add func(*client.Client, context.Context, int) error, n int) error {
-	if err := a.stay(ctx, func(ctx context.Context, c *client.Client) error { return add(c, ctx, n) }); err != nil {
+	if err := a.runUntilInterrupt(ctx, func(ctx context.Context, c *client.Client) error { return add(c, ctx, n) }); err != nil {
 		return err
 	}
 	return a.health(ctx, a.printVnodes)

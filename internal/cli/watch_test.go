@@ -14,7 +14,7 @@ import (
 )
 
 // A watch that is overtaken by compaction reports a gap and continues with the current values.
-func TestAWatchThatFallsBehindACompactionGoesOn(t *testing.T) {
+func TestWatchResyncsAfterCompactionGap(t *testing.T) {
 	addr := broker(t)
 	c, err := client.Dial(t.Context(), addr)
 	if err != nil {

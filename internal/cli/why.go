@@ -25,11 +25,11 @@ const (
 	causeNoSpace  cause = "disk_full"
 	causeRefused  cause = "refused"
 	// The remaining causes apply to groups and queues.
-	causeNobody  cause = "no_members"
-	causeIdle    cause = "too_many_members"
-	causeHeld    cause = "held_by_consumers"
-	causeDelayed cause = "delayed"
-	causeFull    cause = "too_many_open"
+	causeNoMembers cause = "no_members"
+	causeIdle      cause = "too_many_members"
+	causeHeld      cause = "held_by_consumers"
+	causeDelayed   cause = "delayed"
+	causeFull      cause = "too_many_open"
 )
 
 // reason is the result of `quire why`: a cause, an explanation and a remedy.
@@ -56,7 +56,7 @@ func (a *app) whyCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&from, "from", "start", "where the reader is: "+placeForms)
+	flags.StringVar(&from, "from", "start", "where the reader is: "+positionHelp)
 	key := flags.String("key", "", "the key that the reader asks for")
 	prefix := flags.String("key-prefix", "", "the prefix of the keys that the reader asks for")
 	group := flags.String("group", "", "the group whose members get nothing")
@@ -77,7 +77,7 @@ func (a *app) whyCommand() *cobra.Command {
 			filter = &by
 		}
 		return a.run(func(ctx context.Context, args []string) error {
-			return a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				var r reason
 				var err error
 				switch {
@@ -105,7 +105,7 @@ func (a *app) whyCommand() *cobra.Command {
 				if err == nil && r.Code != "" {
 					// Exit with an error, so that scripts can distinguish an unknown topic from a reader that
 					// has caught up.
-					err = &cliError{err: status.New(r.Code, "%s", r.What), told: true}
+					err = &cliError{err: status.New(r.Code, "%s", r.What), printed: true}
 				}
 				return err
 			})
@@ -124,7 +124,7 @@ func hotKeys(ctx context.Context, c *client.Client, topic string) string {
 	var hot []string
 	for i := range d.Ranges {
 		if r := &d.Ranges[i]; r.HotKey != nil && len(r.Children) == 0 {
-			hot = append(hot, fmt.Sprintf("%s are written to a range, %s", rate(r), hotKey(r)))
+			hot = append(hot, fmt.Sprintf("%s are written to a range, %s", formatRate(r), formatHotKey(r)))
 		}
 	}
 	return strings.Join(hot, "; ")
@@ -132,9 +132,9 @@ func hotKeys(ctx context.Context, c *client.Client, topic string) string {
 
 // whyReader parses the value of --from and calls why. An invalid value is itself reported as the cause.
 func (a *app) whyReader(ctx context.Context, c *client.Client, topic, from string, filter *client.FilterOption) (reason, error) {
-	place, err := a.place(from)
+	place, err := a.parsePosition(from)
 	if coded := (*status.Error)(nil); errors.As(err, &coded) {
-		return reason{Topic: topic, Cause: causeRefused, Code: coded.Code, What: coded.Message, Do: "use " + placeForms}, nil
+		return reason{Topic: topic, Cause: causeRefused, Code: coded.Code, What: coded.Message, Do: "use " + positionHelp}, nil
 	}
 	return why(ctx, c, topic, place, filter)
 }
@@ -144,7 +144,7 @@ func (a *app) whyReader(ctx context.Context, c *client.Client, topic, from strin
 func why(ctx context.Context, c *client.Client, topic string, from client.From, filter *client.FilterOption) (reason, error) {
 	r := reason{Topic: topic}
 	// Check for blocked ranges first, because a fetch from one could hang until the timeout.
-	if is, err := blocked(ctx, c, &r); is || err != nil {
+	if is, err := diagnoseBlocked(ctx, c, &r); is || err != nil {
 		return r, err
 	}
 	next, err := c.Fetch(ctx, topic, from, client.MaxRecords(1), client.MaxBytes(1))
@@ -164,14 +164,14 @@ func why(ctx context.Context, c *client.Client, topic string, from client.From, 
 		}
 		return r, nil
 	case len(next.Records) == 0:
-		return atEnd(ctx, c, r)
+		return diagnoseAtEnd(ctx, c, r)
 	case filter == nil:
 		r.Cause = causeNothing
 		r.What = fmt.Sprintf("the next record was appended at %s and waits to be read", jsonTime(next.Records[0].AppendTime))
 		r.Do = "look at the reader: it does not ask, its window is shut, or it waits for something else"
 		return r, nil
 	}
-	return filtered(ctx, c, r, from, *filter)
+	return diagnoseFilter(ctx, c, r, from, *filter)
 }
 
 // isCause reports whether an error code explains why a reader receives no records.
@@ -194,7 +194,7 @@ func visibleStatus(ctx context.Context, c *client.Client) (client.ClusterStatus,
 
 // diagnoseBlocked reports whether ranges of the topic have lost their quorum, and if so fills in r. Such ranges
 // accept no writes, and their end offset is unknown.
-func blocked(ctx context.Context, c *client.Client, r *reason) (bool, error) {
+func diagnoseBlocked(ctx context.Context, c *client.Client, r *reason) (bool, error) {
 	s, err := visibleStatus(ctx, c)
 	for _, h := range s.Unhealthy {
 		if h.Topic == r.Topic && h.Blocked > 0 && len(fullDisks(&s)) == 0 {
@@ -208,14 +208,14 @@ func blocked(ctx context.Context, c *client.Client, r *reason) (bool, error) {
 }
 
 // diagnoseAtEnd explains an empty fetch: disks are full, the topic is empty, or the reader has caught up.
-func atEnd(ctx context.Context, c *client.Client, r reason) (reason, error) {
+func diagnoseAtEnd(ctx context.Context, c *client.Client, r reason) (reason, error) {
 	s, err := visibleStatus(ctx, c)
 	if err != nil {
 		return r, err
 	}
 	if full := fullDisks(&s); len(full) > 0 {
 		r.Cause = causeNoSpace
-		r.What = "everything was read, and writers may be refused: the disks of these nodes have no room" + listed(": ", full)
+		r.What = "everything was read, and writers may be refused: the disks of these nodes have no room" + prefixedList(": ", full)
 		r.Do = "free space on them, or lower retention; writers then go on by themselves"
 		return r, nil
 	}
@@ -240,7 +240,7 @@ func atEnd(ctx context.Context, c *client.Client, r reason) (reason, error) {
 }
 
 // diagnoseFilter checks whether any of the remaining records matches the filter.
-func filtered(
+func diagnoseFilter(
 	ctx context.Context, c *client.Client, r reason, from client.From, filter client.FilterOption,
 ) (reason, error) {
 	rest, err := c.Read(ctx, r.Topic, from, filter)

@@ -11,7 +11,7 @@ import (
 )
 
 // why reports a gap for a reader whose next records were removed by retention.
-func TestWhyTellsOfAGap(t *testing.T) {
+func TestWhyReportsGap(t *testing.T) {
 	b, err := quire.Open(t.TempDir())
 	if err != nil {
 		t.Fatal(err)

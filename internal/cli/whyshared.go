@@ -12,11 +12,11 @@ import (
 // whyGroup returns the first cause that explains why members of a group receive no records.
 func whyGroup(ctx context.Context, c *client.Client, topic, group string) (reason, error) {
 	r := reason{Topic: topic}
-	if is, err := blocked(ctx, c, &r); is || err != nil {
+	if is, err := diagnoseBlocked(ctx, c, &r); is || err != nil {
 		return r, err
 	}
 	info, err := c.DescribeGroup(ctx, topic, group)
-	if refused(&r, err) {
+	if diagnoseRejection(&r, err) {
 		return r, nil
 	}
 	idle := 0
@@ -29,7 +29,7 @@ func whyGroup(ctx context.Context, c *client.Client, topic, group string) (reaso
 	case err != nil:
 		return r, err
 	case len(info.Members) == 0:
-		r.Cause, r.What = causeNobody, fmt.Sprintf("the group has no members, and %d records to read", info.Lag.Records)
+		r.Cause, r.What = causeNoMembers, fmt.Sprintf("the group has no members, and %d records to read", info.Lag.Records)
 		r.Do = "start some with `quire consume " + topic + " --group " + group + " --follow`"
 	case info.Lag.Records == 0:
 		r.Cause, r.What = causeAtEnd, "the group has read all that is there"
@@ -49,11 +49,11 @@ func whyGroup(ctx context.Context, c *client.Client, topic, group string) (reaso
 // whyQueue returns the first cause that explains why consumers of a queue receive no records.
 func whyQueue(ctx context.Context, c *client.Client, topic, queue string) (reason, error) {
 	r := reason{Topic: topic}
-	if is, err := blocked(ctx, c, &r); is || err != nil {
+	if is, err := diagnoseBlocked(ctx, c, &r); is || err != nil {
 		return r, err
 	}
 	info, err := c.Queue(topic, queue).Describe(ctx)
-	if refused(&r, err) {
+	if diagnoseRejection(&r, err) {
 		return r, nil
 	}
 	switch {
@@ -87,7 +87,7 @@ func whyQueue(ctx context.Context, c *client.Client, topic, queue string) (reaso
 }
 
 // diagnoseRejection reports whether err is itself the cause, and if so fills in r.
-func refused(r *reason, err error) bool {
+func diagnoseRejection(r *reason, err error) bool {
 	var coded *status.Error
 	if !errors.As(err, &coded) || !isCause(coded.Code) && coded.Code != status.WrongTopicType && coded.Code != status.ReaderNotFound {
 		return false

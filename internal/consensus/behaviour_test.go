@@ -15,14 +15,14 @@ import (
 )
 
 // singleVoter returns a host that leads a group with one voter.
-func alone(t *testing.T, cfg Config) *Host {
+func singleVoter(t *testing.T, cfg Config) *Host {
 	t.Helper()
 	cfg.Store, cfg.Random = ident.StoreID{1}, rand.NewPCG(1, 2)
 	h, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := h.Found(1, []ident.StoreID{cfg.Store}); err != nil {
+	if err := h.Bootstrap(1, []ident.StoreID{cfg.Store}); err != nil {
 		t.Fatal(err)
 	}
 	if err := h.Campaign(1); err != nil {
@@ -50,8 +50,8 @@ func drain(t *testing.T, h *Host) (all []Ready) {
 	return all
 }
 
-func TestNothingIsDecidedBeforeItIsStored(t *testing.T) {
-	h := alone(t, Config{})
+func TestProposalIsDecidedOnlyAfterStored(t *testing.T) {
+	h := singleVoter(t, Config{})
 	if err := h.Propose(1, Token{1}, []byte("a")); err != nil {
 		t.Fatal(err)
 	}
@@ -70,8 +70,8 @@ func TestNothingIsDecidedBeforeItIsStored(t *testing.T) {
 
 // If a crash could lose the commit of a membership change, a former sole voter would restart as the sole voter,
 // independently of the members it had added.
-func TestAChangeOfMembersWaitsUntilItIsDurableThatItIsCommitted(t *testing.T) {
-	h := alone(t, Config{})
+func TestMembershipChangeWaitsForDurableCommit(t *testing.T) {
+	h := singleVoter(t, Config{})
 	if err := h.ChangeMembers(1, Token{1}, Change{Learners: []ident.StoreID{{2}}}); err != nil {
 		t.Fatal(err)
 	}
@@ -107,8 +107,8 @@ func TestAChangeOfMembersWaitsUntilItIsDurableThatItIsCommitted(t *testing.T) {
 	}
 }
 
-func TestATokenInFlightIsProposedOnce(t *testing.T) {
-	h := alone(t, Config{})
+func TestTokenInFlightIsProposedOnce(t *testing.T) {
+	h := singleVoter(t, Config{})
 	for range 3 {
 		if err := h.Propose(1, Token{1}, []byte("a")); err != nil {
 			t.Fatal(err)
@@ -127,7 +127,7 @@ func TestATokenInFlightIsProposedOnce(t *testing.T) {
 }
 
 func TestLimitsAreErrors(t *testing.T) {
-	h := alone(t, Config{MaxGroups: 2, MaxMembers: 2, MaxProposalBytes: 10, MaxInflight: 2, MaxReads: 1, MaxSnapshotBytes: 5})
+	h := singleVoter(t, Config{MaxGroups: 2, MaxMembers: 2, MaxProposalBytes: 10, MaxInflight: 2, MaxReads: 1, MaxSnapshotBytes: 5})
 	for name, c := range map[string]struct {
 		err  error
 		code status.Code
@@ -141,7 +141,7 @@ func TestLimitsAreErrors(t *testing.T) {
 			h.Propose(1, Token{1}, nil), h.Propose(1, Token{2}, nil), h.Propose(1, Token{3}, nil)), status.Overloaded},
 		"reads":   {errors.Join(h.ReadIndex(1, 1), h.ReadIndex(1, 2)), status.Overloaded},
 		"groups":  {errors.Join(h.Join(2, 5), h.Join(3, 5)), status.LimitReached},
-		"founder": {h.Found(4, []ident.StoreID{{9}}), status.InvalidArgument},
+		"founder": {h.Bootstrap(4, []ident.StoreID{{9}}), status.InvalidArgument},
 	} {
 		if got := status.CodeOf(c.err); got != c.code {
 			t.Errorf("%s: %v, want %s", name, c.err, c.code)
@@ -149,12 +149,12 @@ func TestLimitsAreErrors(t *testing.T) {
 	}
 }
 
-func TestWhoDoesNotLeadSaysSo(t *testing.T) {
+func TestFollowerReturnsNotLeaderError(t *testing.T) {
 	h, err := New(Config{Store: ident.StoreID{1}, Random: rand.NewPCG(1, 2)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := h.Found(1, []ident.StoreID{{1}, {2}, {3}}); err != nil {
+	if err := h.Bootstrap(1, []ident.StoreID{{1}, {2}, {3}}); err != nil {
 		t.Fatal(err)
 	}
 	var not *NotLeaderError
@@ -164,7 +164,7 @@ func TestWhoDoesNotLeadSaysSo(t *testing.T) {
 }
 
 func TestRemoveEndsProposalsAndReads(t *testing.T) {
-	h := alone(t, Config{})
+	h := singleVoter(t, Config{})
 	if err := errors.Join(h.Propose(1, Token{1}, nil), h.ReadIndex(1, 7), h.Remove(1)); err != nil {
 		t.Fatal(err)
 	}
@@ -175,8 +175,8 @@ func TestRemoveEndsProposalsAndReads(t *testing.T) {
 }
 
 // After a restart, a sole voter's commit index may be below writes that it acknowledged.
-func TestAReadAfterARestartSeesWhatWasAcknowledged(t *testing.T) {
-	h := alone(t, Config{})
+func TestReadAfterRestartSeesAcknowledgedWrites(t *testing.T) {
+	h := singleVoter(t, Config{})
 	if err := h.Propose(1, Token{1}, []byte("a")); err != nil {
 		t.Fatal(err)
 	}
@@ -225,7 +225,7 @@ func TestAReadAfterARestartSeesWhatWasAcknowledged(t *testing.T) {
 
 // A leader's removal commits and leaves one voter. The removed leader keeps leading until the transfer, but the
 // remaining voter can elect itself at any time and commit entries that the old leader does not see.
-func TestARemovedLeaderAnswersNoRead(t *testing.T) {
+func TestRemovedLeaderServesNoReads(t *testing.T) {
 	a, b := pair(t)
 	proposeRemoval(t, a.groups[1], ident.StoreID{1})
 	for range 20 {
@@ -251,7 +251,7 @@ func TestARemovedLeaderAnswersNoRead(t *testing.T) {
 
 // A removed leader cannot be re-elected, and may be the only member that knows of its removal. So it must
 // transfer leadership first.
-func TestALeaderHandsOverBeforeItLeaves(t *testing.T) {
+func TestLeaderTransfersBeforeRemoval(t *testing.T) {
 	a, b := pair(t)
 	leave := Change{Remove: []ident.StoreID{{1}}}
 	if err := a.ChangeMembers(1, Token{2}, leave); status.CodeOf(err) != status.ConditionFailed {
@@ -270,7 +270,7 @@ func TestALeaderHandsOverBeforeItLeaves(t *testing.T) {
 // pair returns the hosts of a group with two voters, led by a.
 func pair(t *testing.T) (a, b *Host) {
 	t.Helper()
-	a = alone(t, Config{})
+	a = singleVoter(t, Config{})
 	b, err := New(Config{Store: ident.StoreID{2}, Random: rand.NewPCG(5, 2)})
 	if err != nil {
 		t.Fatal(err)
@@ -289,7 +289,7 @@ func exchange(t *testing.T, a, b *Host, rounds int) {
 		a.Tick()
 		for _, way := range [][2]*Host{{a, b}, {b, a}} {
 			for _, r := range drain(t, way[0]) {
-				for _, s := range r.Strangers {
+				for _, s := range r.UnknownPeers {
 					if err := way[0].Join(s.Group, s.Self); err != nil {
 						t.Fatal(err)
 					}
@@ -317,7 +317,7 @@ func proposeRemoval(t *testing.T, g *group, store ident.StoreID) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cc.Context = encodeRows(Token{2}, rows)
+	cc.Context = encodeAddedMembers(Token{2}, rows)
 	data, err := cc.Marshal()
 	if err != nil {
 		t.Fatal(err)
@@ -327,7 +327,7 @@ func proposeRemoval(t *testing.T, g *group, store ident.StoreID) {
 	}
 }
 
-func TestTheSameSeedGivesTheSameRun(t *testing.T) {
+func TestSimulationIsDeterministic(t *testing.T) {
 	history := func() string {
 		s := newSim(5)
 		for range 3000 {
@@ -344,14 +344,14 @@ func TestTheSameSeedGivesTheSameRun(t *testing.T) {
 	}
 }
 
-func TestLogEntriesAreReadAsTheyWereWritten(t *testing.T) {
+func TestAddedMembersRoundTrip(t *testing.T) {
 	rows := []Member{{ID: 1, Store: ident.StoreID{1}}, {ID: 1 << 40, Store: ident.StoreID{15: 9}}}
-	token, got, err := decodeRows(encodeRows(Token{3}, rows))
+	token, got, err := decodeAddedMembers(encodeAddedMembers(Token{3}, rows))
 	if err != nil || token != (Token{3}) || !reflect.DeepEqual(got, rows) {
 		t.Fatal(token, got, err)
 	}
-	for _, bad := range [][]byte{{1}, {2, 16: 0}, append(encodeRows(Token{}, rows), 0)} {
-		if _, _, err := decodeRows(bad); err == nil {
+	for _, bad := range [][]byte{{1}, {2, 16: 0}, append(encodeAddedMembers(Token{}, rows), 0)} {
+		if _, _, err := decodeAddedMembers(bad); err == nil {
 			t.Errorf("%v is read", bad)
 		}
 	}
@@ -364,7 +364,7 @@ func follower(t *testing.T, seed uint64) *Host {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := h.Found(1, []ident.StoreID{{1}, {2}, {3}}); err != nil {
+	if err := h.Bootstrap(1, []ident.StoreID{{1}, {2}, {3}}); err != nil {
 		t.Fatal(err)
 	}
 	drain(t, h)
@@ -372,7 +372,7 @@ func follower(t *testing.T, seed uint64) *Host {
 }
 
 // Later responses in this term rely on it being durable, without a write of their own.
-func TestANewTermIsSynced(t *testing.T) {
+func TestNewTermIsSynced(t *testing.T) {
 	h := follower(t, 1)
 	m := Message{From: ident.StoreID{2}, To: ident.StoreID{1}, Heartbeats: []Heartbeat{{Group: 1, From: 2, To: 1, Term: 5}}}
 	if err := h.Step(m); err != nil {
@@ -383,7 +383,7 @@ func TestANewTermIsSynced(t *testing.T) {
 	}
 }
 
-func TestMessagesForAnotherPeerAreNotTaken(t *testing.T) {
+func TestMessagesForOtherPeerAreDropped(t *testing.T) {
 	h, err := New(Config{Store: ident.StoreID{1}, Random: rand.NewPCG(1, 2)})
 	if err != nil {
 		t.Fatal(err)
@@ -397,7 +397,7 @@ func TestMessagesForAnotherPeerAreNotTaken(t *testing.T) {
 		if err := h.Step(m); err != nil {
 			t.Fatal(err)
 		}
-		if r := h.Ready(); len(r.Persist) > 0 || len(r.Messages) > 0 || len(r.Strangers) != strangers {
+		if r := h.Ready(); len(r.Persist) > 0 || len(r.Messages) > 0 || len(r.UnknownPeers) != strangers {
 			t.Errorf("for %d: %+v", to, r)
 		}
 	}
@@ -410,7 +410,7 @@ func TestMessagesForAnotherPeerAreNotTaken(t *testing.T) {
 }
 
 // A removed member may still send reads to its last known leader.
-func TestAFollowerPassesNoReadsOn(t *testing.T) {
+func TestFollowerDoesNotForwardReads(t *testing.T) {
 	h := follower(t, 3)
 	say := func(from byte, m raftpb.Message) []Ready {
 		m.From, m.To = uint64(from), 1
@@ -430,7 +430,7 @@ func TestAFollowerPassesNoReadsOn(t *testing.T) {
 	}
 }
 
-func TestContextsOfReadsAreNeverUsedTwice(t *testing.T) {
+func TestReadContextsAreUnique(t *testing.T) {
 	seen := map[string]bool{}
 	for life := range uint64(3) {
 		h := follower(t, life)
@@ -457,7 +457,7 @@ func TestContextsOfReadsAreNeverUsedTwice(t *testing.T) {
 }
 
 // Until the snapshot is stored, the log still has an entry of another term at that index.
-func TestASnapshotOnItsWayToTheDiskIsWhatTheHostSpeaksOf(t *testing.T) {
+func TestMetaReflectsUnstoredSnapshot(t *testing.T) {
 	h := follower(t, 1)
 	app := raftpb.Message{Type: raftpb.MsgApp, From: 2, To: 1, Term: 2, Index: 1, LogTerm: 1, Entries: []raftpb.Entry{
 		{Index: 2, Term: 2}, {Index: 3, Term: 2}, {Index: 4, Term: 2},
@@ -503,7 +503,7 @@ func TestASnapshotOnItsWayToTheDiskIsWhatTheHostSpeaksOf(t *testing.T) {
 }
 
 // A receiver would discard a snapshot from before it became a member.
-func TestASnapshotFromBeforeAChangeOfMembersIsNotSent(t *testing.T) {
+func TestSnapshotOlderThanMembershipIsNotSent(t *testing.T) {
 	l := &entryLog{minimum: 7, snapshot: &Snapshot{Meta: Meta{Index: 6, Term: 1}}}
 	if _, err := l.Snapshot(); err == nil || !l.wanted {
 		t.Fatal("it is sent")

@@ -100,7 +100,7 @@ type Config struct {
 // DefaultMaxSnapshotBytes is the default of Config.MaxSnapshotBytes.
 const DefaultMaxSnapshotBytes = 256 << 20
 
-func (c *Config) fill() error {
+func (c *Config) applyDefaults() error {
 	for _, d := range []struct {
 		name  string
 		value *int

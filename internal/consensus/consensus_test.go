@@ -36,7 +36,7 @@ func run(seed uint64, steps int) (c counts, err error) {
 	return s.counts, err
 }
 
-func TestManyGroupsKeepTheirPromisesUnderFaults(t *testing.T) {
+func TestManyGroupsKeepInvariantsUnderFaults(t *testing.T) {
 	first, last := uint64(1), uint64(seeds)
 	if env := os.Getenv(seedVariable); env != "" {
 		n, err := strconv.ParseUint(env, 10, 64)

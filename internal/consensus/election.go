@@ -16,21 +16,21 @@ func (g *group) tick() {
 		g.rn.Tick()
 		g.observe()
 		g.leaveJoint()
-		g.handOver()
+		g.transferIfRemoved()
 		return
 	}
 	// TickQuiesced only advances the clock with which a follower checks its leader's lease. It is deprecated,
 	// but it is the only way to do that without triggering an election on an unseeded timeout.
 	g.rn.TickQuiesced()
-	g.hurry()
+	g.campaignAfterFork()
 	if g.elapsed++; g.elapsed >= g.timeout {
-		g.rest()
+		g.resetElectionTimer()
 		g.campaign()
 	}
 }
 
 // resetElectionTimer restarts the election timer with a new random timeout.
-func (g *group) rest() {
+func (g *group) resetElectionTimer() {
 	g.elapsed = 0
 	g.timeout = g.h.cfg.ElectionTicks + int(g.h.cfg.Random.Uint64()%uint64(g.h.cfg.ElectionTicks))
 }
@@ -62,14 +62,14 @@ func (g *group) leaveJoint() {
 // before its removal committed. It keeps leading until the transfer succeeds. If it simply stepped down, it
 // might be the only member that knows the change is committed. The others would still use the old membership,
 // and might be unable to elect a leader without it.
-func (g *group) handOver() {
+func (g *group) transferIfRemoved() {
 	if g.leading() && !g.membership().Voter(g.self) && !g.membership().Joint() {
-		g.yield()
+		g.transferToBestVoter()
 	}
 }
 
 // transferToBestVoter transfers leadership to the recently active voter with the longest log, if there is one.
-func (g *group) yield() {
+func (g *group) transferToBestVoter() {
 	if g.seen.LeadTransferee != 0 {
 		return
 	}
@@ -99,17 +99,17 @@ func (h *Host) Campaign(id GroupID) error {
 // TransferToBestVoter transfers leadership from this host to the recently active voter with the longest log.
 // The caller should repeat it until the leader changes, because there may be no such voter yet or the message
 // may be lost.
-func (h *Host) HandOver(id GroupID) error {
+func (h *Host) TransferToBestVoter(id GroupID) error {
 	g, err := h.leadingGroup(id)
 	if err == nil {
-		g.yield()
+		g.transferToBestVoter()
 	}
 	return err
 }
 
 // TransferIfCaughtUp transfers leadership to a voter if it is recently active and has all committed entries,
 // and otherwise does nothing. Proposals are rejected during the transfer.
-func (h *Host) Prefer(id GroupID, store ident.StoreID) error {
+func (h *Host) TransferIfCaughtUp(id GroupID, store ident.StoreID) error {
 	g, err := h.leadingGroup(id)
 	if err != nil {
 		return err

@@ -6,7 +6,7 @@ import (
 )
 
 // initialIndex is the index of a new group's initial state. Its first entry has the next index.
-const beginning = 1
+const initialIndex = 1
 
 // Fork creates a group from its parent. Every member of the parent calls it when it applies the parent's log
 // entry at index entry, and derives the new state machine from the parent's. The new group has the parent's
@@ -22,12 +22,12 @@ func (h *Host) Fork(id GroupID, entry uint64) (s State, forked bool, err error) 
 	if err != nil {
 		return s, false, err
 	}
-	if entry <= parent.snapped.Index {
+	if entry <= parent.lastSnapshot.Index {
 		return s, false, nil // a snapshot has superseded the entry, so the group already exists on other members
 	}
 	s = State{
-		Self: parent.self, Meta: Meta{Index: beginning, Term: 1, Membership: parent.membership()},
-		Hard: raftpb.HardState{Term: 1, Commit: beginning}, Forked: true,
+		Self: parent.self, Meta: Meta{Index: initialIndex, Term: 1, Membership: parent.membership()},
+		Hard: raftpb.HardState{Term: 1, Commit: initialIndex}, Forked: true,
 	}
 	if g := h.groups[id]; g != nil {
 		if g.self != s.Self || g.seen.Commit > 0 {
@@ -44,7 +44,7 @@ func (h *Host) Fork(id GroupID, entry uint64) (s State, forked bool, err error) 
 		return s, false, err
 	}
 	if parent.leading() {
-		g.eager = h.cfg.ElectionTicks
+		g.eagerTicks = h.cfg.ElectionTicks
 		g.campaign()
 	}
 	return s, true, nil
@@ -52,11 +52,11 @@ func (h *Host) Fork(id GroupID, entry uint64) (s State, forked bool, err error) 
 
 // campaignAfterFork makes the parent's leader campaign on every tick until the forked group's first election
 // starts. The other members fork slightly later and may have missed its first request.
-func (g *group) hurry() {
-	if g.eager == 0 {
+func (g *group) campaignAfterFork() {
+	if g.eagerTicks == 0 {
 		return
 	}
-	if g.eager--; g.seen.Term == 1 && g.seen.Lead == raft.None {
+	if g.eagerTicks--; g.seen.Term == 1 && g.seen.Lead == raft.None {
 		g.campaign()
 	}
 }
@@ -64,9 +64,9 @@ func (g *group) hurry() {
 // withholdsSnapshot reports whether the group must not send snapshots, because a group forked from it has not
 // committed anything yet. A member that installs the snapshot skips the fork, which could leave the child's
 // initial state on only a minority (C3).
-func (g *group) withholds() bool {
+func (g *group) withholdsSnapshot() bool {
 	for _, id := range g.h.order {
-		if g.h.cfg.Parent(id) == g.id && g.h.groups[id].seen.Commit == beginning {
+		if g.h.cfg.Parent(id) == g.id && g.h.groups[id].seen.Commit == initialIndex {
 			return true
 		}
 	}

@@ -18,8 +18,8 @@ func fork(t *testing.T, h *Host) (State, bool) {
 	return s, forked
 }
 
-func TestAGroupIsForkedOnce(t *testing.T) {
-	h := alone(t, Config{})
+func TestGroupIsForkedOnce(t *testing.T) {
+	h := singleVoter(t, Config{})
 	if _, forked := fork(t, h); !forked {
 		t.Fatal("it is not forked")
 	}
@@ -31,7 +31,7 @@ func TestAGroupIsForkedOnce(t *testing.T) {
 	}
 }
 
-func TestWhoJoinedBeforeItForksKeepsItsVote(t *testing.T) {
+func TestForkAfterJoinKeepsVote(t *testing.T) {
 	a, b := pair(t)
 	first, _ := fork(t, a)
 	for b.groups[2] == nil || b.groups[2].seen.Vote == 0 {
@@ -42,7 +42,7 @@ func TestWhoJoinedBeforeItForksKeepsItsVote(t *testing.T) {
 	}
 }
 
-func TestNoSnapshotPassesOverAForkThatAMinorityHas(t *testing.T) {
+func TestSnapshotIsWithheldUntilForkCommits(t *testing.T) {
 	a, b := pair(t)
 	fork(t, a)
 	offered := func() bool {
@@ -61,8 +61,8 @@ func TestNoSnapshotPassesOverAForkThatAMinorityHas(t *testing.T) {
 	}
 }
 
-func TestAGroupHasRoomForAllNodesOfACluster(t *testing.T) {
-	h := alone(t, Config{})
+func TestGroupSupportsThousandMembers(t *testing.T) {
+	h := singleVoter(t, Config{})
 	var change Change
 	for i := range 999 {
 		change.Learners = append(change.Learners, ident.StoreID{2, byte(i), byte(i >> 8)})

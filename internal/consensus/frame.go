@@ -49,11 +49,11 @@ func EncodeMessage(m Message) []byte {
 	for i := range m.Acks {
 		b = m.Acks[i].encode(b)
 	}
-	return sealed(b)
+	return appendChecksum(b)
 }
 
 // appendChecksum appends the checksum of b to b.
-func sealed(b []byte) []byte { return binary.LittleEndian.AppendUint64(b, xxh3.Hash(b)) }
+func appendChecksum(b []byte) []byte { return binary.LittleEndian.AppendUint64(b, xxh3.Hash(b)) }
 
 // DecodeMessage decodes a frame written by EncodeMessage. For any other input it returns a *status.Error with
 // code protocol_violation, or version_unsupported for a newer version. Entries and contexts are copied, but
@@ -149,7 +149,7 @@ func (h *Heartbeat) encode(b []byte) []byte {
 	b = appendPeers(b, h.Group, h.From, h.To)
 	b = binary.AppendUvarint(b, h.Term)
 	b = binary.AppendUvarint(b, h.Commit)
-	b = appendFlag(b, h.Answer)
+	b = appendFlag(b, h.Response)
 	b = binary.AppendUvarint(b, uint64(len(h.Context)))
 	return append(b, h.Context...)
 }
@@ -157,7 +157,7 @@ func (h *Heartbeat) encode(b []byte) []byte {
 func (d *frameDecoder) heartbeat() (h Heartbeat) {
 	h.Group, h.From, h.To = d.peers()
 	h.Term, h.Commit = d.Uvarint(), d.Uvarint()
-	h.Answer = d.flag()
+	h.Response = d.flag()
 	h.Context = bytes.Clone(d.Take(d.Uvarint()))
 	if len(h.Context) == 0 {
 		h.Context = nil

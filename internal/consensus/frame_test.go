@@ -28,7 +28,7 @@ func messages() (names []string, all []Message) {
 	add("empty", Message{})
 	add("heartbeats", Message{Heartbeats: []Heartbeat{
 		{Group: 1, From: 1, To: 2, Term: 3, Commit: 1 << 40},
-		{Group: 1 << 63, From: 1 << 62, To: 2, Term: 3, Commit: 4, Answer: true, Context: []byte("context")},
+		{Group: 1 << 63, From: 1 << 62, To: 2, Term: 3, Commit: 4, Response: true, Context: []byte("context")},
 	}})
 	add("append", Message{Raft: []GroupMessage{{Group: 7, Message: raftpb.Message{
 		Type: raftpb.MsgApp, From: 1, To: 2, Term: 5, LogTerm: 3, Index: 8, Commit: 7,
@@ -87,7 +87,7 @@ func TestGoldenFrames(t *testing.T) {
 }
 
 // A frame that is modified or truncated at any byte is rejected with a status code.
-func TestADamagedFrameIsRefused(t *testing.T) {
+func TestDamagedFrameIsRejected(t *testing.T) {
 	names, all := messages()
 	for i, m := range all {
 		b := EncodeMessage(m)
@@ -106,7 +106,7 @@ func TestADamagedFrameIsRefused(t *testing.T) {
 }
 
 // Memberships that would make raft panic are rejected during decoding.
-func TestMembersThatNoGroupHasAreRefused(t *testing.T) {
+func TestInvalidMembershipIsRejected(t *testing.T) {
 	a, b, c := Member{1, ident.StoreID{1}}, Member{2, ident.StoreID{2}}, Member{3, ident.StoreID{3}}
 	voters := func(ids ...uint64) raftpb.ConfState { return raftpb.ConfState{Voters: ids} }
 	for name, m := range map[string]Membership{
@@ -144,7 +144,7 @@ func FuzzDecodeMessage(f *testing.F) {
 		f.Add(b[:len(b)-frameTail])
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		b := sealed(body)
+		b := appendChecksum(body)
 		m, err := DecodeMessage(b)
 		if err != nil {
 			if code := status.CodeOf(err); code != status.ProtocolViolation && code != status.VersionMismatch {

@@ -23,43 +23,43 @@ type group struct {
 	roleChanged bool
 	elapsed     int // ticks since the last contact with a leader
 	timeout     int // value of elapsed at which to campaign
-	eager       int // remaining ticks for campaignAfterFork
+	eagerTicks  int // remaining ticks for campaignAfterFork
 	jointTicks  int // ticks spent as an idle leader in a joint configuration
 
 	// unwritten is set until a forked group's initial state has been queued for the disk, and unstored until it
 	// is durable.
 	unwritten, unstored bool
 
-	handed  uint64 // last index delivered in Ready.Committed or by a snapshot
-	applied uint64
-	snapped Meta // the state at which the group started here, or its last received snapshot
+	delivered    uint64 // last index delivered in Ready.Committed or by a snapshot
+	applied      uint64
+	lastSnapshot Meta // the state at which the group started here, or its last received snapshot
 	// lastHardState is the hard state most recently queued for the disk.
-	promised raftpb.HardState
+	lastHardState raftpb.HardState
 	// durableCommit is a commit index that is known to be synced, and syncingCommit is one whose sync is in
 	// flight. waiting holds the committed entries that have not been delivered yet; see commit.
-	firm, firming uint64
-	waiting       []raftpb.Message
+	durableCommit, syncingCommit uint64
+	waiting                      []raftpb.Message
 	// applying holds the entries that were delivered but are not applied yet.
-	applying []applying
+	applying []applyBatch
 	// history lists the memberships by starting index, as far back as a Meta can be requested. The last element
 	// is the current membership.
 	history []configAt
 	// unknownSenders holds peers that sent messages but are not in the membership. A joining member has no
 	// other way to address its leader.
-	guests []Member
+	unknownSenders []Member
 
 	inflight      []proposal // in index order
 	inflightBytes int
 	tokens        map[Token]bool
 	reads         []read // in ascending order of number
 	transfers     []*transfer
-	assembly      *assembly
+	incoming      *incomingSnapshot
 	received      *Snapshot // the snapshot that raft is currently restoring
 	wantedAge     int       // ticks since a snapshot was requested from the driver
 	offerAge      int       // ticks for which the offered snapshot has been unused
 }
 
-type applying struct {
+type applyBatch struct {
 	last      uint64
 	changes   []raftpb.Entry
 	responses []raftpb.Message
@@ -71,7 +71,7 @@ type configAt struct {
 }
 
 // maxUnknownSenders limits group.unknownSenders. The oldest is evicted first.
-const maxGuests = 16
+const maxUnknownSenders = 16
 
 func compareGroups(a, b GroupID) int { return cmp.Compare(a, b) }
 
@@ -89,7 +89,7 @@ func (g *group) storeOf(id PeerID) (ident.StoreID, bool) {
 	if s, ok := g.membership().StoreOf(id); ok {
 		return s, true
 	}
-	for _, m := range g.guests {
+	for _, m := range g.unknownSenders {
 		if m.ID == id {
 			return m.Store, true
 		}
@@ -99,14 +99,14 @@ func (g *group) storeOf(id PeerID) (ident.StoreID, bool) {
 
 // checkSender reports whether peer id may belong to store. For an unknown peer it records the mapping and
 // returns true.
-func (g *group) correspond(id PeerID, store ident.StoreID) bool {
+func (g *group) checkSender(id PeerID, store ident.StoreID) bool {
 	if s, ok := g.storeOf(id); ok {
 		return s == store
 	}
-	if len(g.guests) == maxGuests {
-		g.guests = g.guests[1:]
+	if len(g.unknownSenders) == maxUnknownSenders {
+		g.unknownSenders = g.unknownSenders[1:]
 	}
-	g.guests = append(slices.Clip(g.guests), Member{ID: id, Store: store})
+	g.unknownSenders = append(slices.Clip(g.unknownSenders), Member{ID: id, Store: store})
 	return true
 }
 
@@ -120,7 +120,7 @@ func (g *group) step(m raftpb.Message) {
 		// Only a leader may handle this. A follower would forward it under the requester's peer ID, and the
 		// leader would then map that peer to the follower's store. On receiving that peer's messages, the store
 		// would take itself for that peer and forget its own votes.
-		if len(m.Entries) != 1 || !g.leading() || !g.settled() {
+		if len(m.Entries) != 1 || !g.leading() || !g.canServeReads() {
 			return
 		}
 	default:
@@ -147,11 +147,11 @@ func (g *group) input(m raftpb.Message) {
 
 // observe reacts to changes in raft's status since the last input.
 func (g *group) observe() {
-	g.h.touch(g)
+	g.h.markDirty(g)
 	was, is := g.seen, g.rn.BasicStatus()
 	g.seen = is
 	if was.Term != is.Term || was.RaftState != is.RaftState {
-		g.rest()
+		g.resetElectionTimer()
 	}
 	if was.Vote != is.Vote {
 		g.elapsed = 0
@@ -160,12 +160,12 @@ func (g *group) observe() {
 		g.roleChanged = true
 	}
 	if was.RaftState == raft.StateLeader && (is.RaftState != raft.StateLeader || was.Term != is.Term) {
-		g.lost()
+		g.clearLeaderState()
 	}
 }
 
 // clearLeaderState completes the proposals in flight as Unknown and cancels snapshot transfers.
-func (g *group) lost() {
+func (g *group) clearLeaderState() {
 	for _, p := range g.inflight {
 		g.outcome(p, Unknown, 0)
 	}
@@ -177,7 +177,7 @@ func (g *group) lost() {
 }
 
 // drainReady moves raft's pending output into the host's next Ready.
-func (g *group) pump() {
+func (g *group) drainReady() {
 	next := &g.h.next
 	for g.rn.HasReady() {
 		rd := g.rn.Ready()
@@ -198,7 +198,7 @@ func (g *group) pump() {
 		}
 	}
 	g.answerReads()
-	if g.asks() {
+	if g.needsSnapshotRequest() {
 		g.wantedAge = 1
 		next.SnapshotsWanted = append(next.SnapshotsWanted, g.id)
 	}
@@ -212,7 +212,9 @@ func (g *group) pump() {
 }
 
 // needsSnapshotRequest reports whether the driver still has to be asked for a snapshot.
-func (g *group) asks() bool { return g.log.wanted && g.wantedAge == 0 && !g.withholds() }
+func (g *group) needsSnapshotRequest() bool {
+	return g.log.wanted && g.wantedAge == 0 && !g.withholdsSnapshot()
+}
 
 func (g *group) send(m raftpb.Message) {
 	if isVoteRejection(&m) {
@@ -233,7 +235,7 @@ func (g *group) append(m raftpb.Message) {
 	}
 	if g.unwritten {
 		if p.Forked, g.unwritten = true, false; raft.IsEmptyHardState(p.Hard) {
-			p.Hard = g.promised
+			p.Hard = g.lastHardState
 		}
 	}
 	if len(p.Entries) == 0 && raft.IsEmptyHardState(p.Hard) && p.Snapshot == nil && len(g.h.queue) == 0 && len(g.h.writes) == 0 {
@@ -246,16 +248,16 @@ func (g *group) append(m raftpb.Message) {
 	w := write{g: g, persist: p, responses: m.Responses}
 	w.sync = len(m.Responses) > 0 || len(p.Entries) > 0 || p.Snapshot != nil || p.Forked
 	if !raft.IsEmptyHardState(p.Hard) {
-		w.sync = w.sync || p.Hard.Term != g.promised.Term || p.Hard.Vote != g.promised.Vote
-		g.promised = p.Hard
+		w.sync = w.sync || p.Hard.Term != g.lastHardState.Term || p.Hard.Vote != g.lastHardState.Vote
+		g.lastHardState = p.Hard
 	}
 	g.h.write(w)
 }
 
 // installed resets the group's state to a snapshot that raft has accepted.
 func (g *group) installed(m Meta) {
-	g.handed = max(g.handed, m.Index)
-	g.snapped = m
+	g.delivered = max(g.delivered, m.Index)
+	g.lastSnapshot = m
 	g.history = []configAt{{m.Index, m.Membership}}
 	// The snapshot includes the entries that were being applied. Skip their membership changes, because raft
 	// already has the snapshot's configuration.
@@ -280,8 +282,8 @@ func (g *group) stored(w write) {
 		g.log.hard = w.persist.Hard
 	}
 	if w.sync {
-		g.firm = max(g.firm, w.persist.Hard.Commit)
-		g.handOut()
+		g.durableCommit = max(g.durableCommit, w.persist.Hard.Commit)
+		g.deliverCommitted()
 	}
 	g.respond(w.responses)
 }
@@ -302,17 +304,17 @@ func (g *group) respond(ms []raftpb.Message) {
 // others have their own leader.
 func (g *group) commit(m raftpb.Message) {
 	g.waiting = append(g.waiting, m)
-	g.handOut()
+	g.deliverCommitted()
 }
 
-func (g *group) handOut() {
+func (g *group) deliverCommitted() {
 	for len(g.waiting) > 0 {
 		m := g.waiting[0]
-		if last := lastChange(m.Entries); last > g.firm {
-			if last > g.firming {
-				g.firming = last
-				g.promised.Commit = max(g.promised.Commit, last)
-				g.h.write(write{g: g, persist: Persist{Group: g.id, Self: g.self, Hard: g.promised}, sync: true})
+		if last := lastChange(m.Entries); last > g.durableCommit {
+			if last > g.syncingCommit {
+				g.syncingCommit = last
+				g.lastHardState.Commit = max(g.lastHardState.Commit, last)
+				g.h.write(write{g: g, persist: Persist{Group: g.id, Self: g.self, Hard: g.lastHardState}, sync: true})
 			}
 			return
 		}
@@ -334,9 +336,9 @@ func lastChange(es []raftpb.Entry) uint64 {
 // apply delivers committed entries in the next Ready.
 func (g *group) apply(m raftpb.Message) {
 	c := Committed{Group: g.id, Entries: make([]Entry, 0, len(m.Entries))}
-	a := applying{responses: m.Responses}
+	a := applyBatch{responses: m.Responses}
 	for _, e := range m.Entries {
-		out := Entry{Index: e.Index, Term: e.Term, Kind: Nothing}
+		out := Entry{Index: e.Index, Term: e.Term, Kind: Noop}
 		switch {
 		case e.Type != raftpb.EntryNormal:
 			out.Kind = MembersChange
@@ -350,9 +352,9 @@ func (g *group) apply(m raftpb.Message) {
 		}
 		c.Entries = append(c.Entries, out)
 		a.last = e.Index
-		g.decided(e)
+		g.completeProposal(e)
 	}
-	g.handed = a.last
+	g.delivered = a.last
 	g.applying = append(g.applying, a)
 	g.h.next.Committed = append(g.h.next.Committed, c)
 }
@@ -365,7 +367,7 @@ func (g *group) appliedTo(index uint64) {
 		for len(a.changes) > 0 && a.changes[0].Index <= index {
 			e := a.changes[0]
 			a.changes = a.changes[1:]
-			g.change(e)
+			g.applyConfChange(e)
 		}
 		if a.last > index {
 			return

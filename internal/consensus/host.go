@@ -46,12 +46,12 @@ type write struct {
 
 // New returns a Host without groups.
 func New(cfg Config) (*Host, error) {
-	if err := cfg.fill(); err != nil {
+	if err := cfg.applyDefaults(); err != nil {
 		return nil, err
 	}
 	h := &Host{
 		cfg: cfg, groups: map[GroupID]*group{},
-		out: outbox{self: cfg.Store, limit: cfg.MaxMessageBytes, open: map[ident.StoreID]*packing{}},
+		out: outbox{self: cfg.Store, limit: cfg.MaxMessageBytes, open: map[ident.StoreID]*storeOutbox{}},
 	}
 	binary.BigEndian.PutUint64(h.nonce[:8], cfg.Random.Uint64())
 	binary.BigEndian.PutUint64(h.nonce[8:], cfg.Random.Uint64())
@@ -60,11 +60,11 @@ func New(cfg Config) (*Host, error) {
 
 // Bootstrap creates a group with the given voters, which must include this store. Every voter must call it with
 // the same set. A store that was already a member must use Restore instead, or it would forget its votes.
-func (h *Host) Found(id GroupID, voters []ident.StoreID) error {
+func (h *Host) Bootstrap(id GroupID, voters []ident.StoreID) error {
 	if len(voters) > h.cfg.MaxMembers {
 		return status.New(status.LimitReached, "group %s: %d voters, at most %d", id, len(voters), h.cfg.MaxMembers)
 	}
-	s, err := Founded(h.cfg.Store, voters)
+	s, err := BootstrapState(h.cfg.Store, voters)
 	if err != nil {
 		return err
 	}
@@ -79,11 +79,11 @@ func (h *Host) Found(id GroupID, voters []ident.StoreID) error {
 
 // BootstrapState returns a store's initial State in a new group. A driver can persist it together with the
 // initial state machine and pass it to Restore, instead of calling Bootstrap.
-func Founded(store ident.StoreID, voters []ident.StoreID) (State, error) {
+func BootstrapState(store ident.StoreID, voters []ident.StoreID) (State, error) {
 	if len(voters) == 0 {
 		return State{}, status.New(status.InvalidArgument, "a group is founded without voters")
 	}
-	m := founding(voters)
+	m := initialMembership(voters)
 	for i := 1; i < len(m.Members); i++ {
 		if m.Members[i].Store == m.Members[i-1].Store {
 			return State{}, status.New(status.InvalidArgument, "a group is founded with store %s twice", m.Members[i].Store)
@@ -96,14 +96,14 @@ func Founded(store ident.StoreID, voters []ident.StoreID) (State, error) {
 	// The log starts after an entry that no member has. A member that joins later must therefore get a
 	// snapshot, from which it learns the membership.
 	return State{
-		Self: self, Meta: Meta{Index: beginning, Term: 1, Membership: m}, Hard: raftpb.HardState{Term: 1, Commit: beginning},
+		Self: self, Meta: Meta{Index: initialIndex, Term: 1, Membership: m}, Hard: raftpb.HardState{Term: 1, Commit: initialIndex},
 	}, nil
 }
 
 // ForceSingleMember rewrites s so that store is the only member, to recover from the permanent loss of a
 // majority. All entries in its log are treated as committed. The store gets a new peer ID and no ID is reused,
 // so an old member that returns is not recognized.
-func Alone(s State, store ident.StoreID) State {
+func ForceSingleMember(s State, store ident.StoreID) State {
 	self := max(s.Meta.Membership.Next, s.Self+1)
 	s.Entries = slices.Clone(s.Entries)
 	last, term := s.Meta.Index, max(s.Hard.Term, s.Meta.Term)
@@ -185,16 +185,16 @@ func (h *Host) add(id GroupID, s State) (*group, error) {
 	g.log.restore(s.Meta)
 	g.log.append(s.Entries)
 	g.history = []configAt{{s.Meta.Index, s.Meta.Membership}}
-	g.snapped = s.Meta
-	g.promised = s.Hard
-	g.handed, g.applied = s.Meta.Index, s.Meta.Index
+	g.lastSnapshot = s.Meta
+	g.lastHardState = s.Hard
+	g.delivered, g.applied = s.Meta.Index, s.Meta.Index
 	rn, err := raft.NewRawNode(&raft.Config{
 		ID: uint64(s.Self), ElectionTick: h.cfg.ElectionTicks, HeartbeatTick: h.cfg.HeartbeatTicks,
 		Storage: g.log, Applied: s.Meta.Index, AsyncStorageWrites: true,
 		MaxSizePerMsg: uint64(h.cfg.MaxMessageBytes) / 4, MaxInflightMsgs: 64,
 		MaxUncommittedEntriesSize: uint64(h.cfg.MaxInflightBytes) * 2, // so that the host's own limit is reached first
 		CheckQuorum:               true, PreVote: true, ReadOnlyOption: raft.ReadOnlySafe,
-		Logger: quiet{}, DisableProposalForwarding: true,
+		Logger: discardLogger{}, DisableProposalForwarding: true,
 		// A removed leader transfers leadership instead; see transferIfRemoved.
 		StepDownOnRemoval: false,
 	})
@@ -203,11 +203,11 @@ func (h *Host) add(id GroupID, s State) (*group, error) {
 	}
 	g.rn = rn
 	g.seen = rn.BasicStatus()
-	g.rest()
+	g.resetElectionTimer()
 	h.groups[id] = g
 	i, _ := slices.BinarySearch(h.order, id)
 	h.order = slices.Insert(h.order, i, id)
-	h.touch(g)
+	h.markDirty(g)
 	return g, nil
 }
 
@@ -220,7 +220,7 @@ func (h *Host) Remove(id GroupID) error {
 	if err != nil {
 		return err
 	}
-	g.lost()
+	g.clearLeaderState()
 	g.failReads()
 	g.gone = true
 	delete(h.groups, id)
@@ -281,13 +281,13 @@ func (h *Host) deliver(from ident.StoreID, id GroupID, m raftpb.Message) {
 func (h *Host) receiver(store ident.StoreID, id GroupID, from, to PeerID) *group {
 	g := h.groups[id]
 	if g == nil || g.self < to {
-		s := Stranger{Group: id, From: store, Self: to}
-		if len(h.next.Strangers) < maxStrangers && !slices.Contains(h.next.Strangers, s) {
-			h.next.Strangers = append(h.next.Strangers, s)
+		s := UnknownPeer{Group: id, From: store, Self: to}
+		if len(h.next.UnknownPeers) < maxUnknownPeers && !slices.Contains(h.next.UnknownPeers, s) {
+			h.next.UnknownPeers = append(h.next.UnknownPeers, s)
 		}
 		return nil
 	}
-	if g.self != to || from == 0 || from == to || !g.correspond(from, store) {
+	if g.self != to || from == 0 || from == to || !g.checkSender(from, store) {
 		return nil
 	}
 	return g
@@ -317,8 +317,8 @@ func (h *Host) Applied(id GroupID, index uint64) error {
 	if err != nil {
 		return err
 	}
-	if index > g.handed {
-		return fmt.Errorf("consensus: group %s: applied %d, but only %d was handed out", id, index, g.handed)
+	if index > g.delivered {
+		return fmt.Errorf("consensus: group %s: applied %d, but only %d was handed out", id, index, g.delivered)
 	}
 	g.appliedTo(index)
 	return nil
@@ -328,10 +328,10 @@ func (h *Host) Applied(id GroupID, index uint64) error {
 func (h *Host) HasReady() bool {
 	n := &h.next
 	if len(h.writes)+len(h.out.open)+len(n.Committed)+len(n.Reads)+len(n.Outcomes)+len(n.Roles)+
-		len(n.SnapshotsWanted)+len(n.Strangers) > 0 {
+		len(n.SnapshotsWanted)+len(n.UnknownPeers) > 0 {
 		return true
 	}
-	return slices.ContainsFunc(h.dirty, func(g *group) bool { return !g.gone && (g.rn.HasReady() || g.roleChanged || g.asks()) })
+	return slices.ContainsFunc(h.dirty, func(g *group) bool { return !g.gone && (g.rn.HasReady() || g.roleChanged || g.needsSnapshotRequest()) })
 }
 
 // Ready returns the pending work of all groups. It may be called again before Stored and Applied; a driver
@@ -345,7 +345,7 @@ func (h *Host) Ready() Ready {
 	h.dirty = nil
 	for _, g := range groups {
 		if !g.gone {
-			g.pump()
+			g.drainReady()
 		}
 	}
 	r := h.next
@@ -368,7 +368,7 @@ func (h *Host) Ready() Ready {
 func (h *Host) write(w write) { h.writes = append(h.writes, w) }
 
 // markDirty makes the next Ready check g for output.
-func (h *Host) touch(g *group) {
+func (h *Host) markDirty(g *group) {
 	if !g.dirty {
 		g.dirty = true
 		h.dirty = append(h.dirty, g)

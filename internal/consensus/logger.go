@@ -8,19 +8,19 @@ import (
 
 // discardLogger is a raft.Logger that discards its output, because this package does no I/O and reports all
 // relevant events in Ready. It panics if raft detects a violated invariant.
-type quiet struct{}
+type discardLogger struct{}
 
-var _ raft.Logger = quiet{}
+var _ raft.Logger = discardLogger{}
 
-func (quiet) Debug(...any)                   {}
-func (quiet) Debugf(string, ...any)          {}
-func (quiet) Info(...any)                    {}
-func (quiet) Infof(string, ...any)           {}
-func (quiet) Warning(...any)                 {}
-func (quiet) Warningf(string, ...any)        {}
-func (quiet) Error(...any)                   {}
-func (quiet) Errorf(string, ...any)          {}
-func (quiet) Fatal(v ...any)                 { panic(fmt.Sprint(v...)) }
-func (quiet) Fatalf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }
-func (quiet) Panic(v ...any)                 { panic(fmt.Sprint(v...)) }
-func (quiet) Panicf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }
+func (discardLogger) Debug(...any)                   {}
+func (discardLogger) Debugf(string, ...any)          {}
+func (discardLogger) Info(...any)                    {}
+func (discardLogger) Infof(string, ...any)           {}
+func (discardLogger) Warning(...any)                 {}
+func (discardLogger) Warningf(string, ...any)        {}
+func (discardLogger) Error(...any)                   {}
+func (discardLogger) Errorf(string, ...any)          {}
+func (discardLogger) Fatal(v ...any)                 { panic(fmt.Sprint(v...)) }
+func (discardLogger) Fatalf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }
+func (discardLogger) Panic(v ...any)                 { panic(fmt.Sprint(v...)) }
+func (discardLogger) Panicf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }

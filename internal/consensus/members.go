@@ -38,7 +38,7 @@ func (h *Host) ChangeMembers(id GroupID, token Token, c Change) error {
 		return nil
 	}
 	if m := g.membership(); slices.Contains(c.Remove, h.cfg.Store) && len(m.State.Voters) > 1 {
-		g.yield()
+		g.transferToBestVoter()
 		return status.New(status.ConditionFailed, "group %s: another member leads before this one leaves", id)
 	}
 	cc, rows, err := g.plan(c)
@@ -48,7 +48,7 @@ func (h *Host) ChangeMembers(id GroupID, token Token, c Change) error {
 	if !g.keepsQuorum(c) {
 		return status.New(status.ConditionFailed, "group %s: too few of the remaining voters have responded recently", id)
 	}
-	cc.Context = encodeRows(token, rows)
+	cc.Context = encodeAddedMembers(token, rows)
 	data, err := cc.Marshal()
 	if err != nil {
 		return status.New(status.Internal, "group %s: a change of members: %w", id, err)
@@ -141,12 +141,12 @@ func (g *group) plan(c Change) (cc raftpb.ConfChangeV2, added []Member, err erro
 }
 
 // applyConfChange applies a committed membership change.
-func (g *group) change(e raftpb.Entry) {
+func (g *group) applyConfChange(e raftpb.Entry) {
 	var cc raftpb.ConfChangeV2
 	if err := cc.Unmarshal(e.Data); err != nil {
 		panic("a committed change of members cannot be read: " + err.Error())
 	}
-	_, rows, err := decodeRows(cc.Context)
+	_, rows, err := decodeAddedMembers(cc.Context)
 	if err != nil {
 		panic("a committed change of members cannot be read: " + err.Error())
 	}

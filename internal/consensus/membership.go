@@ -36,7 +36,7 @@ type Meta struct {
 
 // initialMembership returns the membership of a new group. Peer IDs are assigned in store ID order, so all
 // voters compute the same result.
-func founding(voters []ident.StoreID) (m Membership) {
+func initialMembership(voters []ident.StoreID) (m Membership) {
 	sorted := slices.SortedFunc(slices.Values(voters), func(a, b ident.StoreID) int { return slices.Compare(a[:], b[:]) })
 	for i, s := range sorted {
 		m.Members = append(m.Members, Member{ID: PeerID(i + 1), Store: s})
@@ -128,7 +128,7 @@ func decodeEntry(b []byte) (t Token, data []byte, err error) {
 
 // encodeAddedMembers returns the context of a membership change: version (1 byte) and token (16 bytes), then
 // for each new member its peer ID (8 bytes, big-endian) and store ID (16 bytes).
-func encodeRows(t Token, rows []Member) []byte {
+func encodeAddedMembers(t Token, rows []Member) []byte {
 	b := encodeEntry(t, nil)
 	for _, r := range rows {
 		b = binary.BigEndian.AppendUint64(b, uint64(r.ID))
@@ -137,7 +137,7 @@ func encodeRows(t Token, rows []Member) []byte {
 	return b
 }
 
-func decodeRows(b []byte) (t Token, rows []Member, err error) {
+func decodeAddedMembers(b []byte) (t Token, rows []Member, err error) {
 	if len(b) == 0 { // raft's own entry that leaves the joint configuration
 		return t, nil, nil
 	}

@@ -24,7 +24,7 @@ type Heartbeat struct {
 	Group        GroupID
 	From, To     PeerID
 	Term, Commit uint64
-	Answer       bool
+	Response     bool
 	Context      []byte
 }
 
@@ -60,10 +60,10 @@ type ChunkAck struct {
 type outbox struct {
 	self  ident.StoreID
 	limit int
-	open  map[ident.StoreID]*packing
+	open  map[ident.StoreID]*storeOutbox
 }
 
-type packing struct {
+type storeOutbox struct {
 	done  []Message
 	last  Message
 	bytes int
@@ -78,7 +78,7 @@ const (
 func (o *outbox) to(s ident.StoreID, bytes int) *Message {
 	p := o.open[s]
 	if p == nil {
-		p = &packing{last: Message{From: o.self, To: s}}
+		p = &storeOutbox{last: Message{From: o.self, To: s}}
 		o.open[s] = p
 	}
 	if p.bytes > 0 && p.bytes+bytes > o.limit {
@@ -94,7 +94,7 @@ func (o *outbox) raft(s ident.StoreID, g GroupID, m raftpb.Message) {
 		e := o.to(s, heartbeatBytes+len(m.Context))
 		e.Heartbeats = append(e.Heartbeats, Heartbeat{
 			Group: g, From: PeerID(m.From), To: PeerID(m.To), Term: m.Term, Commit: m.Commit,
-			Answer: m.Type == raftpb.MsgHeartbeatResp, Context: m.Context,
+			Response: m.Type == raftpb.MsgHeartbeatResp, Context: m.Context,
 		})
 		return
 	}
@@ -107,7 +107,7 @@ func (h Heartbeat) message() raftpb.Message {
 		Type: raftpb.MsgHeartbeat, From: uint64(h.From), To: uint64(h.To),
 		Term: h.Term, Commit: h.Commit, Context: h.Context,
 	}
-	if h.Answer {
+	if h.Response {
 		m.Type = raftpb.MsgHeartbeatResp
 	}
 	return m

@@ -10,12 +10,12 @@ import (
 // oracle observes all nodes of a simulation and panics when two disagree.
 type oracle struct {
 	sim    *sim
-	groups map[GroupID]*truth
+	groups map[GroupID]*groupModel
 }
 
 // groupModel is the agreed history of a group. The first node to report a value sets it, and all others must
 // match.
-type truth struct {
+type groupModel struct {
 	leaders map[uint64]ident.StoreID // by term
 	entries map[uint64]Entry         // committed, by index
 	sums    map[uint64]uint64        // state machine checksums, by index
@@ -25,13 +25,13 @@ type truth struct {
 }
 
 func (o *oracle) found(id GroupID, m Membership) {
-	o.groups[id] = &truth{
+	o.groups[id] = &groupModel{
 		leaders: map[uint64]ident.StoreID{}, entries: map[uint64]Entry{}, sums: map[uint64]uint64{1: 0},
 		configs: []configAt{{1, m}}, last: 1,
 	}
 }
 
-func (t *truth) members() Membership { return t.configs[len(t.configs)-1].membership }
+func (t *groupModel) members() Membership { return t.configs[len(t.configs)-1].membership }
 
 func (o *oracle) fail(n *node, id GroupID, format string, args ...any) {
 	panic(fmt.Sprintf("node %d, %s: %s", n.number, id, fmt.Sprintf(format, args...)))
@@ -75,7 +75,7 @@ func (o *oracle) outcome(n *node, out Outcome) {
 	case Decided:
 		o.sim.counts.Decided++
 		e, ok := t.entries[out.Index]
-		if !ok || e.Kind == Nothing || e.Kind == Command && e.Token != out.Token {
+		if !ok || e.Kind == Noop || e.Kind == Command && e.Token != out.Token {
 			o.fail(n, out.Group, "%v was decided, but the entry is %v", out, e)
 		}
 		t.floor = max(t.floor, out.Index)
@@ -126,7 +126,7 @@ func (o *oracle) membersAt(n *node, id GroupID, index uint64) {
 	slices.SortFunc(t.configs, func(a, b configAt) int { return int(a.index) - int(b.index) })
 }
 
-func (o *oracle) served(n *node, r reading, m *machine) {
+func (o *oracle) served(n *node, r simRead, m *machine) {
 	t := o.groups[r.group]
 	if m.index < r.floor {
 		o.fail(n, r.group, "a read sees %d, but %d was acknowledged or read before it began", m.index, r.floor)

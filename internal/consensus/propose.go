@@ -96,7 +96,7 @@ func (g *group) propose(token Token, e raftpb.Entry) error {
 
 // completeProposal reports a committed entry as Decided if this leader proposed it. Entries commit in order, so
 // it can only match the oldest proposal in flight.
-func (g *group) decided(e raftpb.Entry) {
+func (g *group) completeProposal(e raftpb.Entry) {
 	if len(g.inflight) == 0 || g.inflight[0].index != e.Index {
 		return
 	}

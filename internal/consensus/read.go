@@ -43,7 +43,7 @@ func (h *Host) ReadIndex(group GroupID, id uint64) error {
 // raft's shortcut for a single voter. First, raft then skips its usual wait for a committed entry of the
 // current term, so after a restart it could return a commit index below acknowledged writes. Second, a removed
 // leader whose group has one voter left takes the shortcut too, although that voter may already be leading.
-func (g *group) settled() bool {
+func (g *group) canServeReads() bool {
 	m := g.membership()
 	if len(m.State.Voters) != 1 || m.Joint() {
 		return true
@@ -56,7 +56,7 @@ func (g *group) settled() bool {
 }
 
 func (g *group) sendReads() {
-	if g.leading() && !g.settled() {
+	if g.leading() && !g.canServeReads() {
 		return
 	}
 	for i := range g.reads {
@@ -88,7 +88,7 @@ func (g *group) readAt(s raft.ReadState) {
 // answerReads completes the reads whose entries have been delivered.
 func (g *group) answerReads() {
 	g.reads = slices.DeleteFunc(g.reads, func(r read) bool {
-		if !r.known || r.index > g.handed {
+		if !r.known || r.index > g.delivered {
 			return false
 		}
 		g.h.next.Reads = append(g.h.next.Reads, Read{Group: g.id, ID: r.id, Index: r.index})

@@ -26,7 +26,7 @@ type Ready struct {
 	// SnapshotsWanted lists the groups for which the driver should call OfferSnapshot, at their applied index.
 	SnapshotsWanted []GroupID
 	// UnknownPeers lists messages addressed to peers that this host does not run.
-	Strangers []Stranger
+	UnknownPeers []UnknownPeer
 }
 
 // Persist is the data that one group must write before Stored. The fields must be written in order.
@@ -66,7 +66,7 @@ const (
 	// Command is a proposal whose Data must be applied.
 	Command Kind = iota
 	// Noop is an empty entry from raft. It only advances the applied index.
-	Nothing
+	Noop
 	// MembersChange is a membership change, which the host applies. The state machine only advances its applied
 	// index.
 	MembersChange
@@ -98,7 +98,7 @@ const (
 	// Decided means that the proposal is committed at Outcome.Index.
 	Decided Result = iota
 	// Rejected means that the proposal had no effect and never will.
-	Refused
+	Rejected
 	// Unknown means that this host lost leadership, or the group was removed, before the result was known. The
 	// proposal may have been committed, or may be later.
 	Unknown
@@ -126,11 +126,11 @@ type Role struct {
 // UnknownPeer reports a message for a peer that this host does not run. If the control plane confirms that the
 // store belongs to the group, the driver calls Join with Self. An older local peer of that group has been
 // removed from it, and the driver must call Remove first.
-type Stranger struct {
+type UnknownPeer struct {
 	Group GroupID
 	From  ident.StoreID
 	Self  PeerID
 }
 
 // maxUnknownPeers limits Ready.UnknownPeers. Further ones are dropped like lost messages.
-const maxStrangers = 1024
+const maxUnknownPeers = 1024

@@ -15,7 +15,7 @@ func TestCandidateLearnsCommitFromRemovedVoter(t *testing.T) {
 	// that voter 1, the former leader, lost in a crash.
 	cc := raftpb.ConfChangeV2{
 		Changes: []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeRemoveNode, NodeID: 2}},
-		Context: encodeRows(Token{1}, nil),
+		Context: encodeAddedMembers(Token{1}, nil),
 	}
 	data, err := cc.Marshal()
 	if err != nil {
@@ -25,7 +25,7 @@ func TestCandidateLearnsCommitFromRemovedVoter(t *testing.T) {
 	stores := []ident.StoreID{{1}, {2}}
 	var hosts []*Host
 	for i, store := range stores {
-		s, err := Founded(store, stores)
+		s, err := BootstrapState(store, stores)
 		if err != nil {
 			t.Fatal(err)
 		}

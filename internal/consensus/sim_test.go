@@ -39,7 +39,7 @@ func newSim(seed uint64) *sim {
 	s := &sim{
 		rng: rand.New(rand.NewPCG(seed, 7)), block: map[[2]ident.StoreID]bool{}, waiting: map[Token]*node{},
 	}
-	s.oracle = oracle{sim: s, groups: map[GroupID]*truth{}}
+	s.oracle = oracle{sim: s, groups: map[GroupID]*groupModel{}}
 	var stores []ident.StoreID
 	for range 3 + s.rng.IntN(3) {
 		stores = append(stores, s.newNode().store)
@@ -55,9 +55,9 @@ func newSim(seed uint64) *sim {
 		case 1, 2:
 			voters = voters[:3]
 		}
-		s.oracle.found(id, founding(voters))
+		s.oracle.found(id, initialMembership(voters))
 		for _, v := range voters {
-			s.must(s.node(v).host.Found(id, voters))
+			s.must(s.node(v).host.Bootstrap(id, voters))
 		}
 	}
 	for _, n := range s.nodes {
@@ -259,7 +259,7 @@ func (s *sim) read() {
 	}
 	s.readID++
 	if n.host.ReadIndex(id, s.readID) == nil {
-		n.reads = append(n.reads, reading{group: id, id: s.readID, floor: s.oracle.groups[id].floor})
+		n.reads = append(n.reads, simRead{group: id, id: s.readID, floor: s.oracle.groups[id].floor})
 	}
 	n.process()
 }
@@ -285,7 +285,7 @@ func (s *sim) transfer() {
 // loseDisk destroys a store permanently, if every group can tolerate that.
 func (s *sim) loseDisk() {
 	for _, id := range s.groups {
-		if !s.whole(id) {
+		if !s.fullyReplicated(id) {
 			return
 		}
 	}
@@ -309,7 +309,7 @@ func (s *sim) loseDisk() {
 // fullyReplicated reports whether every member of a group still has its disk and has durably stored the current
 // membership. Until then, a group of three cannot survive losing a disk, because the remaining members may
 // still use the previous membership.
-func (s *sim) whole(id GroupID) bool {
+func (s *sim) fullyReplicated(id GroupID) bool {
 	t := s.oracle.groups[id]
 	m, since := t.members(), t.configs[len(t.configs)-1].index
 	return !m.Joint() && !slices.ContainsFunc(m.Members, func(r Member) bool {
@@ -347,7 +347,7 @@ func (s *sim) heal() {
 func (s *sim) tidy() {
 	for _, id := range s.groups {
 		l := s.leader(id)
-		if l == nil || !s.whole(id) {
+		if l == nil || !s.fullyReplicated(id) {
 			continue
 		}
 		m, err := l.host.Members(id)
@@ -365,7 +365,7 @@ func (s *sim) tidy() {
 func (s *sim) move() {
 	id := s.groups[s.rng.IntN(len(s.groups))]
 	n := s.leader(id)
-	if n == nil || !s.whole(id) {
+	if n == nil || !s.fullyReplicated(id) {
 		return
 	}
 	m, err := n.host.Members(id)

@@ -23,7 +23,7 @@ type node struct {
 	unsynced []unsynced
 	machines map[GroupID]*machine
 	queue    []work // snapshots and entries to apply
-	reads    []reading
+	reads    []simRead
 }
 
 // state is a group's state on disk.
@@ -44,7 +44,7 @@ type work struct {
 	entries  []Entry
 }
 
-type reading struct {
+type simRead struct {
 	group GroupID
 	id    uint64
 	floor uint64 // lowest index that the read must see
@@ -174,8 +174,8 @@ func (n *node) process() {
 		for _, a := range r.Reads {
 			n.answer(a)
 		}
-		for _, s := range r.Strangers {
-			n.stranger(s)
+		for _, s := range r.UnknownPeers {
+			n.handleUnknownPeer(s)
 		}
 		for _, id := range r.SnapshotsWanted {
 			n.apply(1 << 20)
@@ -195,7 +195,7 @@ func (n *node) offer(id GroupID) {
 }
 
 // handleUnknownPeer joins the group if the model confirms that this store is a member.
-func (n *node) stranger(s Stranger) {
+func (n *node) handleUnknownPeer(s UnknownPeer) {
 	m := n.sim.oracle.groups[s.Group].members()
 	if id, ok := m.Find(n.store); !ok || id != s.Self {
 		return
@@ -247,7 +247,7 @@ func (n *node) apply(some int) {
 
 // serve completes the reads whose index has been applied.
 func (n *node) serve() {
-	n.reads = slices.DeleteFunc(n.reads, func(r reading) bool {
+	n.reads = slices.DeleteFunc(n.reads, func(r simRead) bool {
 		m := n.machines[r.group]
 		if m == nil || r.index == 0 || m.index < r.index {
 			return m == nil
@@ -258,7 +258,7 @@ func (n *node) serve() {
 }
 
 func (n *node) answer(a Read) {
-	i := slices.IndexFunc(n.reads, func(r reading) bool { return r.id == a.ID })
+	i := slices.IndexFunc(n.reads, func(r simRead) bool { return r.id == a.ID })
 	if i < 0 {
 		panic(fmt.Sprintf("node %d: an answer to no read", n.number))
 	}
@@ -267,7 +267,7 @@ func (n *node) answer(a Read) {
 		n.reads = slices.Delete(n.reads, i, i+1)
 		return
 	}
-	if g := n.host.groups[a.Group]; g != nil && a.Index > g.handed {
+	if g := n.host.groups[a.Group]; g != nil && a.Index > g.delivered {
 		panic(fmt.Sprintf("node %d: a read of %d, which is not handed out", n.number, a.Index))
 	}
 	n.reads[i].index = a.Index

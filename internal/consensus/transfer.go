@@ -23,7 +23,7 @@ type transfer struct {
 }
 
 // incomingSnapshot is a partly received snapshot.
-type assembly struct {
+type incomingSnapshot struct {
 	from PeerID
 	term uint64
 	meta Meta
@@ -41,8 +41,8 @@ func (h *Host) Meta(id GroupID, index uint64) (Meta, error) {
 
 func (g *group) meta(index uint64) (Meta, error) {
 	term, err := g.log.Term(index)
-	if index == g.snapped.Index { // the snapshot may not have reached the log yet
-		term, err = g.snapped.Term, nil
+	if index == g.lastSnapshot.Index { // the snapshot may not have reached the log yet
+		term, err = g.lastSnapshot.Term, nil
 	}
 	if err != nil || index > g.applied || index < g.history[0].index {
 		return Meta{}, invalid(g.id, "index %d, from %d to %d", index, g.history[0].index, g.applied)
@@ -67,7 +67,7 @@ func (h *Host) Compact(id GroupID, index uint64) error {
 	if _, err := g.meta(index); err != nil {
 		return err
 	}
-	if index > g.snapped.Index || g.log.base.Index >= g.snapped.Index {
+	if index > g.lastSnapshot.Index || g.log.base.Index >= g.lastSnapshot.Index {
 		g.log.compact(index) // skipped while a snapshot that replaces the log is being written
 	}
 	for len(g.history) > 1 && g.history[1].index <= index {
@@ -134,7 +134,7 @@ func (h *Host) OfferSnapshot(id GroupID, index uint64, data []byte) error {
 	if !g.log.wanted {
 		return nil
 	}
-	if g.withholds() {
+	if g.withholdsSnapshot() {
 		g.wantedAge = 0 // request it again later
 		return nil
 	}
@@ -194,7 +194,7 @@ func (g *group) ageTransfers() {
 	if g.wantedAge > 0 {
 		if g.wantedAge++; g.wantedAge > 10*g.h.cfg.ElectionTicks {
 			g.wantedAge = 0 // request it again
-			g.h.touch(g)
+			g.h.markDirty(g)
 		}
 	}
 	if g.log.snapshot == nil || len(g.transfers) > 0 {
@@ -249,10 +249,10 @@ func (g *group) chunk(c Chunk) {
 		g.ackChunk(c, c.Total, true)
 		return
 	}
-	a := g.assembly
+	a := g.incoming
 	if a == nil || a.from != c.From || a.term != c.Term || a.meta.Index != c.Meta.Index || a.meta.Term != c.Meta.Term {
-		a = &assembly{from: c.From, term: c.Term, meta: c.Meta}
-		g.assembly = a
+		a = &incomingSnapshot{from: c.From, term: c.Term, meta: c.Meta}
+		g.incoming = a
 	}
 	if c.Offset == len(a.data) {
 		a.data = append(a.data, c.Data...)
@@ -261,7 +261,7 @@ func (g *group) chunk(c Chunk) {
 		g.ackChunk(c, len(a.data), false)
 		return
 	}
-	g.assembly = nil
+	g.incoming = nil
 	if xxh3.Hash(a.data) != c.Sum {
 		g.ackChunk(c, 0, false) // restart the transfer
 		return
@@ -272,13 +272,13 @@ func (g *group) chunk(c Chunk) {
 
 // receive passes a complete snapshot to raft and drains raft's Ready immediately. Raft has already switched to
 // the snapshot's configuration, and the host must do so too before it applies any entry to the old one.
-func (g *group) receive(c Chunk, a *assembly) {
+func (g *group) receive(c Chunk, a *incomingSnapshot) {
 	s := raftSnapshot(a.meta)
 	g.received = &Snapshot{Meta: a.meta, Data: a.data}
 	g.input(raftpb.Message{
 		Type: raftpb.MsgSnap, From: uint64(c.From), To: uint64(c.To), Term: c.Term, Snapshot: &s,
 	})
-	g.pump()
+	g.drainReady()
 	g.received = nil
 }
 

@@ -9,14 +9,14 @@ import (
 
 // readBatch is one ReadIndex request, shared by all Barrier calls that arrived while the previous request for
 // the group was in flight.
-type look struct {
+type readBatch struct {
 	number uint64
 	err    error
 	done   chan struct{}
 }
 
 // end wakes the batch's waiters with err. It is a no-op on a nil batch.
-func (l *look) end(err error) {
+func (l *readBatch) end(err error) {
 	if l != nil {
 		l.err = err
 		close(l.done)
@@ -27,12 +27,12 @@ func (l *look) end(err error) {
 // call, so that a subsequent local read is linearizable. A store that is the only member returns immediately.
 // If no leader responds before ctx is done, the error has code status.Unavailable.
 func (d *Driver) Barrier(ctx context.Context, id consensus.GroupID) error {
-	l, first := d.board.join(id)
+	l, first := d.board.joinRead(id)
 	if l == nil {
 		return nil
 	}
-	if first && !d.inbox.post(func() { d.look(id) }) {
-		d.board.take(id).end(errClosed)
+	if first && !d.inbox.post(func() { d.startRead(id) }) {
+		d.board.takePendingRead(id).end(errClosed)
 	}
 	select {
 	case <-l.done:
@@ -44,82 +44,82 @@ func (d *Driver) Barrier(ctx context.Context, id consensus.GroupID) error {
 
 // joinRead returns the group's pending read batch, creating it if necessary; first reports whether it did. It
 // returns nil if this store is the only member and needs no ReadIndex.
-func (b *board) join(id consensus.GroupID) (l *look, first bool) {
+func (b *statusBoard) joinRead(id consensus.GroupID) (l *readBatch, first bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.standings[id].alone {
+	if b.statuses[id].alone {
 		return nil, false
 	}
-	if l = b.next[id]; l == nil {
-		l, first = &look{done: make(chan struct{})}, true
-		b.next[id] = l
+	if l = b.pendingReads[id]; l == nil {
+		l, first = &readBatch{done: make(chan struct{})}, true
+		b.pendingReads[id] = l
 	}
 	return l, first
 }
 
 // takePendingRead removes and returns the group's pending read batch, or nil. Later callers join a new batch.
-func (b *board) take(id consensus.GroupID) *look {
+func (b *statusBoard) takePendingRead(id consensus.GroupID) *readBatch {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	l := b.next[id]
-	delete(b.next, id)
+	l := b.pendingReads[id]
+	delete(b.pendingReads, id)
 	return l
 }
 
 // startRead starts the group's pending read batch, unless another is in flight. If this store is not yet a
 // member of the group, the batch stays pending until it is.
-func (d *Driver) look(id consensus.GroupID) {
+func (d *Driver) startRead(id consensus.GroupID) {
 	p := d.replicas[id]
 	switch {
 	case d.err != nil:
-		d.board.take(id).end(d.err)
-	case p != nil && p.look == nil:
-		if p.look = d.board.take(id); p.look != nil {
-			d.looks++
-			p.look.number = d.looks
-			d.ask(p)
+		d.board.takePendingRead(id).end(d.err)
+	case p != nil && p.read == nil:
+		if p.read = d.board.takePendingRead(id); p.read != nil {
+			d.readBatches++
+			p.read.number = d.readBatches
+			d.sendReadIndex(p)
 		}
 	}
 }
 
 // sendReadIndex requests the read index for the batch in flight. Repeating the request is safe, because any
 // response was computed after the batch started.
-func (d *Driver) ask(p *replica) {
-	if p.look != nil {
+func (d *Driver) sendReadIndex(p *replica) {
+	if p.read != nil {
 		// An error means that no leader is known. The next tick retries, as it does for a lost request or
 		// response.
-		_ = d.host.ReadIndex(p.id, p.look.number)
+		_ = d.host.ReadIndex(p.id, p.read.number)
 	}
 }
 
 // onReadIndex completes the read batch that r responds to and starts the next one.
-func (d *Driver) looked(r consensus.Read) {
+func (d *Driver) onReadIndex(r consensus.Read) {
 	p := d.replicas[r.Group]
-	if p == nil || p.look == nil || r.Err != nil || r.ID != p.look.number {
+	if p == nil || p.read == nil || r.Err != nil || r.ID != p.read.number {
 		return
 	}
 	if p.meta.Index < r.Index {
 		return // a snapshot covering the index is still being written; the next tick retries
 	}
-	p.look.end(nil)
-	p.look = nil
-	d.look(p.id)
+	p.read.end(nil)
+	p.read = nil
+	d.startRead(p.id)
 }
 
 // failReads fails all in-flight and pending read batches with err.
-func (d *Driver) endLooks(err error) {
+func (d *Driver) failReads(err error) {
 	for _, p := range d.replicas {
-		p.look.end(err)
-		p.look = nil
+		p.read.end(err)
+		p.read = nil
 	}
-	d.board.endLooks(err)
+	d.board.failReads(err)
 }
 
-func (b *board) endLooks(err error) {
+func (b *statusBoard) failReads(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, l := range b.next {
+	for _, l := range b.pendingReads {
 		l.end(err)
 	}
-	clear(b.next)
+	clear(b.pendingReads)
 }

@@ -8,16 +8,16 @@ import (
 
 // The host completes a read as soon as a snapshot covering its index is being written. The state machine is
 // restored only after that write, so the barrier must keep waiting.
-func TestABarrierWaitsForTheSnapshotThatItRestsOn(t *testing.T) {
-	p := &replica{id: Root, look: &look{number: 1, done: make(chan struct{})}}
-	d := &Driver{board: newBoard(), replicas: map[consensus.GroupID]*replica{Root: p}}
-	answer, l := consensus.Read{Group: Root, ID: 1, Index: 5}, p.look
+func TestBarrierWaitsForSnapshotInstall(t *testing.T) {
+	p := &replica{id: Root, read: &readBatch{number: 1, done: make(chan struct{})}}
+	d := &Driver{board: newStatusBoard(), replicas: map[consensus.GroupID]*replica{Root: p}}
+	answer, l := consensus.Read{Group: Root, ID: 1, Index: 5}, p.read
 	p.meta.Index = 4
-	if d.looked(answer); p.look != l {
+	if d.onReadIndex(answer); p.read != l {
 		t.Error("a barrier ended before the state machine was there")
 	}
 	p.meta.Index = 5
-	if d.looked(answer); p.look != nil {
+	if d.onReadIndex(answer); p.read != nil {
 		t.Error("a barrier does not end")
 	}
 	<-l.done

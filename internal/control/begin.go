@@ -11,7 +11,7 @@ import (
 )
 
 // Bootstrap writes state as the initial catalog of a store that has none, and returns once it is durable.
-func Begin(store *segment.Store, clock func() time.Time, state *catalog.State) error {
+func Bootstrap(store *segment.Store, clock func() time.Time, state *catalog.State) error {
 	if len(logSegments(store)) > 0 {
 		return errors.New("the store has a catalog")
 	}

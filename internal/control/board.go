@@ -8,7 +8,7 @@ import (
 )
 
 // groupStatus is the part of a group's state that other goroutines may read.
-type standing struct {
+type groupStatus struct {
 	// leader is zero if no leader is known. It is also zero until this member has received its first snapshot,
 	// because a command forwarded before then would arrive inside that snapshot, without its result.
 	leader ident.StoreID
@@ -19,39 +19,39 @@ type standing struct {
 
 // statusBoard publishes the status of each group and collects pending Barrier calls, so that neither requires a
 // round trip to the driver goroutine.
-type board struct {
-	mu        sync.Mutex
-	standings map[consensus.GroupID]standing
-	next      map[consensus.GroupID]*look
+type statusBoard struct {
+	mu           sync.Mutex
+	statuses     map[consensus.GroupID]groupStatus
+	pendingReads map[consensus.GroupID]*readBatch
 	// changed is closed and replaced whenever a status changes.
 	changed chan struct{}
 }
 
-func newBoard() board {
-	return board{
-		standings: map[consensus.GroupID]standing{}, next: map[consensus.GroupID]*look{},
+func newStatusBoard() statusBoard {
+	return statusBoard{
+		statuses: map[consensus.GroupID]groupStatus{}, pendingReads: map[consensus.GroupID]*readBatch{},
 		changed: make(chan struct{}),
 	}
 }
 
 // load returns a group's status and a channel that is closed when any status changes.
-func (b *board) see(id consensus.GroupID) (standing, <-chan struct{}) {
+func (b *statusBoard) load(id consensus.GroupID) (groupStatus, <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.standings[id], b.changed
+	return b.statuses[id], b.changed
 }
 
-func (b *board) show(id consensus.GroupID, s standing) {
+func (b *statusBoard) publish(id consensus.GroupID, s groupStatus) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.standings[id] = s
+	b.statuses[id] = s
 	close(b.changed)
 	b.changed = make(chan struct{})
 }
 
 // publishStatus publishes the group's status if it has changed.
-func (d *Driver) announce(p *replica) {
-	s := standing{
+func (d *Driver) publishStatus(p *replica) {
+	s := groupStatus{
 		leader: p.leader, members: p.meta.Membership,
 		// Once an entry of the current term is applied, so are all acknowledged entries.
 		alone: p.leading && p.alone() && p.meta.Term == p.term,
@@ -59,9 +59,9 @@ func (d *Driver) announce(p *replica) {
 	if p.meta.Index == 0 {
 		s.leader = ident.StoreID{}
 	}
-	if p.shown && s.leader == p.standing.leader && s.alone == p.standing.alone {
+	if p.published && s.leader == p.status.leader && s.alone == p.status.alone {
 		return
 	}
-	p.shown, p.standing = true, s
-	d.board.show(p.id, s)
+	p.published, p.status = true, s
+	d.board.publish(p.id, s)
 }

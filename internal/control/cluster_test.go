@@ -226,7 +226,7 @@ func (n *clusterNode) start(voters []ident.StoreID) error {
 			machines[id] = m
 			return m
 		},
-		Admit:     func(consensus.Stranger) bool { return true },
+		Admit:     func(consensus.UnknownPeer) bool { return true },
 		RollBytes: 2000 + n.c.rng.Int64N(8000), KeepBytes: cmp.Or(n.c.keep, 300+n.c.rng.IntN(5000)),
 		Host: consensus.Config{Random: rand.NewPCG(n.c.rng.Uint64(), 1), MaxChunkBytes: 1000},
 	}
@@ -592,7 +592,7 @@ func (c *cluster) mustHave(t *testing.T, n *clusterNode, from, to int) {
 
 // The leader crashes with unreplicated entries. The others continue, and its entries are overwritten when it
 // returns.
-func TestASuffixThatNobodyAcknowledgedGivesWay(t *testing.T) {
+func TestUncommittedSuffixIsOverwritten(t *testing.T) {
 	inCluster(t, false, func(t *testing.T, c *cluster) {
 		old := c.leader(1)
 		c.mustHave(t, old, 0, 10)
@@ -621,7 +621,7 @@ func TestASuffixThatNobodyAcknowledgedGivesWay(t *testing.T) {
 
 // A member that needs compacted entries catches up from a snapshot, and so does a new store that replaces a
 // lost disk.
-func TestMembersThatAreFarBehindGetASnapshot(t *testing.T) {
+func TestLaggingMembersGetSnapshot(t *testing.T) {
 	inCluster(t, false, func(t *testing.T, c *cluster) {
 		leader := c.leader(1)
 		away := c.nodes[0]
@@ -660,7 +660,7 @@ func TestMembersThatAreFarBehindGetASnapshot(t *testing.T) {
 }
 
 // Topics created under one leader exist under the next, and all members have a byte-identical catalog.
-func TestTheCatalogIsEqualOnThreeStores(t *testing.T) {
+func TestCatalogIsIdenticalOnThreeStores(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		for round := range 4 {
 			n := c.leader(control.Root)

@@ -59,53 +59,53 @@ func (v Vnode) Forwarded(ctx context.Context, token consensus.Token, command []b
 
 // withDefaultTimeout adds Config.Timeout to a context that has no deadline, unless this store is the group's
 // only member.
-func (v Vnode) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	s, _ := v.c.driver.board.see(v.group())
+func (v Vnode) withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	s, _ := v.c.driver.board.load(v.group())
 	if _, ok := ctx.Deadline(); ok || s.alone {
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, v.c.driver.cfg.Patience)
+	return context.WithTimeout(ctx, v.c.driver.cfg.Timeout)
 }
 
 // command proposes an encoded command, retrying until it is applied locally or ctx is done. All attempts use
 // the same token, so the command is applied at most once, and share one watch, which receives the result of
 // whichever attempt is applied first.
 func (v Vnode) command(ctx context.Context, token consensus.Token, b []byte) (any, error) {
-	ctx, cancel := v.bounded(ctx)
+	ctx, cancel := v.withDefaultTimeout(ctx)
 	defer cancel()
 	w := v.c.driver.watch(v.group(), token)
 	if w == nil {
 		return nil, errClosed
 	}
 	defer v.c.driver.unwatch(w)
-	var last, doubt error // ambiguous is from an attempt that may have taken effect
+	var last, ambiguous error // ambiguous is from an attempt that may have taken effect
 	for ctx.Err() == nil {
-		s, changed := v.c.driver.board.see(v.group())
+		s, changed := v.c.driver.board.load(v.group())
 		last = v.try(ctx, w, s.leader, b)
 		switch {
 		case last == nil:
 			return w.wait(ctx)
-		case perhaps(last):
-			doubt = last
-		case doubt == nil && status.CodeOf(last) != status.Unavailable && !w.over():
+		case isAmbiguous(last):
+			ambiguous = last
+		case ambiguous == nil && status.CodeOf(last) != status.Unavailable && !w.isDone():
 			return nil, last
 		}
 		select {
 		case <-w.done:
-			return w.result(doubt)
+			return w.result(ambiguous)
 		case <-ctx.Done():
 		case <-changed:
 		case <-time.After(v.c.driver.cfg.Tick):
 		}
 	}
-	if doubt != nil {
-		return nil, status.New(status.Unknown, "it is not known in time whether the command is applied: %w", doubt)
+	if ambiguous != nil {
+		return nil, status.New(status.Unknown, "it is not known in time whether the command is applied: %w", ambiguous)
 	}
 	return nil, status.New(status.Unavailable, "nobody took the command in time: %w", cmp.Or(last, ctx.Err()))
 }
 
 // isAmbiguous reports whether an operation that failed with err may still have taken effect.
-func perhaps(err error) bool { return status.Lookup(status.CodeOf(err)).Outcome == status.Maybe }
+func isAmbiguous(err error) bool { return status.Lookup(status.CodeOf(err)).Outcome == status.Maybe }
 
 // try makes one attempt to propose a command. It forwards the command if another store is the leader, and
 // otherwise proposes it locally, which fails if the group has no leader.
@@ -119,7 +119,7 @@ func (v Vnode) try(ctx context.Context, w *watch, leader ident.StoreID, b []byte
 	answer := make(chan error, 1)
 	go func() { answer <- v.c.forward(ctx, leader, v.Number, w.token, b) }()
 	for {
-		s, changed := v.c.driver.board.see(v.group())
+		s, changed := v.c.driver.board.load(v.group())
 		if s.leader != leader {
 			cancel() // the old leader may never respond
 			return <-answer

@@ -31,7 +31,7 @@ type Config struct {
 	Alone bool
 	// Admit reports whether this store should join a group whose messages address it as a member. If Admit is
 	// nil, the store never joins.
-	Admit func(consensus.Stranger) bool
+	Admit func(consensus.UnknownPeer) bool
 	// Transport sends frames to other stores. If it is nil, frames are dropped.
 	Transport Transport
 	// Forward sends a command to the leader of a vnode, which passes it to Vnode.Forwarded, and returns that
@@ -44,7 +44,7 @@ type Config struct {
 	// it, and may be called before Open returns.
 	Changed func(Change)
 	// Timeout limits operations that wait for other members when their context has no deadline. Default 10 s.
-	Patience time.Duration
+	Timeout time.Duration
 	// Tick is the Raft tick interval. Default 50 ms. With Host's default timeouts, followers detect a failed
 	// leader in 0.5 to 1 s, and a leader steps down after losing contact with the majority for as long. A store
 	// that is the only member of all its groups does not tick.
@@ -81,8 +81,8 @@ func (c *Config) fill(store *segment.Store) error {
 	if c.Tick == 0 {
 		c.Tick = 50 * time.Millisecond
 	}
-	if c.Patience == 0 {
-		c.Patience = 10 * time.Second
+	if c.Timeout == 0 {
+		c.Timeout = 10 * time.Second
 	}
 	if c.RollBytes == 0 {
 		c.RollBytes = 16 << 20

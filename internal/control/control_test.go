@@ -81,7 +81,7 @@ func TestCommandsSurviveRestarts(t *testing.T) {
 }
 
 // After a store failure, a command's outcome is reported as unknown.
-func TestAFailedStoreLeavesTheOutcomeUnknown(t *testing.T) {
+func TestStoreFailureLeavesOutcomeUnknown(t *testing.T) {
 	fs := vfs.NewMem()
 	store, c := open(t, fs)
 	if err := store.Close(); err != nil {

@@ -26,7 +26,7 @@ func (*rounds) Synced(segment.SyncKind, time.Duration) {}
 func (*rounds) Limit(string)                           {}
 
 // On a single store, a command costs one group commit, and an idle driver neither ticks nor writes.
-func TestACommandCostsOneRoundAndRestNothing(t *testing.T) {
+func TestCommandCostsOneGroupCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		seen := &rounds{}
 		store, err := segment.Open(vfs.NewMem(), "d", segment.Config{Observer: seen, MinFreeBytes: -1, BallastReserve: -1})
@@ -66,7 +66,7 @@ func TestACommandCostsOneRoundAndRestNothing(t *testing.T) {
 }
 
 // The set of remembered tokens is bounded, and the oldest is evicted first.
-func TestTokensAreForgottenInTheirOrder(t *testing.T) {
+func TestTokensAreEvictedOldestFirst(t *testing.T) {
 	tk := newTokens()
 	for i := range uint64(maxTokens + 10) {
 		tk.add(number(i))
@@ -98,7 +98,7 @@ func number(n uint64) (k [16]byte) {
 }
 
 // Frames that are malformed, or have the wrong sender or recipient, are rejected.
-func TestFramesOfOthersAreRefused(t *testing.T) {
+func TestReceiveRejectsInvalidFrames(t *testing.T) {
 	store := openStore(t, vfs.NewMem())
 	c, err := Open(store, alone(store))
 	if err != nil {

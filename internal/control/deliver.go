@@ -22,7 +22,7 @@ func (d *Driver) deliver(r *consensus.Ready) {
 	}
 	// Publish the new status before any waiting caller is woken.
 	for _, id := range d.order {
-		d.announce(d.replicas[id])
+		d.publishStatus(d.replicas[id])
 	}
 	for _, o := range r.Outcomes {
 		if p := d.replicas[o.Group]; p != nil {
@@ -30,13 +30,13 @@ func (d *Driver) deliver(r *consensus.Ready) {
 		}
 	}
 	for _, a := range r.Reads {
-		d.looked(a)
+		d.onReadIndex(a)
 	}
 	for _, id := range r.SnapshotsWanted {
-		d.offer(id)
+		d.offerSnapshot(id)
 	}
-	for _, s := range r.Strangers {
-		d.stranger(s)
+	for _, s := range r.UnknownPeers {
+		d.maybeJoin(s)
 	}
 }
 
@@ -44,7 +44,7 @@ func outcomeError(o consensus.Outcome) error {
 	switch o.Result {
 	case consensus.Decided:
 		return nil
-	case consensus.Refused:
+	case consensus.Rejected:
 		return status.New(status.Unavailable, "%s: the command was not taken", o.Group)
 	}
 	return errUnknown(o.Group)
@@ -77,7 +77,7 @@ func (d *Driver) apply(c consensus.Committed) {
 			d.must(d.host.Applied(c.Group, e.Index))
 			m, err := d.host.Members(c.Group)
 			d.must(err)
-			p.meta.Membership, p.shown = m, false
+			p.meta.Membership, p.published = m, false
 		}
 	}
 	d.must(d.host.Applied(c.Group, p.meta.Index))
@@ -94,7 +94,7 @@ func (d *Driver) fork(id consensus.GroupID, entry uint64) error {
 		d.add(newReplica(id, s.Self, d.cfg.Machine(id)))
 	}
 	p := d.replicas[id]
-	p.meta, p.shown = s.Meta, false
+	p.meta, p.published = s.Meta, false
 	d.voidRoll()
 	return nil
 }
@@ -117,7 +117,7 @@ func (d *Driver) send(ms []consensus.Message) {
 
 // offerSnapshot builds a snapshot for lagging members and passes it to the host. It encodes in the background,
 // because a leader that stopped sending heartbeats for that long would lose its leadership.
-func (d *Driver) offer(id consensus.GroupID) {
+func (d *Driver) offerSnapshot(id consensus.GroupID) {
 	p := d.replicas[id]
 	if p == nil {
 		return
@@ -137,7 +137,7 @@ func (d *Driver) offer(id consensus.GroupID) {
 }
 
 // maybeJoin joins a group whose messages address this store as a member, if Config.Admit agrees.
-func (d *Driver) stranger(s consensus.Stranger) {
+func (d *Driver) maybeJoin(s consensus.UnknownPeer) {
 	if d.cfg.Admit == nil || !d.cfg.Admit(s) {
 		return
 	}
@@ -161,15 +161,15 @@ func (d *Driver) add(p *replica) {
 	i, _ := slices.BinarySearch(d.order, p.id)
 	d.order = slices.Insert(d.order, i, p.id)
 	p.watches = d.watching(p.id)
-	d.look(p.id)
+	d.startRead(p.id)
 	d.voidRoll()
 }
 
 func (d *Driver) drop(id consensus.GroupID) {
 	p := d.replicas[id]
 	p.endAll(errUnknown(id), errClosed)
-	p.look.end(status.New(status.Unavailable, "%s is not on this store any more", id))
-	d.board.show(id, standing{})
+	p.read.end(status.New(status.Unavailable, "%s is not on this store any more", id))
+	d.board.publish(id, groupStatus{})
 	delete(d.replicas, id)
 	d.order = slices.DeleteFunc(d.order, func(o consensus.GroupID) bool { return o == id })
 	delete(d.lazy, id)
@@ -178,7 +178,7 @@ func (d *Driver) drop(id consensus.GroupID) {
 
 // laggingKeepFactor is the multiple of Config.KeepBytes to which an in-memory log may grow while a follower
 // still needs its entries.
-const lag = 32
+const laggingKeepFactor = 32
 
 // trim compacts in-memory logs that have grown too long. The entries stay on disk until the next roll. It does
 // nothing during a roll, which needs all entries after its snapshots.
@@ -193,7 +193,7 @@ func (d *Driver) trim() {
 		}
 		keep := uint64(entries) * uint64(d.cfg.KeepBytes) / uint64(bytes)
 		p := d.replicas[id]
-		if p.meta.Index <= keep || bytes < lag*d.cfg.KeepBytes && d.host.Behind(id, p.meta.Index-keep) {
+		if p.meta.Index <= keep || bytes < laggingKeepFactor*d.cfg.KeepBytes && d.host.Behind(id, p.meta.Index-keep) {
 			continue
 		}
 		// Compact fails harmlessly if the index is already compacted or precedes the snapshot.

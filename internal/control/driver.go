@@ -25,13 +25,13 @@ type Driver struct {
 	cfg   Config
 	store *segment.Store
 	inbox inbox
-	board board
+	board statusBoard
 
-	host     *consensus.Host
-	replicas map[consensus.GroupID]*replica
-	order    []consensus.GroupID // keys of replicas, in ascending order
-	watches  map[consensus.GroupID]watches
-	looks    uint64 // number of read batches started
+	host        *consensus.Host
+	replicas    map[consensus.GroupID]*replica
+	order       []consensus.GroupID // keys of replicas, in ascending order
+	watches     map[consensus.GroupID]watches
+	readBatches uint64 // number of read batches started
 
 	log *segmentLog
 	// adopted is set if the catalog was loaded from a log that predates Raft.
@@ -46,7 +46,7 @@ type Driver struct {
 	// complete.
 	waitingBatch uint64
 	// rejected is the error with which a full disk rejected a log record. It stays set until restartHost runs.
-	refused error
+	rejected error
 	// err is the error that stopped the driver. failed publishes it to other goroutines.
 	err    error
 	failed atomic.Pointer[error]
@@ -61,9 +61,9 @@ type Driver struct {
 	opened  chan error
 	closing bool
 	// transferTimeLeft is how much longer a closing driver waits for its leadership transfers.
-	farewell time.Duration
-	ended    chan struct{}
-	tasks    sync.WaitGroup
+	transferTimeLeft time.Duration
+	ended            chan struct{}
+	tasks            sync.WaitGroup
 }
 
 // OpenDriver replays the store's log, or bootstraps the configured groups, and starts the driver. It waits
@@ -73,7 +73,7 @@ func OpenDriver(store *segment.Store, cfg Config) (*Driver, error) {
 		return nil, err
 	}
 	d := &Driver{
-		cfg: cfg, store: store, inbox: newInbox(), board: newBoard(),
+		cfg: cfg, store: store, inbox: newInbox(), board: newStatusBoard(),
 		replicas: map[consensus.GroupID]*replica{}, watches: map[consensus.GroupID]watches{},
 		lazy: map[consensus.GroupID]lazyHard{}, opening: true,
 		opened: make(chan error, 1), ended: make(chan struct{}),
@@ -99,7 +99,7 @@ func OpenDriver(store *segment.Store, cfg Config) (*Driver, error) {
 func (d *Driver) Close() {
 	d.inbox.post(func() {
 		if !d.closing {
-			d.closing, d.farewell = true, farewell
+			d.closing, d.transferTimeLeft = true, transferTimeout
 		}
 	})
 	<-d.ended
@@ -121,12 +121,12 @@ func (d *Driver) run() {
 		clear(work)
 		spare = work
 		if d.closing {
-			d.leave()
+			d.transferLeaderships()
 		}
 		d.process()
-		d.schedule()
-		if d.quiet() && d.inbox.close() {
-			d.answerAll(errClosed)
+		d.updateTicker()
+		if d.canStop() && d.inbox.close() {
+			d.failAll(errClosed)
 			return
 		}
 		select {
@@ -138,29 +138,29 @@ func (d *Driver) run() {
 }
 
 // canStop reports whether the driver is closing and has no write, roll or leadership transfer in progress.
-func (d *Driver) quiet() bool {
-	return d.closing && d.outstanding == 0 && d.rolling == nil && !d.missed()
+func (d *Driver) canStop() bool {
+	return d.closing && d.outstanding == 0 && d.rolling == nil && !d.transferPending()
 }
 
 // tick advances the Raft clock and retries the ReadIndex requests in flight.
 func (d *Driver) tick() {
-	d.farewell -= d.cfg.Tick
+	d.transferTimeLeft -= d.cfg.Tick
 	if d.err != nil {
 		return
 	}
 	d.host.Tick()
 	d.flushLazy()
 	for _, id := range d.order {
-		d.ask(d.replicas[id])
+		d.sendReadIndex(d.replicas[id])
 	}
 }
 
 // updateTicker runs the ticker only while it is needed. A store that is the leader and only member of all its
 // groups has no timeouts to track.
-func (d *Driver) schedule() {
+func (d *Driver) updateTicker() {
 	needed := false
 	for _, p := range d.replicas {
-		needed = needed || !p.alone() || !p.leading || p.look != nil
+		needed = needed || !p.alone() || !p.leading || p.read != nil
 	}
 	if d.err != nil {
 		needed = false
@@ -177,9 +177,9 @@ func (d *Driver) schedule() {
 // process submits queued proposals and handles the host's Readys until there are none left or writes are
 // paused. It then does log maintenance.
 func (d *Driver) process() {
-	for d.err == nil && d.refused == nil && !d.held() {
+	for d.err == nil && d.rejected == nil && !d.writesPaused() {
 		for _, id := range d.order {
-			d.pump(d.replicas[id])
+			d.submitQueued(d.replicas[id])
 		}
 		if !d.host.HasReady() {
 			break
@@ -190,7 +190,7 @@ func (d *Driver) process() {
 		d.deliver(&r)
 	}
 	d.trim()
-	d.mayRoll()
+	d.maybeRoll()
 	d.checkOpened()
 }
 
@@ -217,7 +217,7 @@ func (d *Driver) fail(err error) {
 	d.err = err
 	d.failed.Store(&err)
 	d.cfg.Log.Error("the control plane of this store has stopped", "err", err)
-	d.answerAll(err)
+	d.failAll(err)
 	d.checkOpened()
 }
 
@@ -230,7 +230,7 @@ func (d *Driver) Err() error {
 }
 
 // failAll fails all proposals, watches and barriers.
-func (d *Driver) answerAll(err error) {
+func (d *Driver) failAll(err error) {
 	for _, id := range d.order {
 		taken := err
 		if d.err == nil {
@@ -241,7 +241,7 @@ func (d *Driver) answerAll(err error) {
 	for _, ws := range d.watches {
 		ws.endAll(err)
 	}
-	d.endLooks(err)
+	d.failReads(err)
 }
 
 // Status is a store's view of one of its Raft groups.

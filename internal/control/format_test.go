@@ -33,7 +33,7 @@ func parts() []part {
 		{tag: tagEntries, group: 7, entries: []raftpb.Entry{{Index: 10, Term: 3, Data: []byte("ten")}, {Index: 11, Term: 4}}},
 		{tag: tagHard, group: 7, hard: raftpb.HardState{Term: 4, Vote: 2, Commit: 10}},
 		{tag: tagForget, group: 8},
-		{tag: tagBegun},
+		{tag: tagHeadComplete},
 	}
 }
 
@@ -51,8 +51,8 @@ func (w *recordWriter) part(p part) {
 		w.hard(p.group, p.hard)
 	case tagForget:
 		w.forget(p.group)
-	case tagBegun:
-		w.begun()
+	case tagHeadComplete:
+		w.headComplete()
 	}
 }
 
@@ -146,7 +146,7 @@ func (w *words) Restore(chunks iter.Seq[[]byte]) error {
 }
 
 // Replay ignores a step interrupted by a crash or a full disk, wherever it is in the log.
-func TestAStepIsWholeOrNothing(t *testing.T) {
+func TestStepIsAtomic(t *testing.T) {
 	long := raftpb.Entry{Index: 2, Term: 1, Data: make([]byte, recordBytes)}
 	more := raftpb.Entry{Index: 3, Term: 1, Data: make([]byte, recordBytes)}
 	founded := written(t, part{tag: tagSelf, group: 1, self: 1}, part{tag: tagHard, group: 1, hard: raftpb.HardState{Term: 1, Commit: 1}})
@@ -180,7 +180,7 @@ func TestAStepIsWholeOrNothing(t *testing.T) {
 }
 
 // New entries replace existing ones from the same index on, and a snapshot replaces the whole log.
-func TestReplayEndsWhereRaftDid(t *testing.T) {
+func TestReplayAppliesTruncationAndSnapshots(t *testing.T) {
 	h := &history{groups: map[consensus.GroupID]*groupHistory{}}
 	take := func(ps ...part) error {
 		for _, v := range written(t, ps...) {

@@ -37,7 +37,7 @@ func newHead(store *segment.Store, clock func() time.Time) (*head, error) {
 }
 
 func (h *head) append(v []byte) error {
-	h.settle(headWindow)
+	h.waitPending(headWindow)
 	if h.err != nil {
 		return h.err
 	}
@@ -49,7 +49,7 @@ func (h *head) append(v []byte) error {
 }
 
 // waitPending waits until at most n writes are in flight.
-func (h *head) settle(n int) {
+func (h *head) waitPending(n int) {
 	for ; h.wait > n; h.wait-- {
 		if err := <-h.open; h.err == nil {
 			h.err = err
@@ -74,9 +74,9 @@ func (h *head) rest(id consensus.GroupID, hard raftpb.HardState, es []raftpb.Ent
 
 // finish marks the head as complete and waits until it is durable.
 func (h *head) finish() error {
-	h.w.begun()
+	h.w.headComplete()
 	err := h.w.finish()
-	h.settle(0)
+	h.waitPending(0)
 	if err == nil {
 		err = h.err
 	}
@@ -86,6 +86,6 @@ func (h *head) finish() error {
 // discard waits for the writes in flight and deletes the new log. It returns why, joined with any error from
 // the deletion.
 func (h *head) discard(why error) error {
-	h.settle(0)
+	h.waitPending(0)
 	return errors.Join(why, h.store.Delete(h.log.seg.Info().ID))
 }

@@ -82,7 +82,7 @@ func topics(c *Control) (n int) {
 }
 
 // A store with a legacy log keeps its topics and is converted to Raft. An incomplete legacy log is skipped.
-func TestAStoreOfBeforeRaftKeepsItsTopics(t *testing.T) {
+func TestLegacyStoreKeepsTopics(t *testing.T) {
 	fs := vfs.NewMem()
 	store := openStore(t, fs)
 	beforeRaft(t, store, true)
@@ -110,7 +110,7 @@ func TestAStoreOfBeforeRaftKeepsItsTopics(t *testing.T) {
 }
 
 // A log that a repair has sealed is replaced by a new one.
-func TestALogThatWasEndedIsReplaced(t *testing.T) {
+func TestSealedLogIsReplaced(t *testing.T) {
 	store := openStore(t, vfs.NewMem())
 	for life := range 3 {
 		c, err := Open(store, alone(store))
@@ -132,7 +132,7 @@ func TestALogThatWasEndedIsReplaced(t *testing.T) {
 }
 
 // A log written by a newer version is rejected with a specific error.
-func TestALogOfANewerVersionIsRefused(t *testing.T) {
+func TestNewerLogVersionIsRejected(t *testing.T) {
 	store := openStore(t, vfs.NewMem())
 	l, err := createLog(store, time.Now)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 
 // Inspect reads a store's catalog offline and returns the root vnode's state. It applies every command in the
 // log, committed or not, and does not modify the store. It fails if the store is missing a vnode.
-func Look(store *segment.Store) (*catalog.State, error) {
+func Inspect(store *segment.Store) (*catalog.State, error) {
 	_, h, err := (&Driver{store: store}).newest()
 	if err != nil {
 		return nil, err

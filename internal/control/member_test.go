@@ -65,7 +65,7 @@ func (n *clusterNode) has(topic string) (there bool) {
 }
 
 // A command is forwarded to the leader, and Propose returns once the local catalog has applied it.
-func TestEveryMemberTakesCommands(t *testing.T) {
+func TestEveryMemberAcceptsCommands(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		var wg sync.WaitGroup
 		for i, n := range c.nodes {
@@ -97,7 +97,7 @@ func TestEveryMemberTakesCommands(t *testing.T) {
 
 // After a barrier, a lagging member sees everything that another member acknowledged. Concurrent barriers share
 // one ReadIndex request.
-func TestABarrierWaitsForWhatOthersAcknowledged(t *testing.T) {
+func TestBarrierWaitsForAcknowledgedCommands(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		leader := c.leader(control.Root)
 		late := c.others(leader)[0]
@@ -126,7 +126,7 @@ func TestABarrierWaitsForWhatOthersAcknowledged(t *testing.T) {
 }
 
 // A leader or follower that cannot reach a majority times out with an error.
-func TestWhoIsCutOffSaysThatItIsUnavailable(t *testing.T) {
+func TestPartitionedMemberIsUnavailable(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		leader := c.leader(control.Root)
 		for _, n := range []*clusterNode{leader, c.others(leader)[0]} {
@@ -159,7 +159,7 @@ func TestWhoIsCutOffSaysThatItIsUnavailable(t *testing.T) {
 
 // The leader crashes while handling forwarded commands, either before proposing them or after they reached the
 // next leader's log. In both cases each command is applied once and its proposer gets the result.
-func TestForwardedCommandsOutliveTheLeader(t *testing.T) {
+func TestForwardedCommandsSurviveLeaderCrash(t *testing.T) {
 	for _, proposed := range []bool{false, true} {
 		t.Run(fmt.Sprint("proposed ", proposed), func(t *testing.T) {
 			inCluster(t, true, func(t *testing.T, c *cluster) {
@@ -248,7 +248,7 @@ func TestOneStoreBecomesThree(t *testing.T) {
 
 // A leader that shuts down gracefully transfers leadership at once, and no command in flight is lost or
 // ambiguous.
-func TestALeaderThatEndsHandsOver(t *testing.T) {
+func TestClosingLeaderTransfersLeadership(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		for round := range 3 {
 			old := c.leader(control.Root)
@@ -272,7 +272,7 @@ func TestALeaderThatEndsHandsOver(t *testing.T) {
 
 // A new or returning learner catches up under load: from the log after a short absence, and with a single
 // snapshot after a long one.
-func TestALearnerCatchesUpUnderLoad(t *testing.T) {
+func TestLearnerCatchesUpUnderLoad(t *testing.T) {
 	inCluster(t, false, func(t *testing.T, c *cluster) {
 		c.keep = 1000
 		for _, n := range c.nodes {

@@ -81,7 +81,7 @@ func (d *Driver) found(voters []ident.StoreID) error {
 		if len(voters) == 0 {
 			break
 		}
-		s, err := consensus.Founded(d.store.Identity(), voters)
+		s, err := consensus.BootstrapState(d.store.Identity(), voters)
 		if err != nil {
 			return head.discard(err)
 		}
@@ -95,7 +95,7 @@ func (d *Driver) found(voters []ident.StoreID) error {
 	if err := head.finish(); err != nil {
 		return head.discard(fmt.Errorf("begin the raft log: %w", err))
 	}
-	d.began(head.log, head.log.bytes)
+	d.useLog(head.log, head.log.bytes)
 	return d.restore(states)
 }
 
@@ -109,7 +109,7 @@ func (d *Driver) resume(info segment.Info, h *history) error {
 				"%s: the log lost its end in a repair, and with it what this store promised the other members; it can only come back as a new store", id)
 		}
 		if d.cfg.Alone {
-			g.State = consensus.Alone(g.State, d.store.Identity())
+			g.State = consensus.ForceSingleMember(g.State, d.store.Identity())
 		}
 		p := newReplica(id, g.Self, d.cfg.Machine(id))
 		if g.Meta.Index > 0 {
@@ -125,7 +125,7 @@ func (d *Driver) resume(info segment.Info, h *history) error {
 		if !ok {
 			return fmt.Errorf("segment %v is gone", info.ID)
 		}
-		d.began(newLog(seg, d.cfg.Clock), h.head)
+		d.useLog(newLog(seg, d.cfg.Clock), h.head)
 		d.log.bytes, d.rollAt = h.bytes, d.rollAt+h.head
 		return d.restore(states)
 	}
@@ -141,7 +141,7 @@ func (d *Driver) resume(info segment.Info, h *history) error {
 	if err := head.finish(); err != nil {
 		return head.discard(fmt.Errorf("begin the next raft log: %w", err))
 	}
-	d.began(head.log, head.log.bytes)
+	d.useLog(head.log, head.log.bytes)
 	return d.restore(states)
 }
 
@@ -151,7 +151,7 @@ func one(b []byte) iter.Seq[[]byte] {
 
 // useLog switches to a log that holds the state of all groups. snapshots is the size of its initial snapshots
 // in bytes.
-func (d *Driver) began(log *segmentLog, snapshots int64) {
+func (d *Driver) useLog(log *segmentLog, snapshots int64) {
 	d.log = log
 	d.rollAt = log.bytes + max(d.cfg.RollBytes, snapshots)
 	for _, p := range d.replicas {
@@ -167,7 +167,7 @@ func (d *Driver) restore(states map[consensus.GroupID]consensus.State) error {
 			return err
 		}
 		p := d.replicas[id]
-		d.announce(p)
+		d.publishStatus(p)
 		if p.alone() {
 			// Wait for the first entry of the next term, which commits all earlier ones.
 			p.until = s.Meta.Index + uint64(len(s.Entries)) + 1

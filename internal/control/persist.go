@@ -17,7 +17,7 @@ import (
 type lazyHard = raftpb.HardState
 
 // pendingWrite is a batch of Raft state that has been submitted to the log and is not yet durable.
-type handed struct {
+type pendingWrite struct {
 	number uint64
 	parts  []consensus.Persist
 }
@@ -36,10 +36,10 @@ func (d *Driver) persist(r *consensus.Ready) {
 		for _, p := range r.Persist {
 			d.lazy[p.Group] = p.Hard
 		}
-		d.storedWithRest(r.Batch)
+		d.storedAfterPending(r.Batch)
 		return
 	}
-	b := handed{number: r.Batch, parts: r.Persist}
+	b := pendingWrite{number: r.Batch, parts: r.Persist}
 	w := recordWriter{}
 	var last []byte
 	// Hold back the step's last record so that it can carry the completion. Records complete in order and a
@@ -62,7 +62,7 @@ func (d *Driver) persist(r *consensus.Ready) {
 	clear(d.lazy)
 	err := w.finish()
 	if err == nil && len(last) == 0 {
-		d.storedWithRest(r.Batch) // nothing to write; only wait for earlier batches
+		d.storedAfterPending(r.Batch) // nothing to write; only wait for earlier batches
 		return
 	}
 	if err == nil {
@@ -72,7 +72,7 @@ func (d *Driver) persist(r *consensus.Ready) {
 	case err == nil:
 	case errors.Is(err, segment.ErrNotAtTail) && d.outstanding > 0:
 		// An earlier record was rejected, and its completion has not arrived yet.
-		d.refused = errDropped
+		d.rejected = errDropped
 	default:
 		d.fail(err)
 	}
@@ -89,7 +89,7 @@ func (d *Driver) flushLazy() {
 		d.lazyFor = 0
 		return
 	}
-	if d.lazyFor += d.cfg.Tick; d.lazyFor < maxLazyDelay || d.outstanding > 0 || d.refused != nil || d.rolling != nil || d.store.Full() {
+	if d.lazyFor += d.cfg.Tick; d.lazyFor < maxLazyDelay || d.outstanding > 0 || d.rejected != nil || d.rolling != nil || d.store.Full() {
 		return
 	}
 	w := recordWriter{emit: func(v []byte) error { return d.emit(v, nil) }}
@@ -107,7 +107,7 @@ func (d *Driver) flushLazy() {
 
 // storedAfterPending reports a batch that has nothing to write as stored, once all earlier writes have
 // completed.
-func (d *Driver) storedWithRest(batch uint64) {
+func (d *Driver) storedAfterPending(batch uint64) {
 	if d.outstanding > 0 {
 		d.waitingBatch = batch
 		return
@@ -146,12 +146,12 @@ func (d *Driver) write(w *recordWriter, p *consensus.Persist) {
 }
 
 // emit appends one record to the log. b is the batch that the record completes, or nil.
-func (d *Driver) emit(v []byte, b *handed) error {
+func (d *Driver) emit(v []byte, b *pendingWrite) error {
 	if len(v) == 0 {
 		return nil
 	}
 	err := d.log.append(v, func(err error) {
-		d.inbox.post(func() { d.answered(b, err) })
+		d.inbox.post(func() { d.onWriteDone(b, err) })
 	})
 	if err == nil {
 		d.outstanding++
@@ -160,7 +160,7 @@ func (d *Driver) emit(v []byte, b *handed) error {
 }
 
 // onWriteDone handles the completion of one log record.
-func (d *Driver) answered(b *handed, err error) {
+func (d *Driver) onWriteDone(b *pendingWrite, err error) {
 	d.outstanding--
 	switch {
 	case d.err != nil:
@@ -168,24 +168,24 @@ func (d *Driver) answered(b *handed, err error) {
 	case err == nil:
 		if b != nil {
 			d.stored(b)
-		} else if d.outstanding == 0 && d.refused == nil {
+		} else if d.outstanding == 0 && d.rejected == nil {
 			d.must(d.host.Stored(d.waitingBatch)) // batches without a record may have waited for flushLazy's
 		}
 	case status.CodeOf(err) == status.DiskFull:
-		if d.refused == nil || errors.Is(d.refused, errDropped) {
-			d.refused = err
+		if d.rejected == nil || errors.Is(d.rejected, errDropped) {
+			d.rejected = err
 		}
 	default:
 		d.fail(err)
 	}
-	if d.refused != nil && d.outstanding == 0 && d.err == nil {
-		d.beginAnew()
+	if d.rejected != nil && d.outstanding == 0 && d.err == nil {
+		d.restartHost()
 	}
 }
 
 // stored handles a batch that has become durable. It installs the batch's snapshots in the state machines
 // first, and then notifies the host.
-func (d *Driver) stored(b *handed) {
+func (d *Driver) stored(b *pendingWrite) {
 	for _, part := range b.parts {
 		r := d.replicas[part.Group]
 		if r == nil || r.self != part.Self {
@@ -197,7 +197,7 @@ func (d *Driver) stored(b *handed) {
 				d.fail(fmt.Errorf("install the snapshot of %s at %d: %w", part.Group, s.Meta.Index, err))
 				return
 			}
-			d.announce(r)
+			d.publishStatus(r)
 			d.voidRoll()
 		}
 	}

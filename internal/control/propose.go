@@ -93,10 +93,10 @@ func (d *Driver) enqueue(id consensus.GroupID, p *proposal) {
 }
 
 // submitQueued submits a group's queued proposals until the host accepts no more.
-func (d *Driver) pump(r *replica) {
+func (d *Driver) submitQueued(r *replica) {
 	for len(r.queue) > 0 {
 		p := r.queue[0]
-		err := d.hand(r, p)
+		err := d.submit(r, p)
 		var other *consensus.NotLeaderError
 		switch {
 		case status.CodeOf(err) == status.Overloaded:
@@ -121,7 +121,7 @@ func (d *Driver) pump(r *replica) {
 	r.queue = nil
 }
 
-func (d *Driver) hand(r *replica, p *proposal) error {
+func (d *Driver) submit(r *replica, p *proposal) error {
 	if p.change != nil {
 		return d.host.ChangeMembers(r.id, p.token, *p.change)
 	}

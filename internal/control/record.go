@@ -40,8 +40,8 @@ const (
 	tagSnapshot                // the preceding pieces form a complete snapshot
 	tagEntries
 	tagHard
-	tagForget // the group's earlier state is discarded
-	tagBegun  // the log's head is complete and supersedes the previous log
+	tagForget       // the group's earlier state is discarded
+	tagHeadComplete // the log's head is complete and supersedes the previous log
 )
 
 // part is one decoded part of a record. Its tag determines which fields are set.
@@ -66,7 +66,7 @@ type recordWriter struct {
 }
 
 // ensureRecord starts a new record if there is none or the current one is full.
-func (w *recordWriter) room() {
+func (w *recordWriter) ensureRecord() {
 	if len(w.b) >= recordBytes {
 		w.flush(flagMore)
 	}
@@ -90,14 +90,14 @@ func (w *recordWriter) flush(flags byte) {
 // finish emits the step's last record and returns the first error from emit.
 func (w *recordWriter) finish() error {
 	if len(w.b) > 0 || w.step {
-		w.room()
+		w.ensureRecord()
 		w.flush(0)
 	}
 	return w.err
 }
 
 func (w *recordWriter) begin(t tag, g consensus.GroupID) {
-	w.room()
+	w.ensureRecord()
 	w.b = append(w.b, byte(t))
 	w.b = binary.AppendUvarint(w.b, uint64(g))
 }
@@ -160,7 +160,7 @@ func (w *recordWriter) hard(g consensus.GroupID, h raftpb.HardState) {
 
 func (w *recordWriter) forget(g consensus.GroupID) { w.begin(tagForget, g) }
 
-func (w *recordWriter) begun() { w.begin(tagBegun, 0) }
+func (w *recordWriter) headComplete() { w.begin(tagHeadComplete, 0) }
 
 func raftIsEmpty(h raftpb.HardState) bool { return h == raftpb.HardState{} }
 
@@ -196,7 +196,7 @@ var errPart = status.New(status.DataCorrupt, "a part of a record is empty, or en
 func scanPart(s *varint.Scanner) (p part, err error) {
 	p.tag = tag(s.Take(1)[0])
 	p.group = consensus.GroupID(s.Uvarint())
-	if (p.group == 0) != (p.tag == tagBegun) {
+	if (p.group == 0) != (p.tag == tagHeadComplete) {
 		return p, status.New(status.DataCorrupt, "part %d of a record names group %d", p.tag, p.group)
 	}
 	switch p.tag {
@@ -218,7 +218,7 @@ func scanPart(s *varint.Scanner) (p part, err error) {
 		if p.hard = consensus.ScanHardState(s); raftIsEmpty(p.hard) {
 			err = errPart
 		}
-	case tagForget, tagBegun:
+	case tagForget, tagHeadComplete:
 	default:
 		err = status.New(status.DataCorrupt, "a record has a part %d, which there is not", p.tag)
 	}

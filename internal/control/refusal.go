@@ -16,9 +16,9 @@ import (
 //
 // It must be called only after all outstanding writes have completed. The log accepted none of those that
 // followed the rejected record.
-func (d *Driver) beginAnew() {
-	why := d.refused
-	d.refused = nil
+func (d *Driver) restartHost() {
+	why := d.rejected
+	d.rejected = nil
 	// First apply the entries that the last durable record committed. They may span several Readys.
 	for d.err == nil && d.host.HasReady() {
 		r := d.host.Ready()
@@ -32,14 +32,14 @@ func (d *Driver) beginAnew() {
 	d.must(err)
 	for _, id := range d.order {
 		p := d.replicas[id]
-		d.refuse(p, why)
+		d.failProposals(p, why)
 		p.named = p.onDisk
 		s, err := d.host.Durable(id, p.meta.Index)
 		d.must(err)
 		s.Meta = p.meta
 		d.must(host.Restore(id, s))
 		p.leading, p.leader, p.campaigned = false, ident.StoreID{}, false
-		d.announce(p)
+		d.publishStatus(p)
 	}
 	if d.err != nil {
 		return
@@ -55,7 +55,7 @@ func (d *Driver) beginAnew() {
 // failProposals fails a group's proposals after a log record was rejected. With a single member they have
 // definitely failed. Otherwise the entries may have reached other members, so the outcome of submitted
 // proposals is unknown.
-func (d *Driver) refuse(p *replica, why error) {
+func (d *Driver) failProposals(p *replica, why error) {
 	if p.alone() {
 		p.endAll(why, why)
 		return

@@ -26,7 +26,7 @@ func (s *sum) Restore(iter.Seq[[]byte]) error { return nil }
 
 // All commands that became durable before the disk filled up succeed, however many there are. Only the rejected
 // ones fail.
-func TestOnlyWhatWasRefusedIsAnsweredSo(t *testing.T) {
+func TestFullDiskFailsOnlyRejectedCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultfs.New(faultfs.Config{})
 		store, err := segment.Open(disk, "d", segment.Config{JournalFileBytes: 64 << 10, MinFreeBytes: -1, BallastReserve: -1})

@@ -21,11 +21,11 @@ var (
 
 // history is the state reconstructed by replaying a log.
 type history struct {
-	groups map[consensus.GroupID]*groupHistory
-	begun  bool
-	staged []part // parts of a step that is not complete yet
-	bytes  int64  // size of the records replayed so far
-	head   int64  // size of the log's head
+	groups       map[consensus.GroupID]*groupHistory
+	headComplete bool
+	staged       []part // parts of a step that is not complete yet
+	bytes        int64  // size of the records replayed so far
+	head         int64  // size of the log's head
 }
 
 // groupHistory is the replayed state of one group.
@@ -44,7 +44,7 @@ func replay(store *segment.Store, info segment.Info) (*history, error) {
 		}
 		return h.record(v)
 	})
-	if err == nil && !h.begun {
+	if err == nil && !h.headComplete {
 		err = errUnfinished
 	}
 	return h, err
@@ -109,7 +109,7 @@ func (h *history) record(v []byte) error {
 
 func (h *history) apply(p *part) error {
 	g := h.groups[p.group]
-	if g == nil && p.tag != tagBegun && p.tag != tagForget {
+	if g == nil && p.tag != tagHeadComplete && p.tag != tagForget {
 		if p.tag != tagSelf {
 			return status.New(status.DataCorrupt, "%s begins with part %d", p.group, p.tag)
 		}
@@ -132,8 +132,8 @@ func (h *history) apply(p *part) error {
 		g.Hard = p.hard
 	case tagForget:
 		delete(h.groups, p.group)
-	case tagBegun:
-		h.begun, h.head = true, h.bytes
+	case tagHeadComplete:
+		h.headComplete, h.head = true, h.bytes
 	}
 	return nil
 }

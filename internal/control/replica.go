@@ -33,12 +33,12 @@ type replica struct {
 	until uint64
 
 	// status is the last published status. It is valid only if published is set.
-	standing standing
-	shown    bool
+	status    groupStatus
+	published bool
 	// read is the read batch in flight, or nil.
-	look *look
+	read *readBatch
 	// transferred is set once a closing driver has started to transfer leadership.
-	left bool
+	transferred bool
 
 	// watches holds the callers waiting for a token to be applied, regardless of which member proposed it.
 	watches watches
@@ -68,8 +68,8 @@ func (p *replica) restore(m consensus.Meta, b []byte) error {
 	if err != nil {
 		return err
 	}
-	p.tokens, p.meta, p.shown = t, m, false
-	p.watches.overtaken(&p.tokens)
+	p.tokens, p.meta, p.published = t, m, false
+	p.watches.failSnapshotted(&p.tokens)
 	return nil
 }
 

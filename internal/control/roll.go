@@ -23,16 +23,16 @@ type roll struct {
 	// background goroutine checks it to stop early.
 	void atomic.Bool
 	// paused is set while writes to the log are paused.
-	held bool
+	paused bool
 	// writingTail is set while the entries after the snapshots are being written.
-	resting bool
+	writingTail bool
 }
 
 // rollRetryBytes is how much more is written to the log before a failed roll is retried.
-const retryRoll = 1 << 20
+const rollRetryBytes = 1 << 20
 
 // writesPaused reports whether a roll has paused writes to the log.
-func (d *Driver) held() bool { return d.rolling != nil && d.rolling.held }
+func (d *Driver) writesPaused() bool { return d.rolling != nil && d.rolling.paused }
 
 func (d *Driver) voidRoll() {
 	if d.rolling != nil {
@@ -41,12 +41,12 @@ func (d *Driver) voidRoll() {
 }
 
 // maybeRoll advances the roll in progress, or starts one if the log is large enough.
-func (d *Driver) mayRoll() {
+func (d *Driver) maybeRoll() {
 	r := d.rolling
 	switch {
-	case r != nil && r.held && !r.resting && d.outstanding == 0:
+	case r != nil && r.paused && !r.writingTail && d.outstanding == 0:
 		d.finishRoll()
-	case r == nil && d.log.bytes >= d.rollAt && d.err == nil && d.refused == nil && !d.closing:
+	case r == nil && d.log.bytes >= d.rollAt && d.err == nil && d.rejected == nil && !d.closing:
 		d.beginRoll()
 	}
 }
@@ -94,14 +94,14 @@ func (d *Driver) snapshotsWritten(h *head, err error) {
 	case r.void.Load() || d.err != nil || d.closing:
 		d.abandonRoll()
 	default:
-		r.held = true
+		r.paused = true
 	}
 }
 
 // abandonRoll deletes the new log and resumes writing to the current one.
 func (d *Driver) abandonRoll() {
 	r := d.rolling
-	r.held, r.resting = false, false
+	r.paused, r.writingTail = false, false
 	d.tasks.Go(func() {
 		err := r.head.discard(nil)
 		d.inbox.post(func() { d.endRoll(err) })
@@ -114,7 +114,7 @@ func (d *Driver) endRoll(err error) {
 		d.cfg.Log.Warn("the control plane's log is not rolled yet", "bytes", d.log.bytes, "err", err)
 	}
 	d.rolling = nil
-	d.rollAt = d.log.bytes + retryRoll
+	d.rollAt = d.log.bytes + rollRetryBytes
 }
 
 // finishRoll writes each group's remaining entries and hard state to the new log in the background. Writes must
@@ -138,7 +138,7 @@ func (d *Driver) finishRoll() {
 		d.abandonRoll()
 		return
 	}
-	r.resting = true
+	r.writingTail = true
 	d.tasks.Go(func() {
 		for _, s := range all {
 			r.head.rest(s.id, s.Hard, s.Entries)
@@ -159,7 +159,7 @@ func (d *Driver) rolled(snapshots int64, err error) {
 		return
 	}
 	old := d.log.seg.Info().ID
-	d.began(d.rolling.head.log, snapshots)
+	d.useLog(d.rolling.head.log, snapshots)
 	d.waitingBatch = 0
 	clear(d.lazy) // the new log already has these hard states, from host.Durable
 	d.rolling = nil

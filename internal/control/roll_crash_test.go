@@ -37,7 +37,7 @@ func ledgerOn(disk *faultfs.FS, roll int64) (*segment.Store, *control.Driver, *l
 
 // Crashes the machine at each disk operation of a log roll, once losing and once keeping the unsynced data. All
 // acknowledged commands must survive.
-func TestACrashAtAnyStepOfARollLosesNothing(t *testing.T) {
+func TestCrashDuringRollLosesNothing(t *testing.T) {
 	before := runtime.GOMAXPROCS(1) // makes each run identical up to the crash
 	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
 	rolled, sites := 0, 0
@@ -92,7 +92,7 @@ func TestACrashAtAnyStepOfARollLosesNothing(t *testing.T) {
 
 // A store whose journal was truncated by a repair may have forgotten its votes, so it must not rejoin a
 // multi-member group under the same identity.
-func TestAMemberWhoseLogWasRepairedStaysAway(t *testing.T) {
+func TestMemberWithRepairedLogCannotRejoin(t *testing.T) {
 	for name, voters := range map[string]int{"alone": 1, "among others": 3} {
 		disk := faultfs.New(faultfs.Config{Seed: 1})
 		store, err := segment.Open(disk, "d", storeConfig)

@@ -44,7 +44,7 @@ func (s *shards) adopt(store *segment.Store, info segment.Info) error {
 	return err
 }
 
-func (s *shards) tell(c Change) {
+func (s *shards) notify(c Change) {
 	if s.changed != nil && c != (Change{}) {
 		s.changed(c)
 	}
@@ -89,7 +89,7 @@ func (m machine) Apply(command []byte) (any, error) {
 		if res.Child != nil && res.Child != m.catalog.State(res.Child.Vnode()) {
 			change.All = true // the child's state arrived before the split and may have changed while invisible
 		}
-		m.tell(change)
+		m.notify(change)
 	}
 	return applied{res, err}, nil
 }
@@ -118,6 +118,6 @@ func (m machine) Restore(chunks iter.Seq[[]byte]) error {
 		return status.New(status.DataCorrupt, "a snapshot of vnode %d stands for vnode %d", state.Vnode(), m.vnode)
 	}
 	m.set(state)
-	m.tell(Change{All: true})
+	m.notify(Change{All: true})
 	return nil
 }

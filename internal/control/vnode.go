@@ -39,7 +39,7 @@ func (v Vnode) group() consensus.GroupID { return GroupOf(v.Number) }
 
 // Leader returns the last known leader of the group. It does not block.
 func (v Vnode) Leader() (leader ident.StoreID, ok bool) {
-	s, _ := v.c.driver.board.see(v.group())
+	s, _ := v.c.driver.board.load(v.group())
 	return s.leader, !s.leader.IsZero()
 }
 
@@ -52,7 +52,7 @@ func (v Vnode) Leading() bool {
 // Membership returns the group's voters and learners as of the last locally applied entry. It is empty until
 // this store has been added to the group. It does not block.
 func (v Vnode) Membership() consensus.Membership {
-	s, _ := v.c.driver.board.see(v.group())
+	s, _ := v.c.driver.board.load(v.group())
 	return s.members
 }
 
@@ -60,7 +60,7 @@ func (v Vnode) Membership() consensus.Membership {
 // and with status.ConditionFailed if another change is in progress or nothing would change. Add a new store as
 // a learner first: as a voter it would count towards the quorum before it has caught up.
 func (v Vnode) ChangeMembers(ctx context.Context, change consensus.Change) error {
-	ctx, cancel := v.bounded(ctx)
+	ctx, cancel := v.withDefaultTimeout(ctx)
 	defer cancel()
 	return v.c.driver.changeMembers(ctx, v.group(), change)
 }
@@ -71,7 +71,7 @@ func (v Vnode) Prefer(store ident.StoreID) {
 	d := v.c.driver
 	d.inbox.post(func() {
 		if d.err == nil {
-			_ = d.host.Prefer(v.group(), store) // leadership may just have been lost
+			_ = d.host.TransferIfCaughtUp(v.group(), store) // leadership may just have been lost
 		}
 	})
 }
@@ -107,7 +107,7 @@ func (c *Control) Follow(ctx context.Context) error {
 // share one ReadIndex request, and a single-member group needs none. It fails with status.Unavailable if the
 // leader does not respond in time.
 func (v Vnode) Barrier(ctx context.Context) error {
-	ctx, cancel := v.bounded(ctx)
+	ctx, cancel := v.withDefaultTimeout(ctx)
 	defer cancel()
 	return v.c.driver.Barrier(ctx, v.group())
 }

@@ -44,7 +44,7 @@ func (c *cluster) createMany(t *testing.T, at *clusterNode, prefix string, n int
 }
 
 // Commands in flight during a vnode split continue on the child without waiting for an election timeout.
-func TestNobodyNoticesThatVnodesAreSplit(t *testing.T) {
+func TestVnodeSplitDoesNotStallCommands(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		leader := c.leader(control.Root)
 		late := c.others(leader)[0]
@@ -86,7 +86,7 @@ func TestNobodyNoticesThatVnodesAreSplit(t *testing.T) {
 }
 
 // A member that was offline during vnode splits receives a snapshot of every vnode.
-func TestAMemberThatMissedSplitsCatchesUp(t *testing.T) {
+func TestMemberCatchesUpAfterMissedSplits(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {
 		leader := c.leader(control.Root)
 		c.createMany(t, leader, "before", 20)

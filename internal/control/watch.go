@@ -17,7 +17,7 @@ type watch struct {
 	done   chan struct{}
 }
 
-func (w *watch) over() bool {
+func (w *watch) isDone() bool {
 	select {
 	case <-w.done:
 		return true
@@ -30,18 +30,18 @@ func (w *watch) over() bool {
 func (w *watch) wait(ctx context.Context) (any, error) {
 	select {
 	case <-w.done:
-		return w.result(errNotHere)
+		return w.result(errResultUnknown)
 	case <-ctx.Done():
-		return nil, errNotHere
+		return nil, errResultUnknown
 	}
 }
 
-var errNotHere = status.New(status.Unknown, "the command is committed, but this store has not heard in time what came of it")
+var errResultUnknown = status.New(status.Unknown, "the command is committed, but this store has not heard in time what came of it")
 
 // result returns the outcome of a completed watch. If an earlier attempt was ambiguous, it reports any failure
 // as ambiguous too, because the command may still be applied on other members.
-func (w *watch) result(doubt error) (any, error) {
-	if w.err != nil && doubt != nil && !perhaps(w.err) {
+func (w *watch) result(ambiguous error) (any, error) {
+	if w.err != nil && ambiguous != nil && !isAmbiguous(w.err) {
 		return nil, status.New(status.Unknown, "%w", w.err)
 	}
 	return w.answer, w.err
@@ -65,7 +65,7 @@ func (ws watches) endAll(err error) {
 }
 
 // failSnapshotted fails the watches whose command arrived inside a snapshot, which does not include results.
-func (ws watches) overtaken(applied *tokens) {
+func (ws watches) failSnapshotted(applied *tokens) {
 	for t := range ws {
 		if applied.seen[t] {
 			ws.end(t, nil, status.New(status.Unknown, "the command is applied, but what came of it arrived here only within a snapshot"))
@@ -90,7 +90,7 @@ func (d *Driver) watch(id consensus.GroupID, t consensus.Token) *watch {
 
 // unwatch removes a watch if it has not completed.
 func (d *Driver) unwatch(w *watch) {
-	if !w.over() {
+	if !w.isDone() {
 		d.inbox.post(func() { delete(d.watching(w.group), w.token) })
 	}
 }

@@ -27,13 +27,13 @@ func (q *queue) settings() *quirev1.QueueSettings {
 		values[order] = "key"
 	}
 	if q.state.Backoff > 0 {
-		values[backoff] = spanText(q.state.Backoff)
+		values[backoff] = formatDuration(q.state.Backoff)
 	}
 	return &quirev1.QueueSettings{Values: values}
 }
 
 // formatDuration formats d without trailing zero units, for example "1h" instead of "1h0m0s".
-func spanText(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	text := d.String()
 	if strings.HasSuffix(text, "m0s") {
 		text = strings.TrimSuffix(text, "0s")
@@ -52,7 +52,7 @@ func (q *queue) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quire
 	reorders := next.Ordered != q.state.Ordered
 	q.mu.Unlock()
 	if err == nil && reorders {
-		_, err = q.askOthers(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_CHECK_EMPTY))
+		_, err = q.callOtherParts(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_CHECK_EMPTY))
 	}
 	if err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func (q *queue) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quire
 func (q *queue) changedSettings(values map[string]string) (rq.Settings, error) {
 	next := q.state.Settings
 	for name, value := range values {
-		if err := change(&next, name, value); err != nil {
+		if err := applySetting(&next, name, value); err != nil {
 			return next, err
 		}
 	}
@@ -91,21 +91,21 @@ func (q *queue) changedSettings(values map[string]string) (rq.Settings, error) {
 // must hold q.mu.
 func (q *queue) checkEmpty() error {
 	if !q.reader.running {
-		if err := q.giveBack(); err != nil { // prefetched records need not prevent the change
+		if err := q.releaseReadAhead(); err != nil { // prefetched records need not prevent the change
 			return err
 		}
 	}
 	if q.state.Open() > 0 {
 		return status.New(status.ConditionFailed, "the order of a queue can only be changed while none of its records is open")
 	}
-	if s := q.state; s.IsCut() && s.Number == 0 && !s.ByKey && s.Scheduled > 0 { // their keys may belong to other parts
+	if s := q.state; s.IsSharded() && s.Number == 0 && !s.ByKey && s.Scheduled > 0 { // their keys may belong to other parts
 		return status.New(status.ConditionFailed, "the order of a queue that several brokers serve can only be changed while none of its records is delayed")
 	}
 	return nil
 }
 
 // applySetting parses value and stores it in the named setting of s.
-func change(s *rq.Settings, name, value string) error {
+func applySetting(s *rq.Settings, name, value string) error {
 	switch name {
 	case maxAttempts:
 		n, err := strconv.ParseUint(value, 10, 32)
@@ -120,8 +120,8 @@ func change(s *rq.Settings, name, value string) error {
 		s.Ordered = value == "key"
 	case backoff:
 		d, err := catalog.ParseDuration(value)
-		if err != nil || d > rq.LongestBackoff {
-			return status.New(status.InvalidArgument, "%s is 0, or a time from 1ms to %s, not %q", backoff, spanText(rq.LongestBackoff), value)
+		if err != nil || d > rq.MaxBackoff {
+			return status.New(status.InvalidArgument, "%s is 0, or a time from 1ms to %s, not %q", backoff, formatDuration(rq.MaxBackoff), value)
 		}
 		s.Backoff = d
 	default:

@@ -16,7 +16,7 @@ import (
 
 // overflowKey returns the overflow key for the main key, key. Its prefix does not collide with the keys of any
 // queue.
-func apartKey(key []byte) []byte { return append([]byte{0xff}, key...) }
+func overflowKey(key []byte) []byte { return append([]byte{0xff}, key...) }
 
 // message is a dead letter or a scheduled record.
 type message interface {
@@ -27,13 +27,13 @@ type message interface {
 // encodeStored appends the write that stores m, which contains r, to changes. If m is too large, r's value is
 // appended to values, which the caller must write first. It returns false if m needs an overflow entry and some
 // nodes are too old to read one.
-func (q *queue) pack(key []byte, m message, r *quirev1.QueueRecord, values, changes *[]keys.Change) (bool, error) {
+func (q *queue) encodeStored(key []byte, m message, r *quirev1.QueueRecord, values, changes *[]keys.Change) (bool, error) {
 	b, err := m.MarshalVT()
 	if err == nil && len(b) > q.c.cfg.MaxStored {
 		if q.c.b.Level() < 2 {
 			return false, nil
 		}
-		*values = append(*values, keys.Change{Key: apartKey(key), Value: r.Value})
+		*values = append(*values, keys.Change{Key: overflowKey(key), Value: r.Value})
 		value := r.Value
 		r.Value = nil
 		b, err = m.MarshalVT()
@@ -45,11 +45,11 @@ func (q *queue) pack(key []byte, m message, r *quirev1.QueueRecord, values, chan
 }
 
 // hasOverflow reports whether the record's value is stored under an overflow key.
-func isApart(stored []byte) bool { return len(stored) > 0 && stored[0] == 0 }
+func hasOverflow(stored []byte) bool { return len(stored) > 0 && stored[0] == 0 }
 
 // decodeStored decodes stored into m. It does not load an overflow value.
-func unpack(stored []byte, m message) error {
-	if isApart(stored) {
+func decodeStored(stored []byte, m message) error {
+	if hasOverflow(stored) {
 		stored = stored[1:]
 	}
 	if err := m.UnmarshalVT(stored); err != nil {
@@ -60,11 +60,11 @@ func unpack(stored []byte, m message) error {
 
 // loadOverflow sets r.Value from the overflow entry, if stored has one. A missing overflow entry means that a
 // deletion was interrupted; loadOverflow then deletes the main entry and returns false.
-func complement(ctx context.Context, l *ledger.Ledger, key, stored []byte, r *quirev1.QueueRecord) (bool, error) {
-	if !isApart(stored) {
+func loadOverflow(ctx context.Context, l *ledger.Ledger, key, stored []byte, r *quirev1.QueueRecord) (bool, error) {
+	if !hasOverflow(stored) {
 		return true, nil
 	}
-	v, err := l.Get(ctx, apartKey(key))
+	v, err := l.Get(ctx, overflowKey(key))
 	if err != nil {
 		return false, err
 	}

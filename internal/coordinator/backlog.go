@@ -16,24 +16,24 @@ import (
 const (
 	// maxMeasuredReaders limits the number of groups, and the number of queues, for which a broker exports
 	// metrics.
-	mostMeasured = 1000
+	maxMeasuredReaders = 1000
 	// collectTimeout limits the duration of one collection.
-	measureFor = 5 * time.Second
+	collectTimeout = 5 * time.Second
 )
 
 // backlogCollector exports per-group and per-queue metrics for the groups and queues that this broker is
 // responsible for. It reads the stored states, so it also covers those without active consumers, whose backlog
 // matters most.
-type backlog struct {
+type backlogCollector struct {
 	c                    *Coordinator
 	lag, unsettled, dead *prometheus.Desc
 }
 
-func newBacklog(c *Coordinator) *backlog {
+func newBacklogCollector(c *Coordinator) *backlogCollector {
 	desc := func(name, help, reader string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, []string{"topic", reader}, nil)
 	}
-	return &backlog{
+	return &backlogCollector{
 		c: c, lag: desc("quire_group_lag_records", "Records that a group has not committed.", "group"),
 		unsettled: desc("quire_queue_unsettled_records", "Records of a queue that are not settled.", "queue"),
 		dead:      desc("quire_queue_dead_letters", "Dead letters of a queue.", "queue"),
@@ -41,7 +41,7 @@ func newBacklog(c *Coordinator) *backlog {
 }
 
 // Describe implements prometheus.Collector.
-func (b *backlog) Describe(ch chan<- *prometheus.Desc) {
+func (b *backlogCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{b.lag, b.unsettled, b.dead} {
 		ch <- d
 	}
@@ -49,47 +49,47 @@ func (b *backlog) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector. It omits groups and queues that cannot be read within
 // collectTimeout.
-func (b *backlog) Collect(ch chan<- prometheus.Metric) {
+func (b *backlogCollector) Collect(ch chan<- prometheus.Metric) {
 	if !b.c.b.HasLedger(stateTopic) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(b.c.ctx, measureFor)
+	ctx, cancel := context.WithTimeout(b.c.ctx, collectTimeout)
 	defer cancel()
 	for _, k := range []kind{groupKind, queueKind} {
-		if err := b.collect(ctx, k, ch); err != nil && !errors.Is(err, errMeasured) {
+		if err := b.collect(ctx, k, ch); err != nil && !errors.Is(err, errMeasureLimit) {
 			b.c.log.Debug("some groups or queues have no metrics", "err", err)
 		}
 	}
 }
 
 // errMeasureLimit stops the scan at maxMeasuredReaders.
-var errMeasured = errors.New("enough was measured")
+var errMeasureLimit = errors.New("enough was measured")
 
 // backlogSample is the stored position of one group or queue.
-type measured struct {
+type backlogSample struct {
 	name string
 	at   lineage.Cursor
 	// open counts the unsettled records before at, and dead the dead letters. Both are 0 for a group.
 	open, dead uint64
-	cut        bool
+	sharded    bool
 }
 
 // collect emits the metrics of all groups or all queues. It batches them by topic so that each topic's end is
 // looked up once.
-func (b *backlog) collect(ctx context.Context, k kind, ch chan<- prometheus.Metric) error {
+func (b *backlogCollector) collect(ctx context.Context, k kind, ch chan<- prometheus.Metric) error {
 	ledger, err := b.c.stateLedger(ctx)
 	if err != nil {
 		return err
 	}
 	var topic ident.TopicID
-	var list []measured
+	var list []backlogSample
 	total := 0
-	err = b.c.each(ctx, []byte{byte(k)}, func(key, value []byte) error {
+	err = b.c.scanStates(ctx, []byte{byte(k)}, func(key, value []byte) error {
 		if len(key) <= 1+len(topic) || !ledger.Home(key).IsZero() {
 			return nil
 		}
 		if id := ident.TopicID(key[1 : 1+len(topic)]); id != topic {
-			if err := b.tell(ctx, k, topic, list, ch); err != nil {
+			if err := b.emit(ctx, k, topic, list, ch); err != nil {
 				return err
 			}
 			topic, list = id, nil
@@ -100,16 +100,16 @@ func (b *backlog) collect(ctx context.Context, k kind, ch chan<- prometheus.Metr
 		}
 		m.name = string(key[1+len(topic):])
 		list = append(list, m)
-		if total++; total == mostMeasured {
-			return errMeasured
+		if total++; total == maxMeasuredReaders {
+			return errMeasureLimit
 		}
 		return nil
 	})
-	return errors.Join(err, b.tell(ctx, k, topic, list, ch))
+	return errors.Join(err, b.emit(ctx, k, topic, list, ch))
 }
 
 // measure decodes the stored state of a group or queue into a sample.
-func (b *backlog) measure(ctx context.Context, key, state []byte) (m measured, err error) {
+func (b *backlogCollector) measure(ctx context.Context, key, state []byte) (m backlogSample, err error) {
 	if kind(key[0]) == groupKind {
 		var g *rg.State
 		if g, err = rg.Load(state, 0); err == nil {
@@ -120,10 +120,10 @@ func (b *backlog) measure(ctx context.Context, key, state []byte) (m measured, e
 	parts, err := b.c.storedParts(ctx, key, state)
 	for i, q := range parts {
 		at, left := q.Ahead()
-		if m.cut = i > 0; m.cut {
+		if m.sharded = i > 0; m.sharded {
 			at = m.at.With(at)
 		}
-		given := uint64(len(q.Dying())) // will become dead letters once the queue is loaded
+		given := uint64(len(q.DrainDying())) // will become dead letters once the queue is loaded
 		m.at, m.open, m.dead = at, m.open+left+uint64(q.Open())-given+q.Scheduled, m.dead+q.Dead+given
 	}
 	m.dead = rq.DeadTotal(m.dead)
@@ -131,7 +131,7 @@ func (b *backlog) measure(ctx context.Context, key, state []byte) (m measured, e
 }
 
 // emit sends the metrics of one topic's groups or queues to ch.
-func (b *backlog) tell(ctx context.Context, k kind, id ident.TopicID, list []measured, ch chan<- prometheus.Metric) error {
+func (b *backlogCollector) emit(ctx context.Context, k kind, id ident.TopicID, list []backlogSample, ch chan<- prometheus.Metric) error {
 	if len(list) == 0 || b.c.b.Deleted(id) {
 		return nil
 	}
@@ -151,7 +151,7 @@ func (b *backlog) tell(ctx context.Context, k kind, id ident.TopicID, list []mea
 			gauge(b.lag, behind[i], m.name)
 			continue
 		}
-		if m.cut {
+		if m.sharded {
 			lag, err := b.c.unread(ctx, topic, m.at)
 			if err != nil {
 				return err

@@ -11,66 +11,66 @@ const (
 	// balanceInterval is how often a group checks for lagging members. It must exceed the time that a member
 	// spends between two polls. The interval grows with the group's size, because members without records
 	// report their position late; see stream.Fetch.
-	balanceEvery = 3 * time.Second
+	balanceInterval = 3 * time.Second
 	// After load has been moved off lagging members, the group returns to equal shares once no member has
 	// lagged for minResetDelay. If members lag again within resetBackoffWindow, the load is inherently skewed,
 	// and the delay doubles, up to maxResetDelay.
-	evenAfter  = 5 * time.Second
-	evenAtMost = time.Hour
-	soonAgain  = 10 * time.Minute
+	minResetDelay      = 5 * time.Second
+	maxResetDelay      = time.Hour
+	resetBackoffWindow = 10 * time.Minute
 )
 
 // balance is the state of a group's load balancing.
 type balance struct {
 	// lastCheck is the time of the last check, and end the end of the topic at that time. resolvingEnd is true
 	// while end is being fetched. moved is true if a member has committed since.
-	looked         time.Time
-	end            lineage.Cursor
-	looking, moved bool
+	lastCheck           time.Time
+	end                 lineage.Cursor
+	resolvingEnd, moved bool
 	// lastLagging is when a member last lagged, or zero if all members have equal shares. lastReset is when
 	// equal shares were last restored, which happens after resetDelay without a lagging member.
-	uneven, evened time.Time
-	wait           time.Duration
+	lastLagging, lastReset time.Time
+	resetDelay             time.Duration
 }
 
 // balanceLoad moves keys from lagging members to members that keep up. A member is lagging if it has not yet
 // committed everything that was in the topic at the previous check. The caller must hold g.mu.
-func (g *group) relieve() {
+func (g *group) balanceLoad() {
 	b, members, now := &g.balance, len(g.state.Members()), time.Now()
-	every := balanceEvery + min(time.Duration(members)*40*time.Millisecond, 25*time.Second)
-	if members < 2 || !g.parts() || b.looking || now.Sub(b.looked) < every {
+	every := balanceInterval + min(time.Duration(members)*40*time.Millisecond, 25*time.Second)
+	if members < 2 || !g.canShareRanges() || b.resolvingEnd || now.Sub(b.lastCheck) < every {
 		return
 	}
-	b.looked = now
+	b.lastCheck = now
 	behind, changed := false, false
 	if b.end.Entries != nil {
-		behind, changed = g.state.Relieve(b.end)
+		behind, changed = g.state.OffloadLagging(b.end)
 	}
-	switch even := b.uneven.IsZero(); {
+	switch even := b.lastLagging.IsZero(); {
 	case even && changed:
-		if b.wait *= 2; now.Sub(b.evened) >= soonAgain {
-			b.wait = evenAfter
+		if b.resetDelay *= 2; now.Sub(b.lastReset) >= resetBackoffWindow {
+			b.resetDelay = minResetDelay
 		}
-		b.wait, b.uneven = min(b.wait, evenAtMost), now
+		b.resetDelay, b.lastLagging = min(b.resetDelay, maxResetDelay), now
 	case behind && !even:
-		b.uneven = now
-	case !even && now.Sub(b.uneven) >= b.wait:
-		b.uneven, b.evened = time.Time{}, now
-		changed = g.state.Even()
+		b.lastLagging = now
+	case !even && now.Sub(b.lastLagging) >= b.resetDelay:
+		b.lastLagging, b.lastReset = time.Time{}, now
+		changed = g.state.ResetBalance()
 	}
 	if changed {
-		g.tell()
+		g.notify()
 		_ = g.save()
 	}
 	if !b.moved && !behind {
 		return // the group is idle and caught up
 	}
-	b.moved, b.looking = false, true
+	b.moved, b.resolvingEnd = false, true
 	g.c.tasks.Go(func() {
 		end, err := g.c.b.Resolve(g.c.ctx, g.topic, stream.Start{Kind: stream.StartEnd})
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if b.looking = false; err == nil {
+		if b.resolvingEnd = false; err == nil {
 			b.end = end
 		}
 	})

@@ -12,29 +12,29 @@ import (
 // Begin is the non-blocking fast path of Handle. It accepts acks, and claims of a single prefetched record, for
 // an unsharded queue that this broker coordinates. For any other request it returns nil without effect, and the
 // caller must use Handle.
-func (c *Coordinator) Begin(m wire.Message) *wire.Begun {
+func (c *Coordinator) Begin(m wire.Message) *wire.PendingResponse {
 	q := c.openQueue(m)
-	if q == nil || !q.enter() {
+	if q == nil || !q.beginRequest() {
 		return nil
 	}
 	switch m := m.(type) {
 	case *quirev1.ClaimRequest:
-		defer q.owned.leave()
+		defer q.ownedState.endRequest()
 		return q.beginClaim(m)
 	case *quirev1.SettleRequest:
 		if m.Verdict == quirev1.SettleRequest_VERDICT_ACK && checkReceipts(m) == nil {
 			return q.beginAck(m)
 		}
 	}
-	q.owned.leave()
+	q.ownedState.endRequest()
 	return nil
 }
 
 // openQueue returns the queue that a claim or settle request addresses, or nil unless this broker has loaded it
 // and still leads the range of its state.
 func (c *Coordinator) openQueue(m wire.Message) *queue {
-	s, _ := subjectOf(m)
-	if !routed(m) || c.ledgers[0].Load() == nil || c.locate(c.ctx, &s) != nil || s.ledger.LeaderEpoch(s.key) == 0 {
+	s, _ := targetOf(m)
+	if !isRoutable(m) || c.ledgers[0].Load() == nil || c.locate(c.ctx, &s) != nil || s.ledger.LeaderEpoch(s.key) == 0 {
 		return nil
 	}
 	c.mu.Lock()
@@ -45,7 +45,7 @@ func (c *Coordinator) openQueue(m wire.Message) *queue {
 	}
 	select {
 	case <-q.opened:
-		if q.failed == nil && q.admit(s.part, m) == nil {
+		if q.openErr == nil && q.admit(s.part, m) == nil {
 			return q
 		}
 	default:
@@ -53,29 +53,29 @@ func (c *Coordinator) openQueue(m wire.Message) *queue {
 	return nil
 }
 
-func (q *queue) beginClaim(m *quirev1.ClaimRequest) *wire.Begun {
-	n, lease, err := termsOf(m)
+func (q *queue) beginClaim(m *quirev1.ClaimRequest) *wire.PendingResponse {
+	n, lease, err := parseClaim(m)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err != nil || n > 1 || q.ended != nil || q.moving || !q.leased() {
+	if err != nil || n > 1 || q.closedErr != nil || q.moving || !q.hasLeaderLease() {
 		return nil
 	}
-	q.fire()
+	q.pollSchedule()
 	q.used = time.Now()
-	leases, out := q.lease(q.now(), n, lease, q.stock.has)
+	leases, out := q.lease(q.now(), n, lease, q.prefetch.has)
 	if len(leases) == 0 {
 		return nil
 	}
-	answer := q.answerOf(leases, out)
-	q.given(leases, out, answer)
-	return &wire.Begun{Ready: func() bool { return true }, Answer: func(context.Context) (wire.Message, error) { return answer, nil }}
+	answer := q.claimResponse(leases, out)
+	q.recordDelivery(leases, out, answer)
+	return &wire.PendingResponse{Ready: func() bool { return true }, Answer: func(context.Context) (wire.Message, error) { return answer, nil }}
 }
 
 // beginAck applies an ack request. The returned Answer function calls endRequest.
-func (q *queue) beginAck(m *quirev1.SettleRequest) *wire.Begun {
-	b := &wire.Begun{}
-	s := q.judge(m, q.ack, func() (done <-chan error) {
-		done, b.Save = q.saveByCaller()
+func (q *queue) beginAck(m *quirev1.SettleRequest) *wire.PendingResponse {
+	b := &wire.PendingResponse{}
+	s := q.applySettle(m, q.ack, func() (done <-chan error) {
+		done, b.Save = q.saveInline()
 		return done
 	})
 	b.Ready = func() bool {
@@ -84,12 +84,12 @@ func (q *queue) beginAck(m *quirev1.SettleRequest) *wire.Begun {
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		return q.ended == nil // a failed write would have closed the session
+		return q.closedErr == nil // a failed write would have closed the session
 	}
 	b.Answer = func(ctx context.Context) (wire.Message, error) {
-		answer, err := q.conclude(ctx, m, &s)
-		if q.owned.leave(); status.CodeOf(err) == status.Unavailable {
-			return q.c.Ask(ctx, wire.TypeSettleRequest, m)
+		answer, err := q.finishSettle(ctx, m, &s)
+		if q.ownedState.endRequest(); status.CodeOf(err) == status.Unavailable {
+			return q.c.Handle(ctx, wire.TypeSettleRequest, m)
 		}
 		return answer, err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-func TestBegunAcksAreAnsweredAfterTheirOneWrite(t *testing.T) {
+func TestFastPathAcksCompleteAfterSharedWrite(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	d := openWith(t, fs, 0, coordinator.Config{MaintenanceEvery: time.Hour})
 	d.create("t")
@@ -21,9 +21,9 @@ func TestBegunAcksAreAnsweredAfterTheirOneWrite(t *testing.T) {
 		t.Fatal("a queue that has to be taken over first hands out a record")
 	}
 	d.settle(ack, d.claim(1, 0)...)
-	var acks []*wire.Begun
+	var acks []*wire.PendingResponse
 	for _, want := range []string{"b1/1", "c1/1"} {
-		var b *wire.Begun
+		var b *wire.PendingResponse
 		eventually(t, "a record in memory", func() bool { b = d.Begin(claim); return b != nil })
 		answer, _ := b.Answer(t.Context())
 		records := answer.(*quirev1.ClaimResponse).Records

@@ -14,7 +14,7 @@ import (
 
 // fillRecord copies the key, value, times and headers of v into r. own must return a copy of its argument that
 // outlives v.
-func fill(r *quirev1.QueueRecord, h *batch.Header, v *batch.View, own func([]byte) []byte) {
+func fillRecord(r *quirev1.QueueRecord, h *batch.Header, v *batch.View, own func([]byte) []byte) {
 	r.Key, r.Value, r.TimeUs, r.AppendTimeUs = own(v.Key), own(v.Value), int64(v.Time), int64(h.AppendTime)
 	for key, value := range v.Headers() {
 		r.Headers = append(r.Headers, &quirev1.Header{Key: strings.ToValidUTF8(string(key), "\uFFFD"), Value: own(value)})
@@ -28,7 +28,7 @@ func (q *queue) recordID(p keytable.Place, r *quirev1.QueueRecord) string {
 
 // fillMissing replaces the nil entries of out, which were not prefetched, by reading the records again. It
 // returns only a prefix of out if the total size exceeds most bytes or a later record cannot be read.
-func (q *queue) complete(ctx context.Context, places []keytable.Place, out []*quirev1.QueueRecord, most int) ([]*quirev1.QueueRecord, error) {
+func (q *queue) fillMissing(ctx context.Context, places []keytable.Place, out []*quirev1.QueueRecord, most int) ([]*quirev1.QueueRecord, error) {
 	var missing []keytable.Place
 	for i, r := range out {
 		if r == nil {
@@ -39,7 +39,7 @@ func (q *queue) complete(ctx context.Context, places []keytable.Place, out []*qu
 	if len(missing) == 0 {
 		return out, nil
 	}
-	found, err := q.bodies(ctx, missing, most)
+	found, err := q.readRecords(ctx, missing, most)
 	if err != nil && out[0] == nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (q *queue) complete(ctx context.Context, places []keytable.Place, out []*qu
 // readRecords reads the records at places from the log or the schedule, in order, until their total size
 // reaches most bytes. It always reads at least one. Records that no longer exist are returned as nil. If a read
 // fails, it returns the preceding records, or the error if there are none.
-func (q *queue) bodies(ctx context.Context, places []keytable.Place, most int) ([]*quirev1.QueueRecord, error) {
+func (q *queue) readRecords(ctx context.Context, places []keytable.Place, most int) ([]*quirev1.QueueRecord, error) {
 	scheduled := make([][]byte, len(places))
 	q.mu.Lock()
 	for i, p := range places {
@@ -77,10 +77,10 @@ func (q *queue) bodies(ctx context.Context, places []keytable.Place, most int) (
 		}
 		var err error
 		if to > from {
-			out, err = q.logged(ctx, places[from:to], out, &most)
+			out, err = q.readFromLog(ctx, places[from:to], out, &most)
 		} else {
 			var r *quirev1.QueueRecord
-			r, err = q.scheduled(ctx, scheduled[from])
+			r, err = q.readFromSchedule(ctx, scheduled[from])
 			out, most = append(out, r), most-r.SizeVT()
 		}
 		switch {
@@ -95,7 +95,7 @@ func (q *queue) bodies(ctx context.Context, places []keytable.Place, most int) (
 
 // readFromLog reads the records at places, appends them to others, and subtracts their sizes from the byte
 // budget *left.
-func (q *queue) logged(ctx context.Context, places []keytable.Place, others []*quirev1.QueueRecord, left *int) ([]*quirev1.QueueRecord, error) {
+func (q *queue) readFromLog(ctx context.Context, places []keytable.Place, others []*quirev1.QueueRecord, left *int) ([]*quirev1.QueueRecord, error) {
 	found, n := make([]*quirev1.QueueRecord, len(places)), len(places)
 	err := q.c.b.RecordsAt(ctx, q.topic, places, func(i int, h *batch.Header, v *batch.View) {
 		if *left <= 0 && len(others)+i > 0 {
@@ -103,14 +103,14 @@ func (q *queue) logged(ctx context.Context, places []keytable.Place, others []*q
 			return
 		}
 		found[i] = &quirev1.QueueRecord{}
-		fill(found[i], h, v, bytes.Clone)
+		fillRecord(found[i], h, v, bytes.Clone)
 		*left -= found[i].SizeVT()
 	})
 	return append(others, found[:n]...), err
 }
 
 // readFromSchedule returns the scheduled record at key, or nil if there is none.
-func (q *queue) scheduled(ctx context.Context, key []byte) (*quirev1.QueueRecord, error) {
+func (q *queue) readFromSchedule(ctx context.Context, key []byte) (*quirev1.QueueRecord, error) {
 	schedule, err := q.c.b.Ledger(ctx, scheduleTopic)
 	if err != nil {
 		return nil, err
@@ -120,15 +120,15 @@ func (q *queue) scheduled(ctx context.Context, key []byte) (*quirev1.QueueRecord
 		return nil, err
 	}
 	r := &quirev1.QueueRecord{}
-	if err := unpack(v.Value, r); err != nil {
+	if err := decodeStored(v.Value, r); err != nil {
 		return nil, err
 	}
-	if there, err := complement(ctx, schedule, key, v.Value, r); !there || err != nil {
+	if there, err := loadOverflow(ctx, schedule, key, v.Value, r); !there || err != nil {
 		return nil, err
 	}
-	if isApart(v.Value) {
+	if hasOverflow(v.Value) {
 		q.mu.Lock()
-		q.apart[placeOf(key)] = true
+		q.overflowed[placeOf(key)] = true
 		q.mu.Unlock()
 	}
 	return r, nil

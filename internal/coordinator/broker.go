@@ -34,7 +34,7 @@ type Broker interface {
 
 // peers provides access to other brokers and to the shared state stores.
 type peers interface {
-	Coordinate(node.Coordination)
+	SetCoordinator(node.CoordinatorHooks)
 	Forward(ctx context.Context, to ident.StoreID, part rq.Part, t wire.Type, request wire.Message) (wire.Message, error)
 	Ledger(ctx context.Context, name string) (*ledger.Ledger, error)
 	HasLedger(name string) bool

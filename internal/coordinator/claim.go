@@ -17,18 +17,18 @@ const (
 	maxClaim = 1000
 	// maxClaimBytes limits the size of a claim's records, excluding the last one. A frame can hold this much
 	// plus one record of the maximum size.
-	claimBytes   = 8<<20 - 256<<10
-	defaultLease = 30 * time.Second
-	minLease     = time.Second
-	maxLease     = 12 * time.Hour
+	maxClaimBytes = 8<<20 - 256<<10
+	defaultLease  = 30 * time.Second
+	minLease      = time.Second
+	maxLease      = 12 * time.Hour
 	// unreadableDelay is how long a record that could not be read is withheld before the next try.
-	unreadableFor = 30 * time.Second
+	unreadableDelay = 30 * time.Second
 	// maxScanOvertime limits how long a claim may exceed its wait time while the reader is still scanning for
 	// claimable records.
-	longestLook = 5 * time.Second
+	maxScanOvertime = 5 * time.Second
 )
 
-func leaseOf(ms uint64) (time.Duration, error) {
+func leaseDuration(ms uint64) (time.Duration, error) {
 	if ms == 0 {
 		return defaultLease, nil
 	}
@@ -40,17 +40,17 @@ func leaseOf(ms uint64) (time.Duration, error) {
 }
 
 // parseClaim validates m and returns the number of records and the lease duration that it requests.
-func termsOf(m *quirev1.ClaimRequest) (n int, lease time.Duration, err error) {
+func parseClaim(m *quirev1.ClaimRequest) (n int, lease time.Duration, err error) {
 	if m.Max > maxClaim {
 		return 0, 0, status.New(status.InvalidArgument, "a claim of %d records, at most %d", m.Max, maxClaim)
 	}
-	lease, err = leaseOf(m.LeaseMs)
+	lease, err = leaseDuration(m.LeaseMs)
 	return int(max(m.Max, 1)), lease, err
 }
 
 // claim leases records to a consumer, waiting up to m.WaitMs for the first one.
 func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.ClaimResponse, error) {
-	n, lease, err := termsOf(m)
+	n, lease, err := parseClaim(m)
 	if err != nil {
 		return nil, err
 	}
@@ -59,12 +59,12 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 		var leases []rq.Lease
 		var out []*quirev1.QueueRecord
 		ready, err := q.whenReady(ctx, until, n, func(now time.Duration) {
-			leases, out = q.lease(now, n, lease, q.fitsAnswer())
+			leases, out = q.lease(now, n, lease, q.responseSizeLimiter())
 		})
 		if !ready {
 			return &quirev1.ClaimResponse{}, err
 		}
-		answer, err := q.hand(ctx, leases, out)
+		answer, err := q.deliver(ctx, leases, out)
 		if err != nil || len(answer.Records) > 0 {
 			return answer, err
 		}
@@ -82,14 +82,14 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 			q.reader.claims++
 			short.claim = q.reader.claims
 		}
-		if q.ended != nil || q.moving {
+		if q.closedErr != nil || q.moving {
 			defer q.mu.Unlock()
-			return false, cmp.Or(q.ended, error(errElsewhere))
+			return false, cmp.Or(q.closedErr, error(errNotCoordinator))
 		}
 		if q.state.Reorder() {
 			look = 0 // no records were read while the change was pending
 		}
-		q.fire()
+		q.pollSchedule()
 		q.used = time.Now()
 		now := q.now()
 		if q.state.Expire(now); q.state.Ready() > 0 && q.awaitsMore(&short, n) {
@@ -106,15 +106,15 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 			return true, nil
 		}
 		if look == 0 {
-			look = q.lookFor(until, n)
+			look = q.requestScan(until, n)
 		}
 		left := time.Until(until)
-		if look > 0 && q.looked(look) && !q.firing && (left <= 0 || lasting(q.reader.err)) || left < -longestLook {
+		if look > 0 && q.scanDone(look) && !q.scanning && (left <= 0 || isPermanent(q.reader.err)) || left < -maxScanOvertime {
 			defer q.mu.Unlock()
 			return false, q.reader.err
 		}
-		wait := max(left, lookEvery)
-		if due, any := q.state.Next(); any {
+		wait := max(left, pollInterval)
+		if due, any := q.state.NextDeadline(); any {
 			wait = min(wait, due-now)
 		}
 		if later := q.nextDue.Sub(q.c.b.Now()); later > 0 {
@@ -131,48 +131,48 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 // lease leases up to n records and removes their payloads from the prefetch buffer. A payload is nil if it was
 // not buffered, as is always the case for a redelivery. The caller must hold q.mu.
 func (q *queue) lease(now time.Duration, n int, lease time.Duration, fits func(keytable.Place) bool) ([]rq.Lease, []*quirev1.QueueRecord) {
-	q.state.NameSlots = q.c.b.Level() >= cutLevel
+	q.state.NameSlots = q.c.b.Level() >= shardingLevel
 	leases := q.state.Claim(now, n, lease, fits)
 	out := make([]*quirev1.QueueRecord, len(leases))
 	for i, l := range leases {
-		out[i] = q.stock.take(l.Place)
+		out[i] = q.prefetch.take(l.Place)
 	}
-	q.reader.note(len(leases), n)
+	q.reader.recordClaim(len(leases), n)
 	q.readAhead()
 	return leases, out
 }
 
 // responseSizeLimiter returns a function that is called for each record in turn and reports whether it still
 // fits in the response.
-func (q *queue) fitsAnswer() func(keytable.Place) bool {
+func (q *queue) responseSizeLimiter() func(keytable.Place) bool {
 	size := 0
 	return func(p keytable.Place) bool {
 		before := size
-		size += q.stock.size(p)
-		return before == 0 || size <= claimBytes
+		size += q.prefetch.size(p)
+		return before == 0 || size <= maxClaimBytes
 	}
 }
 
 // deliver builds the response for leases. It reads the payloads that were not prefetched, and confirms that
 // this broker still owns the queue. Leases that do not make it into the response are undone and do not count as
 // attempts. If the first record is corrupt, it is postponed so that it does not block the others.
-func (q *queue) hand(ctx context.Context, leases []rq.Lease, out []*quirev1.QueueRecord) (*quirev1.ClaimResponse, error) {
+func (q *queue) deliver(ctx context.Context, leases []rq.Lease, out []*quirev1.QueueRecord) (*quirev1.ClaimResponse, error) {
 	var err error
 	if slices.Contains(out, nil) {
 		places := make([]keytable.Place, len(leases))
 		for i, l := range leases {
 			places[i] = l.Place
 		}
-		out, err = q.complete(ctx, places, out, claimBytes)
+		out, err = q.fillMissing(ctx, places, out, maxClaimBytes)
 	}
 	unreadable := status.CodeOf(err) == status.DataCorrupt
 	if unreadable {
 		q.c.log.Error("a record cannot be read, and is not handed out", "topic", q.topic, "queue", q.name, "record", leases[0].Place, "err", err)
 		err = nil
 	}
-	answer := q.answerOf(leases, out)
+	answer := q.claimResponse(leases, out)
 	if err == nil {
-		err = q.sure(ctx)
+		err = q.confirmOwnership(ctx)
 	}
 	if err == nil && ctx.Err() != nil {
 		err = canceled(ctx) // leave the records for a consumer that is still connected
@@ -184,25 +184,25 @@ func (q *queue) hand(ctx context.Context, leases []rq.Lease, out []*quirev1.Queu
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if unreadable {
-		q.state.Postpone(q.now(), leases[0], unreadableFor)
+		q.state.Postpone(q.now(), leases[0], unreadableDelay)
 	}
 	if given < len(leases) {
 		q.state.Undo(leases[given:])
-		q.tell()
+		q.notify()
 	}
 	for i, r := range out[:given] {
 		if r == nil {
-			q.miss(leases[i].Place)
+			q.dropMissing(leases[i].Place)
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	q.given(leases, out, answer)
+	q.recordDelivery(leases, out, answer)
 	return answer, nil
 }
 
-func (q *queue) answerOf(leases []rq.Lease, out []*quirev1.QueueRecord) *quirev1.ClaimResponse {
+func (q *queue) claimResponse(leases []rq.Lease, out []*quirev1.QueueRecord) *quirev1.ClaimResponse {
 	answer := &quirev1.ClaimResponse{Records: make([]*quirev1.QueueRecord, 0, len(out))}
 	for i, r := range out {
 		if r != nil {
@@ -214,7 +214,7 @@ func (q *queue) answerOf(leases []rq.Lease, out []*quirev1.QueueRecord) *quirev1
 }
 
 // recordDelivery updates the metrics after a delivery and marks the state unsaved. The caller must hold q.mu.
-func (q *queue) given(leases []rq.Lease, out []*quirev1.QueueRecord, answer *quirev1.ClaimResponse) {
+func (q *queue) recordDelivery(leases []rq.Lease, out []*quirev1.QueueRecord, answer *quirev1.ClaimResponse) {
 	q.unsaved = true
 	q.measure(leases, out)
 	q.c.records.WithLabelValues("claimed").Add(float64(len(answer.Records)))

@@ -7,15 +7,15 @@ import "time"
 type sessionClock struct {
 	// interval is the expected time between ticks. ticked is the time of the last tick, and counted the clock's
 	// value at that tick.
-	every   time.Duration
-	ticked  time.Time
-	counted time.Duration
+	interval time.Duration
+	ticked   time.Time
+	counted  time.Duration
 }
 
 func newSessionClock(every time.Duration) sessionClock {
-	return sessionClock{every: every, ticked: time.Now()}
+	return sessionClock{interval: every, ticked: time.Now()}
 }
 
-func (c *sessionClock) now() time.Duration { return c.counted + min(time.Since(c.ticked), c.every) }
+func (c *sessionClock) now() time.Duration { return c.counted + min(time.Since(c.ticked), c.interval) }
 
 func (c *sessionClock) tick() { c.counted, c.ticked = c.now(), time.Now() }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestAPauseOfTheBrokerCountsAsOneTickOfSilence(t *testing.T) {
+func TestSessionClockCountsPauseAsOneTick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newSessionClock(time.Second)
 		for _, step := range []struct{ passes, shows time.Duration }{

@@ -66,11 +66,11 @@ type Coordinator struct {
 	b   Broker
 	log *slog.Logger
 	*metrics
-	ahead readAhead
+	ahead prefetchBudget
 	// ledgers caches the state stores, indexed by part number.
 	ledgers [rq.MaxParts]atomic.Pointer[ledger.Ledger]
 	// handoverMu serializes handovers.
-	handing sync.Mutex
+	handoverMu sync.Mutex
 
 	mu       sync.Mutex
 	sessions map[sessionID]session
@@ -114,19 +114,19 @@ func New(b Broker, cfg Config) *Coordinator {
 		cfg.ReadAheadBytes = 64 << 20
 	}
 	c := &Coordinator{cfg: cfg, b: b, log: b.Log(), sessions: map[sessionID]session{}, routes: map[string]*route{}}
-	c.ahead.limit, c.ahead.each = cfg.ReadAheadBytes, cfg.ReadAheadBytes/8
+	c.ahead.limit, c.ahead.perQueue = cfg.ReadAheadBytes, cfg.ReadAheadBytes/8
 	c.metrics = newMetrics(b.Registry(), c)
 	c.ctx, c.stop = context.WithCancel(context.Background())
-	b.Coordinate(node.Coordination{Answer: c.here, Needs: c.needs, HandOver: c.HandOver})
+	b.SetCoordinator(node.CoordinatorHooks{Handle: c.handleForwarded, RetentionHolds: c.retentionHolds, HandOver: c.HandOver})
 	c.tasks.Go(c.maintain)
 	c.tasks.Go(c.maintainTopics)
-	c.tasks.Go(c.place)
+	c.tasks.Go(c.placementLoop)
 	return c
 }
 
 // Close writes unsaved state, cancels waiting requests and stops the background goroutines. It is idempotent.
 func (c *Coordinator) Close() {
-	c.rest()
+	c.saveUnsaved()
 	c.mu.Lock()
 	c.stop()
 	c.mu.Unlock()
@@ -142,7 +142,7 @@ const (
 )
 
 // requestTarget identifies the group or queue that a request addresses.
-type subject struct {
+type requestTarget struct {
 	kind        kind
 	topic, name string
 	// creates is true if the request creates a missing group or queue. start is the initial position of a new
@@ -162,10 +162,10 @@ type sessionID struct {
 	part int
 }
 
-func (s *subject) id() sessionID { return sessionID{string(s.key), s.part.Number} }
+func (s *requestTarget) id() sessionID { return sessionID{string(s.key), s.part.Number} }
 
 // targetOf returns the group or queue that m addresses. ok is false if it addresses neither.
-func subjectOf(m wire.Message) (s subject, ok bool) {
+func targetOf(m wire.Message) (s requestTarget, ok bool) {
 	topic, _ := m.(interface{ GetTopic() string })
 	group, _ := m.(interface{ GetGroup() string })
 	queue, _ := m.(interface{ GetQueue() string })
@@ -195,7 +195,7 @@ func subjectOf(m wire.Message) (s subject, ok bool) {
 const maxName = 249
 
 // locate validates s.name and sets s.key and s.ledger.
-func (c *Coordinator) locate(ctx context.Context, s *subject) error {
+func (c *Coordinator) locate(ctx context.Context, s *requestTarget) error {
 	if s.name == "" || len(s.name) > maxName {
 		return status.New(status.InvalidArgument, "a name of 1 to %d bytes is needed, not of %d", maxName, len(s.name))
 	}
@@ -220,25 +220,25 @@ func prefixOf(k kind, topic ident.TopicID) []byte { return append([]byte{byte(k)
 
 const (
 	// coordinatorTimeout is how long a request waits for a coordinator to become available.
-	homeless = 10 * time.Second
+	coordinatorTimeout = 10 * time.Second
 	// pollInterval is the time between retries.
-	lookEvery = 30 * time.Millisecond
+	pollInterval = 30 * time.Millisecond
 	// maxLongPoll limits a single wait for records. Longer waits are split up, so that an unresponsive
 	// coordinator is noticed.
-	farPoll = 5 * time.Second
+	maxLongPoll = 5 * time.Second
 )
 
-var errNobody = status.New(status.Unavailable, "no broker coordinates the group or queue: too few of its replicas can be reached")
+var errNoCoordinator = status.New(status.Unavailable, "no broker coordinates the group or queue: too few of its replicas can be reached")
 
 // Handle serves the request m of type t, locally or by forwarding it to the coordinator. While no coordinator
 // is available, it retries for up to coordinatorTimeout.
-func (c *Coordinator) Ask(ctx context.Context, t wire.Type, m wire.Message) (wire.Message, error) {
+func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (wire.Message, error) {
 	if l, ok := m.(*quirev1.ListReadersRequest); ok {
 		return c.list(ctx, l)
 	}
-	s, ok := subjectOf(m)
+	s, ok := targetOf(m)
 	if !ok {
-		return nil, errNotCoordinated
+		return nil, errUnexpectedRequest
 	}
 	claim, waits := m.(*quirev1.ClaimRequest)
 	until := time.Now()
@@ -252,10 +252,10 @@ func (c *Coordinator) Ask(ctx context.Context, t wire.Type, m wire.Message) (wir
 		var answer wire.Message
 		var err error
 		if waits {
-			claim.WaitMs = uint32(min(max(time.Until(until), 0), farPoll).Milliseconds())
+			claim.WaitMs = uint32(min(max(time.Until(until), 0), maxLongPoll).Milliseconds())
 		}
 		var via *route
-		if routed(m) {
+		if isRoutable(m) {
 			via = c.routeOf(s.key)
 		}
 		if via != nil {
@@ -276,34 +276,34 @@ func (c *Coordinator) Ask(ctx context.Context, t wire.Type, m wire.Message) (wir
 			return nil, canceled(ctx)
 		case status.CodeOf(err) != status.Unavailable && status.CodeOf(err) != status.Canceled:
 			return nil, err
-		case time.Since(since) > homeless:
-			return nil, errNobody
-		case routed(m) && c.reroute(ctx, &s) != via:
+		case time.Since(since) > coordinatorTimeout:
+			return nil, errNoCoordinator
+		case isRoutable(m) && c.reroute(ctx, &s) != via:
 			continue
 		}
-		if err := c.await(ctx, nil, lookEvery); err != nil {
+		if err := c.await(ctx, nil, pollInterval); err != nil {
 			return nil, err
 		}
 	}
 }
 
 // send passes a request to its coordinator, local or remote, without retrying.
-func (c *Coordinator) send(ctx context.Context, s *subject, t wire.Type, m wire.Message) (wire.Message, error) {
+func (c *Coordinator) send(ctx context.Context, s *requestTarget, t wire.Type, m wire.Message) (wire.Message, error) {
 	if to := s.ledger.Home(s.key); !to.IsZero() {
 		return c.b.Forward(ctx, to, s.part, t, m)
 	}
 	return c.serve(ctx, s, m)
 }
 
-var errNotCoordinated = status.New(status.ProtocolViolation, "a request that nobody coordinates")
+var errUnexpectedRequest = status.New(status.ProtocolViolation, "a request that nobody coordinates")
 
 // handleForwarded serves a request that another broker has forwarded.
-func (c *Coordinator) here(ctx context.Context, part rq.Part, m wire.Message) (wire.Message, error) {
-	s, ok := subjectOf(m)
-	if !ok || !part.Valid() || part.IsCut() && s.kind != queueKind {
-		return nil, errNotCoordinated
+func (c *Coordinator) handleForwarded(ctx context.Context, part rq.Part, m wire.Message) (wire.Message, error) {
+	s, ok := targetOf(m)
+	if !ok || !part.Valid() || part.IsSharded() && s.kind != queueKind {
+		return nil, errUnexpectedRequest
 	}
-	s.part, s.creates = part, s.creates && !part.IsCut()
+	s.part, s.creates = part, s.creates && !part.IsSharded()
 	if err := c.locate(ctx, &s); err != nil {
 		return nil, err
 	}
@@ -311,16 +311,16 @@ func (c *Coordinator) here(ctx context.Context, part rq.Part, m wire.Message) (w
 }
 
 // serve handles a request for which this broker is the coordinator.
-func (c *Coordinator) serve(ctx context.Context, s *subject, m wire.Message) (wire.Message, error) {
+func (c *Coordinator) serve(ctx context.Context, s *requestTarget, m wire.Message) (wire.Message, error) {
 	d, err := c.session(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	h := d.base()
-	if !h.enter() {
-		return nil, errElsewhere
+	if !h.beginRequest() {
+		return nil, errNotCoordinator
 	}
-	defer h.leave()
+	defer h.endRequest()
 	if _, ok := m.(*quirev1.DeleteReaderRequest); ok {
 		return &quirev1.DeleteReaderResponse{}, d.delete(ctx)
 	}
@@ -331,7 +331,7 @@ func (c *Coordinator) serve(ctx context.Context, s *subject, m wire.Message) (wi
 }
 
 // session returns the session for s, first loading the state and taking ownership of it if necessary.
-func (c *Coordinator) session(ctx context.Context, s *subject) (session, error) {
+func (c *Coordinator) session(ctx context.Context, s *requestTarget) (session, error) {
 	c.mu.Lock()
 	d := c.sessions[s.id()]
 	if d == nil && c.ctx.Err() == nil && (c.moving == nil || !c.moving(s.part.Number)) {
@@ -339,17 +339,17 @@ func (c *Coordinator) session(ctx context.Context, s *subject) (session, error) 
 			d = newGroup(s.start)
 		}
 		h := d.base()
-		h.c, h.subject, h.session, h.opened = c, *s, d, make(chan struct{})
+		h.c, h.requestTarget, h.session, h.opened = c, *s, d, make(chan struct{})
 		c.sessions[s.id()] = d
 		c.tasks.Go(h.open)
 	}
 	c.mu.Unlock()
 	if d == nil {
-		return nil, errElsewhere
+		return nil, errNotCoordinator
 	}
 	select {
 	case <-d.base().opened:
-		return d, d.base().failed
+		return d, d.base().openErr
 	case <-ctx.Done():
 		return nil, status.New(status.Canceled, "the request was canceled: %w", ctx.Err())
 	}
@@ -361,7 +361,7 @@ func (c *Coordinator) stateLedger(ctx context.Context) (*ledger.Ledger, error) {
 }
 
 // errNotCoordinator means that this broker is not, or is no longer, the coordinator.
-var errElsewhere = status.New(status.Unavailable, "another broker coordinates the group or queue")
+var errNotCoordinator = status.New(status.Unavailable, "another broker coordinates the group or queue")
 
 // await blocks until wake fires or the duration long has elapsed. It returns an error if ctx is canceled or the
 // coordinator is closed.
@@ -374,7 +374,7 @@ func (c *Coordinator) await(ctx context.Context, wake <-chan struct{}, long time
 	case <-ctx.Done():
 		return canceled(ctx)
 	case <-c.ctx.Done():
-		return errElsewhere
+		return errNotCoordinator
 	}
 	return nil
 }

@@ -59,7 +59,7 @@ func BenchmarkClaimAndAck(b *testing.B) {
 }
 
 // Every ack writes the queue's state, which must stay small however long the backlog of an ordered queue is.
-func TestAnAckWritesLittleWhateverTheBacklog(t *testing.T) {
+func TestAckWriteStaysSmallWithLongBacklog(t *testing.T) {
 	for _, keys := range []int{2, 100, 10_000} {
 		d := openWith(t, vfs.NewMem(), 0, coordinator.Config{})
 		d.create("t")

@@ -19,7 +19,7 @@ import (
 //	part.go       loading a part and serving requests from other brokers
 
 // shardingLevel is the feature level from which all brokers support sharded queues.
-const cutLevel = 3
+const shardingLevel = 3
 
 // measure feeds the records of a claim to the load meter. The caller must hold q.mu.
 func (q *queue) measure(leases []rq.Lease, out []*quirev1.QueueRecord) {
@@ -33,30 +33,30 @@ func (q *queue) measure(leases []rq.Lease, out []*quirev1.QueueRecord) {
 
 // shardIfBusy starts sharding the queue in the background if its load is high and spread over enough keys. The
 // caller must hold q.mu.
-func (q *queue) cutIfBusy() {
+func (q *queue) shardIfBusy() {
 	b := q.c.b
-	if q.state.IsCut() || q.cutting || b.Level() < cutLevel || !q.meter.Busy(q.now(), b.BusyQueueRate(), q.c.cfg.BusyFor) {
+	if q.state.IsSharded() || q.sharding || b.Level() < shardingLevel || !q.meter.Busy(q.now(), b.BusyQueueRate(), q.c.cfg.BusyFor) {
 		return
 	}
 	parts := min(b.NodeCount(), rq.MaxParts)
-	if !q.meter.Spreads(parts) || !q.state.CanCut() {
+	if !q.meter.Spreads(parts) || !q.state.CanShard() {
 		return
 	}
-	q.cutting = true
+	q.sharding = true
 	q.c.tasks.Go(func() {
-		if err := q.cut(parts); err != nil && q.c.ctx.Err() == nil {
+		if err := q.shard(parts); err != nil && q.c.ctx.Err() == nil {
 			q.c.log.Warn("a busy queue is not cut yet", "topic", q.topic, "queue", q.name, "err", err)
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		q.cutting = false
+		q.sharding = false
 	})
 }
 
 // shard splits the queue into parts with a single write, which ends this session. The parts then load their
 // states, including the leases, as they would after a planned restart.
-func (q *queue) cut(parts int) error {
-	ctx, cancel := context.WithTimeout(q.c.ctx, homeless)
+func (q *queue) shard(parts int) error {
+	ctx, cancel := context.WithTimeout(q.c.ctx, coordinatorTimeout)
 	defer cancel()
 	for number := range parts {
 		if _, err := q.c.partLedger(ctx, number); err != nil {
@@ -76,10 +76,10 @@ func (q *queue) cut(parts int) error {
 		q.mu.Unlock()
 		return err
 	}
-	q.cutInto = parts
+	q.shardCount = parts
 	done := q.saveLast()
 	q.mu.Unlock()
-	if err := q.saved(ctx, done); err != nil {
+	if err := q.awaitSave(ctx, done); err != nil {
 		return err
 	}
 	q.c.log.Info("a busy queue was cut into parts", "topic", q.topic, "queue", q.name, "parts", parts)
@@ -87,12 +87,12 @@ func (q *queue) cut(parts int) error {
 }
 
 // encodeSharded appends the first part's state, with the other parts' seeds, to b. The caller must hold q.mu.
-func (q *queue) encodeCut(b []byte) []byte {
-	id := binary.LittleEndian.Uint64(q.seal[:]) ^ q.serial // both are random
-	cut, err := q.state.Cut(b, q.now(), q.c.b.Now(), q.seal, id, q.cutInto)
+func (q *queue) encodeSharded(b []byte) []byte {
+	id := binary.LittleEndian.Uint64(q.nonce[:]) ^ q.serial // both are random
+	cut, err := q.state.Shard(b, q.now(), q.c.b.Now(), q.nonce, id, q.shardCount)
 	if err != nil {
 		q.c.log.Error("a queue cannot be cut, and stays whole", "topic", q.topic, "queue", q.name, "err", err)
-		return q.state.Store(b, q.now(), q.c.b.Now(), cutLevel)
+		return q.state.Store(b, q.now(), q.c.b.Now(), shardingLevel)
 	}
 	return cut
 }
@@ -102,7 +102,7 @@ func (c *Coordinator) partLedger(ctx context.Context, number int) (*ledger.Ledge
 	if l := c.ledgers[number].Load(); l != nil {
 		return l, nil
 	}
-	l, err := c.b.Ledger(ctx, ledger.States()[number])
+	l, err := c.b.Ledger(ctx, ledger.StateTopics()[number])
 	if err == nil {
 		c.ledgers[number].Store(l)
 	}

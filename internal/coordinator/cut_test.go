@@ -22,12 +22,12 @@ import (
 
 // threeNodeBroker is a single broker that reports three nodes. It considers a queue busy while a topic named
 // "busy" exists.
-type trio struct{ *node.Broker }
+type threeNodeBroker struct{ *node.Broker }
 
-func (trio) NodeCount() int   { return 3 }
-func (trio) NodeName() string { return "n" }
+func (threeNodeBroker) NodeCount() int   { return 3 }
+func (threeNodeBroker) NodeName() string { return "n" }
 
-func (b trio) BusyQueueRate() int {
+func (b threeNodeBroker) BusyQueueRate() int {
 	if _, err := b.TopicID("busy"); err != nil {
 		return math.MaxInt
 	}
@@ -36,7 +36,7 @@ func (b trio) BusyQueueRate() int {
 
 func openTrio(t *testing.T, fs vfs.FS, ahead time.Duration) *session {
 	cfg := coordinator.Config{SweepEvery: 50 * time.Millisecond, MaintenanceEvery: 50 * time.Millisecond, BusyFor: 1}
-	return openAs(t, fs, ahead, cfg, func(b *node.Broker) coordinator.Broker { return trio{b} })
+	return openAs(t, fs, ahead, cfg, func(b *node.Broker) coordinator.Broker { return threeNodeBroker{b} })
 }
 
 // oneEach returns one value for each of three parts. Each value starts with its key, a letter at or after from.
@@ -94,7 +94,7 @@ func openCut(t *testing.T) *session {
 	return d
 }
 
-func TestReceiptsAndOrderOutliveACut(t *testing.T) {
+func TestReceiptsAndOrderSurviveSharding(t *testing.T) {
 	for _, order := range []string{"none", "key"} {
 		d := openTrio(t, vfs.NewMem(), 0)
 		d.create("t")
@@ -117,7 +117,7 @@ func TestReceiptsAndOrderOutliveACut(t *testing.T) {
 	}
 }
 
-func TestNoPartStarvesBehindTheBacklogOfAnother(t *testing.T) {
+func TestPartBacklogDoesNotStarveOtherParts(t *testing.T) {
 	d := openCut(t)
 	each := oneEach('a', "")
 	flood := func() {
@@ -168,12 +168,12 @@ func TestAllPartsShareSettingsAndDeadLetters(t *testing.T) {
 	}
 }
 
-func TestTheOrderOfACutQueueChangesWhenAllPartsAreEmpty(t *testing.T) {
+func TestShardedQueueChangesOrderOnlyWhenEmpty(t *testing.T) {
 	d := openCut(t)
 	d.produce("t", oneEach('a', "0")[2])
 	held := d.all()
 	m := &quirev1.AlterQueueRequest{Topic: "t", Queue: "q", Settings: &quirev1.QueueSettings{Values: map[string]string{"order": "key"}}}
-	if _, err := d.Ask(t.Context(), wire.TypeAlterQueueRequest, m); status.CodeOf(err) != status.ConditionFailed {
+	if _, err := d.Handle(t.Context(), wire.TypeAlterQueueRequest, m); status.CodeOf(err) != status.ConditionFailed {
 		t.Errorf("while the last part has a record: %v", err)
 	}
 	d.settle(ack, held...)
@@ -182,7 +182,7 @@ func TestTheOrderOfACutQueueChangesWhenAllPartsAreEmpty(t *testing.T) {
 	d.wantAll(oneEach('a', "1")...)
 }
 
-func TestDelayedRecordsComeOnceFromBeforeAndAfterACut(t *testing.T) {
+func TestDelayedRecordsAreDeliveredOnceAcrossSharding(t *testing.T) {
 	for _, order := range []string{"none", "key"} {
 		fs := vfs.NewMem()
 		d := openTrio(t, fs, 0)
@@ -234,13 +234,13 @@ func TestRetentionWaitsForEachPart(t *testing.T) {
 	eventually(t, "retention", func() bool { return d.start() > before+10 })
 }
 
-func TestNoPartIsLeftOfADeletedQueue(t *testing.T) {
+func TestDeleteQueueRemovesAllParts(t *testing.T) {
 	d := openCut(t)
 	d.produce("t", oneEach('a', "")...)
 	d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.all()...)
 	eventually(t, "dead letters", func() bool { return len(d.dead()) == 3 })
 	ask[*quirev1.DeleteReaderResponse](d, wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: "t", Queue: "q"})
-	d.awaitEmpty(append(ledger.States(), "_quire.dead")...)
+	d.awaitEmpty(append(ledger.StateTopics(), "_quire.dead")...)
 	again := d.all()
 	if got := d.describe(); len(got.Brokers) != 1 || len(again) < 6 || got.Depth != uint64(len(again)) {
 		t.Errorf("a new queue of the name gives %d records: %v", len(again), got)
@@ -249,5 +249,5 @@ func TestNoPartIsLeftOfADeletedQueue(t *testing.T) {
 	if err := d.DeleteTopic(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
-	d.awaitEmpty(ledger.States()...)
+	d.awaitEmpty(ledger.StateTopics()...)
 }

@@ -47,13 +47,13 @@ func (q *queue) letterKey(id string) ([]byte, bool) {
 }
 
 // startDeadLettering submits any newly dying records to the dead-letter job. The caller must hold q.mu.
-func (q *queue) bury() { q.run(&q.burial, q.state.Dying()) }
+func (q *queue) startDeadLettering() { q.submitMove(&q.deadLetterJob, q.state.DrainDying()) }
 
 // writeDeadLetters stores dead letters for a prefix of places, deletes any of those records from the schedule,
 // and returns the length of the prefix. It is safe to retry, because the records stay open until the write is
 // known to be durable.
-func (q *queue) write(places []keytable.Place) (int, error) {
-	records, err := q.bodies(q.c.ctx, places, errandBytes)
+func (q *queue) writeDeadLetters(places []keytable.Place) (int, error) {
+	records, err := q.readRecords(q.c.ctx, places, maxMoveBytes)
 	if err != nil {
 		return 0, err
 	}
@@ -73,7 +73,7 @@ func (q *queue) write(places []keytable.Place) (int, error) {
 		if r == nil {
 			continue
 		}
-		ok, err := q.pack(q.deadKey(places[i]), &letters[i], r, &values, &changes)
+		ok, err := q.encodeStored(q.deadKey(places[i]), &letters[i], r, &values, &changes)
 		if err != nil {
 			return 0, err
 		}
@@ -81,7 +81,7 @@ func (q *queue) write(places []keytable.Place) (int, error) {
 			later = append(later, places[i])
 		}
 	}
-	scheduled := q.leave(places, later)
+	scheduled := q.markLeaving(places, later)
 	dead, err := q.c.b.Ledger(q.c.ctx, deadTopic)
 	if err != nil {
 		return 0, err
@@ -92,18 +92,18 @@ func (q *queue) write(places []keytable.Place) (int, error) {
 	if err := q.store(dead, changes); err != nil {
 		return 0, err
 	}
-	if err := q.settled(q.c.ctx, scheduled); err != nil {
+	if err := q.deleteScheduled(q.c.ctx, scheduled); err != nil {
 		return 0, err
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.burial.later = append(q.burial.later, later...)
+	q.deadLetterJob.postponed = append(q.deadLetterJob.postponed, later...)
 	for i, p := range places {
 		switch {
 		case records[i] == nil:
-			q.miss(p)
+			q.dropMissing(p)
 		case slices.Contains(later, p):
-		case q.state.Buried(p):
+		case q.state.MarkDeadLettered(p):
 			q.c.records.WithLabelValues("dead").Inc()
 		}
 	}
@@ -112,7 +112,7 @@ func (q *queue) write(places []keytable.Place) (int, error) {
 
 // markLeaving adds the scheduled records in places to q.leaving, except those in later, and returns their
 // schedule keys.
-func (q *queue) leave(places, later []keytable.Place) (keys [][]byte) {
+func (q *queue) markLeaving(places, later []keytable.Place) (keys [][]byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, p := range places {
@@ -148,7 +148,7 @@ func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest)
 	if err != nil {
 		return nil, err
 	}
-	list := pages{ledger: dead, prefix: queuePrefix(q.key), after: after}
+	list := pageIterator{ledger: dead, prefix: queuePrefix(q.key), after: after}
 	out := &quirev1.ListDeadLettersResponse{}
 	for size, more := 0, true; more && len(out.Letters) < limit; {
 		var items []keys.KeyValue
@@ -156,14 +156,14 @@ func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest)
 			return nil, err
 		}
 		for i := range items {
-			letter, err := q.letter(ctx, dead, &items[i])
+			letter, err := q.decodeLetter(ctx, dead, &items[i])
 			if err != nil {
 				return nil, err
 			}
 			if letter == nil {
 				continue
 			}
-			if size += letter.SizeVT(); size > claimBytes && len(out.Letters) > 0 {
+			if size += letter.SizeVT(); size > maxClaimBytes && len(out.Letters) > 0 {
 				out.Next = out.Letters[len(out.Letters)-1].Id
 				return out, nil
 			}
@@ -173,7 +173,7 @@ func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest)
 	if list.after != nil {
 		out.Next = letterID(list.after)
 	} else if m.After == "" {
-		q.counted(uint64(len(out.Letters)) - elsewhere)
+		q.setDeadCount(uint64(len(out.Letters)) - elsewhere)
 	}
 	return out, nil
 }
@@ -181,10 +181,10 @@ func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest)
 // awaitLetters waits for all parts to write their pending dead letters, and returns the sum of the other parts'
 // dead-letter counts.
 func (q *queue) awaitLetters(ctx context.Context) (elsewhere uint64, err error) {
-	if err := q.reached(ctx, &q.burial); err != nil {
+	if err := q.awaitMove(ctx, &q.deadLetterJob); err != nil {
 		return 0, err
 	}
-	others, err := q.askOthers(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_COUNT_DEAD))
+	others, err := q.callOtherParts(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_COUNT_DEAD))
 	for _, other := range others {
 		elsewhere += other.GetDead()
 	}
@@ -192,12 +192,12 @@ func (q *queue) awaitLetters(ctx context.Context) (elsewhere uint64, err error) 
 }
 
 // decodeLetter decodes a stored dead letter. It returns nil if the letter was already redriven or discarded.
-func (q *queue) letter(ctx context.Context, dead *ledger.Ledger, stored *keys.KeyValue) (*quirev1.DeadLetter, error) {
+func (q *queue) decodeLetter(ctx context.Context, dead *ledger.Ledger, stored *keys.KeyValue) (*quirev1.DeadLetter, error) {
 	letter := &quirev1.DeadLetter{}
-	if err := unpack(stored.Value, letter); err != nil {
+	if err := decodeStored(stored.Value, letter); err != nil {
 		return nil, err
 	}
-	if there, err := complement(ctx, dead, stored.Key, stored.Value, letter.Record); !there || err != nil {
+	if there, err := loadOverflow(ctx, dead, stored.Key, stored.Value, letter.Record); !there || err != nil {
 		return nil, err
 	}
 	letter.Id, letter.Record.Id = letterID(stored.Key), q.recordID(placeOf(stored.Key), letter.Record)
@@ -205,7 +205,7 @@ func (q *queue) letter(ctx context.Context, dead *ledger.Ledger, stored *keys.Ke
 }
 
 // setDeadCount corrects this part's dead-letter count after a complete listing.
-func (q *queue) counted(n uint64) {
+func (q *queue) setDeadCount(n uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.state.Dead != n {
@@ -222,12 +222,12 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 	if err != nil {
 		return nil, err
 	}
-	if err := q.buried(ctx, m.Ids); err != nil {
+	if err := q.ensureDeadLettered(ctx, m.Ids); err != nil {
 		return nil, err
 	}
 	release := q.partRequest(peerpb.QueuePartRequest_KIND_RELEASE_DEAD)
 	release.DeadLetters = m.Ids
-	if _, err := q.askOthers(ctx, release); err != nil {
+	if _, err := q.callOtherParts(ctx, release); err != nil {
 		return nil, err
 	}
 	select {
@@ -246,7 +246,7 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 // ensureDeadLettered returns once a state in which the given dead letters are no longer open is durable. They
 // must not be deleted earlier, or the next coordinator would write them again. It returns a retryable error if
 // one is still being written.
-func (q *queue) buried(ctx context.Context, ids []string) error {
+func (q *queue) ensureDeadLettered(ctx context.Context, ids []string) error {
 	q.mu.Lock()
 	for _, id := range ids {
 		if key, ok := q.letterKey(id); ok && q.state.Has(placeOf(key)) {
@@ -256,7 +256,7 @@ func (q *queue) buried(ctx context.Context, ids []string) error {
 	}
 	done := q.save()
 	q.mu.Unlock()
-	return q.saved(ctx, done)
+	return q.awaitSave(ctx, done)
 }
 
 // storedLetter is a dead letter that is being redriven or discarded.
@@ -265,7 +265,7 @@ type storedLetter struct {
 	// size is the number of bytes that the letter holds in memory.
 	size int
 	// overflowed is set if the record's value is stored under an overflow key.
-	apart bool
+	overflowed bool
 	// letter is the decoded dead letter. It is nil for a discard, which must also work for a damaged one.
 	letter *quirev1.DeadLetter
 	// marker is the cursor of the letter's redrive marker, or empty if it has none.
@@ -293,7 +293,7 @@ func (q *queue) settleLetters(ctx context.Context, dead *ledger.Ledger, ids []st
 			unknown = append(unknown, uint32(i))
 			continue
 		}
-		if size += l.size; size > errandBytes {
+		if size += l.size; size > maxMoveBytes {
 			if err := q.settleBatch(ctx, dead, letters, redrive); err != nil {
 				return nil, err
 			}
@@ -311,10 +311,10 @@ func (q *queue) loadLetter(ctx context.Context, dead *ledger.Ledger, key []byte,
 	if err != nil || !v.Found {
 		return nil, err
 	}
-	l := &storedLetter{key: key, apart: isApart(v.Value)}
+	l := &storedLetter{key: key, overflowed: hasOverflow(v.Value)}
 	if decode {
 		v.Key = key
-		if l.letter, err = q.letter(ctx, dead, &v); l.letter == nil || err != nil {
+		if l.letter, err = q.decodeLetter(ctx, dead, &v); l.letter == nil || err != nil {
 			return nil, err
 		}
 		l.size = l.letter.SizeVT()
@@ -332,8 +332,8 @@ func (q *queue) settleBatch(ctx context.Context, dead *ledger.Ledger, letters []
 	var values, letterKeys, markers [][]byte
 	for _, l := range letters {
 		letterKeys = append(letterKeys, l.key)
-		if l.apart {
-			values = append(values, apartKey(l.key))
+		if l.overflowed {
+			values = append(values, overflowKey(l.key))
 		}
 		if l.marker != "" {
 			markers = append(markers, q.markerKey(l.key))

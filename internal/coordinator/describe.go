@@ -16,7 +16,7 @@ func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, e
 	if err != nil {
 		return nil, err
 	}
-	others, err := q.askOthers(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_DESCRIBE))
+	others, err := q.callOtherParts(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_DESCRIBE))
 	if err != nil {
 		return nil, err
 	}
@@ -26,7 +26,7 @@ func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, e
 		}
 	}
 	unread := q.c.b.Lag
-	if q.state.IsCut() {
+	if q.state.IsSharded() {
 		unread = q.c.unread
 	}
 	lag, err := unread(ctx, q.topic, at)
@@ -42,17 +42,17 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 	at, left := s.Ahead()
 	out := &quirev1.DescribeQueueResponse{
 		Settings: q.settings(), Depth: uint64(s.Open()) + s.Scheduled + left, InFlight: uint64(s.Leased()), Delayed: s.Delayed(),
-		Missed: s.Missed, Dead: s.Dead, Full: s.Room() == 0,
+		Missed: s.Missed, Dead: s.Dead, Full: s.FreeSlots() == 0,
 	}
 	oldest := s.Oldest()
 	q.mu.Unlock()
-	if err := q.sure(ctx); err != nil {
+	if err := q.confirmOwnership(ctx); err != nil {
 		return nil, at, err
 	}
-	if name := q.c.b.NodeName(); name != "" && q.c.b.Level() >= cutLevel {
+	if name := q.c.b.NodeName(); name != "" && q.c.b.Level() >= shardingLevel {
 		out.Brokers = []string{name}
 	}
-	records, err := q.bodies(ctx, oldest, 0)
+	records, err := q.readRecords(ctx, oldest, 0)
 	if status.CodeOf(err) == status.DataCorrupt {
 		err = nil // only the oldest record's age is unavailable
 	}

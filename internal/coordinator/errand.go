@@ -12,35 +12,35 @@ import (
 
 // moveJob is a background job that moves a queue's records, in batches, to the dead-letter store or the
 // schedule. Its fields are guarded by queue.mu.
-type errand struct {
+type moveJob struct {
 	// failureMessage is logged when a batch fails.
-	what string
+	failureMessage string
 	// moveBatch moves a prefix of the given records and returns its length.
-	few     func([]keytable.Place) (int, error)
-	waiting []keytable.Place
-	running bool
+	moveBatch func([]keytable.Place) (int, error)
+	waiting   []keytable.Place
+	running   bool
 	// postponed holds records that cannot be stored until all nodes support overflow entries; see encodeStored.
-	later []keytable.Place
+	postponed []keytable.Place
 	// submitted counts the records given to the job, and done those that it has moved or postponed.
-	asked, done uint64
+	submitted, done uint64
 }
 
 // Limits of one batch of a moveJob.
 const (
-	errandRecords = 100
-	errandBytes   = 1 << 20
+	maxMoveRecords = 100
+	maxMoveBytes   = 1 << 20
 	// moveWaitTimeout is how long awaitMove waits for a job.
-	errandLimit = 2 * time.Second
+	moveWaitTimeout = 2 * time.Second
 )
 
 // submitMove adds records to e and starts it if necessary. The job saves the queue's state before it moves
 // them, because otherwise the next coordinator could deliver a record that has also been moved. The caller must
 // hold q.mu.
-func (q *queue) run(e *errand, places []keytable.Place) {
-	if len(e.later) > 0 && q.c.b.Level() >= 2 {
-		places, e.later = append(places, e.later...), nil
+func (q *queue) submitMove(e *moveJob, places []keytable.Place) {
+	if len(e.postponed) > 0 && q.c.b.Level() >= 2 {
+		places, e.postponed = append(places, e.postponed...), nil
 	}
-	e.asked += uint64(len(places))
+	e.submitted += uint64(len(places))
 	if e.waiting = append(e.waiting, places...); len(e.waiting) == 0 || e.running {
 		return
 	}
@@ -48,14 +48,14 @@ func (q *queue) run(e *errand, places []keytable.Place) {
 	q.c.tasks.Go(func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		for len(e.waiting) > 0 && q.ended == nil {
+		for len(e.waiting) > 0 && q.closedErr == nil {
 			places := e.waiting
 			e.waiting = nil
 			noted := q.save()
 			q.mu.Unlock()
-			err := q.saved(q.c.ctx, noted)
+			err := q.awaitSave(q.c.ctx, noted)
 			if err == nil {
-				places = q.untilDone(e, places)
+				places = q.moveAll(e, places)
 			}
 			q.mu.Lock()
 			if err != nil {
@@ -67,7 +67,7 @@ func (q *queue) run(e *errand, places []keytable.Place) {
 			_ = q.save()
 		}
 		e.running = false
-		q.feed()
+		q.refillLagging()
 		q.readAhead()
 	})
 }
@@ -78,20 +78,20 @@ func (q *queue) store(l *ledger.Ledger, changes []keys.Change) error {
 	if q.c.b.Level() < ledger.FencedLevel {
 		return l.Write(changes...)
 	}
-	return l.WriteFenced(q.c.ctx, q.sure, changes...)
+	return l.WriteFenced(q.c.ctx, q.confirmOwnership, changes...)
 }
 
 // awaitMove waits until e has handled the records submitted so far. It gives up without an error after
 // moveWaitTimeout.
-func (q *queue) reached(ctx context.Context, e *errand) error {
-	ctx, cancel := context.WithTimeout(ctx, errandLimit)
+func (q *queue) awaitMove(ctx context.Context, e *moveJob) error {
+	ctx, cancel := context.WithTimeout(ctx, moveWaitTimeout)
 	defer cancel()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for asked := e.asked; e.done < asked && q.ended == nil; {
+	for asked := e.submitted; e.done < asked && q.closedErr == nil; {
 		changed := q.changed
 		q.mu.Unlock()
-		err := q.c.await(ctx, changed, errandLimit)
+		err := q.c.await(ctx, changed, moveWaitTimeout)
 		q.mu.Lock()
 		if ctx.Err() != nil {
 			return nil
@@ -104,22 +104,22 @@ func (q *queue) reached(ctx context.Context, e *errand) error {
 }
 
 // maxMoveBackoff is the longest pause between retries of a failing moveJob.
-const longestPause = 30 * time.Second
+const maxMoveBackoff = 30 * time.Second
 
 // moveAll moves the given records, retrying with backoff. It stops if this broker loses the queue, so that it
 // cannot revive records that the next coordinator has settled. If a batch fails while other records are
 // waiting, it returns the unmoved records so that the others can go first.
-func (q *queue) untilDone(e *errand, places []keytable.Place) (left []keytable.Place) {
+func (q *queue) moveAll(e *moveJob, places []keytable.Place) (left []keytable.Place) {
 	for pause := time.Second; len(places) > 0; {
-		n, err := 0, q.sure(q.c.ctx)
+		n, err := 0, q.confirmOwnership(q.c.ctx)
 		if err == nil {
-			n, err = e.few(places[:min(len(places), errandRecords)])
+			n, err = e.moveBatch(places[:min(len(places), maxMoveRecords)])
 		}
 		places = places[n:]
 		q.mu.Lock()
 		e.done += uint64(n)
-		over := q.ended != nil || q.state.Deleting
-		q.tell() // blocked records may have become ready
+		over := q.closedErr != nil || q.state.Deleting
+		q.notify() // blocked records may have become ready
 		q.mu.Unlock()
 		if over || q.c.ctx.Err() != nil {
 			return nil
@@ -128,9 +128,9 @@ func (q *queue) untilDone(e *errand, places []keytable.Place) (left []keytable.P
 			pause = time.Second
 		}
 		if err != nil {
-			q.c.log.Warn(e.what, "topic", q.topic, "queue", q.name, "records", len(places), "err", err)
+			q.c.log.Warn(e.failureMessage, "topic", q.topic, "queue", q.name, "records", len(places), "err", err)
 			_ = q.c.await(q.c.ctx, nil, pause)
-			pause = min(2*pause, longestPause)
+			pause = min(2*pause, maxMoveBackoff)
 		}
 		if err != nil && n == 0 { // the first record may be the cause, so move it to the end
 			places = append(slices.Clone(places[1:]), places[0])

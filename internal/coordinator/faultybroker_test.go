@@ -64,12 +64,12 @@ func (b *faultyBroker) Produce(req topics.ProduceRequest, done func(leader.Resul
 }
 
 func (b *faultyBroker) Ledger(ctx context.Context, name string) (*ledger.Ledger, error) {
-	own, err := b.OwnKeys(ctx, name)
+	own, err := b.OpenInternalCache(ctx, name)
 	return ledger.New(faultyKeys{own, b}), err
 }
 
 type faultyKeys struct {
-	*keys.OwnKeys
+	*keys.InternalCache
 	b *faultyBroker
 }
 
@@ -89,12 +89,12 @@ func (k faultyKeys) hold(changes []keys.Change, apply func(done func())) bool {
 }
 
 func (k faultyKeys) Change(w leader.KeyWrite, done func(keys.KeyResult, error)) {
-	apply := func(done func()) { k.OwnKeys.Change(w, func(keys.KeyResult, error) { done() }) }
+	apply := func(done func()) { k.InternalCache.Change(w, func(keys.KeyResult, error) { done() }) }
 	if k.hold([]keys.Change{{Value: w.Value}}, apply) {
 		done(keys.KeyResult{}, errLost)
 		return
 	}
-	k.OwnKeys.Change(w, done)
+	k.InternalCache.Change(w, done)
 }
 
 func (k faultyKeys) ChangeEach(writes []leader.KeyWrite, done func(int, keys.KeyResult, error)) {
@@ -104,9 +104,9 @@ func (k faultyKeys) ChangeEach(writes []leader.KeyWrite, done func(int, keys.Key
 }
 
 func (k faultyKeys) ChangeAll(changes []keys.Change, done func(error)) {
-	if k.hold(changes, func(done func()) { k.OwnKeys.ChangeAll(changes, func(error) { done() }) }) {
+	if k.hold(changes, func(done func()) { k.InternalCache.ChangeAll(changes, func(error) { done() }) }) {
 		done(errLost)
 		return
 	}
-	k.OwnKeys.ChangeAll(changes, done)
+	k.InternalCache.ChangeAll(changes, done)
 }

@@ -19,7 +19,7 @@ import (
 
 // group is the session of a consumer group that this broker coordinates.
 type group struct {
-	owned
+	ownedState
 	clock sessionClock
 	state *rg.State
 	// start is the initial position if the group is new.
@@ -32,7 +32,7 @@ type group struct {
 
 // waiter is a member's request that waits for a generation other than the one that it knows.
 type waiter struct {
-	member, heard uint64
+	member, generation uint64
 	// wake is closed when the member's generation changes or it leaves the group.
 	wake chan struct{}
 }
@@ -43,13 +43,13 @@ func newGroup(start stream.Start) session {
 
 func (g *group) now() time.Duration { return g.clock.now() }
 
-func (g *group) recall(ctx context.Context, stored []byte) (err error) {
+func (g *group) restore(ctx context.Context, stored []byte) (err error) {
 	g.clock = newSessionClock(g.c.cfg.MaintenanceEvery)
 	if stored != nil {
 		if g.state, err = rg.Load(stored, g.now()); err != nil {
 			return err
 		}
-		g.state.Whole = !g.parts()
+		g.state.WholeRanges = !g.canShareRanges()
 		// In a state written by an older version, members may be waiting for each other. Normalizing the cursor
 		// resolves that.
 		if normal, err := g.c.b.Normalize(g.topic, g.state.Cursor()); err == nil {
@@ -59,7 +59,7 @@ func (g *group) recall(ctx context.Context, stored []byte) (err error) {
 	}
 	at, err := g.c.b.Resolve(ctx, g.topic, g.start)
 	g.state = rg.New(at)
-	g.state.Whole = !g.parts()
+	g.state.WholeRanges = !g.canShareRanges()
 	return err
 }
 
@@ -67,16 +67,16 @@ func (g *group) recall(ctx context.Context, stored []byte) (err error) {
 const partsLevel = 2
 
 // canShareRanges reports whether several members may read the same range.
-func (g *group) parts() bool { return g.c.b.Level() >= partsLevel }
+func (g *group) canShareRanges() bool { return g.c.b.Level() >= partsLevel }
 
 func (g *group) encode(b []byte) []byte { return g.state.Append(b) }
 
 // Limits of the session timeout, and of one long poll for a new assignment.
 const (
-	defaultSession = 10 * time.Second
-	minSession     = time.Second
-	maxSession     = time.Hour
-	maxTurnWait    = 5 * time.Second
+	defaultSession    = 10 * time.Second
+	minSession        = time.Second
+	maxSession        = time.Hour
+	maxAssignmentWait = 5 * time.Second
 )
 
 // sync handles a member's join, heartbeat, commit or leave, and returns its assignment.
@@ -89,10 +89,10 @@ func (g *group) sync(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1
 		}
 		share = &at
 	}
-	late := g.answerIfLate(m, share)
-	done, err := g.hear(m, share)
+	late := g.staleResponse(m, share)
+	done, err := g.applySync(m, share)
 	if err == nil && done != nil {
-		err = g.saved(ctx, done)
+		err = g.awaitSave(ctx, done)
 	}
 	if err != nil || m.Leave {
 		return &quirev1.SyncGroupResponse{}, err
@@ -100,7 +100,7 @@ func (g *group) sync(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1
 	if late != nil {
 		return late, nil
 	}
-	res, err := g.turn(ctx, m)
+	res, err := g.awaitAssignment(ctx, m)
 	if err != nil && share != nil {
 		// The commit is durable, so report success. The member learns of the error from its next request.
 		return &quirev1.SyncGroupResponse{Turn: m.HeardTurn}, nil
@@ -114,37 +114,37 @@ func (g *group) sync(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1
 // The response never announces a new generation. An HTTP server would acknowledge it on the member's behalf,
 // and release keys whose records the member is still processing. Instead it contains the generation that the
 // member already knows together with the committed cursor, a combination that no other response has.
-func (g *group) answerIfLate(m *quirev1.SyncGroupRequest, share *lineage.Cursor) *quirev1.SyncGroupResponse {
+func (g *group) staleResponse(m *quirev1.SyncGroupRequest, share *lineage.Cursor) *quirev1.SyncGroupResponse {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	member := g.state.Find(m.Member)
 	if member == nil {
 		return nil
 	}
-	if late := m.Join && member.HasCommitted() || share != nil && g.state.Overtaken(member, *share); !late {
+	if late := m.Join && member.HasCommitted() || share != nil && g.state.IsStale(member, *share); !late {
 		return nil
 	}
-	return &quirev1.SyncGroupResponse{Turn: m.HeardTurn, Cursor: g.state.Share(member).Encode(), MayLetGo: !g.state.Whole}
+	return &quirev1.SyncGroupResponse{Turn: m.HeardTurn, Cursor: g.state.Assignment(member).Encode(), MayLetGo: !g.state.WholeRanges}
 }
 
 // applySync applies a sync request to the group's state. If the state changed, done receives the result of
 // saving it. Otherwise done is nil.
-func (g *group) hear(m *quirev1.SyncGroupRequest, share *lineage.Cursor) (done <-chan error, err error) {
+func (g *group) applySync(m *quirev1.SyncGroupRequest, share *lineage.Cursor) (done <-chan error, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.ended != nil {
-		return nil, g.ended
+	if g.closedErr != nil {
+		return nil, g.closedErr
 	}
 	g.used = time.Now()
 	changed := g.state.Expire(g.now())
-	changed = g.state.Upgrade(g.parts()) || changed
+	changed = g.state.Upgrade(g.canShareRanges()) || changed
 	if m.Join {
 		if err := g.join(m); err != nil {
 			return nil, err
 		}
 		changed = true
 	}
-	member, turned, err := g.state.See(g.now(), m.Member, m.Turn)
+	member, turned, err := g.state.Heartbeat(g.now(), m.Member, m.Turn)
 	if err == nil && share != nil {
 		err = g.commit(member, *share, m.LetsGo)
 		changed = true
@@ -161,7 +161,7 @@ func (g *group) hear(m *quirev1.SyncGroupRequest, share *lineage.Cursor) (done <
 	if !changed && !turned && !m.Leave {
 		return nil, nil
 	}
-	g.tell()
+	g.notify()
 	return g.save(), nil
 }
 
@@ -203,10 +203,10 @@ func (g *group) confirmFenced(ctx context.Context, err error) error {
 		return err
 	}
 	g.mu.Lock()
-	g.tell()
+	g.notify()
 	done := g.save()
 	g.mu.Unlock()
-	return cmp.Or(g.saved(ctx, done), err)
+	return cmp.Or(g.awaitSave(ctx, done), err)
 }
 
 // commit records m's position and, if letsGo is set, releases the revoked key ranges in share. The caller must
@@ -214,7 +214,7 @@ func (g *group) confirmFenced(ctx context.Context, err error) error {
 func (g *group) commit(m *rg.Member, share lineage.Cursor, letsGo bool) error {
 	take := g.state.Commit
 	if letsGo {
-		take = g.state.LetGo
+		take = g.state.Release
 	}
 	if err := take(m, share); err != nil {
 		return err
@@ -228,9 +228,9 @@ func (g *group) commit(m *rg.Member, share lineage.Cursor, letsGo bool) error {
 }
 
 // notify wakes the waiters whose member has a new generation or has left. The caller must hold g.mu.
-func (g *group) tell() {
+func (g *group) notify() {
 	for w := range g.waiters {
-		if m := g.state.Find(w.member); m == nil || m.Turn != w.heard {
+		if m := g.state.Find(w.member); m == nil || m.Generation != w.generation {
 			close(w.wake)
 			delete(g.waiters, w)
 		}
@@ -239,33 +239,33 @@ func (g *group) tell() {
 
 // awaitAssignment returns the member's assignment as soon as its generation differs from the one that it knows.
 // If the wait times out, the response contains only the generation.
-func (g *group) turn(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
-	began, wait := time.Now(), min(time.Duration(m.WaitMs)*time.Millisecond, maxTurnWait)
+func (g *group) awaitAssignment(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
+	began, wait := time.Now(), min(time.Duration(m.WaitMs)*time.Millisecond, maxAssignmentWait)
 	for {
 		g.mu.Lock()
-		member, _, err := g.state.See(g.now(), m.Member, m.Turn)
-		if g.ended != nil {
-			err = g.ended
+		member, _, err := g.state.Heartbeat(g.now(), m.Member, m.Turn)
+		if g.closedErr != nil {
+			err = g.closedErr
 		}
 		if err != nil {
 			g.mu.Unlock()
 			return nil, fenced(err)
 		}
-		out := &quirev1.SyncGroupResponse{Turn: member.Turn}
-		if member.Turn != m.HeardTurn {
+		out := &quirev1.SyncGroupResponse{Turn: member.Generation}
+		if member.Generation != m.HeardTurn {
 			// Members may not release partial ranges while some nodes cannot serve them.
-			out.Cursor, out.MayLetGo = g.state.Share(member).Encode(), !g.state.Whole
+			out.Cursor, out.MayLetGo = g.state.Assignment(member).Encode(), !g.state.WholeRanges
 			done := g.save() // an assignment must be durable before a member sees it
 			g.mu.Unlock()
-			return out, g.saved(ctx, done)
+			return out, g.awaitSave(ctx, done)
 		}
 		// Respond early enough for the next heartbeat to arrive within the session timeout.
 		left := min(wait, member.Session/3) - time.Since(began)
 		if left <= 0 {
 			g.mu.Unlock()
-			return out, g.sure(ctx)
+			return out, g.confirmOwnership(ctx)
 		}
-		w := &waiter{member.ID, member.Turn, make(chan struct{})}
+		w := &waiter{member.ID, member.Generation, make(chan struct{})}
 		g.waiters[w] = struct{}{}
 		g.mu.Unlock()
 		err = g.c.await(ctx, w.wake, left)
@@ -282,17 +282,17 @@ func (g *group) turn(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1
 func (g *group) maintain() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.ended != nil {
+	if g.closedErr != nil {
 		return
 	}
 	g.clock.tick()
-	g.relieve()
+	g.balanceLoad()
 	switch {
-	case g.state.Expire(g.now()), g.state.Upgrade(g.parts()):
-		g.tell()
+	case g.state.Expire(g.now()), g.state.Upgrade(g.canShareRanges()):
+		g.notify()
 		_ = g.save()
-	case len(g.state.Members()) == 0 && !g.saving && time.Since(g.used) > idleFor:
-		g.end(errElsewhere)
+	case len(g.state.Members()) == 0 && !g.saving && time.Since(g.used) > idleTimeout:
+		g.closeSession(errNotCoordinator)
 	}
 }
 
@@ -307,12 +307,12 @@ func (g *group) serve(ctx context.Context, m wire.Message) (wire.Message, error)
 	case *quirev1.ResetGroupRequest:
 		return g.reset(ctx, m)
 	}
-	return nil, errNotCoordinated
+	return nil, errUnexpectedRequest
 }
 
 // describe returns the group's cursor and the lag of the group and of each member.
 func (g *group) describe(ctx context.Context) (*quirev1.DescribeGroupResponse, error) {
-	if err := g.sure(ctx); err != nil {
+	if err := g.confirmOwnership(ctx); err != nil {
 		return nil, err
 	}
 	g.mu.Lock()
@@ -320,7 +320,7 @@ func (g *group) describe(ctx context.Context) (*quirev1.DescribeGroupResponse, e
 	out := &quirev1.DescribeGroupResponse{Cursor: at.Encode()}
 	var shares []lineage.Cursor
 	for _, m := range g.state.Members() {
-		shares = append(shares, at.Share(m.Has()))
+		shares = append(shares, at.Share(m.Owned()))
 		out.Members = append(out.Members, &quirev1.GroupMember{Member: m.ID, Name: m.Name, Parts: uint32(g.state.Parts(m))})
 	}
 	g.mu.Unlock()
@@ -347,8 +347,8 @@ func (g *group) reset(ctx context.Context, m *quirev1.ResetGroupRequest) (*quire
 	}
 	g.mu.Lock()
 	g.state.Reset(at)
-	g.tell()
+	g.notify()
 	done := g.save()
 	g.mu.Unlock()
-	return &quirev1.ResetGroupResponse{Cursor: at.Encode()}, g.saved(ctx, done)
+	return &quirev1.ResetGroupResponse{Cursor: at.Encode()}, g.awaitSave(ctx, done)
 }

@@ -16,7 +16,7 @@ import (
 // say sends a member's sync request to group g of topic t.
 func (d *session) say(m *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
 	m.Topic, m.Group = "t", "g"
-	answer, err := d.Ask(d.t.Context(), wire.TypeSyncGroupRequest, m)
+	answer, err := d.Handle(d.t.Context(), wire.TypeSyncGroupRequest, m)
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +39,7 @@ func (d *session) commit(at lineage.Cursor, member, turn uint64, offset ident.Of
 	return err
 }
 
-func TestACommitOutlivesAPowerCut(t *testing.T) {
+func TestCommitSurvivesPowerFailure(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	d := open(t, fs)
 	d.create("t")
@@ -65,7 +65,7 @@ func TestACommitOutlivesAPowerCut(t *testing.T) {
 
 // Members share a range, so a topic is never split for a group. Splits that older versions made for groups are
 // merged again, but splits made by a user are kept.
-func TestWhatOlderVersionsSplitForGroupsIsMerged(t *testing.T) {
+func TestLegacyGroupSplitsAreMerged(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
 	for range 3 {
@@ -120,7 +120,7 @@ func (d *session) shared(members int) {
 
 // A member cannot commit after it has been removed, or for keys that another member owns. A commit that moves
 // backward is a late duplicate and has no effect.
-func TestAMemberCommitsOnlyWhatItReads(t *testing.T) {
+func TestMemberCommitsOnlyOwnedKeys(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
 	d.produce("t", "a1", "a2", "a3")

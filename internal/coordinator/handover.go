@@ -7,7 +7,7 @@ import (
 )
 
 // drainTimeout is how long a handover waits for in-flight requests.
-const requestsFor = 500 * time.Millisecond
+const drainTimeout = 500 * time.Millisecond
 
 // HandOver transfers all groups and queues of this broker to other brokers. It saves their states, including
 // the queues' leases so that receipts stay valid, and then calls move, which must transfer leadership of the
@@ -18,12 +18,12 @@ func (c *Coordinator) HandOver(ctx context.Context, move func(context.Context)) 
 
 // handOver is like HandOver, but only for the part numbers for which parts returns true.
 func (c *Coordinator) handOver(ctx context.Context, parts func(number int) bool, move func(context.Context)) {
-	c.handing.Lock()
-	defer c.handing.Unlock()
+	c.handoverMu.Lock()
+	defer c.handoverMu.Unlock()
 	c.setMoving(parts)
 	defer c.setMoving(nil)
 	var writing sync.WaitGroup
-	for _, d := range c.all() {
+	for _, d := range c.openSessions() {
 		if h := d.base(); parts(h.part.Number) {
 			writing.Go(func() { h.handOver(ctx) })
 		}
@@ -39,7 +39,7 @@ func (c *Coordinator) setMoving(moving func(int) bool) {
 }
 
 // beginRequest registers an in-flight request. It returns false during a handover.
-func (h *owned) enter() bool {
+func (h *ownedState) beginRequest() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.moving {
@@ -49,34 +49,34 @@ func (h *owned) enter() bool {
 }
 
 // endRequest unregisters an in-flight request.
-func (h *owned) leave() {
+func (h *ownedState) endRequest() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.requests--; h.moving && h.requests == 0 {
-		close(h.quiet)
+		close(h.drained)
 	}
 }
 
 // quiesce stops accepting requests and waits up to drainTimeout for those in flight. It returns false if the
 // session is already closed or being handed over.
-func (h *owned) quiesce(ctx context.Context) bool {
+func (h *ownedState) quiesce(ctx context.Context) bool {
 	h.mu.Lock()
-	if h.ended != nil || h.moving {
+	if h.closedErr != nil || h.moving {
 		h.mu.Unlock()
 		return false
 	}
-	h.moving, h.quiet = true, make(chan struct{})
+	h.moving, h.drained = true, make(chan struct{})
 	if h.requests == 0 {
-		close(h.quiet)
+		close(h.drained)
 	}
-	h.session.tell() // waiting claims retry at the next coordinator
+	h.session.notify() // waiting claims retry at the next coordinator
 	h.mu.Unlock()
-	_ = h.c.await(ctx, h.quiet, requestsFor)
+	_ = h.c.await(ctx, h.drained, drainTimeout)
 	return true
 }
 
 // handOver saves the state for the next coordinator and closes the session.
-func (h *owned) handOver(ctx context.Context) {
+func (h *ownedState) handOver(ctx context.Context) {
 	if !h.quiesce(ctx) {
 		return
 	}
@@ -84,9 +84,9 @@ func (h *owned) handOver(ctx context.Context) {
 		h.mu.Lock()
 		done := h.saveLast()
 		h.mu.Unlock()
-		_ = h.saved(ctx, done) // on failure, the next coordinator redelivers the leased records
+		_ = h.awaitSave(ctx, done) // on failure, the next coordinator redelivers the leased records
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.end(errElsewhere)
+	h.closeSession(errNotCoordinator)
 }

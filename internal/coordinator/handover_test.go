@@ -9,7 +9,7 @@ import (
 )
 
 // Consumers keep their leases across a planned restart, and can settle them with their old receipts.
-func TestLeasesOutliveAPlannedRestart(t *testing.T) {
+func TestLeasesSurvivePlannedRestart(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
 	d.create("t")

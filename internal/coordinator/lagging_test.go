@@ -14,7 +14,7 @@ import (
 
 // One record of a key is leased and thousands are queued after it. Other keys are still delivered, the key's
 // records follow in order, and no record is delivered twice, even after a restart and a split.
-func TestALongBacklogOfAKeyHoldsUpNoOther(t *testing.T) {
+func TestKeyBacklogDoesNotBlockOtherKeys(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := coordinator.Config{MaintenanceEvery: 10 * time.Millisecond, MaxLine: 20}
 	d := openWith(t, fs, 0, cfg)
@@ -64,7 +64,7 @@ func TestALongBacklogOfAKeyHoldsUpNoOther(t *testing.T) {
 
 // A consumer that claims until it gets an empty response has received every record, even if a key is lagging
 // and the prefetch memory is exhausted.
-func TestAQueueIsDrainedWithoutWaiting(t *testing.T) {
+func TestQueueDrainsWithNonBlockingClaims(t *testing.T) {
 	d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaxLine: 4, ReadAheadBytes: 1})
 	d.create("t")
 	d.set("order", "key")
@@ -83,7 +83,7 @@ func TestAQueueIsDrainedWithoutWaiting(t *testing.T) {
 }
 
 // A single worker always finds a ready record of the lagging key. Other keys must be delivered nevertheless.
-func TestOtherKeysDoNotWaitForTheEndOfABacklog(t *testing.T) {
+func TestLaggingKeyDoesNotStarveOtherKeys(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
 	d.set("order", "key")

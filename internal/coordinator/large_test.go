@@ -25,7 +25,7 @@ func large(n, size int) (list []string) {
 }
 
 // A claim leases only the records that fit in its response, even if they are large or were not prefetched.
-func TestAClaimGivesWhatFits(t *testing.T) {
+func TestClaimLeasesOnlyRecordsThatFitResponse(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
 	d.create("t")
@@ -63,7 +63,7 @@ func TestAClaimGivesWhatFits(t *testing.T) {
 }
 
 // The prefetch memory of all queues together is limited, and an idle queue releases its share.
-func TestWhatIsReadAheadIsBounded(t *testing.T) {
+func TestPrefetchMemoryIsLimited(t *testing.T) {
 	const limit, size = 4 << 20, 100_000
 	d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaintenanceEvery: 10 * time.Millisecond, RestAfter: 200 * time.Millisecond, ReadAheadBytes: limit})
 	d.create("t")
@@ -105,7 +105,7 @@ func (d *session) gauge(name string) float64 {
 }
 
 // Records of the maximum size can be dead-lettered, redriven and delayed like any other.
-func TestTheLargestRecordsAreDeadLettersAndDelayed(t *testing.T) {
+func TestLargestRecordsCanBeDeadLetteredAndDelayed(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
 	if _, err := d.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"max-value-bytes": "8128KiB"}); err != nil {

@@ -23,7 +23,7 @@ func (c *Coordinator) list(ctx context.Context, m *quirev1.ListReadersRequest) (
 	if m.Queues {
 		prefix = prefixOf(queueKind, id)
 	}
-	names := pages{ledger: ledger, prefix: prefix}
+	names := pageIterator{ledger: ledger, prefix: prefix}
 	if m.After != "" {
 		names.after = append(prefix[:len(prefix):len(prefix)], m.After...)
 	}

@@ -12,9 +12,9 @@ import (
 
 const (
 	// idleTimeout is how long an unused group, queue or route stays in memory.
-	idleFor = 5 * time.Minute
+	idleTimeout = 5 * time.Minute
 	// closeTimeout is how long Close waits for unsaved state to be written.
-	restFor = 2 * time.Second
+	closeTimeout = 2 * time.Second
 )
 
 // maintain runs the periodic maintenance of all sessions until the coordinator is closed.
@@ -27,7 +27,7 @@ func (c *Coordinator) maintain() {
 			return
 		case <-ticker.C:
 		}
-		for _, d := range c.all() {
+		for _, d := range c.openSessions() {
 			d.maintain()
 		}
 	}
@@ -45,14 +45,14 @@ func (c *Coordinator) maintainTopics() {
 		if err := c.sweep(); err != nil && c.ctx.Err() == nil {
 			c.log.Warn("groups and queues of deleted topics are not removed yet", "err", err)
 		}
-		if err := c.gather(sparse); err != nil && c.ctx.Err() == nil {
+		if err := c.mergeGroupSplits(sparse); err != nil && c.ctx.Err() == nil {
 			c.log.Warn("a topic that was split for a group is not merged yet", "err", err)
 		}
 	}
 }
 
 // openSessions returns the sessions that have finished opening, sorted by key and part.
-func (c *Coordinator) all() []session {
+func (c *Coordinator) openSessions() []session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	list := make([]session, 0, len(c.sessions))
@@ -79,39 +79,39 @@ func (c *Coordinator) forget(id sessionID) {
 func (q *queue) maintain() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.ended != nil {
+	if q.closedErr != nil {
 		return
 	}
 	if q.resume(); q.state.Deleting {
 		return
 	}
-	q.cutIfBusy()
+	q.shardIfBusy()
 	ready := q.state.Ready()
 	q.state.Expire(q.now())
-	q.bury()
+	q.startDeadLettering()
 	q.park() // including records that the previous coordinator left unfinished
 	if q.state.Ready() > ready {
-		q.tell()
+		q.notify()
 	}
 	q.maintainReader()
 	if q.unsaved {
 		_ = q.save()
 		return
 	}
-	if q.state.Leased() == 0 && !q.saving && time.Since(q.used) > idleFor {
-		q.end(errElsewhere)
+	if q.state.Leased() == 0 && !q.saving && time.Since(q.used) > idleTimeout {
+		q.closeSession(errNotCoordinator)
 	}
 }
 
 // saveUnsaved writes the unsaved state of all sessions, waiting up to closeTimeout.
-func (c *Coordinator) rest() {
-	ctx, cancel := context.WithTimeout(c.ctx, restFor)
+func (c *Coordinator) saveUnsaved() {
+	ctx, cancel := context.WithTimeout(c.ctx, closeTimeout)
 	defer cancel()
 	var writing []<-chan error
-	for _, d := range c.all() {
+	for _, d := range c.openSessions() {
 		h := d.base()
 		h.mu.Lock()
-		if h.unsaved && h.ended == nil {
+		if h.unsaved && h.closedErr == nil {
 			writing = append(writing, h.save())
 		}
 		h.mu.Unlock()

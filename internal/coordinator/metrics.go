@@ -26,10 +26,10 @@ func newMetrics(r prometheus.Registerer, c *Coordinator) *metrics {
 	}
 	gauge := func(name, help string, f func(session) int) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() (sum float64) {
-			for _, d := range c.all() {
+			for _, d := range c.openSessions() {
 				h := d.base()
 				h.mu.Lock()
-				if h.ended == nil {
+				if h.closedErr == nil {
 					sum += float64(f(d))
 				}
 				h.mu.Unlock()
@@ -41,7 +41,7 @@ func newMetrics(r prometheus.Registerer, c *Coordinator) *metrics {
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "quire_queue_read_ahead_bytes", Help: "Memory of records that queues have read before anybody claims them.",
 		}, func() float64 { return float64(c.ahead.used.Load()) }),
-		m.records, m.writes, newBacklog(c),
+		m.records, m.writes, newBacklogCollector(c),
 		gauge("quire_readers", "Groups and queues that this broker coordinates.", func(session) int { return 1 }),
 		gauge("quire_group_members", "Members of the groups that this broker coordinates.", func(d session) int {
 			if g, ok := d.(*group); ok {

@@ -13,7 +13,7 @@ import (
 // retentionHolds returns the cursors of a topic's groups and queues and the locations of the queues' open
 // records, so that retention can keep the data that they need. It uses the stored states, which may hold back
 // more than is necessary.
-func (c *Coordinator) needs(ctx context.Context, topic ident.TopicID) (behind []lineage.Cursor, open []keytable.Place, err error) {
+func (c *Coordinator) retentionHolds(ctx context.Context, topic ident.TopicID) (behind []lineage.Cursor, open []keytable.Place, err error) {
 	err = c.eachState(ctx, groupKind, topic, func(state []byte) error {
 		g, err := rg.Load(state, 0)
 		if err == nil {
@@ -24,10 +24,10 @@ func (c *Coordinator) needs(ctx context.Context, topic ident.TopicID) (behind []
 	if err != nil {
 		return nil, nil, err
 	}
-	err = c.each(ctx, prefixOf(queueKind, topic), func(key, value []byte) error {
+	err = c.scanStates(ctx, prefixOf(queueKind, topic), func(key, value []byte) error {
 		parts, err := c.storedParts(ctx, key, stateOf(value))
 		for _, q := range parts {
-			behind, open = append(behind, q.Cursor()), append(open, q.Logged()...)
+			behind, open = append(behind, q.Cursor()), append(open, q.LogLocations()...)
 		}
 		return err
 	})
@@ -36,21 +36,21 @@ func (c *Coordinator) needs(ctx context.Context, topic ident.TopicID) (behind []
 
 // eachState calls f with the stored state of each group or each queue of a topic.
 func (c *Coordinator) eachState(ctx context.Context, k kind, topic ident.TopicID, f func(state []byte) error) error {
-	return c.each(ctx, prefixOf(k, topic), func(_, value []byte) error {
+	return c.scanStates(ctx, prefixOf(k, topic), func(_, value []byte) error {
 		return f(stateOf(value))
 	})
 }
 
 // scanStates calls f for each key with the given prefix in the state store.
-func (c *Coordinator) each(ctx context.Context, prefix []byte, f func(key, value []byte) error) error {
+func (c *Coordinator) scanStates(ctx context.Context, prefix []byte, f func(key, value []byte) error) error {
 	ledger, err := c.stateLedger(ctx)
 	if err != nil {
 		return err
 	}
-	list := pages{ledger: ledger, prefix: prefix}
+	list := pageIterator{ledger: ledger, prefix: prefix}
 	for more := true; more; {
 		var items []keys.KeyValue
-		if items, more, err = list.next(ctx, mostKeys); err != nil {
+		if items, more, err = list.next(ctx, maxPageKeys); err != nil {
 			return err
 		}
 		for i := range items {

@@ -28,13 +28,13 @@ import (
 // Responses that need no write, such as claims, must still not come from a deposed owner. They call
 // confirmOwnership, which is free while this broker leads the key's range in the same epoch as at its last
 // write, and costs a write otherwise.
-type owned struct {
+type ownedState struct {
 	c *Coordinator
-	subject
+	requestTarget
 	session session
 	// opened is closed when open has finished. openErr is its result.
-	opened chan struct{}
-	failed error
+	opened  chan struct{}
+	openErr error
 
 	// mu guards the fields below and the state of the embedding session.
 	mu sync.Mutex
@@ -51,26 +51,26 @@ type owned struct {
 	// size is the size of the last encoded value, used to preallocate the next.
 	size int
 	// last is true if the session closes after the next write.
-	last  bool
-	ended error
+	last      bool
+	closedErr error
 	// requests counts the in-flight requests. moving is true during a handover, when no new requests are
 	// accepted. drained is then closed when requests reaches 0.
 	requests int
 	moving   bool
-	quiet    chan struct{}
+	drained  chan struct{}
 }
 
 // session is a group or queue that this broker coordinates.
 type session interface {
-	base() *owned
+	base() *ownedState
 	// restore initializes the state from stored, or creates a new one if stored is nil.
-	recall(ctx context.Context, stored []byte) error
+	restore(ctx context.Context, stored []byte) error
 	// encode appends the state to b, and onDurable is called once that encoding is durable. Both are called
 	// with the lock held.
 	encode(b []byte) []byte
-	stored()
+	onDurable()
 	// onTakeover is called after the first write and before any request is served.
-	takenOver(ctx context.Context) error
+	onTakeover(ctx context.Context) error
 	// flush completes, before a handover, any work that the stored state does not record.
 	flush(ctx context.Context) error
 	// admit returns an error if the request was routed to the wrong part.
@@ -82,39 +82,39 @@ type session interface {
 	// maintain is called periodically.
 	maintain()
 	// notify wakes the requests that are waiting for a state change. It is called with the lock held.
-	tell()
+	notify()
 }
 
-func (h *owned) base() *owned { return h }
+func (h *ownedState) base() *ownedState { return h }
 
-func (h *owned) stored() {}
+func (h *ownedState) onDurable() {}
 
-func (h *owned) takenOver(context.Context) error { return nil }
+func (h *ownedState) onTakeover(context.Context) error { return nil }
 
-func (h *owned) flush(context.Context) error { return nil }
+func (h *ownedState) flush(context.Context) error { return nil }
 
-func (h *owned) admit(rq.Part, wire.Message) error { return nil }
+func (h *ownedState) admit(rq.Part, wire.Message) error { return nil }
 
 // open loads the state and takes ownership of it with a first write.
-func (h *owned) open() {
+func (h *ownedState) open() {
 	defer close(h.opened)
-	ctx, cancel := context.WithTimeout(h.c.ctx, homeless)
+	ctx, cancel := context.WithTimeout(h.c.ctx, coordinatorTimeout)
 	defer cancel()
 	stored, err := h.load(ctx)
 	if err == nil && h.ledger.LeaderEpoch(h.key) == 0 {
 		// Only the range's leader may rely on a cached state; see confirmOwnership.
-		err = errElsewhere
+		err = errNotCoordinator
 	}
 	if err == nil && stored == nil && !h.creates && h.part.Number == 0 {
 		err = status.New(status.ReaderNotFound, "topic %q has no group or queue %q", h.topic, h.name)
 	}
 	if err == nil {
-		err = h.session.recall(ctx, stored)
+		err = h.session.restore(ctx, stored)
 	}
 	h.mu.Lock()
 	if err != nil {
-		h.failed = err
-		h.end(err)
+		h.openErr = err
+		h.closeSession(err)
 		h.mu.Unlock()
 		return
 	}
@@ -126,13 +126,13 @@ func (h *owned) open() {
 	h.serial = binary.LittleEndian.Uint64(drawn[:]) >> 1
 	done := h.save()
 	h.mu.Unlock()
-	if h.failed = h.saved(ctx, done); h.failed == nil {
-		h.failed = h.session.takenOver(ctx)
+	if h.openErr = h.awaitSave(ctx, done); h.openErr == nil {
+		h.openErr = h.session.onTakeover(ctx)
 	}
-	if h.failed != nil {
+	if h.openErr != nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.end(h.failed) // the next request tries again
+		h.closeSession(h.openErr) // the next request tries again
 	}
 }
 
@@ -145,7 +145,7 @@ func stateOf(value []byte) []byte {
 }
 
 // load reads the stored state and sets h.version and h.term. It returns nil if there is no state.
-func (h *owned) load(ctx context.Context) ([]byte, error) {
+func (h *ownedState) load(ctx context.Context) ([]byte, error) {
 	v, err := h.ledger.Get(ctx, h.key)
 	if err != nil || !v.Found {
 		return nil, err
@@ -161,8 +161,8 @@ func (h *owned) load(ctx context.Context) ([]byte, error) {
 
 // save schedules a write of the current state and returns a channel that receives the result. The caller must
 // hold h.mu.
-func (h *owned) save() <-chan error {
-	done, first := h.awaitWrite()
+func (h *ownedState) save() <-chan error {
+	done, first := h.addSaveWaiter()
 	if first {
 		h.c.tasks.Go(h.saveAll)
 	}
@@ -171,8 +171,8 @@ func (h *owned) save() <-chan error {
 
 // saveInline is like save, but if no write is in flight it returns a function that performs the write, instead
 // of starting a goroutine. The caller must call that function after releasing h.mu.
-func (h *owned) saveByCaller() (done <-chan error, write func()) {
-	done, first := h.awaitWrite()
+func (h *ownedState) saveInline() (done <-chan error, write func()) {
+	done, first := h.addSaveWaiter()
 	if !first {
 		return done, nil
 	}
@@ -185,10 +185,10 @@ func (h *owned) saveByCaller() (done <-chan error, write func()) {
 
 // addSaveWaiter returns a channel that receives the result of the next write. If first is true, no writer is
 // running and the caller must start one. The caller must hold h.mu.
-func (h *owned) awaitWrite() (_ <-chan error, first bool) {
+func (h *ownedState) addSaveWaiter() (_ <-chan error, first bool) {
 	done := make(chan error, 1)
-	if h.ended != nil {
-		done <- h.ended
+	if h.closedErr != nil {
+		done <- h.closedErr
 		return done, false
 	}
 	h.waiting = append(h.waiting, done)
@@ -197,14 +197,14 @@ func (h *owned) awaitWrite() (_ <-chan error, first bool) {
 }
 
 // saveLast is like save but closes the session after the write. The caller must hold h.mu.
-func (h *owned) saveLast() <-chan error {
+func (h *ownedState) saveLast() <-chan error {
 	h.last = true
 	return h.save()
 }
 
 // awaitSave waits for the result of a save. If ctx is canceled or the coordinator closes first, it returns a
 // status.Unknown error.
-func (h *owned) saved(ctx context.Context, done <-chan error) error {
+func (h *ownedState) awaitSave(ctx context.Context, done <-chan error) error {
 	var unknown error
 	select {
 	case err := <-done:
@@ -223,25 +223,25 @@ func (h *owned) saved(ctx context.Context, done <-chan error) error {
 }
 
 // closeSession gives up ownership. Pending and later requests fail with err. The caller must hold h.mu.
-func (h *owned) end(err error) {
-	if h.ended == nil {
-		h.ended = err
+func (h *ownedState) closeSession(err error) {
+	if h.closedErr == nil {
+		h.closedErr = err
 		h.c.forget(h.id())
-		h.session.tell()
+		h.session.notify()
 	}
 }
 
 // saveAll writes the state until no waiters are left.
-func (h *owned) saveAll() {
+func (h *ownedState) saveAll() {
 	for h.saveOnce() {
 	}
 }
 
 // saveOnce writes the state for the current waiters and reports whether new waiters arrived in the meantime.
-func (h *owned) saveOnce() (more bool) {
+func (h *ownedState) saveOnce() (more bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.ended == nil {
+	if h.closedErr == nil {
 		waiting, last := h.waiting, h.last
 		h.waiting, h.unsaved = nil, false
 		h.serial++
@@ -257,27 +257,27 @@ func (h *owned) saveOnce() (more bool) {
 		switch {
 		case err == nil:
 			h.version, h.leaderEpoch = version, leaderEpoch
-			h.session.stored()
+			h.session.onDurable()
 		case errors.Is(err, ledger.ErrDeposed):
-			h.end(errElsewhere)
+			h.closeSession(errNotCoordinator)
 		default:
-			h.end(err)
+			h.closeSession(err)
 		}
 		if status.CodeOf(err) != status.Unknown { // an ambiguous outcome goes unchanged to this write's waiters
-			err = h.ended
+			err = h.closedErr
 		}
 		for _, done := range waiting {
 			done <- err
 		}
 		if last {
-			h.end(errElsewhere)
+			h.closeSession(errNotCoordinator)
 		}
 	}
-	if len(h.waiting) > 0 && h.ended == nil {
+	if len(h.waiting) > 0 && h.closedErr == nil {
 		return true
 	}
 	for _, done := range h.waiting {
-		done <- h.ended
+		done <- h.closedErr
 	}
 	h.waiting, h.saving = nil, false
 	return false
@@ -285,28 +285,28 @@ func (h *owned) saveOnce() (more bool) {
 
 // hasLeaderLease reports whether this broker has led the key's range without interruption since its last write,
 // so that confirmOwnership needs no write. The caller must hold h.mu.
-func (h *owned) leased() bool {
+func (h *ownedState) hasLeaderLease() bool {
 	now := h.ledger.LeaderEpoch(h.key)
 	return now != 0 && now == h.leaderEpoch
 }
 
 // confirmOwnership returns nil if no other broker has taken over the state since the last write. Decisions made
 // before the call may then be sent to clients.
-func (h *owned) sure(ctx context.Context) error {
+func (h *ownedState) confirmOwnership(ctx context.Context) error {
 	h.mu.Lock()
-	if h.ended != nil {
+	if h.closedErr != nil {
 		defer h.mu.Unlock()
-		return h.ended
+		return h.closedErr
 	}
-	if h.leased() {
+	if h.hasLeaderLease() {
 		h.mu.Unlock()
 		return nil
 	}
 	done := h.save()
 	h.mu.Unlock()
-	err := h.saved(ctx, done)
+	err := h.awaitSave(ctx, done)
 	if errors.Is(err, ledger.ErrDeposed) {
-		return errElsewhere // the outcome of this write does not matter
+		return errNotCoordinator // the outcome of this write does not matter
 	}
 	return err
 }

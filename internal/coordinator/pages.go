@@ -10,26 +10,26 @@ import (
 // pageIterator scans the keys with a prefix in an internal cache. The broker reads all values of a page before
 // it truncates the page to its size limit, so the iterator starts with a small page and sizes later ones by the
 // values seen.
-type pages struct {
+type pageIterator struct {
 	ledger *ledger.Ledger
 	prefix []byte
 	// after is the key after which the next page starts. It is nil at the start and at the end of the scan.
-	after []byte
-	few   int
+	after    []byte
+	pageSize int
 }
 
 const (
-	fewKeys, mostKeys = 16, 10_000
-	pageBytes         = 4 << 20
+	firstPageKeys, maxPageKeys = 16, 10_000
+	pageBytes                  = 4 << 20
 )
 
 // next returns the next page, which has at most most keys and may be empty, and reports whether more pages
 // follow.
-func (p *pages) next(ctx context.Context, most int) (items []keys.KeyValue, more bool, err error) {
-	if p.few == 0 {
-		p.few = fewKeys
+func (p *pageIterator) next(ctx context.Context, most int) (items []keys.KeyValue, more bool, err error) {
+	if p.pageSize == 0 {
+		p.pageSize = firstPageKeys
 	}
-	page, err := p.ledger.Scan(ctx, p.prefix, p.after, min(p.few, most))
+	page, err := p.ledger.Scan(ctx, p.prefix, p.after, min(p.pageSize, most))
 	if err != nil {
 		return nil, false, err
 	}
@@ -38,7 +38,7 @@ func (p *pages) next(ctx context.Context, most int) (items []keys.KeyValue, more
 		size += len(page.Items[i].Value)
 	}
 	if n := len(page.Items); n > 0 {
-		p.few = max(min(4*p.few, pageBytes/(size/n+1)), 1)
+		p.pageSize = max(min(4*p.pageSize, pageBytes/(size/n+1)), 1)
 	}
 	p.after = page.Next
 	return page.Items, page.Next != nil, nil

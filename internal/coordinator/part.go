@@ -71,7 +71,7 @@ func (q *queue) partState(ctx context.Context, stored []byte) ([]byte, error) {
 		return state, nil
 	}
 	if stored, err = q.c.storedPart(ctx, q.key, q.part.Number); err != nil || first.PartState(q.part.Number, stored) != nil {
-		return nil, errElsewhere // another broker has initialized the part from its seed in the meantime
+		return nil, errNotCoordinator // another broker has initialized the part from its seed in the meantime
 	}
 	return nil, status.New(status.DataCorrupt,
 		"a part of queue %q is missing, as in a backup that was made while it was deleted: `quire queue delete %s %s`", q.name, q.topic, q.name)
@@ -80,9 +80,9 @@ func (q *queue) partState(ctx context.Context, stored []byte) ([]byte, error) {
 // onTakeover makes a part apply the first part's settings before it serves requests. It reads them after its
 // own first write, so any change that it misses is announced to this session. The first part instead resumes
 // any unfinished propagation or deletion.
-func (q *queue) takenOver(ctx context.Context) error {
+func (q *queue) onTakeover(ctx context.Context) error {
 	if q.part.Number > 0 {
-		return q.follow(ctx)
+		return q.syncWithFirstPart(ctx)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -92,11 +92,11 @@ func (q *queue) takenOver(ctx context.Context) error {
 
 // syncWithFirstPart applies the first part's stored settings. It closes the session if the queue has been
 // deleted or replaced.
-func (q *queue) follow(ctx context.Context) error {
+func (q *queue) syncWithFirstPart(ctx context.Context) error {
 	first, err := q.firstPart(ctx)
-	gone := status.CodeOf(err) == status.ReaderNotFound || err == nil && first.CutID != q.state.CutID
+	gone := status.CodeOf(err) == status.ReaderNotFound || err == nil && first.LayoutID != q.state.LayoutID
 	if err == nil || gone {
-		err = q.sure(ctx)
+		err = q.confirmOwnership(ctx)
 	}
 	if err != nil {
 		return err
@@ -104,20 +104,20 @@ func (q *queue) follow(ctx context.Context) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if gone {
-		q.end(errElsewhere)
+		q.closeSession(errNotCoordinator)
 		return errNoPart
 	}
-	q.state.Follow(first)
+	q.state.ApplySettings(first)
 	return nil
 }
 
 // admit rejects requests that were routed with an outdated layout, and all requests while the queue is being
 // deleted.
 func (q *queue) admit(part rq.Part, m wire.Message) error {
-	if (routed(m) || part.IsCut()) && part != q.state.Part {
+	if (isRoutable(m) || part.IsSharded()) && part != q.state.Part {
 		return errRerouted
 	}
-	if !q.state.IsCut() {
+	if !q.state.IsSharded() {
 		return nil
 	}
 	q.mu.Lock()
@@ -133,10 +133,10 @@ func (q *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (*pee
 	out := &peerpb.QueuePartResponse{}
 	switch m.Kind {
 	case peerpb.QueuePartRequest_KIND_WAIT:
-		_, err := q.whenReady(ctx, time.Now().Add(farPoll), 1, func(time.Duration) {})
+		_, err := q.whenReady(ctx, time.Now().Add(maxLongPoll), 1, func(time.Duration) {})
 		return out, err
 	case peerpb.QueuePartRequest_KIND_FOLLOW:
-		return out, q.follow(ctx)
+		return out, q.syncWithFirstPart(ctx)
 	case peerpb.QueuePartRequest_KIND_DESCRIBE:
 		d, at, err := q.describeOpen(ctx)
 		if err == nil {
@@ -149,13 +149,13 @@ func (q *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (*pee
 		defer q.mu.Unlock()
 		return out, q.checkEmpty()
 	case peerpb.QueuePartRequest_KIND_COUNT_DEAD:
-		err := q.reached(ctx, &q.burial)
+		err := q.awaitMove(ctx, &q.deadLetterJob)
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		out.Dead = q.state.Dead
 		return out, err
 	case peerpb.QueuePartRequest_KIND_RELEASE_DEAD:
-		return out, q.buried(ctx, m.DeadLetters)
+		return out, q.ensureDeadLettered(ctx, m.DeadLetters)
 	}
-	return nil, errNotCoordinated
+	return nil, errUnexpectedRequest
 }

@@ -18,43 +18,43 @@ import (
 
 // queue is the session of a queue, or of one part of a sharded queue, that this broker coordinates.
 type queue struct {
-	owned
+	ownedState
 	began time.Time
 	// nonce is included in every receipt. It is chosen at random on takeover, which invalidates earlier leases,
 	// unless the previous coordinator handed it over with its leases. tag is a hash of the queue's key that
 	// identifies the queue in receipts.
-	seal [8]byte
-	tag  uint32
+	nonce [8]byte
+	tag   uint32
 
 	// state is guarded by mu, except for its Part and LayoutID, which are immutable.
 	state *rq.State
 	// prefetch holds the payloads of records that were read but not yet claimed.
-	stock stock
+	prefetch prefetchBuffer
 	// changed is closed and replaced when records may have become ready.
 	changed chan struct{}
 	reader  reader
 	// nextDue is the earliest due time of a scheduled record that is not open, or 0 if there is none. scanning
 	// is true while the schedule is being scanned.
-	nextDue ident.Timestamp
-	firing  bool
+	nextDue  ident.Timestamp
+	scanning bool
 	// retryScanAt is the earliest time at which a failed scan of the schedule is retried.
-	fireAfter time.Time
+	retryScanAt time.Time
 	// leaving holds settled records that a scan of the schedule must skip. The value is the due time if the
 	// record may still be in the schedule, or 0 if it is deleted but the running scan may already have read it.
 	leaving map[keytable.Place]ident.Timestamp
 	// overflowed holds the open scheduled records that have an overflow entry; see encodeStored.
-	apart map[keytable.Place]bool
-	used  time.Time
+	overflowed map[keytable.Place]bool
+	used       time.Time
 	// deadLetterJob writes dead letters, and scheduleJob copies records to the schedule.
-	burial, parking errand
+	deadLetterJob, scheduleJob moveJob
 	// deadLock is held while dead letters are redriven or discarded, so that two requests cannot both redrive one.
 	deadLock chan struct{}
 
 	meter rq.Meter
 	// sharding is true while the queue is being sharded. shardCount, if positive, makes the next write shard
 	// the queue into that many parts.
-	cutting bool
-	cutInto int
+	sharding   bool
+	shardCount int
 	// resuming is true while resume is propagating a change to the other parts.
 	resuming bool
 }
@@ -63,20 +63,20 @@ type queue struct {
 func (q *queue) now() time.Duration { return time.Since(q.began) + 1 }
 
 // newQueue returns a queue session whose state is not loaded yet.
-func newQueue(memory *readAhead) session {
+func newQueue(memory *prefetchBudget) session {
 	q := &queue{
-		stock: stock{memory: memory}, reader: reader{ahead: fewAhead},
+		prefetch: prefetchBuffer{memory: memory}, reader: reader{ahead: minReadAhead},
 		began: time.Now(), used: time.Now(), changed: make(chan struct{}), deadLock: make(chan struct{}, 1),
-		leaving: map[keytable.Place]ident.Timestamp{}, apart: map[keytable.Place]bool{},
+		leaving: map[keytable.Place]ident.Timestamp{}, overflowed: map[keytable.Place]bool{},
 	}
-	q.burial = errand{what: "dead letters are not written yet", few: q.write}
-	q.parking = errand{what: "records are not in the schedule yet", few: q.copy}
-	_, _ = rand.Read(q.seal[:]) // never fails
+	q.deadLetterJob = moveJob{failureMessage: "dead letters are not written yet", moveBatch: q.writeDeadLetters}
+	q.scheduleJob = moveJob{failureMessage: "records are not in the schedule yet", moveBatch: q.copyToSchedule}
+	_, _ = rand.Read(q.nonce[:]) // never fails
 	return q
 }
 
 // restore loads the stored state, or creates the state of a new queue.
-func (q *queue) recall(ctx context.Context, stored []byte) (err error) {
+func (q *queue) restore(ctx context.Context, stored []byte) (err error) {
 	q.tag = uint32(xxh3.Hash(q.key))
 	if q.part.Number > 0 {
 		if stored, err = q.partState(ctx, stored); err != nil {
@@ -84,8 +84,8 @@ func (q *queue) recall(ctx context.Context, stored []byte) (err error) {
 		}
 	}
 	if stored != nil {
-		if seal, clock, handed := rq.Terms(stored, q.c.b.Now()); handed {
-			q.seal, q.began = seal, time.Now().Add(-clock)
+		if seal, clock, handed := rq.HandoverInfo(stored, q.c.b.Now()); handed {
+			q.nonce, q.began = seal, time.Now().Add(-clock)
 		}
 		q.state, err = rq.Load(stored, q.now(), q.c.b.Now())
 		q.nextDue = 1 // scan the schedule on the first claim
@@ -97,35 +97,35 @@ func (q *queue) recall(ctx context.Context, stored []byte) (err error) {
 }
 
 func (q *queue) encode(b []byte) []byte {
-	if q.cutInto > 0 {
-		return q.encodeCut(b)
+	if q.shardCount > 0 {
+		return q.encodeSharded(b)
 	}
 	if q.last && q.c.b.Level() >= 2 {
-		return q.state.HandOver(b, q.now(), q.c.b.Now(), q.seal)
+		return q.state.HandOver(b, q.now(), q.c.b.Now(), q.nonce)
 	}
 	return q.state.Store(b, q.now(), q.c.b.Now(), q.c.b.Level())
 }
 
 // onDurable unblocks the records that were waiting for an ack to become durable. The caller must hold q.mu.
-func (q *queue) stored() {
-	if q.state.Stored() {
-		q.tell()
+func (q *queue) onDurable() {
+	if q.state.MarkDurable() {
+		q.notify()
 	}
-	q.feed()
+	q.refillLagging()
 }
 
 // notify wakes the waiting claims, and frees the prefetch buffer if the session is closed. The caller must hold
 // q.mu.
-func (q *queue) tell() {
-	if q.ended != nil {
-		q.stock.drop()
+func (q *queue) notify() {
+	if q.closedErr != nil {
+		q.prefetch.drop()
 	}
 	close(q.changed)
 	q.changed = make(chan struct{})
 }
 
 // countMissed counts n records that retention removed before they were settled. The caller must hold q.mu.
-func (q *queue) missed(n uint64) {
+func (q *queue) countMissed(n uint64) {
 	q.state.Missed += n
 	q.c.records.WithLabelValues("missed").Add(float64(n))
 }
@@ -133,9 +133,9 @@ func (q *queue) missed(n uint64) {
 // dropMissing removes an open record whose payload no longer exists. A record from the log was removed by
 // retention and counts as missed. A record from the schedule was settled by an earlier coordinator that did not
 // save its state afterwards. The caller must hold q.mu.
-func (q *queue) miss(p keytable.Place) {
+func (q *queue) dropMissing(p keytable.Place) {
 	if q.state.Due(p) == 0 {
-		q.missed(1)
+		q.countMissed(1)
 	}
 	q.state.Forget(p)
 }
@@ -158,5 +158,5 @@ func (q *queue) serve(ctx context.Context, m wire.Message) (wire.Message, error)
 	case *peerpb.QueuePartRequest:
 		return q.servePart(ctx, m)
 	}
-	return nil, errNotCoordinated
+	return nil, errUnexpectedRequest
 }

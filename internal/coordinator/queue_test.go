@@ -99,7 +99,7 @@ func (d *session) append(topic string, b *batch.Builder) {
 // ask sends a request and fails the test on error.
 func ask[R wire.Message](d *session, t wire.Type, m wire.Message) R {
 	d.t.Helper()
-	answer, err := d.Ask(d.t.Context(), t, m)
+	answer, err := d.Handle(d.t.Context(), t, m)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -163,7 +163,7 @@ const (
 	nack = quirev1.SettleRequest_VERDICT_NACK
 )
 
-func TestARecordIsHandedOutUntilItIsSettled(t *testing.T) {
+func TestRecordIsRedeliveredUntilSettled(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
 	d.create("t")
@@ -198,7 +198,7 @@ func (d *session) after(fs *vfs.MemFS) *session {
 	return open(d.t, fs.CrashClone(vfs.CrashCloneCfg{}))
 }
 
-func TestAnAckOutlivesAPowerCut(t *testing.T) {
+func TestAckSurvivesPowerFailure(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	d := open(t, fs)
 	d.create("t")
@@ -211,7 +211,7 @@ func TestAnAckOutlivesAPowerCut(t *testing.T) {
 	}
 }
 
-func TestALapsedClaimIsHandedOutAgain(t *testing.T) {
+func TestExpiredLeaseIsRedelivered(t *testing.T) {
 	t.Parallel() // the shortest lease is a second
 	d := open(t, vfs.NewMem())
 	d.create("t")
@@ -233,7 +233,7 @@ func TestALapsedClaimIsHandedOutAgain(t *testing.T) {
 	}
 }
 
-func TestARecordIsGivenUpAfterItsAttempts(t *testing.T) {
+func TestRecordIsDeadLetteredAfterMaxAttempts(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
 	d.create("t")
@@ -282,7 +282,7 @@ func (d *session) set(name, value string) map[string]string {
 }
 
 // A listing that follows a reject includes the new dead letter.
-func TestARejectedRecordIsADeadLetterAtOnce(t *testing.T) {
+func TestRejectedRecordIsListedImmediately(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
 	for i := range 20 {
@@ -295,7 +295,7 @@ func TestARejectedRecordIsADeadLetterAtOnce(t *testing.T) {
 }
 
 // The redelivery delay grows with each attempt, and the dead letter's reason is that the lease expired.
-func TestTheBackoffOfAQueue(t *testing.T) {
+func TestQueueBackoff(t *testing.T) {
 	t.Parallel() // the shortest lease is a second
 	fs := vfs.NewMem()
 	d := open(t, fs)
@@ -330,7 +330,7 @@ func TestTheBackoffOfAQueue(t *testing.T) {
 }
 
 // A request with a value out of range is rejected and has no effect.
-func TestRequestsOutsideTheirBounds(t *testing.T) {
+func TestOutOfRangeRequestsAreRejected(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
 	const session = wire.TypeSyncGroupRequest
@@ -353,13 +353,13 @@ func TestRequestsOutsideTheirBounds(t *testing.T) {
 		{"a long name", session, &quirev1.SyncGroupRequest{Topic: "t", Group: strings.Repeat("g", 250), Member: 1, Join: true}},
 	} {
 		d.claim(1, 0) // creates the queue
-		if _, err := d.Ask(t.Context(), c.t, c.m); status.CodeOf(err) != status.InvalidArgument {
+		if _, err := d.Handle(t.Context(), c.t, c.m); status.CodeOf(err) != status.InvalidArgument {
 			t.Errorf("%s: %v", c.what, err)
 		}
 	}
 }
 
-func TestAKeyIsHandedOutInItsOrder(t *testing.T) {
+func TestOrderedQueueDeliversKeyInOrder(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
 	d.set("order", "key")
@@ -387,7 +387,7 @@ func eventually(t testing.TB, what string, f func() bool) {
 }
 
 // Deleting a topic removes all stored data of its queues.
-func TestAQueueGoesWithItsTopic(t *testing.T) {
+func TestQueueIsDeletedWithTopic(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
 	d.produce("t", "a1", "b1")
@@ -429,7 +429,7 @@ func (d *session) later(topic, value string, delay time.Duration) {
 	d.append(topic, b)
 }
 
-func TestDelayedRecordsComeInTime(t *testing.T) {
+func TestDelayedRecordsAreDeliveredWhenDue(t *testing.T) {
 	t.Parallel()
 	fs := vfs.NewMem()
 	d := open(t, fs)
@@ -453,7 +453,7 @@ func TestDelayedRecordsComeInTime(t *testing.T) {
 }
 
 // A scheduled record is delivered when it is due, even after a restart, and is redelivered until it is settled.
-func TestTheScheduleOutlivesARestart(t *testing.T) {
+func TestScheduleSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	fs := vfs.NewMem()
 	d := open(t, fs)

@@ -18,15 +18,15 @@ import (
 const (
 	// minReadAhead and maxReadAhead limit the number of records that a queue keeps ready. The target is about
 	// twice the number claimed per second.
-	fewAhead  = 16
-	mostAhead = 1000
+	minReadAhead = 16
+	maxReadAhead = 1000
 	// orderedReadAheadFactor limits an ordered queue's read-ahead to this multiple of the claim size, because
 	// every write of its state includes the key hashes of all open records.
-	orderedAhead = 100
+	orderedReadAheadFactor = 100
 	// readBytes is the usual size of a fetch. It is raised to bytesPerWantedRecord for each record that a claim
 	// is waiting for, up to the size of a response.
-	readBytes   = 1 << 20
-	wantedBytes = 64 << 10
+	readBytes            = 1 << 20
+	bytesPerWantedRecord = 64 << 10
 )
 
 // reader is the state of the goroutine that reads the topic for a queue. At most one runs at a time, and only
@@ -34,23 +34,23 @@ const (
 type reader struct {
 	running bool
 	// waitUntil is the latest deadline of the waiting claims, and maxWanted the size of the largest.
-	wanted time.Time
-	most   int
+	waitUntil time.Time
+	maxWanted int
 	// ahead is the target number of ready records. claimed counts the records claimed since the last
 	// maintenance tick.
 	ahead, claimed int
 	// lastClaim is the number of records that the last claim requested.
 	lastClaim int
 	// idle is true from releaseReadAhead until the next claim.
-	rests bool
+	idle bool
 	// more is true if the last fetch did not reach the end of the topic. emptyReads counts consecutive fetches
 	// that produced no ready record.
-	more bool
-	vain int
+	more       bool
+	emptyReads int
 	// A scan reads without waiting until it finds a claimable record or the end of the topic. Scans are
 	// numbered: started is the last one started, done the last one finished, and needed the last one that a
 	// claim has requested.
-	begun, done, needed uint64
+	started, done, needed uint64
 	// claims numbers the claims as they arrive. atEndSince is the last claim that had arrived before the reader
 	// last saw the end of the topic.
 	claims, atEndSince uint64
@@ -62,50 +62,50 @@ type reader struct {
 }
 
 // recordClaim updates the read-ahead target after a claim that requested most records and received n.
-func (r *reader) note(n, most int) {
+func (r *reader) recordClaim(n, most int) {
 	r.claimed += n
-	r.ahead = min(max(r.ahead, most), mostAhead)
-	r.rests, r.lastClaim = false, most
+	r.ahead = min(max(r.ahead, most), maxReadAhead)
+	r.idle, r.lastClaim = false, most
 }
 
 // hasWaiters reports whether a claim is waiting for the next fetch.
-func (r *reader) awaited() bool { return r.done < r.needed || time.Until(r.wanted) > 0 }
+func (r *reader) hasWaiters() bool { return r.done < r.needed || time.Until(r.waitUntil) > 0 }
 
 // needsRead reports whether the reader should fetch more records. The caller must hold q.mu.
-func (q *queue) short() bool {
+func (q *queue) needsRead() bool {
 	ready := q.state.Ready()
 	switch {
-	case q.state.Room() == 0:
+	case q.state.FreeSlots() == 0:
 		return false
-	case q.stock.full() || q.reader.rests:
-		return ready == 0 && q.reader.awaited()
+	case q.prefetch.full() || q.reader.idle:
+		return ready == 0 && q.reader.hasWaiters()
 	case q.state.Ordered: // blocked records count too, since they will soon be ready
-		few := ready < max(q.reader.lastClaim, 1) || q.state.Open()-q.state.Leased() < q.ahead()
-		return few || q.state.Hungry() || q.state.OthersDue(q.ahead())
+		few := ready < max(q.reader.lastClaim, 1) || q.state.Open()-q.state.Leased() < q.readAheadTarget()
+		return few || q.state.NeedsRefill() || q.state.OthersDue(q.readAheadTarget())
 	}
-	return ready < q.ahead()
+	return ready < q.readAheadTarget()
 }
 
 // readAheadTarget returns the number of records to prefetch. The caller must hold q.mu.
-func (q *queue) ahead() int {
+func (q *queue) readAheadTarget() int {
 	if q.state.Ordered {
-		return min(q.reader.ahead, orderedAhead*max(q.reader.lastClaim, 1))
+		return min(q.reader.ahead, orderedReadAheadFactor*max(q.reader.lastClaim, 1))
 	}
 	return q.reader.ahead
 }
 
 // readAhead starts the reader if it is not running and more records are needed. The caller must hold q.mu.
 func (q *queue) readAhead() {
-	if !q.reader.running && q.short() {
+	if !q.reader.running && q.needsRead() {
 		q.reader.running = true
-		q.c.tasks.Go(q.read)
+		q.c.tasks.Go(q.readLoop)
 	}
 }
 
 // refillLagging starts or wakes the reader if a lagging key is running out of open records. The caller must
 // hold q.mu.
-func (q *queue) feed() {
-	if !q.state.Hungry() {
+func (q *queue) refillLagging() {
+	if !q.state.NeedsRefill() {
 		return
 	}
 	if q.reader.wake != nil {
@@ -118,15 +118,15 @@ func (q *queue) feed() {
 // nothing, the reader long-polls up to the deadline until. If the reader is already long-polling and the
 // deadline has not passed, it will see new records anyway, and requestScan returns 0. The caller must hold
 // q.mu.
-func (q *queue) lookFor(until time.Time, n int) uint64 {
+func (q *queue) requestScan(until time.Time, n int) uint64 {
 	r := &q.reader
-	if until.After(r.wanted) {
-		r.wanted = until
+	if until.After(r.waitUntil) {
+		r.waitUntil = until
 	}
 	if r.wake != nil && time.Until(until) > 0 {
 		return 0
 	}
-	r.needed, r.most, r.rests = r.begun+1, max(r.most, n), false
+	r.needed, r.maxWanted, r.idle = r.started+1, max(r.maxWanted, n), false
 	if r.wake != nil {
 		r.wake()
 	}
@@ -135,83 +135,83 @@ func (q *queue) lookFor(until time.Time, n int) uint64 {
 }
 
 // scanDone reports whether the given scan has finished or the reader has stopped.
-func (q *queue) looked(look uint64) bool { return q.reader.done >= look || !q.reader.running }
+func (q *queue) scanDone(look uint64) bool { return q.reader.done >= look || !q.reader.running }
 
 // readLoop fetches records until enough are ready or no claim is waiting for more.
-func (q *queue) read() {
+func (q *queue) readLoop() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	r := &q.reader
 	defer func() {
-		r.running, r.most = false, 0
-		q.tell()
+		r.running, r.maxWanted = false, 0
+		q.notify()
 	}()
 	if r.claimed > r.ahead {
-		r.ahead = min(2*r.ahead, mostAhead)
+		r.ahead = min(2*r.ahead, maxReadAhead)
 	}
-	r.vain = 0
-	for r.err = nil; q.ended == nil && q.short(); {
+	r.emptyReads = 0
+	for r.err = nil; q.closedErr == nil && q.needsRead(); {
 		wait := time.Duration(0)
-		if r.done >= r.needed && q.state.Ready() == 0 && !r.more && !q.state.Hungry() {
-			if wait = min(time.Until(r.wanted), farPoll); wait <= 0 {
+		if r.done >= r.needed && q.state.Ready() == 0 && !r.more && !q.state.NeedsRefill() {
+			if wait = min(time.Until(r.waitUntil), maxLongPoll); wait <= 0 {
 				return
 			}
 		}
-		more, err := q.look(wait)
+		more, err := q.fetchOnce(wait)
 		switch r.err = err; {
-		case err != nil && (lasting(err) || !r.awaited()):
+		case err != nil && (isPermanent(err) || !r.hasWaiters()):
 			return
 		case err != nil:
-			q.tell()
+			q.notify()
 			q.mu.Unlock()
-			_ = q.c.await(q.c.ctx, nil, lookEvery)
+			_ = q.c.await(q.c.ctx, nil, pollInterval)
 			q.mu.Lock()
 		case !more && q.state.Ready() > 0:
 			return
 		}
-		q.tell()
+		q.notify()
 	}
 }
 
 // isPermanent reports whether err is an error that a retry cannot fix.
-func lasting(err error) bool {
+func isPermanent(err error) bool {
 	return err != nil && !status.Lookup(status.CodeOf(err)).Retryable
 }
 
 // pressureIdleTimeout replaces Config.RestAfter, if that is longer, while the prefetch memory is exhausted.
-const soonUnused = time.Second
+const pressureIdleTimeout = time.Second
 
 // maintainReader adapts the read-ahead target to the claim rate, and releases the prefetched records of an idle
 // queue. The caller must hold q.mu.
 func (q *queue) maintainReader() {
 	r := &q.reader
-	r.ahead = min(max(r.ahead/2, 2*r.claimed, fewAhead), mostAhead)
+	r.ahead = min(max(r.ahead/2, 2*r.claimed, minReadAhead), maxReadAhead)
 	r.claimed = 0
 	after := q.c.cfg.RestAfter
-	if q.stock.full() {
-		after = min(after, soonUnused)
+	if q.prefetch.full() {
+		after = min(after, pressureIdleTimeout)
 	}
-	if r.rests || r.running || r.awaited() || time.Since(q.used) < after {
+	if r.idle || r.running || r.hasWaiters() || time.Since(q.used) < after {
 		return
 	}
-	if err := q.giveBack(); err != nil {
+	if err := q.releaseReadAhead(); err != nil {
 		q.c.log.Error("a queue keeps what it has read ahead", "topic", q.topic, "queue", q.name, "err", err)
 	}
 }
 
 // releaseReadAhead drops the prefetched records and stops prefetching until the next claim. The caller must
 // hold q.mu, and the reader must not be running.
-func (q *queue) giveBack() error {
-	q.stock.drop()
-	q.reader.rests, q.reader.more = true, true
-	return q.state.GiveBack(q.now())
+func (q *queue) releaseReadAhead() error {
+	q.prefetch.drop()
+	q.reader.idle, q.reader.more = true, true
+	return q.state.ReleaseReadAhead(q.now())
 }
 
 // fetchOnce fetches and ingests one batch of records, long-polling if wait is positive. It reports whether the
 // fetch returned records or a gap. The caller must hold q.mu, which is released during the fetch.
-func (q *queue) look(wait time.Duration) (more bool, err error) {
+func (q *queue) fetchOnce(wait time.Duration) (more bool, err error) {
 	r := &q.reader
-	at, lagging, ok := q.state.ReadFrom(q.state.Ready() == 0 && r.awaited() || q.state.OthersDue(q.ahead()))
+	at, lagging, ok := q.state.ReadFrom(q.state.Ready() == 0 && r.hasWaiters() || q.state.OthersDue(q.readAheadTarget()))
 	if !ok {
 		r.more = false
 		return false, nil
@@ -221,14 +221,14 @@ func (q *queue) look(wait time.Duration) (more bool, err error) {
 	if wait > 0 {
 		r.wake = cancel
 	} else {
-		r.begun++
+		r.started++
 	}
 	request := stream.FetchRequest{
 		Topic: q.topic, Start: stream.Start{Kind: stream.StartCursor, Cursor: at.Encode()}, Wait: wait,
 	}
-	request.MaxRecords, request.MaxBytes = q.helping()
+	request.MaxRecords, request.MaxBytes = q.fetchLimits()
 	if wait > 0 { // leave capacity for scheduled records that become due during the poll
-		request.MaxRecords = min(request.MaxRecords, (q.state.Room()+1)/2)
+		request.MaxRecords = min(request.MaxRecords, (q.state.FreeSlots()+1)/2)
 	}
 	r.reserved = request.MaxRecords
 	claims := r.claims
@@ -238,11 +238,11 @@ func (q *queue) look(wait time.Duration) (more bool, err error) {
 	r.wake, r.reserved = nil, 0
 	if err == nil {
 		defer d.Release()
-		err = q.ended
+		err = q.closedErr
 	}
 	if err != nil {
 		if wait == 0 {
-			r.done = r.begun
+			r.done = r.started
 		}
 		if ctx.Err() != nil && q.c.ctx.Err() == nil {
 			err = nil // canceled by reader.wake
@@ -256,39 +256,39 @@ func (q *queue) look(wait time.Duration) (more bool, err error) {
 	if d.AtEnd || d.Cursor == request.Start.Cursor {
 		r.atEndSince = claims
 	}
-	if q.state.IsCut() && d.Cursor != request.Start.Cursor {
+	if q.state.IsSharded() && d.Cursor != request.Start.Cursor {
 		q.unsaved = true // save the cursor even if it only skipped other parts' records, so that retention can remove them
 	}
-	err = q.take(&d, at)
-	if wait == 0 && (err != nil || q.state.Ready() > 0 || d.AtEnd && !lagging && !q.state.Hungry()) {
-		r.done = r.begun // otherwise the scan continues, since claimable records may follow
+	err = q.ingest(&d, at)
+	if wait == 0 && (err != nil || q.state.Ready() > 0 || d.AtEnd && !lagging && !q.state.NeedsRefill()) {
+		r.done = r.started // otherwise the scan continues, since claimable records may follow
 	}
 	return len(d.Slices) > 0 || d.Gap != nil, err
 }
 
 // fetchLimits returns the record and byte limits of the next fetch. The caller must hold q.mu.
-func (q *queue) helping() (records, bytes int) {
+func (q *queue) fetchLimits() (records, bytes int) {
 	r := &q.reader
-	wanted := max(r.most, 1)
-	records, bytes = max(2*q.ahead(), wanted), max(readBytes, wanted*wantedBytes)
-	if q.stock.full() { // fetch only on demand, doubling after each fetch without a ready record
-		records, bytes = wanted<<min(r.vain, 11), wanted*wantedBytes
+	wanted := max(r.maxWanted, 1)
+	records, bytes = max(2*q.readAheadTarget(), wanted), max(readBytes, wanted*bytesPerWantedRecord)
+	if q.prefetch.full() { // fetch only on demand, doubling after each fetch without a ready record
+		records, bytes = wanted<<min(r.emptyReads, 11), wanted*bytesPerWantedRecord
 	}
-	return min(records, 2*mostAhead, q.state.Room()), min(bytes, claimBytes)
+	return min(records, 2*maxReadAhead, q.state.FreeSlots()), min(bytes, maxClaimBytes)
 }
 
 // ingest adds the records of d, which was fetched at the cursor from, to the state and the prefetch buffer. The
 // caller must hold q.mu.
-func (q *queue) take(d *stream.Delivery, from lineage.Cursor) error {
+func (q *queue) ingest(d *stream.Delivery, from lineage.Cursor) error {
 	next, err := lineage.Decode(d.Cursor)
 	if err != nil {
 		return err
 	}
-	if q.state.MaxLine = 0; q.c.b.Level() >= 2 { // older nodes cannot read a cursor with lagging keys
-		q.state.MaxLine = q.c.cfg.MaxLine
+	if q.state.MaxPerKey = 0; q.c.b.Level() >= 2 { // older nodes cannot read a cursor with lagging keys
+		q.state.MaxPerKey = q.c.cfg.MaxLine
 	}
 	if len(d.Slices) == 0 {
-		q.state.Take(q.now(), rq.Reading{Start: from, Next: next, AtEnd: d.AtEnd, Lost: q.passed(d.Gap)})
+		q.state.Ingest(q.now(), rq.FetchResult{Start: from, Next: next, AtEnd: d.AtEnd, Lost: q.countGap(d.Gap)})
 		return nil
 	}
 	start, err := lineage.Decode(d.Start)
@@ -296,7 +296,7 @@ func (q *queue) take(d *stream.Delivery, from lineage.Cursor) error {
 		return err
 	}
 	day := q.c.b.Now()
-	var read []rq.Taken
+	var read []rq.FetchedRecord
 	var r batch.Reader
 	for i := range d.Slices {
 		s := &d.Slices[i]
@@ -309,27 +309,27 @@ func (q *queue) take(d *stream.Delivery, from lineage.Cursor) error {
 				return r.Err()
 			}
 			v := r.Record()
-			t := rq.Taken{
+			t := rq.FetchedRecord{
 				Place: keytable.Place{Range: start.Entries[s.Entry].Place.Range, Offset: v.Offset},
 				Epoch: r.Header().Epoch, Hidden: r.Header().Hidden(v.Offset),
 			}
 			t.Key = q.keyHash(v.Key, t.Place)
 			q.delay(&t, v.NotBefore, day)
 			read = append(read, t)
-			if !q.stock.full() || q.state.Claimable(&t) {
-				q.stock.put(t.Place, r.Header(), v)
+			if !q.prefetch.full() || q.state.Claimable(&t) {
+				q.prefetch.put(t.Place, r.Header(), v)
 			}
 		}
 	}
-	lost, ready := q.passed(d.Gap), q.state.Ready()
-	q.state.Take(q.now(), rq.Reading{Records: read, Start: start, From: d.Start, Next: next, AtEnd: d.AtEnd, Lost: lost})
+	lost, ready := q.countGap(d.Gap), q.state.Ready()
+	q.state.Ingest(q.now(), rq.FetchResult{Records: read, Start: start, From: d.Start, Next: next, AtEnd: d.AtEnd, Lost: lost})
 	for i := range read {
 		if !q.state.Has(read[i].Place) { // deferred because its key is lagging; it will be read again
-			q.stock.take(read[i].Place)
+			q.prefetch.take(read[i].Place)
 		}
 	}
-	if q.reader.vain++; q.state.Ready() > ready {
-		q.reader.vain = 0
+	if q.reader.emptyReads++; q.state.Ready() > ready {
+		q.reader.emptyReads = 0
 	}
 	q.park()
 	return nil
@@ -337,13 +337,13 @@ func (q *queue) take(d *stream.Delivery, from lineage.Cursor) error {
 
 // countGap counts the records in gap as missed and returns their number. gap may be nil. The caller must hold
 // q.mu.
-func (q *queue) passed(gap *stream.Gap) uint64 {
+func (q *queue) countGap(gap *stream.Gap) uint64 {
 	if gap == nil {
 		return 0
 	}
 	q.state.Pin() // rewinding the cursor would count the gap twice
 	lost := q.state.Lost(gap.Records, gap.Known)
-	q.missed(lost)
+	q.countMissed(lost)
 	return lost
 }
 

@@ -19,7 +19,7 @@ import (
 // final byte holds the slot if it is not 0.
 
 func (q *queue) receipt(l rq.Lease) string {
-	b := append(make([]byte, 0, 40), q.seal[:]...)
+	b := append(make([]byte, 0, 40), q.nonce[:]...)
 	b = binary.AppendUvarint(b, uint64(l.Place.Range))
 	b = binary.AppendUvarint(b, uint64(l.Place.Offset))
 	b = binary.AppendUvarint(b, uint64(l.Attempt))
@@ -39,7 +39,7 @@ func (q *queue) leaseOfReceipt(receipt string) (l rq.Lease, ok bool) {
 	if !ok || r.Since > 0 && r.tag != q.tag {
 		return l, false
 	}
-	if r.seal != q.seal {
+	if r.nonce != q.nonce {
 		r.Since = 0
 	}
 	return r.Lease, true
@@ -56,8 +56,8 @@ func slotOfReceipt(receipt string) rq.Slot {
 // tag.
 type parsedReceipt struct {
 	rq.Lease
-	seal [8]byte
-	tag  uint32
+	nonce [8]byte
+	tag   uint32
 }
 
 func parseReceipt(receipt string) (r parsedReceipt, ok bool) {
@@ -65,10 +65,10 @@ func parseReceipt(receipt string) (r parsedReceipt, ok bool) {
 		return r, false
 	}
 	b, err := base64.RawURLEncoding.DecodeString(receipt[1:])
-	if err != nil || len(b) < len(r.seal) {
+	if err != nil || len(b) < len(r.nonce) {
 		return r, false
 	}
-	in := varint.Scanner{Rest: b[copy(r.seal[:], b):]}
+	in := varint.Scanner{Rest: b[copy(r.nonce[:], b):]}
 	r.Place = keytable.Place{Range: ident.RangeID(in.Uvarint()), Offset: ident.Offset(in.Uvarint())}
 	r.Attempt, r.Receipt = uint32(in.Uvarint()), xxh3.HashString(receipt)
 	if len(in.Rest) > 0 {

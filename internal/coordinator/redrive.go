@@ -40,7 +40,7 @@ const (
 
 // markerPrefix returns the key prefix of the queue's redrive markers. It lies within the queue's overflow keys,
 // so that deleting the queue removes the markers. No range ID starts with these bytes.
-func (q *queue) markerPrefix() []byte { return append(apartKey(queuePrefix(q.key)), "redrive"...) }
+func (q *queue) markerPrefix() []byte { return append(overflowKey(queuePrefix(q.key)), "redrive"...) }
 
 // markerKey returns the key of the redrive marker of the dead letter at letterKey.
 func (q *queue) markerKey(letterKey []byte) []byte {
@@ -50,11 +50,11 @@ func (q *queue) markerKey(letterKey []byte) []byte {
 // loadMarkers returns the cursors of the queue's interrupted redrives by marker key. There are usually none.
 func (q *queue) loadMarkers(ctx context.Context, dead *ledger.Ledger) (map[string]string, error) {
 	markers := map[string]string{}
-	list := pages{ledger: dead, prefix: q.markerPrefix()}
+	list := pageIterator{ledger: dead, prefix: q.markerPrefix()}
 	for more := q.c.b.Level() >= markerLevel; more; {
 		var items []keys.KeyValue
 		var err error
-		if items, more, err = list.next(ctx, mostKeys); err != nil {
+		if items, more, err = list.next(ctx, maxPageKeys); err != nil {
 			return nil, err
 		}
 		for i := range items {
@@ -93,7 +93,7 @@ func (q *queue) redrive(ctx context.Context, dead *ledger.Ledger, letters []*sto
 	if err := q.writeMarkers(ctx, dead, pending); err != nil {
 		return err
 	}
-	if err := q.sure(ctx); err != nil {
+	if err := q.confirmOwnership(ctx); err != nil {
 		return err
 	}
 	done := make(chan error, 1)

@@ -125,7 +125,7 @@ func TestInterruptedRedriveAppendsOnce(t *testing.T) {
 				m := d.reject(d.await(2)...)
 				b.loseAppend.Store(!appended)
 				b.loseResponse.Store(appended)
-				if _, err := d.Ask(t.Context(), wire.TypeSettleDeadLettersRequest, m); status.CodeOf(err) != status.Unknown {
+				if _, err := d.Handle(t.Context(), wire.TypeSettleDeadLettersRequest, m); status.CodeOf(err) != status.Unknown {
 					t.Fatalf("interrupted redrive: %v", err)
 				}
 				d.close()

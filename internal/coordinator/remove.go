@@ -11,13 +11,13 @@ import (
 
 var errDeleted = status.New(status.Unavailable, "the group or queue was deleted a moment ago")
 
-func (h *owned) delete(ctx context.Context) error { return h.c.remove(ctx, h.key, 0) }
+func (h *ownedState) delete(ctx context.Context) error { return h.c.remove(ctx, h.key, 0) }
 
 func (q *queue) delete(ctx context.Context) error {
-	if q.state.IsCut() {
+	if q.state.IsSharded() {
 		return q.deleteParts(ctx)
 	}
-	return q.owned.delete(ctx)
+	return q.ownedState.delete(ctx)
 }
 
 // remove closes the session of a group or queue, if there is one, and erases its stored data.
@@ -28,7 +28,7 @@ func (c *Coordinator) remove(ctx context.Context, key []byte, parts int) error {
 	if d != nil {
 		h := d.base()
 		h.mu.Lock()
-		h.end(errDeleted)
+		h.closeSession(errDeleted)
 		h.mu.Unlock()
 	}
 	return c.erase(ctx, key, parts)
@@ -39,7 +39,7 @@ func (c *Coordinator) remove(ctx context.Context, key []byte, parts int) error {
 func (c *Coordinator) erase(ctx context.Context, key []byte, parts int) error {
 	if kind(key[0]) == queueKind {
 		for _, name := range []string{deadTopic, scheduleTopic} {
-			for _, prefix := range [][]byte{apartKey(queuePrefix(key)), queuePrefix(key)} {
+			for _, prefix := range [][]byte{overflowKey(queuePrefix(key)), queuePrefix(key)} {
 				if err := c.clear(ctx, name, prefix); err != nil {
 					return err
 				}
@@ -64,10 +64,10 @@ func (c *Coordinator) clear(ctx context.Context, name string, prefix []byte) err
 	if err != nil {
 		return err
 	}
-	list := pages{ledger: ledger, prefix: prefix}
+	list := pageIterator{ledger: ledger, prefix: prefix}
 	for more := true; more; {
 		var items []keys.KeyValue
-		if items, more, err = list.next(ctx, mostKeys); err != nil {
+		if items, more, err = list.next(ctx, maxPageKeys); err != nil {
 			return err
 		}
 		if len(items) == 0 {
@@ -95,7 +95,7 @@ func (c *Coordinator) sweep() error {
 	if err != nil {
 		return err
 	}
-	err = c.each(c.ctx, nil, func(key, value []byte) error {
+	err = c.scanStates(c.ctx, nil, func(key, value []byte) error {
 		if !c.b.Deleted(ident.TopicID(key[1:])) || !ledger.Home(key).IsZero() {
 			return nil
 		}

@@ -57,7 +57,7 @@ func (d *session) startOf(topic string) uint64 {
 }
 
 // Records that retention removes before the queue has delivered them are counted as missed.
-func TestAQueueIsToldWhatRetentionHasTaken(t *testing.T) {
+func TestQueueCountsRecordsMissedToRetention(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.flood(map[string]string{})
 	eventually(t, "retention", func() bool { return d.start() > 10 })
@@ -100,7 +100,7 @@ func TestRetentionWaitsForGroupsAndQueues(t *testing.T) {
 
 // When retention removes records of a lagging key, only those count as missed, not the acked records of other
 // keys in the same span.
-func TestOnlyWhatAKeyLeftBehindIsMissed(t *testing.T) {
+func TestOnlyDeferredRecordsCountAsMissed(t *testing.T) {
 	for _, unread := range []int{0, 40} {
 		t.Run(fmt.Sprint(unread, " others are not read"), func(t *testing.T) { missBehindAKey(t, unread) })
 	}

@@ -22,7 +22,7 @@ import (
 // only a cache: a part rejects requests that were routed with an outdated layout.
 type route struct {
 	c *Coordinator
-	subject
+	requestTarget
 	// used is guarded by Coordinator.mu.
 	used time.Time
 
@@ -45,7 +45,7 @@ type partHint struct {
 var errRerouted = status.New(status.Unavailable, "the queue was cut or deleted a moment ago")
 
 // isRoutable reports whether m can be served by any part. All other requests go to the first part.
-func routed(m wire.Message) bool {
+func isRoutable(m wire.Message) bool {
 	switch m.(type) {
 	case *quirev1.ClaimRequest, *quirev1.SettleRequest:
 		return true
@@ -65,12 +65,12 @@ func (c *Coordinator) routeOf(key []byte) *route {
 }
 
 // rerouteTimeout limits the lookup of a queue's layout.
-const rerouteFor = time.Second
+const rerouteTimeout = time.Second
 
 // reroute refreshes a queue's route from its stored layout and returns it. If the lookup fails, the cached
 // route is kept.
-func (c *Coordinator) reroute(ctx context.Context, s *subject) *route {
-	ctx, cancel := context.WithTimeout(ctx, rerouteFor)
+func (c *Coordinator) reroute(ctx context.Context, s *requestTarget) *route {
+	ctx, cancel := context.WithTimeout(ctx, rerouteTimeout)
 	defer cancel()
 	stored, err := c.storedPart(ctx, s.key, 0)
 	key, parts := string(s.key), rq.LayoutOf(stored).Of
@@ -81,7 +81,7 @@ func (c *Coordinator) reroute(ctx context.Context, s *subject) *route {
 	case parts == 0:
 		delete(c.routes, key)
 	case r == nil || len(r.parts) != parts:
-		c.routes[key] = &route{c: c, subject: *s, used: time.Now(), parts: make([]partHint, parts), changed: make(chan struct{})}
+		c.routes[key] = &route{c: c, requestTarget: *s, used: time.Now(), parts: make([]partHint, parts), changed: make(chan struct{})}
 	}
 	return c.routes[key]
 }
@@ -90,11 +90,11 @@ func (c *Coordinator) reroute(ctx context.Context, s *subject) *route {
 func (c *Coordinator) forgetRoutes() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.routes, func(_ string, r *route) bool { return time.Since(r.used) > idleFor })
+	maps.DeleteFunc(c.routes, func(_ string, r *route) bool { return time.Since(r.used) > idleTimeout })
 }
 
 // callPart sends a request to one part of a queue, without retrying.
-func (c *Coordinator) askPart(ctx context.Context, s subject, part rq.Part, t wire.Type, m wire.Message) (_ wire.Message, err error) {
+func (c *Coordinator) callPart(ctx context.Context, s requestTarget, part rq.Part, t wire.Type, m wire.Message) (_ wire.Message, err error) {
 	s.part, s.creates = part, false
 	if s.ledger, err = c.partLedger(ctx, part.Number); err != nil {
 		return nil, err
@@ -102,8 +102,8 @@ func (c *Coordinator) askPart(ctx context.Context, s subject, part rq.Part, t wi
 	return c.send(ctx, &s, t, m)
 }
 
-func (r *route) ask(ctx context.Context, number int, t wire.Type, m wire.Message) (wire.Message, error) {
-	answer, err := r.c.askPart(ctx, r.subject, rq.Part{Number: number, Of: len(r.parts)}, t, m)
+func (r *route) call(ctx context.Context, number int, t wire.Type, m wire.Message) (wire.Message, error) {
+	answer, err := r.c.callPart(ctx, r.requestTarget, rq.Part{Number: number, Of: len(r.parts)}, t, m)
 	if status.CodeOf(err) == status.ReaderNotFound {
 		err = errRerouted
 	}
@@ -122,7 +122,7 @@ func (r *route) serve(ctx context.Context, m wire.Message) (wire.Message, error)
 // at a part, where it would miss the records of the other parts. Instead, one watch per empty part wakes all
 // claims that are waiting on this broker.
 func (r *route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Message, error) {
-	if _, _, err := termsOf(m); err != nil {
+	if _, _, err := parseClaim(m); err != nil {
 		return nil, err
 	}
 	until := time.Now().Add(time.Duration(m.WaitMs) * time.Millisecond)
@@ -134,14 +134,14 @@ func (r *route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Messag
 		number, changed := r.choose(&asked, left <= 0)
 		switch {
 		case number >= 0:
-			answer, err := r.ask(ctx, number, wire.TypeClaimRequest, now)
+			answer, err := r.call(ctx, number, wire.TypeClaimRequest, now)
 			if ctx.Err() != nil || err == nil && len(answer.(*quirev1.ClaimResponse).Records) > 0 {
 				return answer, err
 			}
 			if asked[number] = true; err != nil {
 				failed = err
 			}
-			r.empty(number, err)
+			r.markEmpty(number, err)
 		case left <= 0 || failed != nil:
 			return &quirev1.ClaimResponse{}, failed
 		case r.c.routeOf(r.key) != r:
@@ -181,7 +181,7 @@ func (r *route) choose(asked *[rq.MaxParts]bool, over bool) (number int, changed
 }
 
 // markEmpty records that a part returned no records or an error, and starts watching it.
-func (r *route) empty(number int, err error) {
+func (r *route) markEmpty(number int, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.parts[number].err = err
@@ -195,10 +195,10 @@ func (r *route) watch(number int) {
 	}
 	r.parts[number].watched = true
 	r.c.tasks.Go(func() {
-		_, err := r.ask(r.c.ctx, number, node.TypeQueuePart, r.partRequest(peerpb.QueuePartRequest_KIND_WAIT))
+		_, err := r.call(r.c.ctx, number, node.TypeQueuePart, r.partRequest(peerpb.QueuePartRequest_KIND_WAIT))
 		if err != nil {
-			r.c.reroute(r.c.ctx, &r.subject)
-			_ = r.c.await(r.c.ctx, nil, lookEvery)
+			r.c.reroute(r.c.ctx, &r.requestTarget)
+			_ = r.c.await(r.c.ctx, nil, pollInterval)
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -222,7 +222,7 @@ func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Mess
 	var transient atomic.Bool // some part has failed in a way that a retry may fix
 	for number, some := range indexes {
 		if len(some) == len(m.Receipts) {
-			return r.ask(ctx, number, wire.TypeSettleRequest, m)
+			return r.call(ctx, number, wire.TypeSettleRequest, m)
 		}
 		if len(some) > 0 {
 			settling.Go(func() (err error) {
@@ -255,17 +255,17 @@ func (r *route) settleSome(ctx context.Context, number int, m *quirev1.SettleReq
 		some.Receipts = append(some.Receipts, m.Receipts[i])
 	}
 	for since := time.Now(); ; {
-		answer, err := r.ask(ctx, number, wire.TypeSettleRequest, some)
+		answer, err := r.call(ctx, number, wire.TypeSettleRequest, some)
 		if err == nil {
 			for _, i := range answer.(*quirev1.SettleResponse).Refused {
 				refused = append(refused, indexes[i])
 			}
 			return refused, nil
 		}
-		if status.CodeOf(err) != status.Unavailable || time.Since(since) > homeless || r.c.reroute(ctx, &r.subject) != r {
+		if status.CodeOf(err) != status.Unavailable || time.Since(since) > coordinatorTimeout || r.c.reroute(ctx, &r.requestTarget) != r {
 			return nil, err
 		}
-		if err := r.c.await(ctx, nil, lookEvery); err != nil {
+		if err := r.c.await(ctx, nil, pollInterval); err != nil {
 			return nil, err
 		}
 	}

@@ -23,10 +23,10 @@ const (
 	scheduleTopic = "_quire.delayed"
 	// A record delayed by at most maxInMemoryDelay stays in the queue's window, as long as fewer than
 	// maxInMemoryDelayed records are delayed.
-	soon    = 10 * time.Second
-	fewSoon = 1000
+	maxInMemoryDelay   = 10 * time.Second
+	maxInMemoryDelayed = 1000
 	// scheduleRetryInterval is the pause after a failed scan of the schedule.
-	fireAgain = 100 * time.Millisecond
+	scheduleRetryInterval = 100 * time.Millisecond
 )
 
 func (q *queue) dueKey(at ident.Timestamp, p keytable.Place) []byte {
@@ -41,11 +41,11 @@ func placeOf(key []byte) keytable.Place {
 }
 
 // delay sets t.Delay or t.Due if notBefore is in the future. The caller must hold q.mu.
-func (q *queue) delay(t *rq.Taken, notBefore, now ident.Timestamp) {
+func (q *queue) delay(t *rq.FetchedRecord, notBefore, now ident.Timestamp) {
 	wait := notBefore.Sub(now)
 	switch {
 	case wait <= 0:
-	case wait <= soon && q.state.Delayed() < fewSoon && !q.state.Ordered: // in an ordered queue it would block its key
+	case wait <= maxInMemoryDelay && q.state.Delayed() < maxInMemoryDelayed && !q.state.Ordered: // in an ordered queue it would block its key
 		t.Delay = wait
 	default:
 		t.Due = notBefore
@@ -55,11 +55,11 @@ func (q *queue) delay(t *rq.Taken, notBefore, now ident.Timestamp) {
 // park submits any records that are newly marked for the schedule to the schedule job. The caller must hold
 // q.mu.
 func (q *queue) park() {
-	q.run(&q.parking, q.state.Parking())
+	q.submitMove(&q.scheduleJob, q.state.DrainParking())
 }
 
 // copyToSchedule writes a prefix of places to the schedule and returns its length. It is idempotent.
-func (q *queue) copy(places []keytable.Place) (int, error) {
+func (q *queue) copyToSchedule(places []keytable.Place) (int, error) {
 	schedule, err := q.c.b.Ledger(q.c.ctx, scheduleTopic)
 	if err != nil {
 		return 0, err
@@ -67,10 +67,10 @@ func (q *queue) copy(places []keytable.Place) (int, error) {
 	records, due := make([]*quirev1.QueueRecord, len(places)), make([]ident.Timestamp, len(places))
 	q.mu.Lock()
 	for i, p := range places {
-		records[i], due[i] = q.stock.take(p), q.state.ParksUntil(p)
+		records[i], due[i] = q.prefetch.take(p), q.state.ParksUntil(p)
 	}
 	q.mu.Unlock()
-	if records, err = q.complete(q.c.ctx, places, records, errandBytes); err != nil {
+	if records, err = q.fillMissing(q.c.ctx, places, records, maxMoveBytes); err != nil {
 		return 0, err
 	}
 	places = places[:len(records)]
@@ -80,8 +80,8 @@ func (q *queue) copy(places []keytable.Place) (int, error) {
 		if r == nil {
 			continue
 		}
-		r.Attempt = q.state.Mark()
-		ok, err := q.pack(q.dueKey(due[i], places[i]), r, r, &values, &changes)
+		r.Attempt = q.state.ScheduleTag()
+		ok, err := q.encodeStored(q.dueKey(due[i], places[i]), r, r, &values, &changes)
 		if err != nil {
 			return 0, err
 		}
@@ -97,22 +97,22 @@ func (q *queue) copy(places []keytable.Place) (int, error) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.parking.later = append(q.parking.later, later...)
+	q.scheduleJob.postponed = append(q.scheduleJob.postponed, later...)
 	for i, p := range places {
 		switch {
 		case records[i] == nil:
-			q.miss(p)
+			q.dropMissing(p)
 		case slices.Contains(later, p):
 		default:
-			q.state.Parked(p)
-			q.dueAt(due[i])
+			q.state.MarkParked(p)
+			q.lowerNextDue(due[i])
 		}
 	}
 	return len(places), nil
 }
 
 // lowerNextDue ensures that the schedule is scanned once the time at is reached. The caller must hold q.mu.
-func (q *queue) dueAt(at ident.Timestamp) {
+func (q *queue) lowerNextDue(at ident.Timestamp) {
 	if q.nextDue == 0 || at < q.nextDue {
 		q.nextDue = at
 	}
@@ -120,36 +120,36 @@ func (q *queue) dueAt(at ident.Timestamp) {
 
 // freeSlots returns the free capacity of the window, less the capacity reserved for the fetch in flight. The
 // caller must hold q.mu.
-func (q *queue) room() int { return max(q.state.Room()-q.reader.reserved, 0) }
+func (q *queue) freeSlots() int { return max(q.state.FreeSlots()-q.reader.reserved, 0) }
 
 // pollSchedule starts a background scan of the schedule if a record is due. A scan has to skip the records that
 // are already open, so it is put off until the window has space for a large batch or no record is ready. The
 // caller must hold q.mu.
-func (q *queue) fire() {
-	few := q.room() == 0 || q.room() < mostAhead && q.state.Ready() > 0
-	if q.firing || few || q.nextDue == 0 || q.nextDue > q.c.b.Now() || time.Now().Before(q.fireAfter) {
+func (q *queue) pollSchedule() {
+	few := q.freeSlots() == 0 || q.freeSlots() < maxReadAhead && q.state.Ready() > 0
+	if q.scanning || few || q.nextDue == 0 || q.nextDue > q.c.b.Now() || time.Now().Before(q.retryScanAt) {
 		return
 	}
 	from := q.nextDue
-	q.firing, q.nextDue = true, 0
+	q.scanning, q.nextDue = true, 0
 	q.c.tasks.Go(func() {
-		err := q.fireNow(from)
+		err := q.scanSchedule(from)
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		q.firing = false
+		q.scanning = false
 		maps.DeleteFunc(q.leaving, func(_ keytable.Place, due ident.Timestamp) bool { return due == 0 })
 		if err != nil && q.c.ctx.Err() == nil {
 			q.c.log.Warn("the schedule cannot be read", "topic", q.topic, "queue", q.name, "err", err)
-			q.dueAt(from)
-			q.fireAfter = time.Now().Add(fireAgain)
+			q.lowerNextDue(from)
+			q.retryScanAt = time.Now().Add(scheduleRetryInterval)
 		}
-		q.tell()
+		q.notify()
 	})
 }
 
 // scanSchedule ingests due records, starting at the due time from. All records that were due earlier are
 // already open or settled.
-func (q *queue) fireNow(from ident.Timestamp) error {
+func (q *queue) scanSchedule(from ident.Timestamp) error {
 	schedule, err := q.c.b.Ledger(q.c.ctx, scheduleTopic)
 	if err != nil {
 		return err
@@ -158,15 +158,15 @@ func (q *queue) fireNow(from ident.Timestamp) error {
 	known := q.state.Scheduled
 	q.mu.Unlock()
 	prefix := queuePrefix(q.key)
-	list := pages{ledger: schedule, prefix: prefix, after: binary.BigEndian.AppendUint64(slices.Clip(prefix), uint64(from))}
-	var seen scan
+	list := pageIterator{ledger: schedule, prefix: prefix, after: binary.BigEndian.AppendUint64(slices.Clip(prefix), uint64(from))}
+	var seen scheduleScan
 	for more := true; more && !seen.over; {
 		var items []keys.KeyValue
-		if items, more, err = list.next(q.c.ctx, 2*mostAhead); err != nil {
+		if items, more, err = list.next(q.c.ctx, 2*maxReadAhead); err != nil {
 			return err
 		}
 		q.mu.Lock()
-		q.takeDue(items, &seen)
+		q.ingestDue(items, &seen)
 		if !more && q.state.Scheduled == known-min(known, seen.fired) {
 			q.state.Scheduled = seen.waiting // the scan is complete and nothing was added meanwhile, so its count is exact
 		}
@@ -177,7 +177,7 @@ func (q *queue) fireNow(from ident.Timestamp) error {
 }
 
 // scheduleScan counts the records of this part that a scan has left waiting or ingested.
-type scan struct {
+type scheduleScan struct {
 	waiting, fired uint64
 	// over is true once the scan has reached a record, of any part, that is not due or does not fit.
 	over bool
@@ -185,41 +185,41 @@ type scan struct {
 
 // ingestDue ingests the due records in one page of the schedule, as far as the window has space. The caller
 // must hold q.mu.
-func (q *queue) takeDue(items []keys.KeyValue, seen *scan) {
-	now, room := q.c.b.Now(), q.room()
-	var due []rq.Taken
+func (q *queue) ingestDue(items []keys.KeyValue, seen *scheduleScan) {
+	now, room := q.c.b.Now(), q.freeSlots()
+	var due []rq.FetchedRecord
 	for i := range items {
 		key := items[i].Key
-		t := rq.Taken{Place: placeOf(key), Due: ident.Timestamp(binary.BigEndian.Uint64(key[len(key)-placeSize-8:]))}
+		t := rq.FetchedRecord{Place: placeOf(key), Due: ident.Timestamp(binary.BigEndian.Uint64(key[len(key)-placeSize-8:]))}
 		if _, settled := q.leaving[t.Place]; settled || q.state.Has(t.Place) {
 			continue
 		}
 		record := &quirev1.QueueRecord{}
-		err := unpack(items[i].Value, record)
+		err := decodeStored(items[i].Value, record)
 		if err != nil {
 			record.Key = nil // ingest it anyway; the claim handles the corruption without blocking other records
 		}
-		own := q.state.Fires(record.Attempt, hashOf(record.Key, t.Place))
+		own := q.state.OwnsScheduled(record.Attempt, hashOf(record.Key, t.Place))
 		switch {
 		case t.Due > now || len(due) == room:
-			q.dueAt(t.Due)
+			q.lowerNextDue(t.Due)
 			if seen.over = true; own {
 				seen.waiting++
 			}
 		case own:
 			t.Key = q.keyHash(record.Key, t.Place)
-			if err == nil && !q.stock.full() && !isApart(items[i].Value) { // other payloads are read again when they are claimed
-				q.stock.own(t.Place, record)
+			if err == nil && !q.prefetch.full() && !hasOverflow(items[i].Value) { // other payloads are read again when they are claimed
+				q.prefetch.adopt(t.Place, record)
 			}
 			due = append(due, t)
 		}
 	}
-	q.state.Fire(q.now(), due)
+	q.state.IngestDue(q.now(), due)
 	seen.fired += uint64(len(due))
 }
 
 // deleteScheduled deletes settled records, and their overflow entries, from the schedule.
-func (q *queue) settled(ctx context.Context, keys [][]byte) error {
+func (q *queue) deleteScheduled(ctx context.Context, keys [][]byte) error {
 	if len(keys) == 0 {
 		return nil
 	}
@@ -230,8 +230,8 @@ func (q *queue) settled(ctx context.Context, keys [][]byte) error {
 	var values [][]byte
 	q.mu.Lock()
 	for _, key := range keys {
-		if q.apart[placeOf(key)] {
-			values = append(values, apartKey(key))
+		if q.overflowed[placeOf(key)] {
+			values = append(values, overflowKey(key))
 		}
 	}
 	q.mu.Unlock()
@@ -246,8 +246,8 @@ func (q *queue) settled(ctx context.Context, keys [][]byte) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, key := range keys {
-		delete(q.apart, placeOf(key))
-		if q.firing {
+		delete(q.overflowed, placeOf(key))
+		if q.scanning {
 			q.leaving[placeOf(key)] = 0 // keep it until the running scan ends
 		} else {
 			delete(q.leaving, placeOf(key))
@@ -266,7 +266,7 @@ func (q *queue) flush(ctx context.Context) error {
 	}
 	done := q.save()
 	q.mu.Unlock()
-	if err := q.saved(ctx, done); err != nil {
+	if err := q.awaitSave(ctx, done); err != nil {
 		return err
 	}
 	var left [][]byte
@@ -278,5 +278,5 @@ func (q *queue) flush(ctx context.Context) error {
 	}
 	q.mu.Unlock()
 	slices.SortFunc(left, bytes.Compare) // keeps simulations deterministic
-	return q.settled(ctx, left)
+	return q.deleteScheduled(ctx, left)
 }

@@ -15,16 +15,16 @@ func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.
 	if err := checkReceipts(m); err != nil {
 		return nil, err
 	}
-	verdict, err := q.verdict(m)
+	verdict, err := q.settleFunc(m)
 	if err != nil {
 		return nil, err
 	}
-	s := q.judge(m, verdict, q.save)
-	return q.conclude(ctx, m, &s)
+	s := q.applySettle(m, verdict, q.save)
+	return q.finishSettle(ctx, m, &s)
 }
 
 // pendingSettle is a settle request that has been applied in memory but not yet answered.
-type settling struct {
+type pendingSettle struct {
 	refused []uint32
 	unknown int
 	// scheduled holds the schedule keys of the acked records. saved receives the result of the write, and is
@@ -34,21 +34,21 @@ type settling struct {
 }
 
 // applySettle applies verdict to each receipt in m, and calls save if the state must be written.
-func (q *queue) judge(m *quirev1.SettleRequest, verdict func(time.Duration, rq.Lease) rq.Answer, save func() <-chan error) (s settling) {
+func (q *queue) applySettle(m *quirev1.SettleRequest, verdict func(time.Duration, rq.Lease) rq.AckResult, save func() <-chan error) (s pendingSettle) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	now, ready, crowded := q.now(), q.state.Ready(), q.room() < mostAhead
+	now, ready, crowded := q.now(), q.state.Ready(), q.freeSlots() < maxReadAhead
 	for i, receipt := range m.Receipts {
 		l, ok := q.leaseOfReceipt(receipt)
-		answer := rq.Refused
+		answer := rq.AckIgnored
 		if ok {
 			answer = verdict(now, l)
 		}
-		if answer == rq.Unknown {
+		if answer == rq.AckUnknown {
 			s.unknown++
 			continue
 		}
-		if answer == rq.Refused {
+		if answer == rq.AckIgnored {
 			s.refused = append(s.refused, uint32(i))
 			continue
 		}
@@ -57,7 +57,7 @@ func (q *queue) judge(m *quirev1.SettleRequest, verdict func(time.Duration, rq.L
 		}
 		if l.Due > 0 { // also on a retry, in case the first attempt did not delete it
 			q.leaving[l.Place] = l.Due
-			q.apart[l.Place] = q.apart[l.Place] || l.Since == 0 // an earlier coordinator may have known of an overflow entry
+			q.overflowed[l.Place] = q.overflowed[l.Place] || l.Since == 0 // an earlier coordinator may have known of an overflow entry
 			s.scheduled = append(s.scheduled, q.dueKey(l.Due, l.Place))
 		}
 	}
@@ -65,10 +65,10 @@ func (q *queue) judge(m *quirev1.SettleRequest, verdict func(time.Duration, rq.L
 	taken := len(m.Receipts) - len(s.refused) - s.unknown
 	q.c.count(m.Verdict, taken, len(m.Receipts)-taken)
 	if m.Verdict != quirev1.SettleRequest_VERDICT_EXTEND {
-		q.bury()
+		q.startDeadLettering()
 	}
 	if m.Verdict == quirev1.SettleRequest_VERDICT_NACK || q.state.Ready() > ready || crowded {
-		q.tell() // nacked records, or records that did not fit in the window, may now be claimable
+		q.notify() // nacked records, or records that did not fit in the window, may now be claimable
 	}
 	if m.Verdict != quirev1.SettleRequest_VERDICT_EXTEND && taken > 0 {
 		s.saved = save()
@@ -77,11 +77,11 @@ func (q *queue) judge(m *quirev1.SettleRequest, verdict func(time.Duration, rq.L
 }
 
 // finishSettle waits until a settle request is durable and builds its response.
-func (q *queue) conclude(ctx context.Context, m *quirev1.SettleRequest, s *settling) (_ *quirev1.SettleResponse, err error) {
+func (q *queue) finishSettle(ctx context.Context, m *quirev1.SettleRequest, s *pendingSettle) (_ *quirev1.SettleResponse, err error) {
 	if s.saved == nil {
-		err = q.sure(ctx)
+		err = q.confirmOwnership(ctx)
 	} else {
-		err = q.finish(ctx, s.saved, s.scheduled)
+		err = q.awaitSettled(ctx, s.saved, s.scheduled)
 	}
 	if err == nil && s.unknown > 0 {
 		err = status.NewPermanent(status.Unknown, "%d of %d receipts are of leases that ended with a broker, which may have settled their records",
@@ -101,14 +101,14 @@ func checkReceipts(m *quirev1.SettleRequest) error {
 }
 
 // awaitSettled waits for the state to be saved and then deletes the acked records from the schedule.
-func (q *queue) finish(ctx context.Context, saved <-chan error, scheduled [][]byte) error {
-	err := q.saved(ctx, saved)
+func (q *queue) awaitSettled(ctx context.Context, saved <-chan error, scheduled [][]byte) error {
+	err := q.awaitSave(ctx, saved)
 	if err != nil || len(scheduled) == 0 {
 		return err
 	}
 	// The next coordinator would redeliver any record left in the schedule.
-	if err = q.settled(ctx, scheduled); err == nil {
-		err = q.sure(ctx)
+	if err = q.deleteScheduled(ctx, scheduled); err == nil {
+		err = q.confirmOwnership(ctx)
 	}
 	if err != nil {
 		return status.New(status.Unknown, "it is not known whether the records are settled: %w", err)
@@ -117,26 +117,26 @@ func (q *queue) finish(ctx context.Context, saved <-chan error, scheduled [][]by
 }
 
 // settleFunc returns the function that applies m's operation to one lease.
-func (q *queue) verdict(m *quirev1.SettleRequest) (func(time.Duration, rq.Lease) rq.Answer, error) {
-	reason := rq.ReasonOf(m.Reason)
+func (q *queue) settleFunc(m *quirev1.SettleRequest) (func(time.Duration, rq.Lease) rq.AckResult, error) {
+	reason := rq.SanitizeReason(m.Reason)
 	switch m.Verdict {
 	case quirev1.SettleRequest_VERDICT_ACK:
 		return q.ack, nil
 	case quirev1.SettleRequest_VERDICT_NACK:
 		delay := time.Duration(min(m.DelayMs, 1<<40)) * time.Millisecond
-		return func(now time.Duration, l rq.Lease) rq.Answer { return q.state.Nack(now, l, delay, reason) }, nil
+		return func(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Nack(now, l, delay, reason) }, nil
 	case quirev1.SettleRequest_VERDICT_REJECT:
-		return func(now time.Duration, l rq.Lease) rq.Answer { return q.state.Reject(now, l, reason) }, nil
+		return func(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Reject(now, l, reason) }, nil
 	case quirev1.SettleRequest_VERDICT_EXTEND:
-		lease, err := leaseOf(m.LeaseMs)
-		return func(now time.Duration, l rq.Lease) rq.Answer {
+		lease, err := leaseDuration(m.LeaseMs)
+		return func(now time.Duration, l rq.Lease) rq.AckResult {
 			if q.state.Extend(now, l, lease) {
-				return rq.Accepted
+				return rq.AckApplied
 			}
-			return rq.Refused
+			return rq.AckIgnored
 		}, err
 	}
 	return nil, status.New(status.InvalidArgument, "no verdict about the records")
 }
 
-func (q *queue) ack(now time.Duration, l rq.Lease) rq.Answer { return q.state.Ack(now, l) }
+func (q *queue) ack(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Ack(now, l) }

@@ -14,7 +14,7 @@ import (
 
 // The response to a settle request may be lost when the broker crashes. A retry must report success or an
 // unknown outcome, never that the request had no effect.
-func TestAVerdictIsRecognizedByTheNextCoordinator(t *testing.T) {
+func TestSettleRetryIsDeduplicatedAfterFailover(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
 	d.create("t")
@@ -51,14 +51,14 @@ func TestAVerdictIsRecognizedByTheNextCoordinator(t *testing.T) {
 	d.close()
 	d = open(t, fs)
 	again := &quirev1.SettleRequest{Topic: "t", Queue: "q", Verdict: ack, Receipts: []string{first[0].Receipt}}
-	if _, err := d.Ask(t.Context(), wire.TypeSettleRequest, again); status.CodeOf(err) != status.Unknown {
+	if _, err := d.Handle(t.Context(), wire.TypeSettleRequest, again); status.CodeOf(err) != status.Unknown {
 		t.Errorf("an ack that nobody remembers is answered with %v", err)
 	}
 }
 
 // A broker may crash after saving an ack but before deleting the record from the schedule. The next coordinator
 // must recognize the retried ack and still delete the record.
-func TestAnAckThatIsRecognizedEmptiesTheSchedule(t *testing.T) {
+func TestRetriedAckDeletesScheduledRecord(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
 	d.create("t")

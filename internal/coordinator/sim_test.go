@@ -32,17 +32,17 @@ const (
 	simBrokers    = 3
 	// faultDuration is how long a run injects faults, and settleTimeout how long it may then take to settle all
 	// records. Both are simulated time.
-	faulty   = 40 * time.Second
-	patience = 10 * time.Minute
+	faultDuration = 40 * time.Second
+	settleTimeout = 10 * time.Minute
 )
 
 // The invariants of groups and queues hold while brokers crash or are deposed without noticing, write responses
 // are lost, ranges are split and merged, and retention removes records.
-func TestReadersKeepTheirRulesUnderFaults(t *testing.T) { underFaults(t, false) }
+func TestReaderInvariantsHoldUnderFaults(t *testing.T) { underFaults(t, false) }
 
 // At feature level 4 the rules also hold when writes of dead letters and delayed records are applied long after
 // later writes of the same keys, and when a redrive is retried outside the topic's duplicate window.
-func TestQueuesKeepTheirRulesWithLateWrites(t *testing.T) {
+func TestQueueInvariantsHoldWithLateWrites(t *testing.T) {
 	first, last := seeds(t)
 	if os.Getenv(seedVariable)+os.Getenv(countVariable) == "" {
 		last /= 3
@@ -70,13 +70,13 @@ func (w *world) withLateWrites() {
 }
 
 // The same invariants hold under the same faults while queues are sharded and their parts move.
-func TestCutQueuesKeepTheirRulesUnderFaults(t *testing.T) {
+func TestShardedQueueInvariantsHoldUnderFaults(t *testing.T) {
 	underFaults(t, true, "plain cut", "ordered cut", "parts moved", "deleted when cut")
 }
 
 // With this seed, a consumer abandons the ack of a delayed record before the record is deleted from the
 // schedule, and the queue is then sharded.
-func TestAnAckThatWasCutShortOutlivesAHandOver(t *testing.T) {
+func TestInterruptedAckSurvivesHandover(t *testing.T) {
 	for _, broken := range run(t, 1846, true, false).broken {
 		t.Error(broken)
 	}
@@ -110,8 +110,8 @@ func underFaults(t *testing.T, cuts bool, more ...string) {
 }
 
 // The race detector randomizes goroutine scheduling, so runs cannot be compared under it.
-func TestTheSameSeedGivesTheSameRun(t *testing.T) {
-	for seed := uint64(1); seed <= usual(5); seed++ {
+func TestSimulationIsDeterministic(t *testing.T) {
+	for seed := uint64(1); seed <= defaultRuns(5); seed++ {
 		if a, b := run(t, seed, false, true), run(t, seed, false, true); !slices.Equal(a.trace, b.trace) {
 			t.Errorf("seed %d gives two runs", seed)
 		}
@@ -146,11 +146,11 @@ func seeds(t *testing.T) (first, last uint64) {
 		}
 		return 1, n
 	}
-	return 1, usual(usualSeeds)
+	return 1, defaultRuns(usualSeeds)
 }
 
 // defaultRuns returns n, or a tenth of it under the race detector.
-func usual(n uint64) uint64 {
+func defaultRuns(n uint64) uint64 {
 	info, ok := debug.ReadBuildInfo()
 	if ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		return n / 10
@@ -194,7 +194,7 @@ func newWorld(seed uint64, cuts, tracing bool) *world {
 		began: time.Now(), cuts: cuts, tracing: tracing, rng: rand.New(rand.NewPCG(seed, 0)), topic: newSimTopic(), epoch: 1, counts: map[string]int{},
 		caches: map[string]*simCache{"_quire.dead": newSimCache(), "_quire.delayed": newSimCache()},
 	}
-	for _, name := range ledger.States() {
+	for _, name := range ledger.StateTopics() {
 		w.caches[name] = newSimCache()
 	}
 	for at := range simBrokers {
@@ -224,7 +224,7 @@ func live(seed uint64, cuts, tracing bool, options []func(*world)) *world {
 		w.users.Go(func() { group.share(reader) })
 	}
 	w.users.Go(producer.write)
-	w.faults.Go(w.misfortune)
+	w.faults.Go(w.injectFaults)
 	if cuts {
 		if !w.lateWrites.Load() {
 			w.faults.Go(w.upgrade)
@@ -315,7 +315,7 @@ func request[R wire.Message](ctx context.Context, u *user, t wire.Type, m wire.M
 	if down || u.travel(b) != nil {
 		return res, status.New(status.Unavailable, "the broker is down")
 	}
-	answer, err := b.c.Ask(context.WithValue(ctx, userKey{}, u), t, m)
+	answer, err := b.c.Handle(context.WithValue(ctx, userKey{}, u), t, m)
 	if u.travel(b) != nil {
 		return res, status.New(status.Unknown, "the connection broke")
 	}
@@ -356,8 +356,8 @@ func (w *world) append(r *batch.Record) {
 }
 
 // injectFaults injects random faults for faultDuration.
-func (w *world) misfortune() {
-	for began := time.Now(); time.Since(began) < faulty; {
+func (w *world) injectFaults() {
+	for began := time.Now(); time.Since(began) < faultDuration; {
 		w.mu.Lock()
 		next := draw(w.rng, 3*time.Second)
 		w.mu.Unlock()

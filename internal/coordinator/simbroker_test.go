@@ -77,13 +77,13 @@ func (b *simBroker) Level() int {
 	if b.w.cuts {
 		return max(int(b.w.level.Load()), 1)
 	}
-	if time.Since(b.w.began) < faulty/2 {
+	if time.Since(b.w.began) < faultDuration/2 {
 		return 1
 	}
 	return 2
 }
 
-func (b *simBroker) Coordinate(c node.Coordination) { b.answer = c.Answer }
+func (b *simBroker) SetCoordinator(c node.CoordinatorHooks) { b.answer = c.Handle }
 
 func storeOf(at int) ident.StoreID { return ident.StoreID{byte(at + 1)} }
 
@@ -107,7 +107,7 @@ func (b *simBroker) Forward(ctx context.Context, to ident.StoreID, part rq.Part,
 }
 
 func (b *simBroker) Ledger(_ context.Context, name string) (*ledger.Ledger, error) {
-	return ledger.New(simKeys{b, b.w.caches[name], max(slices.Index(ledger.States(), name), 0)}), nil
+	return ledger.New(simKeys{b, b.w.caches[name], max(slices.Index(ledger.StateTopics(), name), 0)}), nil
 }
 
 func (b *simBroker) HasLedger(name string) bool { return b.w.caches[name] != nil }
@@ -177,7 +177,7 @@ func (k simKeys) Change(w leader.KeyWrite, done func(keys.KeyResult, error)) {
 		// Only dead letters and the schedule have a listener.
 		if world.lateWrites.Load() && !world.calm && k.heard != nil && w.Change != leader.KeyDelete && k.b.rng.IntN(10) == 0 {
 			world.counts["late writes"]++
-			time.AfterFunc(draw(k.b.rng, faulty), func() {
+			time.AfterFunc(draw(k.b.rng, faultDuration), func() {
 				world.mu.Lock()
 				defer world.mu.Unlock()
 				_, _ = k.change(&w)

@@ -50,7 +50,7 @@ func (b *simBroker) PlanMove([]string, int) func(context.Context) {
 // upgrade raises the feature level while consumers hold leases. No queue is sharded before that.
 func (w *world) upgrade() {
 	w.level.Store(2)
-	<-time.After(w.user().draw(faulty / 4)) // see world.travel
+	<-time.After(w.user().draw(faultDuration / 4)) // see world.travel
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.isCut("plain") || w.isCut("ordered") {
@@ -65,7 +65,7 @@ func (w *world) isCut(queue string) bool {
 		if in := (varint.Scanner{Rest: v.Value}); strings.HasSuffix(key, queue) {
 			in.Uvarint()
 			in.Uvarint()
-			return rq.LayoutOf(in.Rest).IsCut()
+			return rq.LayoutOf(in.Rest).IsSharded()
 		}
 	}
 	return false
@@ -113,7 +113,7 @@ func (u *user) cutAndDelete() {
 
 // A waiting claim receives a new record immediately, regardless of which part owns the record and which broker
 // serves the claim.
-func TestAWaitingClaimGetsARecordOfAnyPartAtOnce(t *testing.T) {
+func TestWaitingClaimWakesForAnyPart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(1, true, false)
 		defer w.close()

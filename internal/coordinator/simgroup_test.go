@@ -266,7 +266,7 @@ func (g *simGroup) settleAll(u *user) {
 		if missing == nil {
 			return
 		}
-		if time.Since(began) > patience {
+		if time.Since(began) > settleTimeout {
 			m.w.fail("no progress: the group never reads %s, at %v", missing.value, missing.place)
 			return
 		}

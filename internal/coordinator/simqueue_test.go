@@ -20,7 +20,7 @@ type simQueue struct {
 	w       *world
 	name    string
 	ordered bool
-	fates   map[ident.Timestamp]*fate
+	fates   map[ident.Timestamp]*recordHistory
 	letters map[ident.Timestamp]*letter
 	// grants holds the leases that a consumer may still try to settle.
 	grants []*grant
@@ -31,7 +31,7 @@ type simQueue struct {
 }
 
 // recordHistory is the observed history of one record in a queue.
-type fate struct {
+type recordHistory struct {
 	*simRecord
 	grants []*grant
 	// acked is when an ack succeeded. maybe is true if an ack had an ambiguous outcome. acking counts the acks
@@ -47,7 +47,7 @@ type fate struct {
 
 // grant is one lease, as seen by its consumer.
 type grant struct {
-	*fate
+	*recordHistory
 	receipt string
 	attempt uint32
 	// The lease was granted between asked and answered. until is its earliest possible expiry, or zero once an
@@ -74,7 +74,7 @@ type letter struct {
 func (w *world) openQueues() (list []*simQueue) {
 	u := w.user()
 	for _, name := range []string{"plain", "ordered"} {
-		q := &simQueue{w: w, name: name, ordered: name == "ordered", fates: map[ident.Timestamp]*fate{}, letters: map[ident.Timestamp]*letter{}}
+		q := &simQueue{w: w, name: name, ordered: name == "ordered", fates: map[ident.Timestamp]*recordHistory{}, letters: map[ident.Timestamp]*letter{}}
 		list = append(list, q)
 		values := map[string]string{"max-attempts": "3", "order": "none"}
 		if q.ordered {
@@ -122,11 +122,11 @@ func (q *simQueue) set(u *user, values map[string]string) error {
 	return err
 }
 
-func (q *simQueue) fate(name ident.Timestamp) *fate {
+func (q *simQueue) fate(name ident.Timestamp) *recordHistory {
 	f := q.fates[name]
 	if f == nil {
 		i := slices.IndexFunc(q.w.topic.all, func(r *simRecord) bool { return r.name == name })
-		f = &fate{simRecord: q.w.topic.all[i]}
+		f = &recordHistory{simRecord: q.w.topic.all[i]}
 		f.free = f.notBefore.Time()
 		q.fates[name] = f
 	}
@@ -174,7 +174,7 @@ func (q *simQueue) claim(u *user, n int, wait time.Duration) (got int, err error
 	}
 	for _, r := range res.Records {
 		g := &grant{
-			fate: q.fate(ident.Timestamp(r.AppendTimeUs)), receipt: r.Receipt, attempt: r.Attempt,
+			recordHistory: q.fate(ident.Timestamp(r.AppendTimeUs)), receipt: r.Receipt, attempt: r.Attempt,
 			asked: asked, answered: time.Now(), until: asked.Add(lease.Truncate(time.Millisecond)),
 		}
 		q.given(g)
@@ -189,7 +189,7 @@ func (q *simQueue) given(g *grant) {
 	w, now := q.w, time.Now()
 	w.note("%s of %s at %v is handed out by coordinator %d, attempt %d, since %v for %v", g.value, q.name, g.place, q.coordinator(g), g.attempt, now.Sub(g.asked), g.until.Sub(g.asked))
 	switch {
-	case !g.fate.acked.IsZero() && g.fate.acked.Before(g.asked):
+	case !g.recordHistory.acked.IsZero() && g.recordHistory.acked.Before(g.asked):
 		w.fail("Q3: %s of %s is handed out after it was acked", g.value, q.name)
 	case !g.died.IsZero() && g.died.Before(g.asked):
 		w.fail("Q2: %s of %s is handed out and a dead letter", g.value, q.name)
@@ -321,7 +321,7 @@ func (q *simQueue) say(u *user, g *grant, verdict quirev1.SettleRequest_Verdict,
 		g.acking--
 	}
 	if err != nil {
-		if verdict == ack && q.fates[g.name] == g.fate && (maybe || isMaybe(err)) {
+		if verdict == ack && q.fates[g.name] == g.recordHistory && (maybe || isMaybe(err)) {
 			g.maybe = true
 			w.counts["unknown outcomes"]++
 		}
@@ -332,7 +332,7 @@ func (q *simQueue) say(u *user, g *grant, verdict quirev1.SettleRequest_Verdict,
 		return
 	}
 	w.counts[verdict.String()]++
-	if q.fates[g.name] != g.fate {
+	if q.fates[g.name] != g.recordHistory {
 		w.fail("Q4: %s takes a receipt of another queue", q.name)
 		return
 	}
@@ -342,8 +342,8 @@ func (q *simQueue) say(u *user, g *grant, verdict quirev1.SettleRequest_Verdict,
 	switch verdict {
 	case ack:
 		g.acked = true
-		if g.fate.acked.IsZero() {
-			g.fate.acked = time.Now()
+		if g.recordHistory.acked.IsZero() {
+			g.recordHistory.acked = time.Now()
 		}
 	case nack:
 		if !slices.ContainsFunc(g.grants, func(o *grant) bool { return o.after(g) }) {
@@ -409,7 +409,7 @@ func (q *simQueue) settleAll(u *user) {
 	w := q.w
 	var left *quirev1.DescribeQueueResponse
 	for began := time.Now(); ; {
-		if time.Since(began) > patience {
+		if time.Since(began) > settleTimeout {
 			w.fail("no progress: %s has %v", q.name, left)
 			return
 		}
@@ -484,7 +484,7 @@ func (w *world) checkLetters(queues []*simQueue) {
 }
 
 // keeps reports whether a dead letter is stored for f.
-func (q *simQueue) keeps(f *fate) bool {
+func (q *simQueue) keeps(f *recordHistory) bool {
 	for key, v := range q.w.caches["_quire.dead"].values {
 		if key[0] != 0xff && !ledger.IsReservation(v.Value) && queueOf(key) == q.name && placeOf(key) == f.place {
 			return true

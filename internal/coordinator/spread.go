@@ -15,7 +15,7 @@ import (
 //
 // Members now share ranges, so only older brokers make such splits. The ranges are merged again once no group
 // has needed them for Config.SparseFor. The count ensures that splits made for other reasons are not undone.
-const spreadKind kind = 's'
+const groupSplitKind kind = 's'
 
 // rangesFor returns how many ranges a topic may keep for its groups: one, or two per member of the largest
 // group while some brokers cannot serve a partial range.
@@ -35,7 +35,7 @@ func (c *Coordinator) rangesFor(topic ident.TopicID) (n int, err error) {
 
 // mergeGroupSplits merges one pair of ranges in each topic that was split for groups and no longer needs to be.
 // sparse records since when each topic has had too many ranges.
-func (c *Coordinator) gather(sparse map[ident.TopicID]time.Time) error {
+func (c *Coordinator) mergeGroupSplits(sparse map[ident.TopicID]time.Time) error {
 	if !c.b.HasLedger(stateTopic) {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (c *Coordinator) gather(sparse map[ident.TopicID]time.Time) error {
 	if err != nil {
 		return err
 	}
-	return c.each(c.ctx, []byte{byte(spreadKind)}, func(key, value []byte) error {
+	return c.scanStates(c.ctx, []byte{byte(groupSplitKind)}, func(key, value []byte) error {
 		id, in := ident.TopicID(key[1:]), varint.Scanner{Rest: value}
 		splits := in.Uvarint()
 		topic := string(in.Rest)

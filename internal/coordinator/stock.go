@@ -10,21 +10,21 @@ import (
 
 // prefetchBudget tracks the memory of the prefetched records of all queues on a broker. limit applies to the
 // total, and perQueue to each queue.
-type readAhead struct {
-	limit, each int64
-	used        atomic.Int64
+type prefetchBudget struct {
+	limit, perQueue int64
+	used            atomic.Int64
 }
 
 // prefetchBuffer holds the payloads of the records that a queue has read ahead. It is guarded by queue.mu.
-type stock struct {
-	memory  *readAhead
-	records map[keytable.Place]stocked
+type prefetchBuffer struct {
+	memory  *prefetchBudget
+	records map[keytable.Place]prefetchedRecord
 	bytes   int64
 	slab    *slab // the slab being filled
 }
 
 // prefetchedRecord is a buffered record with its size in a response.
-type stocked struct {
+type prefetchedRecord struct {
 	record *quirev1.QueueRecord
 	size   int
 	slab   *slab
@@ -33,33 +33,33 @@ type stocked struct {
 // slab is an allocation shared by several records. It counts against the budget until the last of them is
 // removed.
 type slab struct {
-	room  []byte
+	free  []byte
 	bytes int64
-	left  int
+	refs  int
 }
 
 const (
 	// Slabs grow from minSlabBytes to maxSlabBytes. A larger record gets a slab of its own size.
-	leastSlab = 1 << 10
-	mostSlab  = 64 << 10
+	minSlabBytes = 1 << 10
+	maxSlabBytes = 64 << 10
 	// recordOverhead estimates the memory of a buffered record apart from its payload.
 	recordOverhead = 400
 	// responseOverhead estimates the bytes that a response adds to a record, such as its receipt and ID.
-	answerOverhead = 100
+	responseOverhead = 100
 )
 
 // full reports whether the queue or the broker has used up its prefetch budget.
-func (s *stock) full() bool {
-	return s.bytes >= s.memory.each || s.memory.used.Load() >= s.memory.limit
+func (s *prefetchBuffer) full() bool {
+	return s.bytes >= s.memory.perQueue || s.memory.used.Load() >= s.memory.limit
 }
 
-func (s *stock) count(n int64) {
+func (s *prefetchBuffer) count(n int64) {
 	s.bytes += n
 	s.memory.used.Add(n)
 }
 
 // put adds a copy of the record v, unless it is already buffered.
-func (s *stock) put(p keytable.Place, h *batch.Header, v *batch.View) {
+func (s *prefetchBuffer) put(p keytable.Place, h *batch.Header, v *batch.View) {
 	if s.has(p) {
 		return
 	}
@@ -67,48 +67,48 @@ func (s *stock) put(p keytable.Place, h *batch.Header, v *batch.View) {
 	for _, value := range v.Headers() {
 		need += len(value)
 	}
-	if s.slab == nil || len(s.slab.room) < need {
-		size := leastSlab
+	if s.slab == nil || len(s.slab.free) < need {
+		size := minSlabBytes
 		if s.slab != nil {
-			size = min(2*int(s.slab.bytes), mostSlab)
+			size = min(2*int(s.slab.bytes), maxSlabBytes)
 		}
 		size = max(size, need)
-		s.slab = &slab{room: make([]byte, size), bytes: int64(size)}
+		s.slab = &slab{free: make([]byte, size), bytes: int64(size)}
 		s.count(s.slab.bytes)
 	}
 	r := &quirev1.QueueRecord{}
-	fill(r, h, v, s.slab.keep)
+	fillRecord(r, h, v, s.slab.copyIn)
 	s.add(p, r, s.slab)
 }
 
-func (s *stock) has(p keytable.Place) bool {
+func (s *prefetchBuffer) has(p keytable.Place) bool {
 	_, ok := s.records[p]
 	return ok
 }
 
 // add adds a record whose bytes are accounted to the slab in.
-func (s *stock) add(p keytable.Place, r *quirev1.QueueRecord, in *slab) {
+func (s *prefetchBuffer) add(p keytable.Place, r *quirev1.QueueRecord, in *slab) {
 	if s.records == nil {
-		s.records = map[keytable.Place]stocked{}
+		s.records = map[keytable.Place]prefetchedRecord{}
 	}
-	in.left++
-	s.records[p] = stocked{r, r.SizeVT() + answerOverhead, in}
+	in.refs++
+	s.records[p] = prefetchedRecord{r, r.SizeVT() + responseOverhead, in}
 	s.count(recordOverhead)
 }
 
 // copyIn copies b into the slab and returns the copy.
-func (s *slab) keep(b []byte) []byte {
+func (s *slab) copyIn(b []byte) []byte {
 	if b == nil {
 		return nil
 	}
-	n := copy(s.room, b)
-	own := s.room[:n:n]
-	s.room = s.room[n:]
+	n := copy(s.free, b)
+	own := s.free[:n:n]
+	s.free = s.free[n:]
 	return own
 }
 
 // adopt adds r without copying its bytes.
-func (s *stock) own(p keytable.Place, r *quirev1.QueueRecord) {
+func (s *prefetchBuffer) adopt(p keytable.Place, r *quirev1.QueueRecord) {
 	if s.has(p) {
 		return
 	}
@@ -118,17 +118,17 @@ func (s *stock) own(p keytable.Place, r *quirev1.QueueRecord) {
 }
 
 // size returns the record's size in a response, or 0 if it is not buffered.
-func (s *stock) size(p keytable.Place) int { return s.records[p].size }
+func (s *prefetchBuffer) size(p keytable.Place) int { return s.records[p].size }
 
 // take removes and returns the record at p, or returns nil if it is not buffered.
-func (s *stock) take(p keytable.Place) *quirev1.QueueRecord {
+func (s *prefetchBuffer) take(p keytable.Place) *quirev1.QueueRecord {
 	x, ok := s.records[p]
 	if !ok {
 		return nil
 	}
 	delete(s.records, p)
 	s.count(-recordOverhead)
-	if x.slab.left--; x.slab.left == 0 {
+	if x.slab.refs--; x.slab.refs == 0 {
 		s.count(-x.slab.bytes)
 		if x.slab == s.slab {
 			s.slab = nil
@@ -138,7 +138,7 @@ func (s *stock) take(p keytable.Place) *quirev1.QueueRecord {
 }
 
 // drop releases all records.
-func (s *stock) drop() {
+func (s *prefetchBuffer) drop() {
 	s.count(-s.bytes)
 	s.records, s.slab = nil, nil
 }

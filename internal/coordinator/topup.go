@@ -32,9 +32,9 @@ func (q *queue) awaitsMore(t *topUp, n int) bool {
 	atEnd := r.atEndSince >= t.claim || r.wake != nil // a reader only long-polls at the end of the topic
 	// With lagging keys the rest of the topic may be a long backlog of those keys, and nothing of it claimable.
 	if atEnd || r.err != nil || q.state.HasLaggingKeys() {
-		return q.firing
+		return q.scanning
 	}
-	r.note(0, n)
+	r.recordClaim(0, n)
 	q.readAhead()
-	return r.running || q.firing
+	return r.running || q.scanning
 }

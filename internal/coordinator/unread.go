@@ -10,8 +10,8 @@ import (
 
 // maxCountReads limits the number of fetches that unread makes, and maxCountBytes the size of each.
 const (
-	countReads = 16
-	countBytes = 2 << 20
+	maxCountReads = 16
+	maxCountBytes = 2 << 20
 )
 
 // unread returns the lag of a sharded queue, given the merged cursors of its parts. Offsets alone do not show
@@ -21,10 +21,10 @@ func (c *Coordinator) unread(ctx context.Context, topic string, from lineage.Cur
 	var read stream.Lag
 	for at, reads := from, 0; ; reads++ {
 		rest, err := c.b.Lag(ctx, topic, at)
-		if err == nil && rest.Estimated && reads == countReads {
+		if err == nil && rest.Estimated && reads == maxCountReads {
 			rest.Records, err = c.extrapolate(ctx, from, at, read.Records)
 		}
-		if err != nil || !rest.Estimated || reads == countReads {
+		if err != nil || !rest.Estimated || reads == maxCountReads {
 			rest.Records, rest.Oldest = rest.Records+read.Records, earlier(rest.Oldest, read.Oldest)
 			return rest, err
 		}
@@ -37,7 +37,7 @@ func (c *Coordinator) unread(ctx context.Context, topic string, from lineage.Cur
 // countFrom fetches the next records at the cursor at, adds them to sum, and returns the cursor after them.
 func (c *Coordinator) countFrom(ctx context.Context, topic string, at lineage.Cursor, sum *stream.Lag) (lineage.Cursor, error) {
 	d, err := c.b.Fetch(ctx, stream.FetchRequest{
-		Topic: topic, Start: stream.Start{Kind: stream.StartCursor, Cursor: at.Encode()}, MaxRecords: mostKeys, MaxBytes: countBytes,
+		Topic: topic, Start: stream.Start{Kind: stream.StartCursor, Cursor: at.Encode()}, MaxRecords: maxPageKeys, MaxBytes: maxCountBytes,
 	})
 	if err != nil {
 		return at, err

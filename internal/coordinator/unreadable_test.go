@@ -50,7 +50,7 @@ func (d *session) damage(key []byte) {
 	}
 }
 
-func TestARecordThatCannotBeReadHoldsUpNoClaim(t *testing.T) {
+func TestUnreadableRecordDoesNotBlockClaims(t *testing.T) {
 	for _, c := range []struct {
 		what string
 		had  bool // all records were delivered once before one was damaged
@@ -87,7 +87,7 @@ func TestARecordThatCannotBeReadHoldsUpNoClaim(t *testing.T) {
 	}
 }
 
-func TestARecordThatCannotBeReadHoldsUpNoDeadLetter(t *testing.T) {
+func TestUnreadableRecordDoesNotBlockDeadLetters(t *testing.T) {
 	t.Parallel() // a failed write is retried after a second
 	d, keys := scheduled(t, 4)
 	var all []*quirev1.QueueRecord

@@ -60,7 +60,7 @@ func (d *session) delayed(n int) {
 }
 
 // Delayed records become due while a fetch is in flight. Together they must not exceed the window.
-func TestDueRecordsLeaveRoomForWhatIsBeingRead(t *testing.T) {
+func TestDueRecordsAndFetchShareWindow(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
 	d.create("t")
@@ -91,7 +91,7 @@ func TestDueRecordsLeaveRoomForWhatIsBeingRead(t *testing.T) {
 }
 
 // A claim that does not wait still finds a ready record, however many delayed records precede it.
-func TestAClaimLooksBehindDelayedRecords(t *testing.T) {
+func TestClaimSkipsDelayedRecords(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
 	d.delayed(1900)

@@ -21,7 +21,7 @@ func (d *daemon) clock() func() time.Time {
 
 // initTLS sets up the node's certificates and the identity provider, if one is configured. Configured
 // certificate files are watched for changes until ctx is canceled.
-func (d *daemon) certificates(ctx context.Context) error {
+func (d *daemon) initTLS(ctx context.Context) error {
 	advertised, _ := d.cfg.advertised()
 	d.certs = transport.NewCertificates(d.clock(), advertised)
 	if cfg := d.cfg.Provider; cfg.Issuer != "" || cfg.Audience != "" {
@@ -38,10 +38,10 @@ func (d *daemon) certificates(ctx context.Context) error {
 	if err := d.certs.Load(files); err != nil {
 		return err
 	}
-	if !d.asks {
+	if !d.authRequired {
 		d.cfg.Node.Log.Warn("no address speaks TLS, so that the certificates are not used")
 	}
-	d.fronts.Go(func() { d.certs.Follow(ctx, files, d.cfg.Node.Log) })
+	d.workers.Go(func() { d.certs.Watch(ctx, files, d.cfg.Node.Log) })
 	if files.Cert == "" {
 		return nil // exporting a zero expiry time would trigger alerts
 	}
@@ -51,14 +51,14 @@ func (d *daemon) certificates(ctx context.Context) error {
 }
 
 // bootstrapRetryInterval is the pause after a failed attempt to update the catalog.
-const foundAgain = 250 * time.Millisecond
+const bootstrapRetryInterval = 250 * time.Millisecond
 
 // bootstrapAccess creates the cluster's certificate authority and first administrator if they do not exist. It
 // retries until the catalog has a leader and all nodes support access control.
-func (d *daemon) found(ctx context.Context) error {
+func (d *daemon) bootstrapAccess(ctx context.Context) error {
 	for tried := 0; ; tried++ {
 		done := func() {}
-		made, err := d.guard.Found(ctx, func(login, pin string) (err error) {
+		made, err := d.guard.Bootstrap(ctx, func(login, pin string) (err error) {
 			if d.cfg.FirstAdmin == nil {
 				return nil
 			}
@@ -78,6 +78,6 @@ func (d *daemon) found(ctx context.Context) error {
 		case tried%40 == 0:
 			d.cfg.Node.Log.Warn("clients cannot log in yet", "err", err)
 		}
-		tasks.Pause(ctx, foundAgain)
+		tasks.Pause(ctx, bootstrapRetryInterval)
 	}
 }

@@ -121,7 +121,7 @@ func requests() map[string]map[string]func(context.Context, *client.Client, stri
 
 // Every request requires its right. A client with no right on a topic gets the same response as for a missing
 // topic.
-func TestEachRequestNeedsItsRight(t *testing.T) {
+func TestEveryRequestRequiresPermission(t *testing.T) {
 	_, admin := secured(t)
 	create(t, admin, "mine", "cache")
 	create(t, admin, "theirs", "cache")
@@ -166,7 +166,7 @@ func TestEachRequestNeedsItsRight(t *testing.T) {
 	}
 }
 
-func TestARevokedClientIsOutWithinASecond(t *testing.T) {
+func TestRevokedClientIsDisconnectedPromptly(t *testing.T) {
 	_, admin := secured(t)
 	create(t, admin, "orders", "log")
 	c := dial(t, grant(t, admin, "shop", "read:orders"))
@@ -192,12 +192,12 @@ func TestARevokedClientIsOutWithinASecond(t *testing.T) {
 		}
 	}
 	// The limit allows for a loaded machine. An idle one takes milliseconds.
-	if took := time.Since(revoked); took > patience {
+	if took := time.Since(revoked); took > testTimeout {
 		t.Errorf("it took %v", took)
 	}
 }
 
-func TestHTTPWantsTLSAndALogin(t *testing.T) {
+func TestHTTPRequiresTLSAndLogin(t *testing.T) {
 	r, admin := secured(t)
 	create(t, admin, "orders", "log")
 	create(t, admin, "secret", "log")
@@ -282,7 +282,7 @@ func TestHTTPWantsTLSAndALogin(t *testing.T) {
 
 // The nodes of a cluster share one certificate authority, one first administrator and the same permissions, and
 // use TLS between them.
-func TestAClusterIsOneForItsClients(t *testing.T) {
+func TestClusterNodesShareAccessConfiguration(t *testing.T) {
 	port, err := fleet.FreePort(1)
 	if err != nil {
 		t.Fatal(err)
@@ -343,7 +343,7 @@ func eventually(t *testing.T, f func() bool) {
 	t.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for late := time.After(patience); !f(); {
+	for late := time.After(testTimeout); !f(); {
 		select {
 		case <-tick.C:
 		case <-late:
@@ -353,7 +353,7 @@ func eventually(t *testing.T, f func() bool) {
 }
 
 // Only an identity marked as external can log in with a certificate.
-func TestAClientLogsInByItsCertificate(t *testing.T) {
+func TestClientLogsInWithCertificate(t *testing.T) {
 	// The certificate is self-signed, so it also serves as the certificate authority.
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -400,7 +400,7 @@ func TestAClientLogsInByItsCertificate(t *testing.T) {
 }
 
 // Behind NAT, a client dials an address that the broker cannot learn from the socket or from TLS.
-func TestTheCertificateNamesTheAdvertisedAddress(t *testing.T) {
+func TestCertificateIncludesAdvertisedAddress(t *testing.T) {
 	cfg := config(faultfs.New(faultfs.Config{}))
 	cfg.Secure, cfg.Advertise = true, "127.0.0.77:31460"
 	cfg.FirstAdmin = func(string) (func(), error) { return func() {}, nil }

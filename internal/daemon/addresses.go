@@ -17,7 +17,7 @@ import (
 
 // checkAddresses returns an error if an address in cfg is malformed.
 func checkAddresses(cfg Config) error {
-	_, err := asks(&cfg)
+	_, err := requiresAuth(&cfg)
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func needsTLS(cfg *Config, addr string) (bool, error) {
 
 // requiresAuth reports whether clients must use TLS and authenticate, which is the case if any client listener
 // needs TLS.
-func asks(cfg *Config) (bool, error) {
+func requiresAuth(cfg *Config) (bool, error) {
 	asked, err := needsTLS(cfg, cfg.Listen)
 	for _, addr := range []string{cfg.HTTP, cfg.Redis} {
 		if err == nil && addr != "" {
@@ -52,7 +52,7 @@ func asks(cfg *Config) (bool, error) {
 
 // reportExposure determines whether other hosts can reach the broker without TLS and authentication, and
 // reports that to operators through the quire_insecure metric and the node's attributes.
-func expose(cfg *Config) error {
+func reportExposure(cfg *Config) error {
 	open := false
 	for _, addr := range []string{cfg.Listen, cfg.HTTP, cfg.Redis} {
 		if addr == "" {
@@ -83,7 +83,7 @@ func expose(cfg *Config) error {
 
 // advertisedAddr returns the address under which clients and peers should reach l. addr is the configured
 // listen address. It returns "" if l is nil.
-func (d *daemon) told(l net.Listener, addr string) string {
+func (d *daemon) advertisedAddr(l net.Listener, addr string) string {
 	if l == nil {
 		return ""
 	}
@@ -98,7 +98,7 @@ func (d *daemon) told(l net.Listener, addr string) string {
 		return net.JoinHostPort(known, port)
 	}
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		return net.JoinHostPort(outward(), port)
+		return net.JoinHostPort(externalHost(), port)
 	}
 	if name, _, _ := net.SplitHostPort(addr); name != "" && name != "localhost" && net.ParseIP(name) == nil {
 		return net.JoinHostPort(name, port) // keep the host name, whose IP address may change
@@ -108,7 +108,7 @@ func (d *daemon) told(l net.Listener, addr string) string {
 
 // urlAddresses returns the addresses for a credential URL, this node's first.
 func (d *daemon) urlAddresses() string {
-	return transport.AddressList([]string{d.told(d.nativeListener, d.cfg.Listen)}, d.broker.ClientAddresses())
+	return transport.AddressList([]string{d.advertisedAddr(d.nativeListener, d.cfg.Listen)}, d.broker.ClientAddresses())
 }
 
 // followAddresses calls Config.AddressesChanged initially and after every change of the nodes, until ctx is
@@ -136,7 +136,7 @@ func (cfg *Config) advertised() (host, port string) {
 
 // externalHost returns a non-loopback unicast address of this host, preferring IPv4. It falls back to the host
 // name.
-func outward() string {
+func externalHost() string {
 	addrs, _ := net.InterfaceAddrs() // on error, fall back to the host name
 	var found string
 	for _, a := range addrs {

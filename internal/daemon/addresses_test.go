@@ -37,20 +37,20 @@ func TestAddressesAreCheckedBeforeAnythingIsOpened(t *testing.T) {
 		if got := status.CodeOf(checkAddresses(cfg)); got != tt.want {
 			t.Errorf("%+v: %q", tt, got)
 		}
-		if got, _ := asks(&cfg); got != tt.asks {
+		if got, _ := requiresAuth(&cfg); got != tt.asks {
 			t.Errorf("%+v: clients are asked who they are: %v", tt, got)
 		}
 	}
 	if err := checkAddresses(Config{Listen: "127.0.0.1:0", Cluster: &ClusterConfig{Peer: ""}}); err == nil {
 		t.Error("no address is taken for other nodes")
 	}
-	if asked, err := asks(&Config{Listen: "127.0.0.1:0", Redis: ":6379"}); !asked || err != nil {
+	if asked, err := requiresAuth(&Config{Listen: "127.0.0.1:0", Redis: ":6379"}); !asked || err != nil {
 		t.Errorf("Redis clients of other hosts are asked who they are: %v, %v", asked, err)
 	}
 }
 
 // The advertised address must reach this node, whatever address it listens on.
-func TestOthersAreToldWhereABrokerIs(t *testing.T) {
+func TestAdvertisedAddressIsReachable(t *testing.T) {
 	all, err := net.Listen("tcp", "0.0.0.0:0")
 	if err != nil {
 		t.Fatal(err)
@@ -76,14 +76,14 @@ func TestOthersAreToldWhereABrokerIs(t *testing.T) {
 		{all, "0.0.0.0:0", "[2001:db8::1]:31460", "[2001:db8::1]:31460"},
 	} {
 		d := &daemon{cfg: Config{Advertise: tt.advertise}, nativeListener: tt.l}
-		if got := d.told(tt.l, tt.addr); got != tt.want {
+		if got := d.advertisedAddr(tt.l, tt.addr); got != tt.want {
 			t.Errorf("listening on %s, advertised %q: %s, want %s", tt.addr, tt.advertise, got, tt.want)
 		}
-		if got := d.told(one, "127.0.0.1:0"); tt.l == all && !strings.HasSuffix(got, ":"+portOf(one)) {
+		if got := d.advertisedAddr(one, "127.0.0.1:0"); tt.l == all && !strings.HasSuffix(got, ":"+portOf(one)) {
 			t.Errorf("another port is told as %s", got)
 		}
 	}
-	told := (&daemon{}).told(all, "0.0.0.0:0")
+	told := (&daemon{}).advertisedAddr(all, "0.0.0.0:0")
 	if host, _, err := net.SplitHostPort(told); err != nil || net.ParseIP(host) != nil && net.ParseIP(host).IsUnspecified() {
 		t.Errorf("all interfaces are told as %s", told)
 	}

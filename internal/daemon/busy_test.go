@@ -40,7 +40,7 @@ func work(t *testing.T, c *client.Client, worker int, seen *sync.Map) error {
 	return nil
 }
 
-func TestWhatBusyWorkersWereToldOutlivesAPowerCut(t *testing.T) {
+func TestBusyWorkerAcksSurvivePowerFailure(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	r := start(t, disk)
 	create(t, r.client(t), "jobs", "log")
@@ -61,7 +61,7 @@ func TestWhatBusyWorkersWereToldOutlivesAPowerCut(t *testing.T) {
 	}
 }
 
-func TestABusyWorkerGetsNothingOfAnotherTenant(t *testing.T) {
+func TestBusyWorkerIsIsolatedFromOtherTenant(t *testing.T) {
 	admin := administrator(t)
 	acme := admin.tenant("acme", nil)
 	create(t, admin.Client, "jobs", "log")

@@ -18,13 +18,13 @@ import (
 )
 
 // authenticator logs clients in, and adapts the resulting session to each server's Login type.
-type clients struct {
+type authenticator struct {
 	guard  *guard.Guard
 	broker *node.Broker
 	coord  *coordinator.Coordinator
 	// catalogSynced is true once this node has caught up with the catalog. Until then it may not know a
 	// recently created token.
-	current *atomic.Bool
+	catalogSynced *atomic.Bool
 }
 
 // errStarting rejects logins after a restart until the catalog is current. The stored catalog may be
@@ -33,15 +33,15 @@ var errStarting = status.New(status.Unavailable,
 	"the broker is starting, and accepts logins once it has reached a majority of the cluster")
 
 // ready returns an error unless the broker serves and clients can log in.
-func (c clients) ready() error {
-	if !c.current.Load() {
+func (c authenticator) ready() error {
+	if !c.catalogSynced.Load() {
 		return errStarting
 	}
 	return c.broker.Ready()
 }
 
-func (c clients) login(claim transport.Claim) (*guard.Session, error) {
-	if !c.current.Load() {
+func (c authenticator) login(claim transport.Credentials) (*guard.Session, error) {
+	if !c.catalogSynced.Load() {
 		return nil, errStarting
 	}
 	return c.guard.Login(claim, c.broker, c.coord)
@@ -49,55 +49,57 @@ func (c clients) login(claim transport.Claim) (*guard.Session, error) {
 
 // unrestricted returns the broker without authorization checks, for a server that does not require
 // authentication.
-func (c clients) all() native.Broker { return open{native.Node(c.broker, c.coord), c.guard} }
+func (c authenticator) unrestricted() native.Broker {
+	return unrestrictedBroker{native.Node(c.broker, c.coord), c.guard}
+}
 
-type open struct {
+type unrestrictedBroker struct {
 	native.Broker
 	guard *guard.Guard
 }
 
 // Access serves access requests without authorization, since every client already has full access.
-func (o open) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
-	return o.guard.Ask(ctx, nil, q)
+func (o unrestrictedBroker) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
+	return o.guard.HandleAccess(ctx, nil, q)
 }
 
-func (c clients) native(claim transport.Claim) (native.Login, error) {
+func (c authenticator) native(claim transport.Credentials) (native.Login, error) {
 	s, err := c.login(claim)
 	if err != nil {
 		return native.Login{}, err
 	}
-	return native.Login{Broker: forNative{s.Broker}, Meter: s.Broker.Meter(), Over: s.Over, Done: s.Close}, nil
+	return native.Login{Broker: nativeAdapter{s.Broker}, Meter: s.Broker.Meter(), Over: s.Over, Done: s.Close}, nil
 }
 
-func (c clients) http(claim transport.Claim) (httpfront.Login, error) {
+func (c authenticator) http(claim transport.Credentials) (httpfront.Login, error) {
 	s, err := c.login(claim)
 	if err != nil {
 		return httpfront.Login{}, err
 	}
-	who := s.Broker.Who()
+	who := s.Broker.Principal()
 	return httpfront.Login{
 		Broker: s.Broker, Coordinator: s.Broker, Monitor: who.Monitor, Admin: who.Admin, Over: s.Over, Done: s.Close,
 		Tenant: who.Tenant, Meter: s.Broker.Meter(), ReadScope: s.Scope, NewReadToken: s.NewReadToken,
 	}, nil
 }
 
-func (c clients) redis(claim transport.Claim) (redis.Login, error) {
+func (c authenticator) redis(claim transport.Credentials) (redis.Login, error) {
 	s, err := c.login(claim)
 	if err != nil {
 		return redis.Login{}, err
 	}
-	return redis.Login{Tenant: s.Broker.Who().Tenant, Meter: s.Broker.Meter(), Over: s.Over, Done: s.Close, May: func(change bool, topic string) error {
+	return redis.Login{Tenant: s.Broker.Principal().Tenant, Meter: s.Broker.Meter(), Over: s.Over, Done: s.Close, May: func(change bool, topic string) error {
 		if change {
-			return s.Broker.May(access.Write, topic)
+			return s.Broker.Authorize(access.Write, topic)
 		}
-		return s.Broker.May(access.Read, topic)
+		return s.Broker.Authorize(access.Read, topic)
 	}}, nil
 }
 
 // nativeAdapter adapts the return type of guard.Broker.Subscribe to the native server's interface.
-type forNative struct{ *guard.Broker }
+type nativeAdapter struct{ *guard.Broker }
 
-func (b forNative) Subscribe(ctx context.Context, req stream.SubscribeRequest) (native.Subscription, error) {
+func (b nativeAdapter) Subscribe(ctx context.Context, req stream.SubscribeRequest) (native.Subscription, error) {
 	s, err := b.Broker.Subscribe(ctx, req)
 	if err != nil {
 		return nil, err

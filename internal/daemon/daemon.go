@@ -26,14 +26,14 @@ import (
 )
 
 // DrainTimeout is how long a stopping daemon waits for in-flight requests.
-const DrainLimit = 10 * time.Second
+const DrainTimeout = 10 * time.Second
 
 // HandOverTimeout is the part of DrainTimeout that may be spent transferring leadership to other nodes.
-const HandOverLimit = 5 * time.Second
+const HandOverTimeout = 5 * time.Second
 
 // redisValueCacheBytes is the default size of the value cache when the Redis server is enabled. Redis clients
 // expect all values to be served from memory.
-const redisValues = 256 << 20
+const redisValueCacheBytes = 256 << 20
 
 // Config configures a daemon. Node.Dir and Listen must be set.
 type Config struct {
@@ -105,22 +105,22 @@ func Run(ctx context.Context, cfg Config) error {
 	if cfg.Node.Registry == nil {
 		cfg.Node.Registry = prometheus.NewRegistry()
 	}
-	if err := expose(&cfg); err != nil {
+	if err := reportExposure(&cfg); err != nil {
 		return err
 	}
 	if cfg.Redis != "" && cfg.Node.ValueCacheBytes == 0 {
-		cfg.Node.ValueCacheBytes = redisValues
+		cfg.Node.ValueCacheBytes = redisValueCacheBytes
 	}
 	d := &daemon{cfg: cfg, failed: make(chan error, 3)}
 	// Open the listeners before the node, which advertises their addresses to its peers.
 	var err error
-	if d.asks, err = asks(&cfg); err != nil {
+	if d.authRequired, err = requiresAuth(&cfg); err != nil {
 		return err
 	}
 	running, end := context.WithCancel(ctx)
 	defer end()
-	d.end = end
-	if err := d.certificates(running); err != nil {
+	d.cancel = end
+	if err := d.initTLS(running); err != nil {
 		return err
 	}
 	if err := d.listen(); err != nil {
@@ -134,12 +134,12 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := d.serve(); err != nil {
 		return errors.Join(err, broker.Close())
 	}
-	if err = broker.Joined(ctx); err == nil && d.asks {
-		err = d.found(ctx)
-		d.current.Store(err == nil)
+	if err = broker.Joined(ctx); err == nil && d.authRequired {
+		err = d.bootstrapAccess(ctx)
+		d.catalogSynced.Store(err == nil)
 	}
 	if err == nil && cfg.Cluster != nil && cfg.AddressesChanged != nil {
-		d.fronts.Go(func() { d.followAddresses(running) })
+		d.workers.Go(func() { d.followAddresses(running) })
 	}
 	if err == nil && cfg.Ready != nil {
 		cfg.Ready(addrOf(d.nativeListener), addrOf(d.httpListener), addrOf(d.redisListener))
@@ -159,24 +159,24 @@ type daemon struct {
 	cfg    Config
 	broker *node.Broker
 	// authRequired is true if clients must use TLS and authenticate with guard.
-	asks  bool
-	guard *guard.Guard
+	authRequired bool
+	guard        *guard.Guard
 	// catalogSynced is true once this node has caught up with the catalog.
-	current atomic.Bool
-	certs   *transport.Certificates
+	catalogSynced atomic.Bool
+	certs         *transport.Certificates
 	// provider is nil if no identity provider is configured.
 	provider *provider.Provider
 	// cancel stops the daemon's background goroutines.
-	end context.CancelFunc
+	cancel context.CancelFunc
 
 	nativeListener, httpListener, redisListener, peerListener net.Listener
 
 	coordinator *coordinator.Coordinator
 
-	native *native.Server
-	http   *httpfront.Server
-	redis  *redis.Server
-	fronts sync.WaitGroup
+	native  *native.Server
+	http    *httpfront.Server
+	redis   *redis.Server
+	workers sync.WaitGroup
 	// failed receives the servers' errors. It is buffered so that no server blocks.
 	failed chan error
 }
@@ -211,7 +211,7 @@ func (d *daemon) listen() (err error) {
 		d.cfg.Node.Cluster = &node.ClusterConfig{
 			Name: c.Name, Listener: d.peerListener, Join: c.Join, Secret: c.Secret, Secure: secure || c.Secure, Attributes: c.Attributes, Dial: c.Dial,
 			FoundWith: c.FoundWith, FoundAfter: membership.DefaultFoundAfter,
-			Peer: d.told(d.peerListener, c.Peer), Client: d.told(d.nativeListener, d.cfg.Listen), HTTP: d.told(d.httpListener, d.cfg.HTTP),
+			Peer: d.advertisedAddr(d.peerListener, c.Peer), Client: d.advertisedAddr(d.nativeListener, d.cfg.Listen), HTTP: d.advertisedAddr(d.httpListener, d.cfg.HTTP),
 		}
 	}
 	return nil

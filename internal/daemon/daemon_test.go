@@ -18,7 +18,7 @@ import (
 )
 
 // testTimeout limits every wait in these tests.
-const patience = time.Minute
+const testTimeout = time.Minute
 
 // running is a daemon on an in-memory file system.
 type running struct {
@@ -69,7 +69,7 @@ func (r *running) end(t *testing.T) error {
 	select {
 	case err := <-r.ended:
 		return err
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("the daemon does not end")
 		return nil
 	}
@@ -100,7 +100,7 @@ func (r *running) ready(t *testing.T) (code int, body string) {
 	return resp.StatusCode, string(b)
 }
 
-func TestADaemonServesAndStopsCleanlyWhileReadersWait(t *testing.T) {
+func TestDaemonStopsCleanlyWhileReadersWait(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	d := start(t, fs)
 	if code, body := d.ready(t); code != http.StatusOK {
@@ -132,7 +132,7 @@ func TestADaemonServesAndStopsCleanlyWhileReadersWait(t *testing.T) {
 	if err := d.end(t); err != nil {
 		t.Errorf("a clean stop: %v", err)
 	}
-	if took := time.Since(begin); took > DrainLimit {
+	if took := time.Since(begin); took > DrainTimeout {
 		t.Errorf("stopping took %s: a subscription held it up", took)
 	}
 	_ = c.Close()
@@ -145,7 +145,7 @@ func TestADaemonServesAndStopsCleanlyWhileReadersWait(t *testing.T) {
 	}
 }
 
-func TestADaemonEndsWithAClearErrorWhenItsDiskFails(t *testing.T) {
+func TestDaemonExitsWithErrorOnDiskFailure(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	d := start(t, fs)
 	c := d.client(t)
@@ -166,7 +166,7 @@ func TestADaemonEndsWithAClearErrorWhenItsDiskFails(t *testing.T) {
 	}
 }
 
-func TestAnAddressInUseIsSaidAndLeavesTheDirectoryFree(t *testing.T) {
+func TestAddressInUseFailsWithoutLockingDirectory(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -186,15 +186,15 @@ func TestAnAddressInUseIsSaidAndLeavesTheDirectoryFree(t *testing.T) {
 	start(t, fs)
 }
 
-func TestClientsLeaveFilesToTheStore(t *testing.T) {
+func TestConnectionLimitReservesFilesForStore(t *testing.T) {
 	for files, want := range map[int]int{64: 16, 256: 64, 1024: 448, 20_000: 9936, 1 << 20: 10_000} {
-		if got := mostClients(files); got != want {
+		if got := maxClients(files); got != want {
 			t.Errorf("of %d files clients may have %d, want %d", files, got, want)
 		}
 	}
 }
 
-func TestASecondDaemonOnTheSameDirectoryIsRefused(t *testing.T) {
+func TestSecondDaemonOnSameDirectoryIsRejected(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	start(t, fs)
 	if err := Run(t.Context(), config(fs)); status.CodeOf(err) != status.DataLocked {

@@ -11,11 +11,11 @@ import (
 
 const (
 	// The process counts as idle if it allocates less than idleBytes during one idleCheckInterval.
-	idleLook  = 2 * time.Second
-	idleBytes = 4 << 20
+	idleCheckInterval = 2 * time.Second
+	idleBytes         = 4 << 20
 	// Memory is released only if the process has allocated more than minReleaseBytes since the last release,
 	// and holds that much beyond its live heap.
-	spareBytes = 256 << 20
+	minReleaseBytes = 256 << 20
 )
 
 // memory holds the runtime's heap statistics, in bytes.
@@ -39,9 +39,9 @@ func ReleaseMemory(ctx context.Context) { releaseMemory(ctx, readMemory, debug.F
 
 func releaseMemory(ctx context.Context, read func() memory, release func()) {
 	var last, released uint64
-	for tasks.Pause(ctx, idleLook); ctx.Err() == nil; tasks.Pause(ctx, idleLook) {
+	for tasks.Pause(ctx, idleCheckInterval); ctx.Err() == nil; tasks.Pause(ctx, idleCheckInterval) {
 		m := read()
-		if m.allocated-last < idleBytes && m.allocated-released > spareBytes && m.held > m.live+spareBytes {
+		if m.allocated-last < idleBytes && m.allocated-released > minReleaseBytes && m.held > m.live+minReleaseBytes {
 			release()
 			released = m.allocated
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 // The metrics show the backlog of every group and queue, including those without active consumers.
-func TestTheBacklogOfReadersIsMeasured(t *testing.T) {
+func TestReaderBacklogIsExportedAsMetrics(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	r := start(t, disk)
 	c := r.client(t)

@@ -21,19 +21,19 @@ import (
 func (d *daemon) serve() (err error) {
 	d.coordinator = coordinator.New(d.broker, coordinator.Config{})
 	var audit *guard.Audit
-	if d.asks && d.cfg.Audit != "" {
+	if d.authRequired && d.cfg.Audit != "" {
 		if audit, err = guard.OpenAudit(d.cfg.Audit, d.clock(), d.cfg.Node.Log); err != nil {
 			d.coordinator.Close()
 			return errors.Join(err, d.closeListeners())
 		}
 	}
-	guarded := guard.Config{Catalog: d.broker, Clock: d.clock(), Log: d.cfg.Node.Log, Certificates: d.certs, Asks: d.asks, Audit: audit}
+	guarded := guard.Config{Catalog: d.broker, Clock: d.clock(), Log: d.cfg.Node.Log, Certificates: d.certs, AuthRequired: d.authRequired, Audit: audit}
 	if d.provider != nil {
 		guarded.Provider = d.provider
 	}
 	d.guard = guard.New(guarded)
-	known := clients{d.guard, d.broker, d.coordinator, &d.current}
-	for _, open := range []func(clients) error{d.openGuard, d.openHTTP, d.openNative, d.openRedis} {
+	known := authenticator{d.guard, d.broker, d.coordinator, &d.catalogSynced}
+	for _, open := range []func(authenticator) error{d.openGuard, d.openHTTP, d.openNative, d.openRedis} {
 		if err := open(known); err != nil {
 			d.guard.Close()
 			d.coordinator.Close()
@@ -51,7 +51,7 @@ func (d *daemon) serve() (err error) {
 }
 
 // openGuard starts publishing to the audit topic and registers the guard's metrics.
-func (d *daemon) openGuard(c clients) error {
+func (d *daemon) openGuard(c authenticator) error {
 	name := ""
 	if d.cfg.Cluster != nil {
 		name = d.cfg.Cluster.Name
@@ -60,7 +60,7 @@ func (d *daemon) openGuard(c clients) error {
 	return d.cfg.Node.Registry.Register(c.guard.Metrics())
 }
 
-func (d *daemon) openHTTP(c clients) error {
+func (d *daemon) openHTTP(c authenticator) error {
 	if d.httpListener == nil {
 		return nil
 	}
@@ -70,12 +70,12 @@ func (d *daemon) openHTTP(c clients) error {
 	}
 	cfg := httpfront.Config{
 		Broker: d.broker, Coordinator: d.coordinator, Metrics: d.cfg.Node.Registry, Registerer: d.cfg.Node.Registry, Log: d.cfg.Node.Log,
-		MaxConnections: max(mostClients(segment.ProcessFiles())/4, 256),
+		MaxConnections: max(maxClients(segment.ProcessFiles())/4, 256),
 		// If the native server is local only, so is the HTTP API. Other hosts can still read the metrics.
 		Local: local,
 		Hosts: d.cfg.HTTPHosts, Origins: d.cfg.HTTPOrigins,
 	}
-	if d.asks {
+	if d.authRequired {
 		cfg.Local, cfg.TLS, cfg.Login, cfg.Throttle = false, d.certs.Config(), c.http, d.guard.Throttle()
 		cfg.Ready = c.ready
 	}
@@ -83,48 +83,48 @@ func (d *daemon) openHTTP(c clients) error {
 	return err
 }
 
-func (d *daemon) openNative(c clients) (err error) {
+func (d *daemon) openNative(c authenticator) (err error) {
 	cfg := native.Config{
 		Name: d.cfg.Name, Log: d.cfg.Node.Log, Registerer: d.cfg.Node.Registry,
-		MaxConnections: mostClients(segment.ProcessFiles()),
+		MaxConnections: maxClients(segment.ProcessFiles()),
 	}
-	if d.asks {
+	if d.authRequired {
 		cfg.Login = c.native
-		d.nativeListener = d.secured(d.nativeListener)
+		d.nativeListener = d.withTLS(d.nativeListener)
 	}
-	d.native, err = native.New(c.all(), cfg)
+	d.native, err = native.New(c.unrestricted(), cfg)
 	return err
 }
 
-func (d *daemon) openRedis(c clients) (err error) {
+func (d *daemon) openRedis(c authenticator) (err error) {
 	if d.redisListener == nil {
 		return nil
 	}
 	cfg := redis.Config{
 		Broker: d.broker, Name: d.cfg.Name, Log: d.cfg.Node.Log, Registerer: d.cfg.Node.Registry,
-		MaxConnections: mostClients(segment.ProcessFiles()), Prefixes: d.cfg.RedisPrefixes,
+		MaxConnections: maxClients(segment.ProcessFiles()), Prefixes: d.cfg.RedisPrefixes,
 	}
-	if d.asks {
+	if d.authRequired {
 		cfg.Login = c.redis
-		d.redisListener = d.secured(d.redisListener)
+		d.redisListener = d.withTLS(d.redisListener)
 	}
 	d.redis, err = redis.New(cfg)
 	return err
 }
 
 // withTLS wraps ln so that its clients must use TLS.
-func (d *daemon) secured(ln net.Listener) net.Listener {
-	return transport.Listen(ln, d.certs.Config(), d.guard.Throttle(), mostClients(segment.ProcessFiles()))
+func (d *daemon) withTLS(ln net.Listener) net.Listener {
+	return transport.Listen(ln, d.certs.Config(), d.guard.Throttle(), maxClients(segment.ProcessFiles()))
 }
 
 // maxClients returns the connection limit for a process that may open the given number of files. Half of the
 // descriptors are reserved for the store, and some more for the HTTP server, peers and the journal, so that
 // clients cannot use up those that an append needs.
-func mostClients(files int) int { return min(max(files/2-64, 16), 10_000) }
+func maxClients(files int) int { return min(max(files/2-64, 16), 10_000) }
 
 // run starts one server in a goroutine and reports its error on d.failed.
 func (d *daemon) run(name string, serve func() error) {
-	d.fronts.Go(func() {
+	d.workers.Go(func() {
 		if err := serve(); err != nil {
 			d.failed <- fmt.Errorf("serve %s: %w", name, err)
 		}
@@ -135,7 +135,7 @@ func (d *daemon) run(name string, serve func() error) {
 func (d *daemon) wait(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
-		d.cfg.Node.Log.Info("stopping", "drain_limit", DrainLimit)
+		d.cfg.Node.Log.Info("stopping", "drain_limit", DrainTimeout)
 		return nil
 	case <-d.broker.Done():
 		return status.New(status.StoreFailed, "the broker stopped: %w", d.broker.Err())
@@ -150,13 +150,13 @@ func (d *daemon) wait(ctx context.Context) error {
 // that it is draining from the start, so that no new clients are sent here, but serves health and metrics until
 // the end.
 func (d *daemon) stop() {
-	ctx, cancel := context.WithTimeout(context.Background(), DrainLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), DrainTimeout)
 	defer cancel()
 	if d.http != nil {
 		d.http.Drain()
 	}
 	if d.broker.Err() == nil {
-		moving, stop := context.WithTimeout(ctx, HandOverLimit)
+		moving, stop := context.WithTimeout(ctx, HandOverTimeout)
 		d.broker.HandOver(moving)
 		stop()
 	}
@@ -175,6 +175,6 @@ func (d *daemon) stop() {
 	}
 	d.guard.Close()
 	d.coordinator.Close()
-	d.end()
-	d.fronts.Wait()
+	d.cancel()
+	d.workers.Wait()
 }

@@ -100,7 +100,7 @@ func (u *user) redis(command, want string) {
 	}
 	var got string
 	eventually(u.t, func() bool {
-		must(u.t, u.resp.SetDeadline(time.Now().Add(patience)))
+		must(u.t, u.resp.SetDeadline(time.Now().Add(testTimeout)))
 		fmt.Fprintf(u.resp, "%s\r\nPING\r\n", command)
 		got = ""
 		for in := bufio.NewScanner(u.resp); in.Scan() && in.Text() != "+PONG"; {
@@ -118,7 +118,7 @@ func (u *user) produce(topic string, size int) error {
 	return err
 }
 
-func TestATenantSeesNothingOfAnother(t *testing.T) {
+func TestTenantsAreIsolated(t *testing.T) {
 	admin := administrator(t)
 	acme, other := admin.tenant("acme", nil), admin.tenant("other", nil)
 	for _, u := range []*user{admin, other} {
@@ -159,7 +159,7 @@ func TestATenantSeesNothingOfAnother(t *testing.T) {
 	}
 }
 
-func TestEachTenantHasARedisOfItsOwn(t *testing.T) {
+func TestRedisKeyspaceIsPerTenant(t *testing.T) {
 	admin := administrator(t)
 	acme, other := admin.tenant("acme", nil), admin.tenant("other", nil)
 	for _, u := range []*user{admin, other} {
@@ -187,7 +187,7 @@ func TestEachTenantHasARedisOfItsOwn(t *testing.T) {
 	admin.tenant("other", nil).redis("XLEN s", ":0")
 }
 
-func TestATenantThatIsFullStillReadsAndDeletes(t *testing.T) {
+func TestFullTenantCanStillReadAndDelete(t *testing.T) {
 	admin := administrator(t)
 	acme, other := admin.tenant("acme", client.Quota{"storage": 100_000}), admin.tenant("other", nil)
 	create(t, acme.Client, "big", "log")
@@ -208,7 +208,7 @@ func TestATenantThatIsFullStillReadsAndDeletes(t *testing.T) {
 	eventually(t, func() bool { return acme.produce("small", 1) == nil })
 }
 
-func TestATenantWithoutAQuotaFillsTheDisk(t *testing.T) {
+func TestTenantWithoutQuotaCanFillDisk(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	disk.SetCapacity(48 << 20)
 	admin := administratorOn(t, disk)
@@ -224,7 +224,7 @@ func TestATenantWithoutAQuotaFillsTheDisk(t *testing.T) {
 	eventually(t, func() bool { return admin.produce("orders", 1<<20) == nil })
 }
 
-func TestEachServerTellsWhenToTryAgain(t *testing.T) {
+func TestEveryServerReturnsRetryAfter(t *testing.T) {
 	admin := administrator(t)
 	value := strings.Repeat("x", 10_000) // worth hours of quota
 	for name, use := range map[string]func(*user){
@@ -262,7 +262,7 @@ func TestEachServerTellsWhenToTryAgain(t *testing.T) {
 	}
 }
 
-func TestAProducerWaitsForItsQuotaAndGoesOn(t *testing.T) {
+func TestProducerWaitsForQuotaAndResumes(t *testing.T) {
 	acme := administrator(t).tenant("acme", client.Quota{"write-bytes": 10_000})
 	create(t, acme.Client, "orders", "log")
 	began := time.Now()
@@ -275,7 +275,7 @@ func TestAProducerWaitsForItsQuotaAndGoesOn(t *testing.T) {
 	}
 }
 
-func TestASubscriptionIsSlowed(t *testing.T) {
+func TestSubscriptionIsThrottled(t *testing.T) {
 	acme := administrator(t).tenant("acme", client.Quota{"read-bytes": 10_000})
 	create(t, acme.Client, "orders", "log")
 	must(t, acme.produce("orders", 25_000))
@@ -294,7 +294,7 @@ func TestASubscriptionIsSlowed(t *testing.T) {
 	}
 }
 
-func TestOnlyAdministratorsReadTheAuditTopic(t *testing.T) {
+func TestOnlyAdministratorsReadAuditTopic(t *testing.T) {
 	admin := administrator(t)
 	shop := newUser(t, admin.at, grant(t, admin.Client, "shop", "read:*", "read:_quire.audit"))
 	shop.http(400, "GET", "/v1/topics/_quire.audit/records", "")

@@ -73,7 +73,7 @@ func (r *run) crash(ctx context.Context) (s Step, err error) {
 	_ = r.client.Close()
 
 	s = Step{Name: "kill", Title: "8  Load them again into another topic, and kill the broker half-way (kill -9)"}
-	s.say("pid %d is gone: %s records were acknowledged, %s were on their way, the rest not sent",
+	s.addLine("pid %d is gone: %s records were acknowledged, %s were on their way, the rest not sent",
 		pid, count(len(r.lost.acked)), count(len(r.lost.unknown)))
 	s.Facts = map[string]any{"pid": pid, "acknowledged": len(r.lost.acked), "unknown": len(r.lost.unknown)}
 	return s, nil
@@ -85,7 +85,7 @@ func (r *run) recover(ctx context.Context) (s Step, err error) {
 	if err := r.launch(ctx); err != nil {
 		return s, err
 	}
-	there := newLedger(r.quakes)
+	there := newVerifier(r.quakes)
 	var first time.Duration
 	err = r.readAll(ctx, crashTopic, client.Start(), func(rec record.Record) error {
 		if first == 0 {
@@ -98,16 +98,16 @@ func (r *run) recover(ctx context.Context) (s Step, err error) {
 	}
 	for _, i := range r.lost.acked {
 		if !there.has(i) {
-			return s, broken("record %d was acknowledged before the kill and is not there", i)
+			return s, violation("record %d was acknowledged before the kill and is not there", i)
 		}
 	}
 	sent := len(r.lost.acked) + len(r.lost.unknown)
 	if there.read > sent {
-		return s, broken("%d records are there, %d were sent", there.read, sent)
+		return s, violation("%d records are there, %d were sent", there.read, sent)
 	}
 	s = Step{Name: "recover", Title: "9  Start it again on the same directory"}
-	s.say("ready after %s, the first record read after %s", span(r.broker.Recovery), span(first))
-	s.say("all %s that were acknowledged are there, in order, and %s of the %s that were on their way",
+	s.addLine("ready after %s, the first record read after %s", formatDuration(r.broker.Recovery), formatDuration(first))
+	s.addLine("all %s that were acknowledged are there, in order, and %s of the %s that were on their way",
 		count(len(r.lost.acked)), count(there.read-len(r.lost.acked)), count(len(r.lost.unknown)))
 	s.Facts = map[string]any{
 		"ready_us": micros(r.broker.Recovery), "first_record_us": micros(first), "there": there.read,
@@ -123,11 +123,11 @@ func (r *run) resume(ctx context.Context) (s Step, err error) {
 		return s, err
 	}
 	if seen.read != len(r.quakes.records) {
-		return s, broken("the cursor led to %d records, %d were left",
+		return s, violation("the cursor led to %d records, %d were left",
 			seen.read-cursorAfter, len(r.quakes.records)-cursorAfter)
 	}
 	s = Step{Name: "resume", Title: "10 Continue with the cursor that a reader kept in step 3"}
-	s.say("it was taken after %s records: it leads to record %s, and from there to the end",
+	s.addLine("it was taken after %s records: it leads to record %s, and from there to the end",
 		count(cursorAfter), count(cursorAfter+1))
 	s.Facts = map[string]any{"after": cursorAfter, "records": seen.read - cursorAfter}
 	return s, nil

@@ -31,7 +31,7 @@ type Options struct {
 	// Env is the environment of the broker.
 	Env []string
 	// OnStep is called with the result of each completed step.
-	Tell func(Step) error
+	OnStep func(Step) error
 	// Meter, if not nil, starts a progress bar for total records.
 	Meter func(label string, total int64) Meter
 }
@@ -53,7 +53,7 @@ type run struct {
 	// kept holds the cursor saved in step 3 and the verifier's state at that point.
 	kept struct {
 		cursor string
-		seen   *ledger
+		seen   *verifier
 	}
 	// lost holds the outcomes of the load that the kill interrupted.
 	lost    *outcomes
@@ -72,11 +72,11 @@ const (
 )
 
 // runTimeout limits the whole demo, which usually takes a few seconds.
-const limit = 2 * time.Minute
+const runTimeout = 2 * time.Minute
 
 // Run runs all steps of the demo. It stops every process that it started, even if ctx is canceled.
 func Run(ctx context.Context, opts Options) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
 	r := &run{Options: opts, started: time.Now()}
 	if r.quakes, err = load(); err != nil {
@@ -99,11 +99,11 @@ func Run(ctx context.Context, opts Options) (err error) {
 		if err != nil {
 			return r.explain(ctx, err)
 		}
-		if err := r.Tell(s); err != nil {
+		if err := r.OnStep(s); err != nil {
 			return err
 		}
 	}
-	return r.Tell(r.end())
+	return r.OnStep(r.end())
 }
 
 // prepare sets up the data and log paths, and returns a function that removes the temporary files.
@@ -141,7 +141,7 @@ func (r *run) explain(ctx context.Context, err error) error {
 	if r.broker == nil || ctx.Err() != nil {
 		return err
 	}
-	if said := r.broker.LastWords(4); said != "" {
+	if said := r.broker.LogTail(4); said != "" {
 		err = &status.Error{Code: status.CodeOf(err), Message: err.Error() + "; the broker said last: " + said, Err: err}
 	}
 	return err
@@ -150,12 +150,12 @@ func (r *run) explain(ctx context.Context, err error) error {
 // meter starts a progress bar, or returns a no-op if Options.Meter is nil.
 func (r *run) meter(label string, total int) Meter {
 	if r.Meter == nil {
-		return silent{}
+		return noopMeter{}
 	}
 	return r.Meter(label, int64(total))
 }
 
-type silent struct{}
+type noopMeter struct{}
 
-func (silent) Set(int64) {}
-func (silent) End()      {}
+func (noopMeter) Set(int64) {}
+func (noopMeter) End()      {}

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestTheCatalogueHas38094EarthquakesOf58Networks(t *testing.T) {
+func TestEmbeddedCatalogueIsComplete(t *testing.T) {
 	q, err := load()
 	if err != nil {
 		t.Fatal(err)
@@ -24,13 +24,13 @@ func TestTheCatalogueHas38094EarthquakesOf58Networks(t *testing.T) {
 
 const small = "Magnitude,Source\n1,us\n2,nc\n3,us\n"
 
-func TestTheLedgerAcceptsEveryOrderThatKeepsTheKeysOrder(t *testing.T) {
+func TestVerifierAcceptsAnyPerKeyOrder(t *testing.T) {
 	q, err := parse([]byte(small))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, order := range [][]int{{0, 1, 2}, {1, 0, 2}, {0, 2, 1}} {
-		l := newLedger(q)
+		l := newVerifier(q)
 		for _, i := range order {
 			if err := l.check(q.records[i]); err != nil {
 				t.Errorf("%v: %v", order, err)
@@ -42,7 +42,7 @@ func TestTheLedgerAcceptsEveryOrderThatKeepsTheKeysOrder(t *testing.T) {
 	}
 }
 
-func TestTheLedgerNoticesWhatIsMissingTwiceOutOfOrderOrChanged(t *testing.T) {
+func TestVerifierDetectsViolations(t *testing.T) {
 	q, err := parse([]byte(small))
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func TestTheLedgerNoticesWhatIsMissingTwiceOutOfOrderOrChanged(t *testing.T) {
 		"changed":      {q.records[0], changed},
 		"never sent":   {foreign},
 	} {
-		l := newLedger(q)
+		l := newVerifier(q)
 		var err error
 		for _, rec := range recs {
 			if err = l.check(rec); err != nil {
@@ -68,17 +68,17 @@ func TestTheLedgerNoticesWhatIsMissingTwiceOutOfOrderOrChanged(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	l := newLedger(q)
+	l := newVerifier(q)
 	if err := l.check(q.records[0]); err != nil || l.has(1) || l.has(2) || !l.has(0) {
 		t.Errorf("after the first record of us: %v, has %v %v %v", err, l.has(0), l.has(1), l.has(2))
 	}
 }
 
-func TestNumbersReadWell(t *testing.T) {
+func TestNumberFormatting(t *testing.T) {
 	for got, want := range map[string]string{
 		count(7): "7", count(999): "999", count(38_094): "38,094", count(1_234_567): "1,234,567",
-		span(1500 * time.Millisecond): "1.50 s", span(250 * time.Millisecond): "250 ms",
-		span(12_340 * time.Microsecond): "12.3 ms", span(420 * time.Microsecond): "0.42 ms",
+		formatDuration(1500 * time.Millisecond): "1.50 s", formatDuration(250 * time.Millisecond): "250 ms",
+		formatDuration(12_340 * time.Microsecond): "12.3 ms", formatDuration(420 * time.Microsecond): "0.42 ms",
 		rate(38_094, 200*time.Millisecond): "190,000 a second",
 	} {
 		if got != want {
@@ -94,7 +94,7 @@ func TestNumbersReadWell(t *testing.T) {
 	}
 }
 
-func TestADirectoryWithSomethingInItIsRefused(t *testing.T) {
+func TestNonEmptyDirectoryIsRejected(t *testing.T) {
 	dir := t.TempDir()
 	r := &run{Options: Options{Dir: dir}}
 	remove, err := r.prepare()

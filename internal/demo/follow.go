@@ -37,7 +37,7 @@ func (r *run) follow(ctx context.Context) (s Step, err error) {
 
 	bar := r.meter("following", followRecords)
 	defer bar.End()
-	seen := newLedger(r.quakes)
+	seen := newVerifier(r.quakes)
 	var acked, delivered []time.Duration
 	for begin := time.Now(); len(acked) < followRecords && time.Since(begin) < followTime; {
 		sent := time.Now()
@@ -47,7 +47,7 @@ func (r *run) follow(ctx context.Context) (s Step, err error) {
 		acked = append(acked, time.Since(sent))
 		a, ok := <-arrivals
 		if !ok {
-			return s, broken("the subscription ended")
+			return s, violation("the subscription ended")
 		}
 		if a.err != nil {
 			return s, a.err
@@ -59,9 +59,9 @@ func (r *run) follow(ctx context.Context) (s Step, err error) {
 		bar.Set(int64(len(acked)))
 	}
 	s = Step{Name: "follow", Title: "4  Follow the tail while more arrive, one at a time"}
-	s.say("%s records written, each seen by the reader: none missing, none twice", count(seen.read))
-	s.say("half were acknowledged within %s and in the reader's hands within %s; 99 of 100 within %s",
-		span(quantile(acked, 0.5)), span(quantile(delivered, 0.5)), span(quantile(delivered, 0.99)))
+	s.addLine("%s records written, each seen by the reader: none missing, none twice", count(seen.read))
+	s.addLine("half were acknowledged within %s and in the reader's hands within %s; 99 of 100 within %s",
+		formatDuration(quantile(acked, 0.5)), formatDuration(quantile(delivered, 0.5)), formatDuration(quantile(delivered, 0.99)))
 	s.Facts = map[string]any{
 		"records": seen.read, "acknowledged_p50_us": micros(quantile(acked, 0.5)),
 		"delivered_p50_us": micros(quantile(delivered, 0.5)), "delivered_p99_us": micros(quantile(delivered, 0.99)),

@@ -16,8 +16,8 @@ import (
 // lowestClass is the smallest magnitude class that is counted; class 4 covers 4.0 to 4.9. maxConcurrentAdds
 // limits the counter updates in flight.
 const (
-	lowestClass = 4
-	addsAtOnce  = 64
+	lowestClass       = 4
+	maxConcurrentAdds = 64
 )
 
 // readByKey stores each network's latest earthquake in a cache and counts earthquakes per magnitude class,
@@ -36,7 +36,7 @@ func (r *run) readByKey(ctx context.Context) (s Step, err error) {
 	}
 	defer sub.Close()
 	followed := make(chan error, 1)
-	go func() { followed <- r.seeAll(sub) }()
+	go func() { followed <- r.verifyAll(sub) }()
 
 	producer := r.client.NewProducer(latestTopic)
 	for _, rec := range r.quakes.records {
@@ -64,10 +64,10 @@ func (r *run) readByKey(ctx context.Context) (s Step, err error) {
 		return s, err
 	}
 	s = Step{Name: "keys", Title: "5  Read by key: the latest earthquake of each network, and how many of each magnitude"}
-	s.say("a cache took %s records and has the last one of each of %d keys; half were read within %s",
-		count(len(r.quakes.records)), len(gets), span(quantile(gets, 0.5)))
-	s.say("%s adds in %s, each synced: %s", count(adds), span(took), classes)
-	s.say("a stream followed the cache meanwhile, and has seen every change")
+	s.addLine("a cache took %s records and has the last one of each of %d keys; half were read within %s",
+		count(len(r.quakes.records)), len(gets), formatDuration(quantile(gets, 0.5)))
+	s.addLine("%s adds in %s, each synced: %s", count(adds), formatDuration(took), classes)
+	s.addLine("a stream followed the cache meanwhile, and has seen every change")
 	s.Facts = map[string]any{
 		"keys": len(gets), "get_p50_us": micros(quantile(gets, 0.5)), "adds": adds, "adds_us": micros(took),
 	}
@@ -75,8 +75,8 @@ func (r *run) readByKey(ctx context.Context) (s Step, err error) {
 }
 
 // verifyAll reads all earthquakes from sub and verifies each one.
-func (r *run) seeAll(sub *client.Subscription) error {
-	seen := newLedger(r.quakes)
+func (r *run) verifyAll(sub *client.Subscription) error {
+	seen := newVerifier(r.quakes)
 	for rec, err := range sub.All() {
 		if err == nil {
 			err = seen.check(rec)
@@ -85,7 +85,7 @@ func (r *run) seeAll(sub *client.Subscription) error {
 			return err
 		}
 	}
-	return broken("the subscription ended after %d records", seen.read)
+	return violation("the subscription ended after %d records", seen.read)
 }
 
 // checkLatest verifies each value in the cache and returns the latency of each get.
@@ -99,7 +99,7 @@ func (r *run) checkLatest(ctx context.Context) (took []time.Duration, err error)
 		}
 		took = append(took, time.Since(begin))
 		if last := r.quakes.records[quakes[len(quakes)-1]]; !found || !bytes.Equal(item.Value, last.Value) {
-			return nil, broken("the cache has %q as the last of %s, which is %q", item.Value, key, last.Value)
+			return nil, violation("the cache has %q as the last of %s, which is %q", item.Value, key, last.Value)
 		}
 	}
 	return took, nil
@@ -111,7 +111,7 @@ func (r *run) countClasses(ctx context.Context) (adds int, told string, err erro
 	counter := r.client.Counter(classesTopic)
 	want := map[int]int{}
 	adding, working := errgroup.WithContext(ctx)
-	adding.SetLimit(addsAtOnce)
+	adding.SetLimit(maxConcurrentAdds)
 	for _, class := range r.quakes.classes {
 		if class < lowestClass {
 			continue
@@ -133,7 +133,7 @@ func (r *run) countClasses(ctx context.Context) (adds int, told string, err erro
 			return adds, "", err
 		}
 		if sum != int64(want[class]) {
-			return adds, "", broken("%d earthquakes of magnitude %d were counted, there were %d", sum, class, want[class])
+			return adds, "", violation("%d earthquakes of magnitude %d were counted, there were %d", sum, class, want[class])
 		}
 		classes = append(classes, fmt.Sprintf("%s of magnitude %d", count(int(sum)), class))
 	}

@@ -11,7 +11,7 @@ import (
 
 // earlyRecords is the number of records read before the splits. The reader resumes from there after the ranges
 // have changed.
-const early = 5_000
+const earlyRecords = 5_000
 
 // reshape splits a topic twice and merges it once under load, and then resumes reading from a cursor taken
 // before the splits.
@@ -72,12 +72,12 @@ func (r *run) reshape(ctx context.Context) (s Step, err error) {
 		}
 	}
 	if seen.read != len(all) {
-		return s, broken("%d records were read before and after the splits, %d were written", seen.read, len(all))
+		return s, violation("%d records were read before and after the splits, %d were written", seen.read, len(all))
 	}
 	s = Step{Name: "reshape", Title: "6  Split the topic twice and merge it once, while it is written"}
-	s.say("the splits took %s and %s, the merge %s; no write failed", span(pauses[0]), span(pauses[1]), span(pauses[2]))
-	s.say("the cursor from before, after %s records, goes on: %s more, each once, in order per key",
-		count(early), count(len(all)-early))
+	s.addLine("the splits took %s and %s, the merge %s; no write failed", formatDuration(pauses[0]), formatDuration(pauses[1]), formatDuration(pauses[2]))
+	s.addLine("the cursor from before, after %s records, goes on: %s more, each once, in order per key",
+		count(earlyRecords), count(len(all)-earlyRecords))
 	s.Facts = map[string]any{
 		"records": len(all), "split_us": []int64{micros(pauses[0]), micros(pauses[1])}, "merge_us": micros(pauses[2]),
 	}
@@ -85,12 +85,12 @@ func (r *run) reshape(ctx context.Context) (s Step, err error) {
 }
 
 // readEarly reads the first earlyRecords records and returns the cursor after them.
-func (r *run) readEarly(ctx context.Context) (string, *ledger, error) {
+func (r *run) readEarly(ctx context.Context) (string, *verifier, error) {
 	reading, err := r.client.Read(ctx, rangesTopic, client.Start())
 	if err != nil {
 		return "", nil, err
 	}
-	seen := newLedger(r.quakes)
+	seen := newVerifier(r.quakes)
 	for rec, err := range reading.All() {
 		if err != nil {
 			return "", nil, err
@@ -98,7 +98,7 @@ func (r *run) readEarly(ctx context.Context) (string, *ledger, error) {
 		if err := seen.check(rec); err != nil {
 			return "", nil, err
 		}
-		if seen.read == early {
+		if seen.read == earlyRecords {
 			break
 		}
 	}

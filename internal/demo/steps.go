@@ -25,19 +25,19 @@ func (r *run) start(ctx context.Context) (s Step, err error) {
 		}
 	}
 	s = Step{Name: "start", Title: "1  A broker, as a process of its own"}
-	s.say("pid %d at %s, ready after %s", r.broker.PID(), r.broker.Addr, span(r.broker.Recovery))
-	s.say("nothing was configured: every write is on stable storage before it is acknowledged")
+	s.addLine("pid %d at %s, ready after %s", r.broker.PID(), r.broker.Addr, formatDuration(r.broker.Recovery))
+	s.addLine("nothing was configured: every write is on stable storage before it is acknowledged")
 	s.Facts = map[string]any{"pid": r.broker.PID(), "ready_us": micros(r.broker.Recovery)}
 	return s, nil
 }
 
 // startTimeout is how long the broker may take to become ready.
-const startLimit = 30 * time.Second
+const startTimeout = 30 * time.Second
 
 // launch starts a broker on the data directory and connects to it.
 func (r *run) launch(ctx context.Context) (err error) {
 	line := append(r.Program[:len(r.Program):len(r.Program)], "--data", r.Dir, "--http", "off")
-	if r.broker, err = fleet.Launch(ctx, fleet.Command{Line: line, Env: r.Env, Log: r.log}, startLimit); err != nil {
+	if r.broker, err = fleet.Launch(ctx, fleet.Command{Line: line, Env: r.Env, Log: r.log}, startTimeout); err != nil {
 		return err
 	}
 	r.client, err = client.Dial(ctx, r.broker.Addr, client.WithName("quire-demo"))
@@ -66,7 +66,7 @@ func (r *run) load(ctx context.Context) (s Step, err error) {
 	}
 	took := time.Since(begin)
 	s = Step{Name: "load", Title: "2  Load the earthquakes of 2016; the key is the network that reported each"}
-	s.say("%s records, %s, acknowledged in %s: %s", count(len(q.records)), size(q.bytes), span(took),
+	s.addLine("%s records, %s, acknowledged in %s: %s", count(len(q.records)), size(q.bytes), formatDuration(took),
 		rate(len(q.records), took))
 	s.Facts = map[string]any{"records": len(q.records), "bytes": q.bytes, "us": micros(took)}
 	return s, nil
@@ -84,7 +84,7 @@ func (r *run) readBack(ctx context.Context) (s Step, err error) {
 	if err != nil {
 		return s, err
 	}
-	seen := newLedger(r.quakes)
+	seen := newVerifier(r.quakes)
 	for rec, err := range reading.All() {
 		if err != nil {
 			return s, err
@@ -99,12 +99,12 @@ func (r *run) readBack(ctx context.Context) (s Step, err error) {
 	}
 	took := time.Since(begin)
 	if seen.read != len(r.quakes.records) {
-		return s, broken("%d records were read, %d were written", seen.read, len(r.quakes.records))
+		return s, violation("%d records were read, %d were written", seen.read, len(r.quakes.records))
 	}
 	s = Step{Name: "read", Title: "3  Read them back and compare each"}
-	s.say("%s records in %s: each once, byte for byte, in order within each of %d keys",
-		count(seen.read), span(took), len(r.quakes.perKey))
-	s.say("one key has %s", r.largestKeys())
+	s.addLine("%s records in %s: each once, byte for byte, in order within each of %d keys",
+		count(seen.read), formatDuration(took), len(r.quakes.perKey))
+	s.addLine("one key has %s", r.largestKeys())
 	s.Facts = map[string]any{"records": seen.read, "keys": len(r.quakes.perKey), "us": micros(took)}
 	return s, nil
 }
@@ -126,9 +126,9 @@ func (r *run) largestKeys() string {
 // end returns the closing step.
 func (r *run) end() Step {
 	took := time.Since(r.started)
-	s := Step{Name: "end", Title: "All of it held, in " + span(took)}
-	s.say("data: %s", Source)
-	s.say("next: `quire serve`, then `quire topic create orders`, `quire produce orders` and `quire consume orders`")
+	s := Step{Name: "end", Title: "All of it held, in " + formatDuration(took)}
+	s.addLine("data: %s", Source)
+	s.addLine("next: `quire serve`, then `quire topic create orders`, `quire produce orders` and `quire consume orders`")
 	s.Facts = map[string]any{"us": micros(took), "source": Source}
 	return s
 }

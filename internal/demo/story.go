@@ -20,7 +20,7 @@ type Step struct {
 }
 
 // addLine appends a formatted line to Lines.
-func (s *Step) say(format string, args ...any) {
+func (s *Step) addLine(format string, args ...any) {
 	s.Lines = append(s.Lines, fmt.Sprintf(format, args...))
 }
 
@@ -44,7 +44,7 @@ func count(n int) string {
 }
 
 // formatDuration formats d with about three significant digits.
-func span(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	switch {
 	case d >= time.Second:
 		return fmt.Sprintf("%.2f s", d.Seconds())

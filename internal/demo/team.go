@@ -16,16 +16,16 @@ import (
 
 // workers is the number of queue consumers, claimSize the records per claim, and members the size of the group.
 const (
-	workers = 8
-	claimed = 200
-	members = 3
+	workers   = 8
+	claimSize = 200
+	members   = 3
 )
 
 // share consumes the earthquakes twice: through a queue, in which one record always fails, and through a
 // consumer group.
 func (r *run) share(ctx context.Context) (s Step, err error) {
 	begin := time.Now()
-	poison, err := r.workOff(ctx)
+	poison, err := r.drainQueue(ctx)
 	if err != nil {
 		return s, err
 	}
@@ -34,17 +34,17 @@ func (r *run) share(ctx context.Context) (s Step, err error) {
 		return s, err
 	}
 	begin = time.Now()
-	parts, err := r.readTogether(ctx)
+	parts, err := r.readWithGroup(ctx)
 	if err != nil {
 		return s, err
 	}
 	grouped := time.Since(begin)
 	total := len(r.quakes.records)
 	s = Step{Name: "share", Title: "7  Share the work: a queue with 8 workers, and a group of three readers"}
-	s.say("the queue: %s records in %s, each acknowledged durably and handed out once", count(total-1), span(queued))
-	s.say("one failed %d times and is a dead letter now, which stops nobody: %.40s...", poison.Attempts, poison.Value)
-	s.say("the group: %s, %s and %s records in %s, in order per key, and over a split",
-		count(parts[0]), count(parts[1]), count(parts[2]), span(grouped))
+	s.addLine("the queue: %s records in %s, each acknowledged durably and handed out once", count(total-1), formatDuration(queued))
+	s.addLine("one failed %d times and is a dead letter now, which stops nobody: %.40s...", poison.Attempts, poison.Value)
+	s.addLine("the group: %s, %s and %s records in %s, in order per key, and over a split",
+		count(parts[0]), count(parts[1]), count(parts[2]), formatDuration(grouped))
 	s.Facts = map[string]any{
 		"records": total, "queue_us": micros(queued), "attempts": poison.Attempts, "group_us": micros(grouped), "parts": parts,
 	}
@@ -52,7 +52,7 @@ func (r *run) share(ctx context.Context) (s Step, err error) {
 }
 
 // drainQueue acknowledges all earthquakes except the first, which it nacks until it becomes a dead letter.
-func (r *run) workOff(ctx context.Context) (dead client.DeadLetter, err error) {
+func (r *run) drainQueue(ctx context.Context) (dead client.DeadLetter, err error) {
 	queue, poison := r.client.Queue(mainTopic, "alarms"), r.quakes.records[0].Value
 	var mu sync.Mutex
 	left := map[string]int{} // expected deliveries per value; a few values occur twice
@@ -63,7 +63,7 @@ func (r *run) workOff(ctx context.Context) (dead client.DeadLetter, err error) {
 	for range workers {
 		working.Go(func() error {
 			for {
-				jobs, err := queue.Claim(workingCtx, claimed)
+				jobs, err := queue.Claim(workingCtx, claimSize)
 				if err != nil || len(jobs) == 0 {
 					return err
 				}
@@ -95,20 +95,20 @@ func (r *run) workOff(ctx context.Context) (dead client.DeadLetter, err error) {
 	}
 	for value, n := range left {
 		if n != 0 {
-			return dead, broken("%q was to be handed out %d times more", value, n)
+			return dead, violation("%q was to be handed out %d times more", value, n)
 		}
 	}
-	return r.buried(ctx, queue, poison)
+	return r.awaitDeadLetter(ctx, queue, poison)
 }
 
 // awaitDeadLetter waits until the poison record appears as a dead letter.
-func (r *run) buried(ctx context.Context, queue *client.Queue, poison []byte) (dead client.DeadLetter, err error) {
+func (r *run) awaitDeadLetter(ctx context.Context, queue *client.Queue, poison []byte) (dead client.DeadLetter, err error) {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for {
 		for letter, err := range queue.DeadLetters(ctx) {
 			if err == nil && !bytes.Equal(letter.Value, poison) {
-				err = broken("%q is a dead letter", letter.Value)
+				err = violation("%q is a dead letter", letter.Value)
 			}
 			return letter, err
 		}
@@ -141,9 +141,9 @@ func (r *run) loadParts(ctx context.Context) error {
 
 // readWithGroup reads that topic with a consumer group while it is split once more. It returns the record
 // counts of the members, largest first.
-func (r *run) readTogether(ctx context.Context) (parts []int, err error) {
+func (r *run) readWithGroup(ctx context.Context) (parts []int, err error) {
 	var mu sync.Mutex
-	seen := newLedger(r.quakes)
+	seen := newVerifier(r.quakes)
 	parts = make([]int, members)
 	reading, stop := context.WithCancel(ctx)
 	defer stop()

@@ -24,11 +24,11 @@ type Reason uint8
 // Reasons for rejecting a request.
 const (
 	// ConfigMismatch means that the stream exists with a different configuration.
-	OtherConfig Reason = iota + 1
+	ConfigMismatch Reason = iota + 1
 	// Closed means that the stream accepts no more appends.
 	Closed
 	// TypeMismatch means that the stream has a different content type.
-	OtherType
+	TypeMismatch
 	// OldSequence means that Stream-Seq is not greater than the previous one.
 	OldSequence
 	// Fenced means that the producer has started a newer epoch, which Rejection.Known holds.
@@ -37,26 +37,26 @@ const (
 	EpochStart
 	// SequenceGap means that earlier requests of the producer are missing. Rejection.Known holds the last
 	// accepted one.
-	Missing
+	SequenceGap
 	// TooManyParts means that the fork would inherit data from more than MaxParts streams.
 	TooManyParts
 )
 
 // Rejection is the error for a request that the stream's state does not allow.
-type Refusal struct {
+type Rejection struct {
 	Reason Reason
 	Known  Producer
 }
 
-func (r *Refusal) Error() string {
+func (r *Rejection) Error() string {
 	return map[Reason]string{
-		OtherConfig: "the stream exists with another configuration",
-		Closed:      "the stream is closed",
-		OtherType:   "the stream has another content type",
-		OldSequence: "Stream-Seq is not greater than the last one of the stream",
-		Fenced:      "the producer has begun a newer epoch",
-		EpochStart:  "a new epoch of a producer begins with Producer-Seq 0",
-		Missing:     "requests of the producer are missing before this one",
+		ConfigMismatch: "the stream exists with another configuration",
+		Closed:         "the stream is closed",
+		TypeMismatch:   "the stream has another content type",
+		OldSequence:    "Stream-Seq is not greater than the last one of the stream",
+		Fenced:         "the producer has begun a newer epoch",
+		EpochStart:     "a new epoch of a producer begins with Producer-Seq 0",
+		SequenceGap:    "requests of the producer are missing before this one",
 
 		TooManyParts: "the stream is a fork of a fork, and so on, more often than is allowed",
 	}[r.Reason]
@@ -64,10 +64,10 @@ func (r *Refusal) Error() string {
 
 // Append returns the state after an append, or a *Rejection. duplicate is set if the request was already
 // applied, in which case nothing needs to be written.
-func (s *Stream) Append(a *Append, now time.Time) (next State, repeated bool, err error) {
-	var refused *Refusal
+func (s *Stream) Append(a *Append, now time.Time) (next State, duplicate bool, err error) {
+	var refused *Rejection
 	if a.Producer != nil {
-		if repeated, refused = s.judge(a.Producer); repeated {
+		if duplicate, refused = s.checkProducer(a.Producer); duplicate {
 			return s.State, true, nil
 		}
 	}
@@ -77,16 +77,16 @@ func (s *Stream) Append(a *Append, now time.Time) (next State, repeated bool, er
 	case s.Closed && a.Data == 0 && a.Producer == nil:
 		return s.State, true, nil
 	case s.Closed:
-		return s.State, false, &Refusal{Reason: Closed}
+		return s.State, false, &Rejection{Reason: Closed}
 	case a.Data > 0 && !sameType(a.ContentType, s.ContentType):
-		return s.State, false, &Refusal{Reason: OtherType}
+		return s.State, false, &Rejection{Reason: TypeMismatch}
 	case refused != nil:
 		return s.State, false, refused
 	case a.Sequence != "" && a.Sequence <= s.Sequence:
-		return s.State, false, &Refusal{Reason: OldSequence}
+		return s.State, false, &Rejection{Reason: OldSequence}
 	}
 	next = s.next(a.Data)
-	next.use(now)
+	next.renewExpiry(now)
 	if a.Sequence != "" {
 		next.Sequence = a.Sequence
 	}
@@ -103,7 +103,7 @@ func (s *Stream) Append(a *Append, now time.Time) (next State, repeated bool, er
 
 // LookupProducer returns the last accepted request of a producer. For an unknown producer it returns sequence
 // number -1 and false.
-func (s *State) Known(id string) (p Producer, known bool) {
+func (s *State) LookupProducer(id string) (p Producer, known bool) {
 	i := slices.IndexFunc(s.Producers, func(p Producer) bool { return p.ID == id })
 	if i < 0 {
 		return Producer{ID: id, Sequence: -1}, false
@@ -113,19 +113,19 @@ func (s *State) Known(id string) (p Producer, known bool) {
 
 // checkProducer compares a request's epoch and sequence number with the producer's last accepted request. It
 // reports a duplicate or a rejection, or neither if the request is the next in sequence.
-func (s *Stream) judge(p *Producer) (repeated bool, refused *Refusal) {
-	last, known := s.Known(p.ID)
+func (s *Stream) checkProducer(p *Producer) (duplicate bool, refused *Rejection) {
+	last, known := s.LookupProducer(p.ID)
 	switch {
 	case known && p.Epoch < last.Epoch:
-		return false, &Refusal{Reason: Fenced, Known: last}
+		return false, &Rejection{Reason: Fenced, Known: last}
 	case known && p.Epoch > last.Epoch && p.Sequence != 0:
-		return false, &Refusal{Reason: EpochStart, Known: last}
+		return false, &Rejection{Reason: EpochStart, Known: last}
 	case known && p.Epoch > last.Epoch:
 		return false, nil
 	case p.Sequence <= last.Sequence:
 		return true, nil
 	case p.Sequence > last.Sequence+1:
-		return false, &Refusal{Reason: Missing, Known: last}
+		return false, &Rejection{Reason: SequenceGap, Known: last}
 	}
 	return false, nil
 }

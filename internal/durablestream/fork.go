@@ -81,15 +81,15 @@ func (s *Stream) Fork(source *Stream, at Offset, c Config, data int, now time.Ti
 		next.ContentType = source.ContentType
 	}
 	if !sameType(next.ContentType, source.ContentType) {
-		return next, false, &Refusal{Reason: OtherType}
+		return next, false, &Rejection{Reason: TypeMismatch}
 	}
 	if c.TTL == 0 && c.ExpiresAt == "" {
 		next.TTL, next.ExpiresAt = source.TTL, source.ExpiresAt
 	}
-	next.use(now)
+	next.renewExpiry(now)
 	next.Fork = Fork{Parts: source.until(at), Shift: at.Epoch + 1, Origin: source.begin()}
 	if len(next.Parts) > MaxParts {
-		return next, false, &Refusal{Reason: TooManyParts}
+		return next, false, &Rejection{Reason: TooManyParts}
 	}
 	if data == 0 {
 		next.Tail = at
@@ -98,6 +98,6 @@ func (s *Stream) Fork(source *Stream, at Offset, c Config, data int, now time.Ti
 }
 
 // IsForkOf reports whether s was forked from source itself, and not from another stream that had the same name.
-func (s *Stream) Forks(source *Stream) bool {
+func (s *Stream) IsForkOf(source *Stream) bool {
 	return s.Asked != nil && s.Asked.From == source.Name && s.Origin == source.begin()
 }

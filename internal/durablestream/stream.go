@@ -61,7 +61,7 @@ type Config struct {
 
 // matchesConfig reports whether c is the configuration with which the stream was created. c.Closed is compared
 // with the stream's current state.
-func (s *State) same(c *Config) bool {
+func (s *State) matchesConfig(c *Config) bool {
 	asked := s.Config
 	if s.Asked != nil {
 		asked = *s.Asked
@@ -117,19 +117,19 @@ func (s *Stream) begin() Offset {
 // with the same configuration, it sets exists; with a different one, it returns a *Rejection.
 func (s *Stream) Create(c Config, data int, now time.Time) (next State, exists bool, err error) {
 	if s.Live(now) {
-		if !s.same(&c) {
-			return s.State, false, &Refusal{Reason: OtherConfig}
+		if !s.matchesConfig(&c) {
+			return s.State, false, &Rejection{Reason: ConfigMismatch}
 		}
 		return s.State, true, nil
 	}
 	next = State{Config: c, Data: data}
-	next.use(now)
+	next.renewExpiry(now)
 	return next, false, nil
 }
 
 // renewExpiry sets Ends from the TTL or ExpiresAt. It adds 25% to a TTL, so that most reads do not have to
 // write a renewal.
-func (s *State) use(now time.Time) {
+func (s *State) renewExpiry(now time.Time) {
 	if s.TTL > 0 {
 		s.Ends = now.UnixMilli() + s.lifetime()*1250
 	} else if at, err := time.Parse(time.RFC3339, s.ExpiresAt); err == nil {
@@ -150,7 +150,7 @@ func (s *Stream) Read(now time.Time) (next State, changes bool) {
 		return s.State, false
 	}
 	next = s.next(0)
-	next.use(now)
+	next.renewExpiry(now)
 	return next, true
 }
 

@@ -28,7 +28,7 @@ func create(t *testing.T, name string, c Config, data int) *Stream {
 	return written(s, next, 7, ident.Offset(100+data))
 }
 
-func TestARequestOfAProducerIsTakenOnce(t *testing.T) {
+func TestProducerRetryIsDeduplicated(t *testing.T) {
 	s := create(t, "chat", Config{ContentType: "text/plain"}, 0)
 	for i, step := range []struct {
 		epoch, sequence int64
@@ -39,14 +39,14 @@ func TestARequestOfAProducerIsTakenOnce(t *testing.T) {
 		{0, 0, true, 0},
 		{0, 1, false, 0},
 		{0, 0, true, 0},
-		{0, 3, false, Missing},
+		{0, 3, false, SequenceGap},
 		{1, 1, false, EpochStart},
 		{1, 0, false, 0},
 		{0, 2, false, Fenced},
 	} {
 		a := Append{Data: 1, ContentType: "Text/Plain; charset=utf-8", Producer: &Producer{"p", step.epoch, step.sequence}}
 		next, repeated, err := s.Append(&a, noon)
-		refused := &Refusal{}
+		refused := &Rejection{}
 		_ = errors.As(err, &refused)
 		if repeated != step.repeated || refused.Reason != step.refused {
 			t.Errorf("step %d: repeated %v, %v", i, repeated, err)
@@ -57,7 +57,7 @@ func TestARequestOfAProducerIsTakenOnce(t *testing.T) {
 	}
 }
 
-func TestAClosedStreamTakesNothingMore(t *testing.T) {
+func TestClosedStreamRejectsAppend(t *testing.T) {
 	s := create(t, "chat", Config{ContentType: "text/plain"}, 1)
 	end := s.End()
 	next, _, err := s.Append(&Append{Close: true}, noon)
@@ -71,14 +71,14 @@ func TestAClosedStreamTakesNothingMore(t *testing.T) {
 	if _, repeated, err := s.Append(&Append{Close: true}, noon); !repeated || err != nil {
 		t.Errorf("to close it again: %v %v", repeated, err)
 	}
-	var refused *Refusal
+	var refused *Rejection
 	if _, _, err := s.Append(&Append{Data: 1, ContentType: "text/plain"}, noon); !errors.As(err, &refused) || refused.Reason != Closed {
 		t.Errorf("an append: %v", err)
 	}
 }
 
 // A stream with a TTL lives for at least that long after each use, and at most 25% longer.
-func TestAStreamStaysWhileItIsRead(t *testing.T) {
+func TestReadRenewsTTL(t *testing.T) {
 	s := create(t, "chat", Config{ContentType: "text/plain", TTL: 100}, 1)
 	now := noon
 	for range 5 {
@@ -97,7 +97,7 @@ func TestAStreamStaysWhileItIsRead(t *testing.T) {
 	}
 }
 
-func TestAForkGoesOnWhereAnotherStreamWas(t *testing.T) {
+func TestForkContinuesSource(t *testing.T) {
 	source := create(t, "chat", Config{ContentType: "text/plain"}, 1)
 	first := source.End()
 	next, _, err := source.Append(&Append{Data: 2, ContentType: "text/plain"}, noon)
@@ -110,7 +110,7 @@ func TestAForkGoesOnWhereAnotherStreamWas(t *testing.T) {
 		t.Fatal(err)
 	}
 	s = written(s, next, 3, 5) // the fork's range may have a lower epoch than the source's
-	if s.End() != first || s.ContentType != "text/plain" || !s.Forks(source) {
+	if s.End() != first || s.ContentType != "text/plain" || !s.IsForkOf(source) {
 		t.Errorf("the fork ends at %v, of which it has data up to %v: %+v", s.End(), first, s.State)
 	}
 	if next, _, err = s.Append(&Append{Data: 1, ContentType: "text/plain"}, noon); err != nil {
@@ -128,18 +128,18 @@ func TestAForkGoesOnWhereAnotherStreamWas(t *testing.T) {
 		t.Errorf("behind what it forks it has %v", got)
 	}
 	gone := written(source, source.Delete(), 7, 120)
-	if gone.Live(noon) || !s.Forks(gone) {
+	if gone.Live(noon) || !s.IsForkOf(gone) {
 		t.Error("the fork does not know its source any more")
 	}
 	if next, _, err = gone.Create(Config{ContentType: "text/plain"}, 0, noon); err != nil {
 		t.Fatal(err)
 	}
-	if s.Forks(written(gone, next, 7, 130)) {
+	if s.IsForkOf(written(gone, next, 7, 130)) {
 		t.Error("another stream of that name is taken for its source")
 	}
 }
 
-func TestOffsetsSortAsTheirTextDoes(t *testing.T) {
+func TestOffsetTextPreservesOrder(t *testing.T) {
 	number := rapid.Uint64Range(0, MaxNumber-1)
 	offset := rapid.Custom(func(t *rapid.T) Offset {
 		return Offset{ident.Epoch(number.Draw(t, "epoch")), ident.Offset(number.Draw(t, "offset"))}

@@ -50,7 +50,7 @@ func (c *content) touch(i int) {
 	c.lo, c.hi = min(c.lo, i), max(c.hi, i+1)
 }
 
-func (c *content) settled() { c.lo, c.hi = 0, 0 }
+func (c *content) resetDirtyRange() { c.lo, c.hi = 0, 0 }
 
 // grow returns page i, extending the page table if necessary.
 func (c *content) grow(i int) *page {
@@ -192,7 +192,7 @@ func (c *content) sync() {
 	}
 	c.diskSize = max(c.diskSize, c.grown)
 	c.grown = 0
-	c.settled()
+	c.resetDirtyRange()
 }
 
 // failSync simulates a failed sync. It marks all dirty sectors clean, but writes each to the disk only with a
@@ -212,7 +212,7 @@ func (c *content) failSync(rng *rand.Rand, keeps int) {
 		c.diskSize = max(c.diskSize, c.grown)
 	}
 	c.grown = 0
-	c.settled()
+	c.resetDirtyRange()
 }
 
 // writeBack writes a random subset of the dirty sectors in the first end bytes to the disk. They stay dirty,

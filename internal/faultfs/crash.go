@@ -53,7 +53,7 @@ func (f *FS) Crash(o CrashOptions) *FS {
 // a directory after the crash.
 func (f *FS) survivingNames(o CrashOptions) func(dir *node) map[string]*node {
 	after := map[*node]map[string]*node{}
-	rng := chance(o.Seed, "/")
+	rng := newRand(o.Seed, "/")
 	survive := o.draw(rng)
 	for _, ch := range f.pending {
 		if !hit(rng, survive) {
@@ -94,8 +94,8 @@ func (n *node) crash(o CrashOptions, at string) *node {
 	if n.isDir() {
 		return newDir(at)
 	}
-	m := &node{path: at, rng: chance(o.Seed, at), mod: n.mod}
-	rng := chance(o.Seed, n.path)
+	m := &node{path: at, rng: newRand(o.Seed, at), mod: n.mod}
+	rng := newRand(o.Seed, n.path)
 	survive := o.draw(rng)
 	m.size = n.crashSize(rng, survive)
 	m.diskSize = m.size
@@ -104,7 +104,7 @@ func (n *node) crash(o CrashOptions, at string) *node {
 		from, to := &n.pages[i], &m.pages[i]
 		b, written := from.crash(rng, survive, o.Torn)
 		if end := m.size - int64(i)*BlockSize; end < BlockSize {
-			b = cut(b, int(max(0, end)))
+			b = truncateBlock(b, int(max(0, end)))
 		}
 		to.now, to.disk, to.bad = b, b, from.bad
 		to.held = from.stable || from.held && (written || hit(rng, survive))
@@ -159,7 +159,7 @@ func (pg *page) crash(rng *rand.Rand, survive, torn int) (b *block, written bool
 }
 
 // truncateBlock returns a copy of b with the bytes from end on zeroed.
-func cut(b *block, end int) *block {
+func truncateBlock(b *block, end int) *block {
 	if b == nil || end == 0 {
 		return nil
 	}
@@ -203,7 +203,7 @@ func (f *FS) Clone() *FS {
 		c.pending = append(c.pending, ch)
 	}
 	for _, m := range seen {
-		c.settle(m)
+		c.updateUsage(m)
 	}
 	return c
 }
@@ -218,7 +218,7 @@ func (n *node) clone(seed uint64) *node {
 		n.pages[i].owned = false
 	}
 	m := &node{
-		path: n.path, content: n.content, rng: chance(seed, n.path), mod: n.mod,
+		path: n.path, content: n.content, rng: newRand(seed, n.path), mod: n.mod,
 		links: n.links, claims: n.claims, blocks: n.blocks,
 	}
 	m.pages = slices.Clone(n.pages)

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/faultfs"
 )
 
-func TestCrashKeepsWhatWasSynced(t *testing.T) {
+func TestCrashKeepsSyncedData(t *testing.T) {
 	for _, how := range []string{"Sync", "SyncData"} {
 		f := faultfs.New(faultfs.Config{})
 		h := create(t, f, "x")
@@ -80,7 +80,7 @@ func TestTornSectorsArePrefixes(t *testing.T) {
 	}
 }
 
-func TestCrashDrawsSizesBetween(t *testing.T) {
+func TestCrashLeavesIntermediateSizes(t *testing.T) {
 	f := faultfs.New(faultfs.Config{})
 	h := durable(t, f, "x", fill('a', 1000))
 	writeAt(t, h, fill('b', 9000), 1000)
@@ -111,7 +111,7 @@ func TestCrashDrawsSizesBetween(t *testing.T) {
 	}
 }
 
-func TestNamesNeedTheirDirectorySynced(t *testing.T) {
+func TestDirectoryChangesNeedDirectorySync(t *testing.T) {
 	f := faultfs.New(faultfs.Config{})
 	must(t, f.MkdirAll("d", 0o755))
 	syncDir(t, f, "/")
@@ -151,7 +151,7 @@ func TestNamesNeedTheirDirectorySynced(t *testing.T) {
 	}
 }
 
-func TestDirectoryIsLostWithItsName(t *testing.T) {
+func TestDirectoryIsLostUnlessParentIsSynced(t *testing.T) {
 	f := faultfs.New(faultfs.Config{})
 	must(t, f.MkdirAll("a/b", 0o755))
 	durable(t, f, "a/b/x", []byte("x"))
@@ -238,7 +238,7 @@ func contents(t *testing.T, f *faultfs.FS) string {
 	return b.String()
 }
 
-func TestSeedDecidesTheCrash(t *testing.T) {
+func TestCrashIsDeterministicPerSeed(t *testing.T) {
 	o := faultfs.CrashOptions{Seed: 7, Survive: 50, Mixed: true, Torn: 20}
 	f, g := faultfs.New(faultfs.Config{Seed: 3, WriteBack: 30}), faultfs.New(faultfs.Config{Seed: 3, WriteBack: 30})
 	history(t, f)

@@ -52,7 +52,7 @@ func (f *FS) Overwrite(path string, offset int64, p []byte) error {
 }
 
 // MarkBadSector makes the sector at the given file offset unreadable until its whole block is overwritten.
-func (f *FS) SpoilSector(path string, offset int64) error {
+func (f *FS) MarkBadSector(path string, offset int64) error {
 	return f.damage(path, func(n *node) error {
 		if offset < 0 || offset >= n.size {
 			return fs.ErrInvalid
@@ -73,8 +73,8 @@ func (f *FS) Truncate(path string, size int64) error {
 		for i := range n.pages {
 			if end := size - int64(i)*BlockSize; end < BlockSize {
 				pg := &n.pages[i]
-				pg.now, pg.owned = cut(pg.now, int(max(0, end))), false
-				pg.disk = cut(pg.disk, int(max(0, end)))
+				pg.now, pg.owned = truncateBlock(pg.now, int(max(0, end))), false
+				pg.disk = truncateBlock(pg.disk, int(max(0, end)))
 			}
 		}
 		return nil

@@ -22,7 +22,7 @@ func failing(kind faultfs.Kind, fault faultfs.Fault) faultfs.Injector {
 	}
 }
 
-func TestFailedSyncStoresNothingAndForgets(t *testing.T) {
+func TestFailedSyncDropsDirtyData(t *testing.T) {
 	f := faultfs.New(faultfs.Config{})
 	h := durable(t, f, "x", fill('a', 8192))
 	writeAt(t, h, fill('b', 10_000), 0)
@@ -53,7 +53,7 @@ func TestFailedSyncStoresNothingAndForgets(t *testing.T) {
 }
 
 // An interrupted sync has no effect, so the next sync stores everything.
-func TestAnInterruptedSyncForgetsNothing(t *testing.T) {
+func TestInterruptedSyncKeepsDirtyData(t *testing.T) {
 	f := faultfs.New(faultfs.Config{})
 	h := durable(t, f, "x", fill('a', 8192))
 	writeAt(t, h, fill('b', 8192), 0)
@@ -71,10 +71,10 @@ func TestAnInterruptedSyncForgetsNothing(t *testing.T) {
 	}
 }
 
-func TestASpoiledSectorIsReadOnceItIsWritten(t *testing.T) {
+func TestBadSectorIsReadableAfterOverwrite(t *testing.T) {
 	f := faultfs.New(faultfs.Config{})
 	h := durable(t, f, "x", fill('a', 8192))
-	must(t, f.SpoilSector("x", 5000))
+	must(t, f.MarkBadSector("x", 5000))
 	b := make([]byte, 8192)
 	const bad = 4096 + 512
 	if n, err := h.ReadAt(b, 100); n != bad-100 || !errors.Is(err, syscall.EIO) || b[n-1] != 'a' {
@@ -101,7 +101,7 @@ func TestASpoiledSectorIsReadOnceItIsWritten(t *testing.T) {
 	}
 }
 
-func TestOneHandleTooManyIsRefused(t *testing.T) {
+func TestHandleLimitIsEnforced(t *testing.T) {
 	f := faultfs.New(faultfs.Config{Handles: 2})
 	a, b := create(t, f, "a"), create(t, f, "b")
 	if _, err := f.Create("c", vfs.WriteCategoryUnspecified); !errors.Is(err, syscall.EMFILE) {
@@ -171,7 +171,7 @@ func TestDoneFaultTakesEffect(t *testing.T) {
 	}
 }
 
-func TestShortWriteStoresAPrefix(t *testing.T) {
+func TestShortWriteStoresPrefix(t *testing.T) {
 	f := faultfs.New(faultfs.Config{})
 	h := create(t, f, "x")
 	f.SetInjector(failing(faultfs.Write, faultfs.Fault{Err: io.ErrShortWrite, Bytes: 5}))

@@ -190,7 +190,7 @@ func (f *FS) counters(path string) *Counters {
 
 // newRand returns a random source for one path, so that operations on one file never affect the random choices
 // for another.
-func chance(seed uint64, name string) *rand.Rand {
+func newRand(seed uint64, name string) *rand.Rand {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(name))
 	return rand.New(rand.NewPCG(seed, h.Sum64()))

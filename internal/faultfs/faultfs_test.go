@@ -82,7 +82,7 @@ func everything(f *faultfs.FS) *faultfs.FS {
 	return f.Crash(faultfs.CrashOptions{Survive: 100})
 }
 
-func TestReadsSeeWhatWasWritten(t *testing.T) {
+func TestReadsSeeWrites(t *testing.T) {
 	f := faultfs.New(faultfs.Config{})
 	must(t, f.MkdirAll("a/b", 0o755))
 	h := create(t, f, "/a/b/x")
@@ -161,7 +161,7 @@ func TestLockExcludesUntilReleasedOrCrashed(t *testing.T) {
 	must(t, err)
 }
 
-func TestCountersCountWhatTookEffect(t *testing.T) {
+func TestCountersTrackCompletedIO(t *testing.T) {
 	f := faultfs.New(faultfs.Config{})
 	h := create(t, f, "x")
 	writeAt(t, h, fill(1, 1000), 0)

@@ -92,7 +92,7 @@ func (h *file) writeAt(p []byte, off int64) (n int, err error) {
 			return wrap(op, fs.ErrPermission)
 		}
 		f := h.fs
-		n, err = h.n.write(fault.partial(p), off, func() error { return f.hold(h.n) }, h.n.rng, f.cfg.WriteBack)
+		n, err = h.n.write(fault.partial(p), off, func() error { return f.allocateBlock(h.n) }, h.n.rng, f.cfg.WriteBack)
 		h.n.mod = time.Now()
 		c := f.counters(h.path)
 		c.Writes++
@@ -125,7 +125,7 @@ func (h *file) sync(kind Kind) error {
 		case !ok && errors.Is(fault.Err, syscall.EINTR):
 			// The sync was interrupted before it started, so dirty sectors stay dirty.
 		case h.n.isDir():
-			rng := chance(f.cfg.Seed, h.path)
+			rng := newRand(f.cfg.Seed, h.path)
 			f.syncDir(h.n, func() bool { return ok || hit(rng, f.cfg.FailedSyncKeeps) })
 		case ok:
 			h.n.sync()
@@ -190,7 +190,7 @@ func (h *file) Close() error {
 	op := Op{Kind: Close, Path: h.path}
 	return h.run(op, func(fault Fault) error {
 		h.done = true
-		h.fs.closed(h.n)
+		h.fs.releaseHandle(h.n)
 		return wrap(op, fault.Err)
 	})
 }

@@ -70,12 +70,12 @@ func (f *FS) open(
 			n = found
 			n.opens++
 			f.handles++
-			f.settle(n)
+			f.updateUsage(n)
 		}
 		return err
 	})
 	if err != nil {
-		f.forget(n)
+		f.undoOpen(n)
 		return nil, err
 	}
 	h := &file{fs: f, n: n, path: clean(name), write: write}
@@ -86,20 +86,20 @@ func (f *FS) open(
 }
 
 // undoOpen releases the handle of an open that took effect but returned an injected error.
-func (f *FS) forget(n *node) {
+func (f *FS) undoOpen(n *node) {
 	if n == nil {
 		return
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.closed(n)
+	f.releaseHandle(n)
 }
 
 // releaseHandle releases one handle of n. The caller must hold f.mu.
-func (f *FS) closed(n *node) {
+func (f *FS) releaseHandle(n *node) {
 	n.opens--
 	f.handles--
-	f.settle(n)
+	f.updateUsage(n)
 }
 
 // Link implements vfs.FS.

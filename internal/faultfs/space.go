@@ -3,7 +3,7 @@ package faultfs
 import "syscall"
 
 // allocateBlock allocates one block for n, or returns ENOSPC.
-func (f *FS) hold(n *node) error {
+func (f *FS) allocateBlock(n *node) error {
 	if err := f.reserve(1); err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (f *FS) preallocate(n *node, off, length int64) error {
 
 // updateUsage updates the space accounting after n's links or handles have changed, and frees n once nothing
 // can refer to it.
-func (f *FS) settle(n *node) {
+func (f *FS) updateUsage(n *node) {
 	limbo := n.links == 0 && n.opens == 0
 	if limbo != n.limbo {
 		n.limbo = limbo
@@ -75,7 +75,7 @@ func (f *FS) settle(n *node) {
 	n.blocks, n.pages = 0, nil
 	for _, child := range n.disk {
 		child.claims--
-		f.settle(child)
+		f.updateUsage(child)
 	}
 	n.disk = nil
 }

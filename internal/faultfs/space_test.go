@@ -19,7 +19,7 @@ func avail(t *testing.T, f *faultfs.FS) int64 {
 	return int64(u.AvailBytes)
 }
 
-func TestFullDiskRefusesNewBlocksOnly(t *testing.T) {
+func TestFullDiskRejectsOnlyNewBlocks(t *testing.T) {
 	f := faultfs.New(faultfs.Config{Capacity: 4 * faultfs.BlockSize})
 	h := create(t, f, "x")
 	writeAt(t, h, fill('a', 3*faultfs.BlockSize), 0)
@@ -35,7 +35,7 @@ func TestFullDiskRefusesNewBlocksOnly(t *testing.T) {
 	writeAt(t, h, fill('d', 10), 4*faultfs.BlockSize)
 }
 
-func TestPreallocateReservesAndKeepsTheSize(t *testing.T) {
+func TestPreallocateReservesSpaceAndKeepsSize(t *testing.T) {
 	f := faultfs.New(faultfs.Config{Capacity: 10 * faultfs.BlockSize})
 	h := create(t, f, "ballast")
 	must(t, h.Preallocate(0, 8*faultfs.BlockSize))

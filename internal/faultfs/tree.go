@@ -104,7 +104,7 @@ func (f *FS) set(ch ...entry) {
 		}
 		if old != nil {
 			old.links--
-			f.settle(old)
+			f.updateUsage(old)
 		}
 	}
 	f.pending = append(f.pending, ch)
@@ -121,7 +121,7 @@ func (f *FS) commit(ch change) {
 		}
 		if old != nil {
 			old.claims--
-			f.settle(old)
+			f.updateUsage(old)
 		}
 	}
 }
@@ -147,7 +147,7 @@ func (f *FS) create(dir *node, base, at string) *node {
 	if dir.children[base] != nil {
 		f.set(entry{dir, base, nil})
 	}
-	n := &node{path: at, rng: chance(f.cfg.Seed, at), mod: time.Now()}
+	n := &node{path: at, rng: newRand(f.cfg.Seed, at), mod: time.Now()}
 	f.set(entry{dir, base, n})
 	return n
 }

@@ -16,18 +16,18 @@ type faults struct {
 	sync    string
 	full    bool
 	clock   time.Duration
-	peers   map[string]passage // by peer address; the key "" is the default
+	peers   map[string]linkFault // by peer address; the key "" is the default
 }
 
 // linkFault describes the faults on connections to a peer: mute blocks writes, deaf blocks reads, and delay
 // slows each write.
-type passage struct {
+type linkFault struct {
 	mute, deaf bool
 	delay      time.Duration
 }
 
 func newFaults() *faults {
-	return &faults{changed: make(chan struct{}), sync: "ok", peers: map[string]passage{}}
+	return &faults{changed: make(chan struct{}), sync: "ok", peers: map[string]linkFault{}}
 }
 
 // serve accepts control connections and applies their commands until port is closed.
@@ -89,7 +89,7 @@ func (f *faults) changePeer(addr string, words []string) (err error) {
 		addr = ""
 		clear(f.peers)
 	}
-	p := passage{}
+	p := linkFault{}
 	switch {
 	case words[0] == "ok":
 	case words[0] == "cut":
@@ -115,7 +115,7 @@ func (f *faults) now() time.Time {
 }
 
 // linkFaultFor returns the faults for connections to addr, and a channel that is closed on the next change.
-func (f *faults) to(addr string) (passage, <-chan struct{}) {
+func (f *faults) linkFaultFor(addr string) (linkFault, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	p, named := f.peers[addr]

@@ -25,7 +25,7 @@ type link struct {
 // dial is the broker's peer dialer. It blocks while either direction to the peer is blocked.
 func (f *faults) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	for {
-		p, changed := f.to(addr)
+		p, changed := f.linkFaultFor(addr)
 		if !p.mute && !p.deaf {
 			break
 		}
@@ -47,7 +47,7 @@ func (f *faults) dial(ctx context.Context, network, addr string) (net.Conn, erro
 // Read implements net.Conn.
 func (l *link) Read(b []byte) (int, error) {
 	n, err := l.Conn.Read(b)
-	if blocked := l.await(func(p passage) bool { return p.deaf }); blocked != nil {
+	if blocked := l.await(func(p linkFault) bool { return p.deaf }); blocked != nil {
 		return 0, blocked
 	}
 	return n, err
@@ -55,7 +55,7 @@ func (l *link) Read(b []byte) (int, error) {
 
 // Write implements net.Conn.
 func (l *link) Write(b []byte) (int, error) {
-	if p, _ := l.f.to(l.addr); p.delay > 0 {
+	if p, _ := l.f.linkFaultFor(l.addr); p.delay > 0 {
 		timer := time.NewTimer(p.delay)
 		defer timer.Stop()
 		select {
@@ -63,7 +63,7 @@ func (l *link) Write(b []byte) (int, error) {
 		case <-l.closed.Done():
 		}
 	}
-	if err := l.await(func(p passage) bool { return p.mute }); err != nil {
+	if err := l.await(func(p linkFault) bool { return p.mute }); err != nil {
 		return 0, err
 	}
 	return l.Conn.Write(b)
@@ -71,9 +71,9 @@ func (l *link) Write(b []byte) (int, error) {
 
 // await blocks while held returns true for the peer's faults. It returns an error if the connection is closed
 // or its deadline passes.
-func (l *link) await(held func(passage) bool) error {
+func (l *link) await(held func(linkFault) bool) error {
 	for {
-		p, changed := l.f.to(l.addr)
+		p, changed := l.f.linkFaultFor(l.addr)
 		if !held(p) {
 			return nil
 		}

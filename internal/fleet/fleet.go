@@ -53,8 +53,8 @@ type Node struct {
 
 // readyTimeout and stopTimeout limit how long nodes may take to start and to shut down.
 const (
-	readyLimit = 2 * time.Minute
-	stopLimit  = 20 * time.Second
+	readyTimeout = 2 * time.Minute
+	stopTimeout  = 20 * time.Second
 )
 
 // Run runs a cluster until ctx is canceled or all nodes have exited. No child process remains when it returns.
@@ -109,7 +109,7 @@ func (r *run) start() error {
 
 // await waits until all nodes are ready, and returns an error as soon as one fails to start.
 func (r *run) await(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, readyLimit)
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	type outcome struct {
 		i     int
@@ -127,7 +127,7 @@ func (r *run) await(ctx context.Context) error {
 		o := <-outcomes
 		name, log := r.layout.name(o.i), r.layout.log(o.i)
 		if errors.Is(o.err, context.DeadlineExceeded) {
-			return status.New(status.Timeout, "node %s is not ready after %s; its log is %s", name, readyLimit, log)
+			return status.New(status.Timeout, "node %s is not ready after %s; its log is %s", name, readyTimeout, log)
 		}
 		if o.err != nil {
 			return fmt.Errorf("node %s: %w", name, o.err)
@@ -164,7 +164,7 @@ func (r *run) watch(ctx context.Context) error {
 func (r *run) stop() {
 	var all sync.WaitGroup
 	for _, p := range r.processes {
-		all.Go(func() { _ = p.Stop(stopLimit) })
+		all.Go(func() { _ = p.Stop(stopTimeout) })
 	}
 	all.Wait()
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestADirectoryKeepsItsNodesPortsAndSecret(t *testing.T) {
+func TestLayoutPersistsNodesPortsAndSecret(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "c")
 	l, err := readLayout(dir, 0, 5000)
 	if err == nil {
@@ -58,7 +58,7 @@ func TestADirectoryKeepsItsNodesPortsAndSecret(t *testing.T) {
 }
 
 // A cluster that failed to start because a port was in use can be given different ports.
-func TestPortsAreFixedOnlyOnceANodeHasBegun(t *testing.T) {
+func TestPortsCanChangeUntilNodeHasData(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "c")
 	first, err := FreePort(3)
 	if err != nil {
@@ -87,7 +87,7 @@ func TestPortsAreFixedOnlyOnceANodeHasBegun(t *testing.T) {
 	}
 }
 
-func TestTheFirstNodeFoundsTheClusterOnce(t *testing.T) {
+func TestFirstNodeBootstrapsOnlyOnce(t *testing.T) {
 	l, err := readLayout(t.TempDir(), 3, 5000)
 	if err != nil {
 		t.Fatal(err)
@@ -115,7 +115,7 @@ func TestTheFirstNodeFoundsTheClusterOnce(t *testing.T) {
 	}
 }
 
-func TestAProcessIsWaitedForAndEnded(t *testing.T) {
+func TestProcessReadyAndStop(t *testing.T) {
 	for _, c := range []struct{ script, ready, err string }{
 		{"echo story >&2; echo 'quire ready listen=a:1 http=b:2' >&2; exec sleep 1000", "a:1", ""},
 		{"echo 'quire: the disk is full' >&2; exit 1", "", "the disk is full"},
@@ -136,7 +136,7 @@ func TestAProcessIsWaitedForAndEnded(t *testing.T) {
 	}
 }
 
-func TestALaunchedBrokerSaysWhereItIs(t *testing.T) {
+func TestLaunchReportsAddresses(t *testing.T) {
 	launch := func(script string, limit time.Duration) (*Broker, error) {
 		return Launch(t.Context(), Command{Line: []string{"sh", "-c", script}, Log: filepath.Join(t.TempDir(), "log")}, limit)
 	}
@@ -144,8 +144,8 @@ func TestALaunchedBrokerSaysWhereItIs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b.Addr != "a:1" || b.HTTP != "b:2" || b.Recovery <= 0 || b.LastWords(3) != "" {
-		t.Errorf("%+v, and it said %q", b, b.LastWords(3))
+	if b.Addr != "a:1" || b.HTTP != "b:2" || b.Recovery <= 0 || b.LogTail(3) != "" {
+		t.Errorf("%+v, and it said %q", b, b.LogTail(3))
 	}
 	b.Kill()
 	if err := b.Stop(time.Minute); err != nil {
@@ -157,7 +157,7 @@ func TestALaunchedBrokerSaysWhereItIs(t *testing.T) {
 	}
 }
 
-func TestFreePortsAreOnesOwn(t *testing.T) {
+func TestFreePortReturnsDistinctBlocks(t *testing.T) {
 	seen := map[int]bool{}
 	for range 20 {
 		port, err := FreePort(3)

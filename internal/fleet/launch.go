@@ -33,7 +33,7 @@ func Launch(ctx context.Context, c Command, limit time.Duration) (*Broker, error
 	if err != nil {
 		b.Kill()
 		if ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) {
-			err = status.New(status.Timeout, "the broker was not ready after %s: %s", limit, b.LastWords(3))
+			err = status.New(status.Timeout, "the broker was not ready after %s: %s", limit, b.LogTail(3))
 		}
 		return nil, err
 	}

@@ -25,8 +25,8 @@ const (
 // portsPerNode is the number of consecutive ports reserved for each node. The first portsUsed of them are the
 // client, peer and HTTP ports; the rest are spare.
 const (
-	portsOfNode = 10
-	portsUsed   = 3
+	portsPerNode = 10
+	portsUsed    = 3
 )
 
 // layout records the size and ports of a cluster. It is persisted, because nodes remember each other's
@@ -59,7 +59,7 @@ func readLayout(dir string, nodes, first int) (*layout, error) {
 		if err := json.Unmarshal(text, l); err != nil {
 			return nil, status.New(status.DataCorrupt, "%s: %w", filepath.Join(dir, portsFile), err)
 		}
-		if first != 0 && !l.begun() {
+		if first != 0 && !l.hasData() {
 			l.First = first
 		}
 		if first != 0 && first != l.First {
@@ -88,7 +88,7 @@ func (l *layout) claim() error {
 }
 
 // hasData reports whether any node has a data directory, and so may have stored its peers' addresses.
-func (l *layout) begun() bool {
+func (l *layout) hasData() bool {
 	for i := range l.Nodes {
 		if l.has(i) {
 			return true
@@ -138,7 +138,7 @@ func (l *layout) data(i int) string { return filepath.Join(l.dir, l.name(i)) }
 
 func (l *layout) log(i int) string { return l.data(i) + ".log" }
 
-func (l *layout) port(i, kind int) int { return l.First + portsOfNode*i + kind }
+func (l *layout) port(i, kind int) int { return l.First + portsPerNode*i + kind }
 
 func (l *layout) addr(i, kind int) string {
 	return net.JoinHostPort("127.0.0.1", strconv.Itoa(l.port(i, kind)))

@@ -9,20 +9,20 @@ import (
 )
 
 // portProbes counts the port blocks that this process has tried.
-var looked atomic.Int64
+var portProbes atomic.Int64
 
 // FreePort returns the first port of a currently free block that is large enough for a cluster of the given
 // size (ten ports per node). The block lies below the ephemeral range, so the kernel does not hand out a node's
 // ports while it is down. Successive calls return different blocks.
 func FreePort(nodes int) (int, error) {
 	const first, ports = 10_000, 20_000
-	size := portsOfNode * nodes
+	size := portsPerNode * nodes
 	places := ports / size
 	for range places {
 		// Mix in the PID so that concurrent processes start at different blocks.
-		at := os.Getpid()*199 + int(looked.Add(1))
+		at := os.Getpid()*199 + int(portProbes.Add(1))
 		l := layout{Nodes: nodes, First: first + at%places*size}
-		if l.tryPorts(portsOfNode) == nil {
+		if l.tryPorts(portsPerNode) == nil {
 			return l.First, nil
 		}
 	}

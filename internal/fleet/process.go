@@ -105,12 +105,12 @@ func (p *Process) Stop(limit time.Duration) error {
 }
 
 // logPollInterval is how often Ready checks the log.
-const lookEvery = 2 * time.Millisecond
+const logPollInterval = 2 * time.Millisecond
 
 // Ready waits until the broker logs its ready line, and returns that line's fields, such as the addresses
 // "listen" and "http".
 func (p *Process) Ready(ctx context.Context) (map[string]string, error) {
-	ticker := time.NewTicker(lookEvery)
+	ticker := time.NewTicker(logPollInterval)
 	defer ticker.Stop()
 	for {
 		over := false
@@ -121,7 +121,7 @@ func (p *Process) Ready(ctx context.Context) (map[string]string, error) {
 			return nil, ctx.Err()
 		case <-ticker.C:
 		}
-		said, err := p.said()
+		said, err := p.output()
 		if err != nil {
 			return nil, err
 		}
@@ -129,23 +129,23 @@ func (p *Process) Ready(ctx context.Context) (map[string]string, error) {
 			return facts, nil
 		}
 		if over {
-			return nil, status.New(status.Unavailable, "the broker ended before it was ready: %s", lastWords(said, 3))
+			return nil, status.New(status.Unavailable, "the broker ended before it was ready: %s", logTail(said, 3))
 		}
 	}
 }
 
 // LogTail returns the last lines of the process's output, without the ready line, or an error message if the
 // log cannot be read.
-func (p *Process) LastWords(lines int) string {
-	said, err := p.said()
+func (p *Process) LogTail(lines int) string {
+	said, err := p.output()
 	if err != nil {
 		return err.Error()
 	}
-	return lastWords(said, lines)
+	return logTail(said, lines)
 }
 
 // output returns everything that this process has logged.
-func (p *Process) said() ([]byte, error) {
+func (p *Process) output() ([]byte, error) {
 	f, err := os.Open(p.log)
 	if err != nil {
 		return nil, status.New(status.Internal, "read the log of a broker: %w", err)
@@ -159,12 +159,12 @@ func (p *Process) said() ([]byte, error) {
 }
 
 // readyPrefix starts the line that a broker prints once it is serving.
-const readyWords = "quire ready "
+const readyPrefix = "quire ready "
 
 // readyLine returns the name=value fields of the ready line, or nil if there is no complete ready line yet.
-func readyLine(said []byte) map[string]string {
-	for line := range bytes.Lines(said) {
-		rest, ok := bytes.CutPrefix(line, []byte(readyWords))
+func readyLine(output []byte) map[string]string {
+	for line := range bytes.Lines(output) {
+		rest, ok := bytes.CutPrefix(line, []byte(readyPrefix))
 		if !ok || !bytes.HasSuffix(line, []byte("\n")) {
 			continue
 		}
@@ -179,8 +179,8 @@ func readyLine(said []byte) map[string]string {
 }
 
 // logTail joins the last n lines of output, except the ready line, into one line.
-func lastWords(said []byte, n int) string {
-	lines := strings.Split(strings.TrimSpace(string(said)), "\n")
-	lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, readyWords) })
+func logTail(output []byte, n int) string {
+	lines := strings.Split(strings.TrimSpace(string(output)), "\n")
+	lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, readyPrefix) })
 	return strings.Join(lines[max(0, len(lines)-n):], " | ")
 }

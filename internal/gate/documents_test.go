@@ -10,7 +10,7 @@ import (
 )
 
 // maxArchitectureLines is the maximum length of ARCHITECTURE.md, which should stay a quick overview.
-const maxMap = 150
+const maxArchitectureLines = 150
 
 func TestReadmeNamesTheTwoCommands(t *testing.T) {
 	readme := string(repository(t).files["README.md"])
@@ -21,14 +21,14 @@ func TestReadmeNamesTheTwoCommands(t *testing.T) {
 	}
 }
 
-func TestArchitectureStaysAMap(t *testing.T) {
+func TestArchitectureIsShort(t *testing.T) {
 	text := string(repository(t).files["ARCHITECTURE.md"])
-	if n := strings.Count(text, "\n"); n == 0 || n > maxMap {
-		t.Errorf("ARCHITECTURE.md: %d lines, want 1 to %d", n, maxMap)
+	if n := strings.Count(text, "\n"); n == 0 || n > maxArchitectureLines {
+		t.Errorf("ARCHITECTURE.md: %d lines, want 1 to %d", n, maxArchitectureLines)
 	}
 }
 
-func TestEveryPackageIsOnTheMap(t *testing.T) {
+func TestArchitectureListsEveryPackage(t *testing.T) {
 	tree := repository(t)
 	text := string(tree.files["ARCHITECTURE.md"])
 	for pkg := range tree.packages() {
@@ -100,7 +100,7 @@ func moduleOf(pkg string, modules []string) (best string) {
 // link matches a Markdown link to a file in the repository.
 var link = regexp.MustCompile(`\]\(([^)#: ]+)(?:#[^)]*)?\)`)
 
-func TestDocumentsLinkToWhatExists(t *testing.T) {
+func TestDocumentLinksResolve(t *testing.T) {
 	report(t, linkProblems(repository(t)))
 }
 

@@ -34,7 +34,7 @@ type proof struct {
 
 // blackBoxPackages lists the packages whose tests use the broker as users do. Tests in any other package must
 // be marked as unit tests on the page.
-var doors = []string{".", "client", "internal/cli", "internal/daemon", "internal/demo", "internal/front/http", "internal/front/native", "internal/front/redis", "internal/procs"}
+var blackBoxPackages = []string{".", "client", "internal/cli", "internal/daemon", "internal/demo", "internal/front/http", "internal/front/native", "internal/front/redis", "internal/procs"}
 
 var (
 	promiseHeading = regexp.MustCompile(`^### ([A-Z]+[0-9]+)\b`)
@@ -170,11 +170,11 @@ func guaranteeProblems(t *tree) []string {
 	for _, p := range promises {
 		var mutants int
 		for _, pr := range p.proofs {
-			if why := t.proves(pr); why != "" {
+			if why := t.proofProblem(pr); why != "" {
 				bad(pr.line, "%s: %s", p.id, why)
 			}
-			if pr.unit == slices.Contains(doors, pr.pkg) {
-				bad(pr.line, "%s: a test outside %s is marked (unit), and no other", p.id, strings.Join(doors, ", "))
+			if pr.unit == slices.Contains(blackBoxPackages, pr.pkg) {
+				bad(pr.line, "%s: a test outside %s is marked (unit), and no other", p.id, strings.Join(blackBoxPackages, ", "))
 			}
 			if pr.mutant == "" {
 				continue
@@ -206,7 +206,7 @@ func guaranteeProblems(t *tree) []string {
 }
 
 // proofProblem returns the reason why p is not a valid proof, or "" if it is valid.
-func (t *tree) proves(p proof) string {
+func (t *tree) proofProblem(p proof) string {
 	for _, s := range t.sources {
 		if s.dir != p.pkg || !s.test {
 			continue

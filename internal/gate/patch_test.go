@@ -93,7 +93,7 @@ func (p patch) apply(files map[string][]byte) (map[string][]byte, error) {
 	return changed, nil
 }
 
-func TestPatchesApplyByTheirLines(t *testing.T) {
+func TestPatchesApplyByContent(t *testing.T) {
 	const text = `What it breaks.
 --- a/x/f.go
 +++ b/x/f.go
@@ -120,7 +120,7 @@ func TestPatchesApplyByTheirLines(t *testing.T) {
 	}
 }
 
-func TestPatchesThatFitNowhereAreRefused(t *testing.T) {
+func TestInvalidPatchesAreRejected(t *testing.T) {
 	for name, tc := range map[string]struct{ text, file, want string }{
 		"gone":      {"+++ b/f\n@@\n-two\n+zwei\n", "one\n", "not there"},
 		"ambiguous": {"+++ b/f\n@@\n-two\n+zwei\n", "two\ntwo\n", "2 times"},

@@ -29,7 +29,7 @@ var rules = map[string]func(*tree) []string{
 // TestRulesDetectViolations runs each rule on fixtures that break it. An archive starts with the rule's name,
 // followed by one line per expected problem with a substring of its message. Without such lines, the rule must
 // report nothing.
-func TestRulesSeeWhatBreaksThem(t *testing.T) {
+func TestRulesDetectViolations(t *testing.T) {
 	names, err := filepath.Glob("testdata/rules/*.txtar")
 	if err != nil || len(names) == 0 {
 		t.Fatal("no archives:", err)

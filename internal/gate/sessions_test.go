@@ -29,7 +29,7 @@ type step struct {
 // directory, and compares the output. Times, addresses and cursors are ignored in the comparison. Where a
 // command uses a cursor printed earlier, the cursor from this run is substituted. With -update, the test writes
 // the actual output to the documents.
-func TestDocumentsTellTheTruth(t *testing.T) {
+func TestDocumentSessionsMatchOutput(t *testing.T) {
 	pages := 0
 	program := filepath.Join(t.TempDir(), "quire")
 	run(t, nil, "go", "build", "-o", program, "./cmd/quire")
@@ -42,7 +42,7 @@ func TestDocumentsTellTheTruth(t *testing.T) {
 		pages++
 		t.Run(strings.TrimSuffix(filepath.Base(name), ".md"), func(t *testing.T) {
 			t.Parallel()
-			r := newReader(t, name, program, programsOf(string(content)))
+			r := newSessionRunner(t, name, program, programsOf(string(content)))
 			for i := range steps {
 				r.do(&steps[i])
 			}
@@ -80,7 +80,7 @@ func parseSteps(lines []string) (steps []step) {
 }
 
 // write updates the document with the commands' actual output.
-func (r *reader) write(lines []string, steps []step) {
+func (r *sessionRunner) write(lines []string, steps []step) {
 	for _, s := range slices.Backward(steps) {
 		output := make([]string, len(s.output))
 		for i, line := range s.output {
@@ -133,7 +133,7 @@ func TestGoInDocumentsIsTested(t *testing.T) {
 }
 
 // sessionRunner runs a document's commands in a temporary directory.
-type reader struct {
+type sessionRunner struct {
 	t         *testing.T
 	page, dir string
 	programs  map[string]string
@@ -145,8 +145,8 @@ type reader struct {
 	tokens map[string]string
 }
 
-func newReader(t *testing.T, page, program string, programs map[string]string) *reader {
-	r := &reader{t: t, page: page, dir: t.TempDir(), programs: programs, address: "127.0.0.1:1", tokens: map[string]string{}}
+func newSessionRunner(t *testing.T, page, program string, programs map[string]string) *sessionRunner {
+	r := &sessionRunner{t: t, page: page, dir: t.TempDir(), programs: programs, address: "127.0.0.1:1", tokens: map[string]string{}}
 	base, err := filepath.Abs(root())
 	if err != nil {
 		t.Fatal(err)
@@ -166,12 +166,12 @@ func newReader(t *testing.T, page, program string, programs map[string]string) *
 }
 
 // commandTimeout is the time limit for one command.
-const patience = 30 * time.Second
+const commandTimeout = 30 * time.Second
 
 // kills maps the supported kill commands to the signal sent to the latest background process.
 var kills = map[string]os.Signal{"kill -9 $!": os.Kill, "kill -INT $!": os.Interrupt, "kill $!": syscall.SIGTERM}
 
-func (r *reader) do(s *step) {
+func (r *sessionRunner) do(s *step) {
 	r.t.Helper()
 	var got []string
 	command, background := strings.CutSuffix(s.command, " &")
@@ -211,7 +211,7 @@ func (r *reader) do(s *step) {
 }
 
 // start runs a program in the background.
-func (r *reader) start(args ...string) *bufio.Scanner {
+func (r *sessionRunner) start(args ...string) *bufio.Scanner {
 	r.t.Helper()
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir, cmd.Env = r.dir, append(os.Environ(), "QUIRE_ADDR="+r.address)
@@ -227,7 +227,7 @@ func (r *reader) start(args ...string) *bufio.Scanner {
 }
 
 // serve starts the broker and returns its ready line.
-func (r *reader) serve(command string) []string {
+func (r *sessionRunner) serve(command string) []string {
 	lines := r.start(strings.Fields(command)...)
 	var said []string
 	for lines.Scan() {
@@ -242,7 +242,7 @@ func (r *reader) serve(command string) []string {
 }
 
 // cluster starts a three-process cluster on free ports and returns one output line per broker.
-func (r *reader) cluster(command string) (said []string) {
+func (r *sessionRunner) cluster(command string) (said []string) {
 	args := append(strings.Fields(command), "--listen-from", fmt.Sprint(freePorts(r.t, 30)))
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = r.dir
@@ -286,7 +286,7 @@ func freePorts(t *testing.T, n int) int {
 }
 
 // goRun builds one of the document's programs against this module and starts it.
-func (r *reader) goRun(file string) {
+func (r *sessionRunner) goRun(file string) {
 	text, ok := r.programs[file]
 	if !ok {
 		r.t.Fatalf("%s has no program %s", r.page, file)
@@ -302,7 +302,7 @@ func (r *reader) goRun(file string) {
 
 // kill signals the latest background process and waits for it. Unless the signal is SIGKILL, the process must
 // exit successfully.
-func (r *reader) kill(signal os.Signal) {
+func (r *sessionRunner) kill(signal os.Signal) {
 	last := len(r.background) - 1
 	cmd := r.background[last]
 	r.background = r.background[:last]
@@ -313,11 +313,11 @@ func (r *reader) kill(signal os.Signal) {
 }
 
 // shell runs a command and returns its combined output as lines.
-func (r *reader) shell(command string) []string {
+func (r *sessionRunner) shell(command string) []string {
 	for page, now := range r.tokens {
 		command = strings.ReplaceAll(command, page, now)
 	}
-	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.t.Context(), commandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", command)
 	cmd.Dir, cmd.WaitDelay = r.dir, time.Second

@@ -42,7 +42,7 @@ func errorTable(rows []status.Row) string {
 	return b.String()
 }
 
-func TestTheCommandLinePageHasAllCommands(t *testing.T) {
+func TestCommandLinePageListsAllCommands(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("| command | what it does |\n|---|---|\n")
 	for _, c := range cli.Commands() {
@@ -105,7 +105,7 @@ func connectionTable() string {
 	row("ranges of a topic that are remembered without records", fmt.Sprint(catalog.MaxStubs),
 		"the oldest is forgotten; a cursor in it is told a gap")
 	row("sealed segments of a range", fmt.Sprint(catalog.MaxSegments), "`"+string(status.LimitReached)+"`")
-	row("drain of a stopping broker", daemon.DrainLimit.String(), "what is left is cut")
+	row("drain of a stopping broker", daemon.DrainTimeout.String(), "what is left is cut")
 	return b.String()
 }
 

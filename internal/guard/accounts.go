@@ -23,18 +23,18 @@ func (g *Guard) Metrics() prometheus.Collector { return g.hits }
 
 // openAccounts attaches a quota account to every entry of next that has a quota. An entry whose quota and
 // permissions are unchanged keeps its account from old, and with it its usage.
-func (g *Guard) openAccounts(next, old *book) {
+func (g *Guard) openAccounts(next, old *aclSnapshot) {
 	for name, e := range next.entries {
 		switch was := old.entries[name]; {
 		case e.identity.Quota == access.Quota{}:
-		case was != nil && was.identity.Quota == e.identity.Quota && (e.who == nil || e.who.Same(was.who)):
+		case was != nil && was.identity.Quota == e.identity.Quota && (e.principal == nil || e.principal.SameRights(was.principal)):
 			e.account = was.account
 		default:
 			e.account = g.newAccount(name, e)
 		}
 	}
 	for name := range old.entries {
-		if tenant, is := strings.CutPrefix(name, aTenant); is && next.entries[name] == nil {
+		if tenant, is := strings.CutPrefix(name, tenantPrefix); is && next.entries[name] == nil {
 			g.hits.DeletePartialMatch(prometheus.Labels{"tenant": tenant})
 		}
 	}
@@ -43,13 +43,13 @@ func (g *Guard) openAccounts(next, old *book) {
 // newAccount creates the account of a tenant or an identity. A tenant's covers all its topics. An identity's
 // counts the topics that it may manage, and the storage of those that it may write.
 func (g *Guard) newAccount(name string, e *entry) *quota.Account {
-	tenant, who := strings.TrimPrefix(name, aTenant), e.who
+	tenant, who := strings.TrimPrefix(name, tenantPrefix), e.principal
 	if who != nil {
 		tenant = who.Tenant
 	}
 	topics := func(right access.Rights) []*catalog.Topic {
 		return slices.DeleteFunc(g.catalog.TopicsOf(tenant), func(t *catalog.Topic) bool {
-			return who != nil && !who.May(right, t.Name.Short())
+			return who != nil && !who.Allows(right, t.Name.Short())
 		})
 	}
 	return quota.NewAccount(quota.Config{
@@ -73,11 +73,11 @@ func (g *Guard) newAccount(name string, e *entry) *quota.Account {
 
 // meter returns the accounts of an identity and of its tenant. The admin, monitor and backup roles are exempt
 // from the tenant's quota, because they are needed most when it is exhausted.
-func (b *book) meter(who *access.Who) (m quota.Meter) {
-	if own := b.entries[anIdentity+who.Name].account; own != nil {
+func (b *aclSnapshot) meter(who *access.Principal) (m quota.Meter) {
+	if own := b.entries[identityPrefix+who.Name].account; own != nil {
 		m = append(m, own)
 	}
-	if e := b.entries[aTenant+who.Tenant]; e != nil && e.account != nil && !who.Admin && !who.Monitor && !who.Backup {
+	if e := b.entries[tenantPrefix+who.Tenant]; e != nil && e.account != nil && !who.Admin && !who.Monitor && !who.Backup {
 		m = append(m, e.account)
 	}
 	return m

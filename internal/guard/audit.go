@@ -22,13 +22,13 @@ const (
 	MaxAudit = 64 << 20
 	// Failures are rate-limited so that a client that is rejected repeatedly cannot push other events out of
 	// the log. Failures beyond failuresPerSecond and failureBurst are only counted.
-	refusalsPerSecond = 10
-	refusalsAtOnce    = 100
+	failuresPerSecond = 10
+	failureBurst      = 100
 	// floodPerSecond is the part of that rate available to throttled hosts. The rest is reserved for other
 	// hosts.
 	floodPerSecond = 1
 	// maxAboutBytes limits the client-supplied text in an event. It fits the longest topic name.
-	maxAbout = 750
+	maxAboutBytes = 750
 )
 
 // Event is an entry in the audit log: an action that a client performed or was denied.
@@ -56,7 +56,7 @@ type Audit struct {
 	file            *os.File
 	size            int64
 	refusals, flood *rate.Limiter
-	left            int
+	omitted         int
 	failed          bool
 	// backlog holds the lines that are not yet published to the audit topic.
 	backlog backlog
@@ -64,7 +64,7 @@ type Audit struct {
 
 // OpenAudit opens the audit file at path for appending, creating it with mode 0600 if necessary.
 func OpenAudit(path string, clock func() time.Time, log *slog.Logger) (*Audit, error) {
-	a := &Audit{path: path, clock: clock, log: log, refusals: rate.NewLimiter(refusalsPerSecond, refusalsAtOnce)}
+	a := &Audit{path: path, clock: clock, log: log, refusals: rate.NewLimiter(failuresPerSecond, failureBurst)}
 	a.flood = rate.NewLimiter(floodPerSecond, 1)
 	a.backlog.lines = make(chan []byte, maxBacklog)
 	if err := a.open(); err != nil {
@@ -98,7 +98,7 @@ func (a *Audit) Close() error {
 
 // sampleThrottled reports whether a failure of a throttled host should be logged. If not, it counts the failure
 // as omitted.
-func (a *Audit) samplesFlood() bool {
+func (a *Audit) sampleThrottled() bool {
 	if a == nil {
 		return false
 	}
@@ -107,12 +107,12 @@ func (a *Audit) samplesFlood() bool {
 	if a.flood.AllowN(a.clock(), 1) {
 		return true
 	}
-	a.left++
+	a.omitted++
 	return false
 }
 
 // logEvent writes e with the outcome err. Failures are subject to the rate limit.
-func (a *Audit) note(e Event, err error) {
+func (a *Audit) logEvent(e Event, err error) {
 	if a == nil {
 		return
 	}
@@ -122,13 +122,13 @@ func (a *Audit) note(e Event, err error) {
 	if e.Code = status.CodeOf(err); err == nil {
 		e.Code = "ok"
 	} else if !a.refusals.AllowN(e.Time, 1) {
-		a.left++
+		a.omitted++
 		return
 	} else {
-		e.Left, a.left = a.left, 0
+		e.Left, a.omitted = a.omitted, 0
 	}
 	e.Who, e.About = access.Redact(e.Who), access.Redact(e.About)
-	e.About = e.About[:min(len(e.About), maxAbout)]
+	e.About = e.About[:min(len(e.About), maxAboutBytes)]
 	line, _ := json.Marshal(e) // cannot fail for an Event
 	err = a.write(append(line, '\n'))
 	a.backlog.add(line)

@@ -18,7 +18,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestTheAuditLogHasALimitAndKeepsItsLines(t *testing.T) {
+func TestAuditLogRateLimitsAndRotates(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.jsonl")
 	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	a, err := OpenAudit(path, func() time.Time { return now }, slog.New(slog.DiscardHandler))
@@ -28,16 +28,16 @@ func TestTheAuditLogHasALimitAndKeepsItsLines(t *testing.T) {
 	defer a.Close()
 	// A client fails to log in a million times while an administrator works.
 	for range 1_000_000 {
-		a.note(Event{Who: "x\"\n", From: "192.0.2.1:1", Action: "log in"}, access.ErrLogin)
+		a.logEvent(Event{Who: "x\"\n", From: "192.0.2.1:1", Action: "log in"}, access.ErrLogin)
 	}
-	a.note(Event{Who: "admin", Action: "delete topic", About: "orders"}, nil)
+	a.logEvent(Event{Who: "admin", Action: "delete topic", About: "orders"}, nil)
 	now = now.Add(time.Second)
-	a.note(Event{Action: "log in"}, access.ErrLogin)
+	a.logEvent(Event{Action: "log in"}, access.ErrLogin)
 	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := bytes.Count(b, []byte("\n")); n != refusalsAtOnce+2 {
+	if n := bytes.Count(b, []byte("\n")); n != failureBurst+2 {
 		t.Errorf("%d lines", n)
 	}
 	if !strings.Contains(string(b), `{"time":"2030-01-01T00:00:00Z","who":"admin","action":"delete topic","about":"orders","code":"ok"}`+"\n") ||
@@ -46,7 +46,7 @@ func TestTheAuditLogHasALimitAndKeepsItsLines(t *testing.T) {
 	}
 	// A full file is rotated.
 	a.size = MaxAudit
-	a.note(Event{Who: "admin", Action: "create topic"}, status.New(status.TopicExists, "no"))
+	a.logEvent(Event{Who: "admin", Action: "create topic"}, status.New(status.TopicExists, "no"))
 	before, err := os.ReadFile(path + ".1")
 	if err != nil || !bytes.Equal(before, b) {
 		t.Errorf("what was there is lost: %v", err)
@@ -55,28 +55,28 @@ func TestTheAuditLogHasALimitAndKeepsItsLines(t *testing.T) {
 		t.Errorf("the next file is %v, %v", info, err)
 	}
 	var none *Audit
-	none.note(Event{}, io.EOF) // a nil log discards events
+	none.logEvent(Event{}, io.EOF) // a nil log discards events
 	if err := none.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestAFloodOfLoginsHidesNoOtherRefusal(t *testing.T) {
+func TestLoginFloodDoesNotHideOtherFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path, log := filepath.Join(t.TempDir(), "audit.jsonl"), slog.New(slog.DiscardHandler)
 		audit, err := OpenAudit(path, time.Now, log)
 		if err != nil {
 			t.Fatal(err)
 		}
-		g := New(Config{Catalog: newShared(), Clock: time.Now, Log: log, Certificates: transport.NewCertificates(time.Now), Asks: true, Audit: audit})
+		g := New(Config{Catalog: newShared(), Clock: time.Now, Log: log, Certificates: transport.NewCertificates(time.Now), AuthRequired: true, Audit: audit})
 		defer g.Close()
 		var flood sync.WaitGroup
 		defer flood.Wait()
 		for range 1000 {
-			flood.Go(func() { _, _ = g.Login(transport.Claim{From: "192.0.2.1:1"}, nil, nil) })
+			flood.Go(func() { _, _ = g.Login(transport.Credentials{From: "192.0.2.1:1"}, nil, nil) })
 			synctest.Wait()
 		}
-		_, _ = g.Login(transport.Claim{From: "192.0.2.2:1"}, nil, nil)
+		_, _ = g.Login(transport.Credentials{From: "192.0.2.2:1"}, nil, nil)
 		b, err := os.ReadFile(path)
 		before := bytes.Count(b, []byte("192.0.2.1"))
 		last := fmt.Sprintf(`"from":"192.0.2.2:1","action":"log in","code":"login_needed","left_out":%d}`, 1000-before)
@@ -92,9 +92,9 @@ func BenchmarkRefusedLogin(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	g := New(Config{Catalog: newShared(), Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: transport.NewCertificates(time.Now), Asks: true, Audit: audit})
+	g := New(Config{Catalog: newShared(), Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: transport.NewCertificates(time.Now), AuthRequired: true, Audit: audit})
 	defer g.Close()
-	claim := transport.Claim{Login: access.Credential("shop", access.NewToken([32]byte{1})), From: "192.0.2.1:1"}
+	claim := transport.Credentials{Login: access.Credential("shop", access.NewToken([32]byte{1})), From: "192.0.2.1:1"}
 	for b.Loop() {
 		if _, err := g.Login(claim, nil, nil); err == nil {
 			b.Fatal("it is taken")

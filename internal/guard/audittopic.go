@@ -24,7 +24,7 @@ const (
 	// publishPause is the pause between appends, so that a flood of failures causes few disk syncs.
 	publishPause = 250 * time.Millisecond
 	// finalPublishTimeout is how long a stopping node tries to append the remaining events.
-	lastPublish = time.Second
+	finalPublishTimeout = time.Second
 )
 
 // backlog is a bounded queue of lines. When it is full, add drops the line instead of blocking.
@@ -57,7 +57,7 @@ func (g *Guard) PublishAudit(b *node.Broker, name string) {
 func (a *Audit) publish(running context.Context, write func(context.Context, [][]byte) error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(running))
 	defer cancel()
-	context.AfterFunc(running, func() { time.AfterFunc(lastPublish, cancel) })
+	context.AfterFunc(running, func() { time.AfterFunc(finalPublishTimeout, cancel) })
 	var lines [][]byte
 	for failed, last := false, false; !last; tasks.Pause(running, publishPause) {
 		if len(lines) == 0 {
@@ -124,7 +124,7 @@ func appendAudit(ctx context.Context, b *node.Broker, key string, lines [][]byte
 
 // openAuditTopic returns the audit topic, creating it if necessary.
 func openAuditTopic(ctx context.Context, b *node.Broker) (*topics.Topic, error) {
-	if err := b.Needs(tenantLevel, "the audit topic"); err != nil {
+	if err := b.RequireFeatureLevel(tenantLevel, "the audit topic"); err != nil {
 		return nil, err
 	}
 	name := catalog.Name{Tenant: catalog.DefaultTenant, Namespace: catalog.DefaultNamespace, Topic: access.AuditTopic}
@@ -139,4 +139,6 @@ func openAuditTopic(ctx context.Context, b *node.Broker) (*topics.Topic, error) 
 }
 
 // isAuditRead reports whether topic is the audit topic and the client may read it.
-func (l *Broker) audits(topic string) bool { return l.who.Admin && topic == access.AuditTopic }
+func (l *Broker) isAuditRead(topic string) bool {
+	return l.principal.Admin && topic == access.AuditTopic
+}

@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestAnAuditTopicThatTakesNothingBlocksNobody(t *testing.T) {
+func TestUnwritableAuditTopicDoesNotBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, err := OpenAudit(filepath.Join(t.TempDir(), "audit.jsonl"), time.Now, slog.New(slog.DiscardHandler))
 		if err != nil {
@@ -30,10 +30,10 @@ func TestAnAuditTopicThatTakesNothingBlocksNobody(t *testing.T) {
 			written <- lines
 			return nil
 		})
-		a.note(Event{Action: "first"}, nil)
+		a.logEvent(Event{Action: "first"}, nil)
 		synctest.Wait()
 		for range maxBacklog + 7 {
-			a.note(Event{Action: "more"}, nil)
+			a.logEvent(Event{Action: "more"}, nil)
 		}
 		time.Sleep(time.Minute)
 		room.Store(true)
@@ -43,7 +43,7 @@ func TestAnAuditTopicThatTakesNothingBlocksNobody(t *testing.T) {
 		if rest := <-written; len(rest) != maxBacklog+1 || !bytes.Contains(rest[maxBacklog], []byte(`"left_out":7`)) {
 			t.Errorf("%d lines, the last one %s", len(rest), rest[len(rest)-1])
 		}
-		a.note(Event{Action: "last"}, nil)
+		a.logEvent(Event{Action: "last"}, nil)
 		stop()
 		<-written
 	})

@@ -16,19 +16,19 @@ import (
 const backupLevel = 4
 
 // requireBackupRole returns an error unless the client is authorized to take backups.
-func (l *Broker) mayBackUp() error {
-	if l.who.Admin || l.who.Backup {
+func (l *Broker) requireBackupRole() error {
+	if l.principal.Admin || l.principal.Backup {
 		return nil
 	}
-	return l.note("back up", "", errNoBackupRole(l.who))
+	return l.audit("back up", "", errNoBackupRole(l.principal))
 }
 
-func errNoBackupRole(who *access.Who) error {
+func errNoBackupRole(who *access.Principal) error {
 	return status.New(status.NotPermitted, "%s may not take backups: that needs the built-in role backup or admin", who.Name)
 }
 
 // export returns the page of access entries that starts after the given name. A nil identity is authorized.
-func (g *Guard) export(ctx context.Context, who *access.Who, after string) (*quirev1.AccessResponse, error) {
+func (g *Guard) export(ctx context.Context, who *access.Principal, after string) (*quirev1.AccessResponse, error) {
 	if who != nil && !who.Admin && !who.Backup {
 		return nil, errNoBackupRole(who)
 	}
@@ -48,7 +48,7 @@ func (g *Guard) export(ctx context.Context, who *access.Who, after string) (*qui
 		return nil, err
 	}
 	encoded, err := json.Marshal(page)
-	return &quirev1.AccessResponse{Asked: g.asks, Export: encoded, Next: next}, err
+	return &quirev1.AccessResponse{Asked: g.authRequired, Export: encoded, Next: next}, err
 }
 
 // setBackupKey stores the key for later exports. An empty key removes the stored one.
@@ -58,28 +58,28 @@ func (g *Guard) setBackupKey(ctx context.Context, key []byte) error {
 			return err
 		}
 	}
-	if err := g.catalog.Needs(backupLevel, "a backup key"); err != nil {
+	if err := g.catalog.RequireFeatureLevel(backupLevel, "a backup key"); err != nil {
 		return err
 	}
-	return g.change(ctx, func(*book) (catalog.Access, error) {
+	return g.updateEntry(ctx, func(*aclSnapshot) (catalog.Access, error) {
 		return catalog.Access{Name: access.BackupKeyEntry, Value: slices.Clone(key)}, nil
 	})
 }
 
 // grantsBackup reports whether a list of roles that is being assigned includes the built-in backup role. A user-defined
 // role of that name takes precedence, so scripts that were written for earlier releases grant what they did before.
-func (b *book) grantsBackup(roles []string) bool {
+func (b *aclSnapshot) grantsBackup(roles []string) bool {
 	return slices.Contains(roles, access.RoleBackup) && b.role(access.RoleBackup) == nil
 }
 
 // checkRoleName rejects a new user-defined role named backup while an identity has the built-in one.
-func (b *book) checkRoleName(q *quirev1.AccessRequest) error {
+func (b *aclSnapshot) checkRoleName(q *quirev1.AccessRequest) error {
 	if !q.Role || q.Name != access.RoleBackup {
 		return nil
 	}
 	for _, e := range b.entries {
-		if e.who != nil && e.who.Backup {
-			return status.New(status.InvalidArgument, "backup is a built-in role that %s has: choose another name for the new role", e.who.Name)
+		if e.principal != nil && e.principal.Backup {
+			return status.New(status.InvalidArgument, "backup is a built-in role that %s has: choose another name for the new role", e.principal.Name)
 		}
 	}
 	return nil

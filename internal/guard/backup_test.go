@@ -15,7 +15,7 @@ func TestUserDefinedBackupRoleNeverGrantsBackups(t *testing.T) {
 	credential := ask(t, g, &quirev1.AccessRequest{Action: createAction, Name: "archiver", Roles: []string{"backup"}}).Login
 	check := func(when string) {
 		t.Helper()
-		_, err := g.Ask(t.Context(), login(t, g, credential).Broker.Who(), &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_EXPORT})
+		_, err := g.HandleAccess(t.Context(), login(t, g, credential).Broker.Principal(), &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_EXPORT})
 		if status.CodeOf(err) != status.NotPermitted {
 			t.Errorf("export %s: %v", when, err)
 		}
@@ -29,7 +29,7 @@ func TestBuiltInBackupRoleIsValidated(t *testing.T) {
 	g := open(t, newShared())
 	ask(t, g, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE_TENANT, Name: "acme"})
 	ask(t, g, &quirev1.AccessRequest{Action: createAction, Name: "cron", Roles: []string{"backup"}})
-	if !login(t, g, created(t, g, "cron", 0)).Broker.Who().Backup {
+	if !login(t, g, created(t, g, "cron", 0)).Broker.Principal().Backup {
 		t.Error("issuing another token removed the role")
 	}
 	for what, q := range map[string]*quirev1.AccessRequest{
@@ -37,7 +37,7 @@ func TestBuiltInBackupRoleIsValidated(t *testing.T) {
 		"role of the name":     {Action: createAction, Name: "backup", Role: true, Allow: []string{"read:orders"}},
 		"short key":            {Action: quirev1.AccessRequest_ACTION_SET_BACKUP_KEY, BackupKey: []byte("short")},
 	} {
-		if _, err := g.Ask(t.Context(), nil, q); status.CodeOf(err) != status.InvalidArgument {
+		if _, err := g.HandleAccess(t.Context(), nil, q); status.CodeOf(err) != status.InvalidArgument {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -51,7 +51,7 @@ func TestBackupRoleAndKeyWaitForAllNodes(t *testing.T) {
 		{Action: createAction, Name: "cron", Roles: []string{"backup"}},
 		{Action: quirev1.AccessRequest_ACTION_SET_BACKUP_KEY, BackupKey: make([]byte, 32)},
 	} {
-		if _, err := g.Ask(t.Context(), nil, q); status.CodeOf(err) != status.NotSupported {
+		if _, err := g.HandleAccess(t.Context(), nil, q); status.CodeOf(err) != status.NotSupported {
 			t.Errorf("%v: %v", q.Action, err)
 		}
 	}

@@ -26,98 +26,100 @@ import (
 // Broker wraps a [node.Broker] and a coordinator for one authenticated client, and authorizes every call. It
 // deliberately embeds neither; see the package comment.
 type Broker struct {
-	g     *Guard
-	b     *node.Broker
-	coord Coordinator
-	who   *access.Who
-	from  string
-	meter quota.Meter
+	g         *Guard
+	b         *node.Broker
+	coord     Coordinator
+	principal *access.Principal
+	from      string
+	meter     quota.Meter
 }
 
 // Principal returns the authenticated client.
-func (l *Broker) Who() *access.Who { return l.who }
+func (l *Broker) Principal() *access.Principal { return l.principal }
 
 // Meter returns the client's quota meter. The servers use it to admit requests and count reads. Broker counts
 // writes itself.
 func (l *Broker) Meter() quota.Meter { return l.meter }
 
 // sameAccess reports whether who has the same permissions and quota accounts in the snapshot in as this client.
-func (l *Broker) same(who *access.Who, in *book) bool {
-	return who.Same(l.who) && slices.Equal(in.meter(who), l.meter)
+func (l *Broker) sameAccess(who *access.Principal, in *aclSnapshot) bool {
+	return who.SameRights(l.principal) && slices.Equal(in.meter(who), l.meter)
 }
 
 // Authorize returns nil if the client has right on topic. A client with no permission at all on the topic gets
 // the same error as for a missing topic. Denials are written to the audit log.
-func (l *Broker) May(right access.Rights, topic string) error {
-	if l.who.May(right, topic) {
+func (l *Broker) Authorize(right access.Rights, topic string) error {
+	if l.principal.Allows(right, topic) {
 		return nil
 	}
-	err := l.knows(&topic)
+	err := l.resolveVisible(&topic)
 	if err == nil {
-		err = status.New(status.NotPermitted, "%s has no right to %s topic %q", l.who.Name, right, topic)
+		err = status.New(status.NotPermitted, "%s has no right to %s topic %q", l.principal.Name, right, topic)
 	}
-	return l.note(right.String(), topic, err)
+	return l.audit(right.String(), topic, err)
 }
 
 // authorizeAndResolve calls Authorize and replaces *topic with its name qualified by the client's tenant.
-func (l *Broker) reach(right access.Rights, topic *string) error {
-	err := l.May(right, *topic)
-	*topic = l.who.Resolve(*topic)
+func (l *Broker) authorizeAndResolve(right access.Rights, topic *string) error {
+	err := l.Authorize(right, *topic)
+	*topic = l.principal.Resolve(*topic)
 	return err
 }
 
 // resolveVisible qualifies *topic with the client's tenant, and returns TopicNotFound if the client has no
 // permission on it.
-func (l *Broker) knows(topic *string) error {
-	*topic = l.who.Resolve(*topic)
+func (l *Broker) resolveVisible(topic *string) error {
+	*topic = l.principal.Resolve(*topic)
 	name, err := catalog.ParseName(*topic)
-	if err == nil && !l.who.Knows(*topic) {
+	if err == nil && !l.principal.CanSee(*topic) {
 		err = status.New(status.TopicNotFound, "there is no topic %q", name.Short())
 	}
 	return err
 }
 
 // audit writes an action of the client to the audit log and returns err.
-func (l *Broker) note(action, about string, err error) error {
-	l.g.audit.note(Event{Who: l.who.Name, From: l.from, Action: action, About: about}, err)
+func (l *Broker) audit(action, about string, err error) error {
+	l.g.audit.logEvent(Event{Who: l.principal.Name, From: l.from, Action: action, About: about}, err)
 	return err
 }
 
 // redactCursorError replaces the message of a cursor error with a generic one, except for administrators. The
 // original names the topic that issued the cursor, which the client may not be allowed to see.
-func (l *Broker) discreet(err error) error {
-	if code := status.CodeOf(err); !l.who.Admin && (code == status.CursorInvalid || code == status.CursorTopicGone) {
+func (l *Broker) redactCursorError(err error) error {
+	if code := status.CodeOf(err); !l.principal.Admin && (code == status.CursorInvalid || code == status.CursorTopicGone) {
 		return status.New(code, "%s", status.Lookup(code).What)
 	}
 	return err
 }
 
 // requireAdmin returns an error unless the client is an administrator.
-func (l *Broker) operates() error {
-	if l.who.Admin {
+func (l *Broker) requireAdmin() error {
+	if l.principal.Admin {
 		return nil
 	}
-	return l.note("administer", "", status.New(status.NotPermitted, "%s may not do this to the cluster: it is for the role admin", l.who.Name))
+	return l.audit("administer", "", status.New(status.NotPermitted, "%s may not do this to the cluster: it is for the role admin", l.principal.Name))
 }
 
-func (l *Broker) Ready() error                             { return l.b.Ready() }
-func (l *Broker) Needs(level int, what string) error       { return l.b.Needs(level, what) }
+func (l *Broker) Ready() error { return l.b.Ready() }
+func (l *Broker) RequireFeatureLevel(level int, what string) error {
+	return l.b.RequireFeatureLevel(level, what)
+}
 func (l *Broker) Lead(f func())                            { l.b.Lead(f) }
-func (l *Broker) LeadAlone(f func())                       { l.b.LeadAlone(f) }
+func (l *Broker) BatchWrites(f func())                     { l.b.BatchWrites(f) }
 func (l *Broker) Brokers() (node.Brokers, <-chan struct{}) { return l.b.Brokers() }
 
 func (l *Broker) Lookup(name string) (*topics.Topic, error) {
-	if l.audits(name) {
+	if l.isAuditRead(name) {
 		return openAuditTopic(l.g.running, l.b)
 	}
-	if err := l.knows(&name); err != nil {
+	if err := l.resolveVisible(&name); err != nil {
 		return nil, err
 	}
 	return l.b.Lookup(name)
 }
 
 func (l *Broker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
-	if err := l.reach(access.Write, &req.Topic); err != nil {
+	if err := l.authorizeAndResolve(access.Write, &req.Topic); err != nil {
 		done(leader.Result{}, err)
 		return
 	}
@@ -129,7 +131,7 @@ func (l *Broker) Produce(req topics.ProduceRequest, done func(leader.Result, err
 }
 
 func (l *Broker) WriteKey(w leader.KeyWrite, done func(keys.KeyResult, error)) {
-	if err := l.reach(access.Write, &w.Topic); err != nil {
+	if err := l.authorizeAndResolve(access.Write, &w.Topic); err != nil {
 		done(keys.KeyResult{}, err)
 		return
 	}
@@ -137,33 +139,33 @@ func (l *Broker) WriteKey(w leader.KeyWrite, done func(keys.KeyResult, error)) {
 	l.b.WriteKey(w, done)
 }
 
-func (l *Broker) ReadKeyNow(q keys.KeyRead) (keys.KeyValue, bool) {
-	if !l.who.May(access.Read, q.Topic) {
+func (l *Broker) TryReadKey(q keys.KeyRead) (keys.KeyValue, bool) {
+	if !l.principal.Allows(access.Read, q.Topic) {
 		return keys.KeyValue{}, false // the fallback to ReadKey reports the error
 	}
-	q.Topic = l.who.Resolve(q.Topic)
-	return l.b.ReadKeyNow(q)
+	q.Topic = l.principal.Resolve(q.Topic)
+	return l.b.TryReadKey(q)
 }
 
 func (l *Broker) ReadKey(ctx context.Context, q keys.KeyRead) (keys.KeyValue, error) {
-	if err := l.reach(access.Read, &q.Topic); err != nil {
+	if err := l.authorizeAndResolve(access.Read, &q.Topic); err != nil {
 		return keys.KeyValue{}, err
 	}
 	return l.b.ReadKey(ctx, q)
 }
 
 func (l *Broker) ScanKeys(ctx context.Context, q keys.KeyScan) (keys.KeyPage, error) {
-	if err := l.reach(access.Read, &q.Topic); err != nil {
+	if err := l.authorizeAndResolve(access.Read, &q.Topic); err != nil {
 		return keys.KeyPage{}, err
 	}
 	return l.b.ScanKeys(ctx, q)
 }
 
 func (l *Broker) Fetch(ctx context.Context, req stream.FetchRequest) (stream.Delivery, error) {
-	if err := l.reach(access.Read, &req.Topic); err != nil {
+	if err := l.authorizeAndResolve(access.Read, &req.Topic); err != nil {
 		return stream.Delivery{}, err
 	}
-	if l.audits(req.Topic) {
+	if l.isAuditRead(req.Topic) {
 		t, err := openAuditTopic(ctx, l.b)
 		if err != nil {
 			return stream.Delivery{}, err
@@ -171,14 +173,14 @@ func (l *Broker) Fetch(ctx context.Context, req stream.FetchRequest) (stream.Del
 		return t.Log().Fetch(ctx, req)
 	}
 	d, err := l.b.Fetch(ctx, req)
-	return d, l.discreet(err)
+	return d, l.redactCursorError(err)
 }
 
 func (l *Broker) Subscribe(ctx context.Context, req stream.SubscribeRequest) (*stream.Subscription, error) {
-	if err := l.reach(access.Read, &req.Topic); err != nil {
+	if err := l.authorizeAndResolve(access.Read, &req.Topic); err != nil {
 		return nil, err
 	}
-	if l.audits(req.Topic) {
+	if l.isAuditRead(req.Topic) {
 		t, err := openAuditTopic(ctx, l.b)
 		if err != nil {
 			return nil, err
@@ -186,26 +188,26 @@ func (l *Broker) Subscribe(ctx context.Context, req stream.SubscribeRequest) (*s
 		return t.Log().Subscribe(ctx, req)
 	}
 	s, err := l.b.Subscribe(ctx, req)
-	return s, l.discreet(err)
+	return s, l.redactCursorError(err)
 }
 
 func (l *Broker) OpenProducer(topic, name string) (id batch.ProducerID, session uint64, err error) {
-	if err := l.reach(access.Write, &topic); err != nil {
+	if err := l.authorizeAndResolve(access.Write, &topic); err != nil {
 		return id, 0, err
 	}
 	return l.b.OpenProducer(topic, name)
 }
 
 func (l *Broker) CloseProducer(topic string, id batch.ProducerID, session uint64) error {
-	if err := l.reach(access.Write, &topic); err != nil {
+	if err := l.authorizeAndResolve(access.Write, &topic); err != nil {
 		return err
 	}
 	return l.b.CloseProducer(topic, id, session)
 }
 
 func (l *Broker) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error) {
-	if err := l.reach(access.Manage, &name); status.CodeOf(err) == status.TopicNotFound {
-		return topics.TopicInfo{}, status.New(status.NotPermitted, "%s has no right to manage a topic of this name", l.who.Name)
+	if err := l.authorizeAndResolve(access.Manage, &name); status.CodeOf(err) == status.TopicNotFound {
+		return topics.TopicInfo{}, status.New(status.NotPermitted, "%s has no right to manage a topic of this name", l.principal.Name)
 	} else if err != nil {
 		return topics.TopicInfo{}, err
 	}
@@ -219,35 +221,35 @@ func (l *Broker) CreateTopic(ctx context.Context, name string, typ catalog.Topic
 			err = status.New(status.TopicExists, "topic %s exists", name)
 		}
 	}
-	return t, l.note("create topic", name, err)
+	return t, l.audit("create topic", name, err)
 }
 
 // ListTopics lists the topics that are visible to the client.
 func (l *Broker) ListTopics(ctx context.Context, internal bool, after string, limit int) (list []topics.TopicInfo, more bool, err error) {
-	if l.who.Admin {
+	if l.principal.Admin {
 		return l.b.ListTopics(ctx, internal, after, limit)
 	}
 	var from catalog.Name
 	if after != "" {
-		if from, err = catalog.ParseName(l.who.Resolve(after)); err != nil {
+		if from, err = catalog.ParseName(l.principal.Resolve(after)); err != nil {
 			return nil, false, err
 		}
 	}
-	return l.b.ListTopicsOf(ctx, l.who.Tenant, from, limit, func(n catalog.Name) bool { return !n.IsInternal() && l.who.Knows(n.Short()) })
+	return l.b.ListTopicsOf(ctx, l.principal.Tenant, from, limit, func(n catalog.Name) bool { return !n.IsInternal() && l.principal.CanSee(n.Short()) })
 }
 
 func (l *Broker) DescribeTopic(ctx context.Context, name string) (topics.TopicDescription, error) {
-	if err := l.knows(&name); err != nil {
+	if err := l.resolveVisible(&name); err != nil {
 		return topics.TopicDescription{}, err
 	}
 	d, err := l.b.DescribeTopic(ctx, name)
-	l.withoutKeys(&d)
+	l.redactHotKeys(&d)
 	return d, err
 }
 
 // redactHotKeys removes the hot keys from d unless the client may read the topic.
-func (l *Broker) withoutKeys(d *topics.TopicDescription) {
-	if l.who.May(access.Read, d.Name) {
+func (l *Broker) redactHotKeys(d *topics.TopicDescription) {
+	if l.principal.Allows(access.Read, d.Name) {
 		return
 	}
 	for i := range d.Ranges {
@@ -256,44 +258,44 @@ func (l *Broker) withoutKeys(d *topics.TopicDescription) {
 }
 
 func (l *Broker) AlterTopic(ctx context.Context, name string, changes map[string]string) (topics.TopicInfo, error) {
-	if err := l.reach(access.Manage, &name); err != nil {
+	if err := l.authorizeAndResolve(access.Manage, &name); err != nil {
 		return topics.TopicInfo{}, err
 	}
 	t, err := l.b.AlterTopic(ctx, name, changes)
-	return t, l.note("alter topic", name, err)
+	return t, l.audit("alter topic", name, err)
 }
 
 // manageTopic runs do if the client may manage the topic, and audits it as the action what.
-func (l *Broker) managed(ctx context.Context, what, name string, do func(context.Context, string) error) error {
-	if err := l.reach(access.Manage, &name); err != nil {
+func (l *Broker) manageTopic(ctx context.Context, what, name string, do func(context.Context, string) error) error {
+	if err := l.authorizeAndResolve(access.Manage, &name); err != nil {
 		return err
 	}
-	return l.note(what, name, do(ctx, name))
+	return l.audit(what, name, do(ctx, name))
 }
 
 func (l *Broker) DeleteTopic(ctx context.Context, name string) error {
-	return l.managed(ctx, "delete topic", name, l.b.DeleteTopic)
+	return l.manageTopic(ctx, "delete topic", name, l.b.DeleteTopic)
 }
 
 func (l *Broker) SplitTopic(ctx context.Context, name string, key []byte) error {
-	return l.managed(ctx, "split topic", name, func(ctx context.Context, name string) error { return l.b.SplitTopic(ctx, name, key) })
+	return l.manageTopic(ctx, "split topic", name, func(ctx context.Context, name string) error { return l.b.SplitTopic(ctx, name, key) })
 }
 
 func (l *Broker) MergeTopic(ctx context.Context, name string) error {
-	return l.managed(ctx, "merge topic", name, l.b.MergeTopic)
+	return l.manageTopic(ctx, "merge topic", name, l.b.MergeTopic)
 }
 
 func (l *Broker) RestripeTopic(ctx context.Context, name string) error {
-	return l.managed(ctx, "reassign topic", name, l.b.RestripeTopic)
+	return l.manageTopic(ctx, "reassign topic", name, l.b.RestripeTopic)
 }
 
 func (l *Broker) CompactTopic(ctx context.Context, name string) error {
-	return l.managed(ctx, "compact topic", name, l.b.CompactTopic)
+	return l.manageTopic(ctx, "compact topic", name, l.b.CompactTopic)
 }
 
 func (l *Broker) ClusterStatus(ctx context.Context) (node.ClusterStatus, error) {
-	if !l.who.Monitor {
-		if err := l.operates(); err != nil {
+	if !l.principal.Monitor {
+		if err := l.requireAdmin(); err != nil {
 			return node.ClusterStatus{}, err
 		}
 	}
@@ -301,70 +303,70 @@ func (l *Broker) ClusterStatus(ctx context.Context) (node.ClusterStatus, error) 
 }
 
 // runAsAdmin runs do if the client is an administrator, and audits it as the action what.
-func (l *Broker) operated(ctx context.Context, what, name string, do func(context.Context, string) error) error {
-	if err := l.operates(); err != nil {
+func (l *Broker) runAsAdmin(ctx context.Context, what, name string, do func(context.Context, string) error) error {
+	if err := l.requireAdmin(); err != nil {
 		return err
 	}
-	return l.note(what, name, do(ctx, name))
+	return l.audit(what, name, do(ctx, name))
 }
 
 func (l *Broker) RemoveNode(ctx context.Context, name string) error {
-	return l.operated(ctx, "remove node", name, l.b.RemoveNode)
+	return l.runAsAdmin(ctx, "remove node", name, l.b.RemoveNode)
 }
 
-func (l *Broker) RemoveNodeAndLose(ctx context.Context, name string) error {
-	return l.operated(ctx, "remove node and lose", name, l.b.RemoveNodeAndLose)
+func (l *Broker) ForceRemoveNode(ctx context.Context, name string) error {
+	return l.runAsAdmin(ctx, "remove node and lose", name, l.b.ForceRemoveNode)
 }
 
 func (l *Broker) DrainNode(ctx context.Context, name string, drain bool) error {
-	return l.operated(ctx, map[bool]string{true: "drain node", false: "undrain node"}[drain], name, func(ctx context.Context, name string) error { return l.b.DrainNode(ctx, name, drain) })
+	return l.runAsAdmin(ctx, map[bool]string{true: "drain node", false: "undrain node"}[drain], name, func(ctx context.Context, name string) error { return l.b.DrainNode(ctx, name, drain) })
 }
 
 func (l *Broker) Rebalance(ctx context.Context, begin bool) error {
-	return l.operated(ctx, "rebalance", "", func(ctx context.Context, _ string) error { return l.b.Rebalance(ctx, begin) })
+	return l.runAsAdmin(ctx, "rebalance", "", func(ctx context.Context, _ string) error { return l.b.Rebalance(ctx, begin) })
 }
 
 func (l *Broker) GrowVnodes(ctx context.Context, to int) error {
-	return l.operated(ctx, "grow vnodes", strconv.Itoa(to), func(ctx context.Context, _ string) error { return l.b.GrowVnodes(ctx, to) })
+	return l.runAsAdmin(ctx, "grow vnodes", strconv.Itoa(to), func(ctx context.Context, _ string) error { return l.b.GrowVnodes(ctx, to) })
 }
 
 func (l *Broker) SplitVnode(ctx context.Context, number int) error {
-	return l.operated(ctx, "split vnode", strconv.Itoa(number), func(ctx context.Context, _ string) error { return l.b.SplitVnode(ctx, number) })
+	return l.runAsAdmin(ctx, "split vnode", strconv.Itoa(number), func(ctx context.Context, _ string) error { return l.b.SplitVnode(ctx, number) })
 }
 
 func (l *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error) {
-	if err := l.mayBackUp(); err != nil {
+	if err := l.requireBackupRole(); err != nil {
 		return nil, err
 	}
 	if q.After == "" { // audit only the first page
-		_ = l.note("back up", q.Topic, nil)
+		_ = l.audit("back up", q.Topic, nil)
 	}
 	return l.b.BackupCatalog(ctx, q)
 }
 
 func (l *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequest) (*quirev1.BackupRecordsResponse, error) {
-	if err := l.mayBackUp(); err != nil {
+	if err := l.requireBackupRole(); err != nil {
 		return nil, err
 	}
 	return l.b.BackupRecords(ctx, q)
 }
 
 func (l *Broker) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
-	m, err := l.g.Ask(ctx, l.who, q)
+	m, err := l.g.HandleAccess(ctx, l.principal, q)
 	switch {
 	case status.CodeOf(err) == status.NotPermitted:
-		return m, l.note("administer access", q.Name, err)
+		return m, l.audit("administer access", q.Name, err)
 	case q.Action == quirev1.AccessRequest_ACTION_EXPORT && q.Name == "":
-		return m, l.note("back up access", "", err)
-	case changeOf(q) != "":
-		return m, l.note(changeOf(q), strings.TrimSpace(q.Name+" "+q.Token), err)
+		return m, l.audit("back up access", "", err)
+	case auditAction(q) != "":
+		return m, l.audit(auditAction(q), strings.TrimSpace(q.Name+" "+q.Token), err)
 	}
 	return m, err
 }
 
 // Handle authorizes a group or queue request and passes it to the coordinator. Consuming, inspecting and
 // handling dead letters require access.Share. Altering, resetting and deleting require access.Manage.
-func (l *Broker) Ask(ctx context.Context, t wire.Type, m wire.Message) (wire.Message, error) {
+func (l *Broker) Handle(ctx context.Context, t wire.Type, m wire.Message) (wire.Message, error) {
 	right := access.Manage
 	switch m.(type) {
 	case *quirev1.ClaimRequest, *quirev1.SettleRequest, *quirev1.SyncGroupRequest, *quirev1.ListReadersRequest,
@@ -373,27 +375,27 @@ func (l *Broker) Ask(ctx context.Context, t wire.Type, m wire.Message) (wire.Mes
 	}
 	about, ok := m.(interface{ GetTopic() string })
 	if !ok {
-		return nil, l.operates()
+		return nil, l.requireAdmin()
 	}
-	if err := l.May(right, about.GetTopic()); err != nil {
+	if err := l.Authorize(right, about.GetTopic()); err != nil {
 		return nil, err
 	}
 	l.resolveIn(m, about.GetTopic())
-	answer, err := l.coord.Ask(ctx, t, m)
+	answer, err := l.coord.Handle(ctx, t, m)
 	if right == access.Manage {
-		_ = l.note(actionOf(t), about.GetTopic(), err)
+		_ = l.audit(actionOf(t), about.GetTopic(), err)
 	}
-	return answer, l.discreet(err)
+	return answer, l.redactCursorError(err)
 }
 
 // Begin is the non-blocking fast path for claims and acks. It returns nil for an unauthorized client, so that
 // Handle reports the error.
-func (l *Broker) Begin(m wire.Message) *wire.Begun {
+func (l *Broker) Begin(m wire.Message) *wire.PendingResponse {
 	about, ok := m.(interface{ GetTopic() string })
-	if !ok || !l.who.May(access.Share, about.GetTopic()) {
+	if !ok || !l.principal.Allows(access.Share, about.GetTopic()) {
 		return nil
 	}
-	if l.who.Resolve(about.GetTopic()) != about.GetTopic() {
+	if l.principal.Resolve(about.GetTopic()) != about.GetTopic() {
 		m = proto.Clone(m).(wire.Message) // the caller may still pass the original to Handle
 		l.resolveIn(m, about.GetTopic())
 	}
@@ -402,7 +404,7 @@ func (l *Broker) Begin(m wire.Message) *wire.Begun {
 
 // resolveIn qualifies the topic field of m with the client's tenant.
 func (l *Broker) resolveIn(m wire.Message, topic string) {
-	if name := l.who.Resolve(topic); name != topic {
+	if name := l.principal.Resolve(topic); name != topic {
 		fields := m.ProtoReflect()
 		fields.Set(fields.Descriptor().Fields().ByName("topic"), protoreflect.ValueOfString(name))
 	}

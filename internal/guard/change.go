@@ -19,23 +19,23 @@ import (
 
 // updateEntry stores the catalog entry that f computes from the current snapshot. If a concurrent change
 // conflicts, it calls f again. f returns an entry without a name if there is nothing to change.
-func (g *Guard) change(ctx context.Context, f func(*book) (catalog.Access, error)) error {
+func (g *Guard) updateEntry(ctx context.Context, f func(*aclSnapshot) (catalog.Access, error)) error {
 	for {
 		entries, token, _ := g.catalog.AccessEntries()
-		b := read(g.book.Load(), entries, token, g.log)
+		b := buildSnapshot(g.acl.Load(), entries, token, g.log)
 		entry, err := f(b)
 		if err != nil {
 			return err
 		}
-		if err := b.unread[entry.Name]; err != nil {
+		if err := b.unreadable[entry.Name]; err != nil {
 			return status.New(status.DataNewer, "what is stored of %s cannot be read here: %w", entry.Name, err)
 		}
 		if entry.Name == "" {
-			g.learn()
+			g.reload()
 			return nil
 		}
 		if err = g.catalog.PutAccess(ctx, entry, token); !errors.Is(err, catalog.ErrConflict) {
-			g.learn()
+			g.reload()
 			return err
 		}
 	}
@@ -45,8 +45,8 @@ func (g *Guard) change(ctx context.Context, f func(*book) (catalog.Access, error
 // administrator, it also creates one and reports that in made. first must save the credentials. It is called
 // before the identity is stored, so that they cannot be lost, and may be called again after a conflict with
 // another node.
-func (g *Guard) Found(ctx context.Context, first func(login, pin string) error) (made bool, err error) {
-	err = g.change(ctx, func(b *book) (catalog.Access, error) {
+func (g *Guard) Bootstrap(ctx context.Context, first func(login, pin string) error) (made bool, err error) {
+	err = g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
 		if b.authority != nil {
 			return catalog.Access{}, nil
 		}
@@ -55,19 +55,19 @@ func (g *Guard) Found(ctx context.Context, first func(login, pin string) error) 
 			return catalog.Access{}, err
 		}
 		value, err := a.Encode()
-		return catalog.Access{Name: theAuthority, Value: value}, err
+		return catalog.Access{Name: authorityEntry, Value: value}, err
 	})
 	if err != nil || first == nil {
 		return false, err
 	}
-	err = g.change(ctx, func(b *book) (catalog.Access, error) {
+	err = g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
 		// An entry that this version cannot decode may be an administrator.
-		if made = b.admins()+len(b.unread) == 0; !made {
+		if made = b.admins()+len(b.unreadable) == 0; !made {
 			return catalog.Access{}, nil
 		}
 		i := access.Identity{Roles: []string{access.RoleAdmin}}
 		token := g.newToken(&i, 0)
-		return catalog.Access{Name: anIdentity + access.RoleAdmin, Value: i.Encode()}, first(access.Credential(access.RoleAdmin, token), b.authority.Pin())
+		return catalog.Access{Name: identityPrefix + access.RoleAdmin, Value: i.Encode()}, first(access.Credential(access.RoleAdmin, token), b.authority.Pin())
 	})
 	return made && err == nil, err
 }
@@ -86,34 +86,34 @@ func (g *Guard) newToken(i *access.Identity, life time.Duration) string {
 }
 
 // admins counts the administrators that have a non-expiring token.
-func (b *book) admins() (n int) {
+func (b *aclSnapshot) admins() (n int) {
 	for name, e := range b.entries {
-		if strings.HasPrefix(name, anIdentity) && e.lasting() {
+		if strings.HasPrefix(name, identityPrefix) && e.isPermanentAdmin() {
 			n++
 		}
 	}
 	return n
 }
 
-func (e *entry) lasting() bool { return lasting(e.identity) }
+func (e *entry) isPermanentAdmin() bool { return isPermanentAdmin(e.identity) }
 
-func lasting(i *access.Identity) bool {
+func isPermanentAdmin(i *access.Identity) bool {
 	return slices.Contains(i.Roles, access.RoleAdmin) && slices.ContainsFunc(i.Tokens, func(t access.Token) bool { return t.Expires.IsZero() })
 }
 
 // checkKeepsAdmin returns an error if replacing the named entry with next would leave no administrator with a
 // non-expiring token. A nil next means deletion.
-func (b *book) keepsAdmin(name string, next *access.Identity) error {
-	if e := b.entries[name]; e != nil && e.lasting() && b.admins() == 1 && (next == nil || !lasting(next)) {
+func (b *aclSnapshot) checkKeepsAdmin(name string, next *access.Identity) error {
+	if e := b.entries[name]; e != nil && e.isPermanentAdmin() && b.admins() == 1 && (next == nil || !isPermanentAdmin(next)) {
 		return status.New(status.ConditionFailed, "%s is the last administrator whose token does not expire: make another one first, with `quire access create NAME --role admin`",
-			strings.TrimPrefix(name, anIdentity))
+			strings.TrimPrefix(name, identityPrefix))
 	}
 	return nil
 }
 
 // HandleAccess serves a request that manages identities, roles, tenants or quotas. A nil who is authorized for
 // everything.
-func (g *Guard) Ask(ctx context.Context, who *access.Who, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
+func (g *Guard) HandleAccess(ctx context.Context, who *access.Principal, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
 	if q.Action == quirev1.AccessRequest_ACTION_EXPORT {
 		return g.export(ctx, who, q.Name)
 	}
@@ -124,15 +124,15 @@ func (g *Guard) Ask(ctx context.Context, who *access.Who, q *quirev1.AccessReque
 	if own && q.Name == "" {
 		q.Name = who.Name
 	}
-	answer := &quirev1.AccessResponse{Asked: g.asks}
-	if changeOf(q) != "" { // the request may refer to an entry that another node has just created
+	answer := &quirev1.AccessResponse{Asked: g.authRequired}
+	if auditAction(q) != "" { // the request may refer to an entry that another node has just created
 		if err := g.catalog.SyncCatalog(ctx); err != nil {
 			return nil, err
 		}
 	}
 	switch q.Action {
 	case quirev1.AccessRequest_ACTION_LIST:
-		answer.Identities = g.book.Load().list()
+		answer.Identities = g.acl.Load().list()
 		return answer, nil
 	case quirev1.AccessRequest_ACTION_EXPLAIN:
 		return answer, g.explain(q, answer)
@@ -158,7 +158,7 @@ func (g *Guard) Ask(ctx context.Context, who *access.Who, q *quirev1.AccessReque
 }
 
 // auditAction returns the audit action of q, or "" if q changes nothing.
-func changeOf(q *quirev1.AccessRequest) string {
+func auditAction(q *quirev1.AccessRequest) string {
 	return map[quirev1.AccessRequest_Action]string{
 		quirev1.AccessRequest_ACTION_CREATE:           "create access",
 		quirev1.AccessRequest_ACTION_REVOKE:           "revoke access",
@@ -170,15 +170,15 @@ func changeOf(q *quirev1.AccessRequest) string {
 	}[q.Action]
 }
 
-func nobody(name string) error {
+func errNoSuchName(name string) error {
 	return status.New(status.InvalidArgument, "there is no %q: see `quire access list`", access.Redact(name))
 }
 
 func entryName(q *quirev1.AccessRequest) string {
 	if q.Role {
-		return aRole + q.Name
+		return rolePrefix + q.Name
 	}
-	return anIdentity + q.Name
+	return identityPrefix + q.Name
 }
 
 func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *quirev1.AccessResponse) error {
@@ -196,11 +196,11 @@ func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *qu
 		}
 		rules = append(rules, r)
 	}
-	if _, err := g.Found(ctx, nil); err != nil {
+	if _, err := g.Bootstrap(ctx, nil); err != nil {
 		return err
 	}
 	name := entryName(q)
-	return g.change(ctx, func(b *book) (catalog.Access, error) {
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
 		next := access.Identity{Rules: rules, Roles: q.Roles, Backup: !q.Role && b.grantsBackup(q.Roles)}
 		if e := b.entries[name]; e != nil {
 			next.Tokens, next.Tenant, next.Quota = e.identity.Tokens, e.identity.Tenant, e.identity.Quota
@@ -222,37 +222,37 @@ func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *qu
 			}
 		}
 		if next.External = next.External || q.External; !q.Role && !q.External {
-			answer.Login = access.Credential(q.Name, g.newToken(&next, time.Duration(min(q.ExpiresS, maxLife))*time.Second))
+			answer.Login = access.Credential(q.Name, g.newToken(&next, time.Duration(min(q.ExpiresS, maxTokenLifetimeSeconds))*time.Second))
 		}
 		answer.Pin = b.authority.Pin()
-		if err := cmp.Or(b.checkRoleName(q), b.join(&next, q), b.keepsAdmin(name, &next)); err != nil {
+		if err := cmp.Or(b.checkRoleName(q), b.assignTenant(&next, q), b.checkKeepsAdmin(name, &next)); err != nil {
 			return catalog.Access{}, err
 		}
-		return g.put(name, &next)
+		return g.encodeEntry(name, &next)
 	})
 }
 
 // maxTokenLifetimeSeconds is 100 years.
-const maxLife = 100 * 365 * 24 * 3600
+const maxTokenLifetimeSeconds = 100 * 365 * 24 * 3600
 
 func (g *Guard) revoke(ctx context.Context, q *quirev1.AccessRequest) error {
 	// A user may pass the token itself instead of its ID. Keep it out of errors and the audit log.
 	q.Token = access.Redact(q.Token)
 	name := entryName(q)
-	return g.change(ctx, func(b *book) (catalog.Access, error) {
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
 		e := b.entries[name]
 		if e == nil {
-			return catalog.Access{}, nobody(q.Name)
+			return catalog.Access{}, errNoSuchName(q.Name)
 		}
 		if q.Token == "" {
-			return catalog.Access{Name: name}, b.keepsAdmin(name, nil)
+			return catalog.Access{Name: name}, b.checkKeepsAdmin(name, nil)
 		}
 		next := *e.identity
 		next.Tokens = slices.DeleteFunc(slices.Clone(next.Tokens), func(t access.Token) bool { return t.Hash.ID() == q.Token })
 		if len(next.Tokens) == len(e.identity.Tokens) {
 			return catalog.Access{}, status.New(status.InvalidArgument, "%s has no token %q: see `quire access list`", q.Name, q.Token)
 		}
-		return catalog.Access{Name: name, Value: next.Encode()}, b.keepsAdmin(name, &next)
+		return catalog.Access{Name: name, Value: next.Encode()}, b.checkKeepsAdmin(name, &next)
 	})
 }
 
@@ -264,23 +264,23 @@ func (g *Guard) explain(q *quirev1.AccessRequest, answer *quirev1.AccessResponse
 	if _, err := catalog.ParseName(q.Topic); err != nil {
 		return err
 	}
-	e := g.book.Load().entries[anIdentity+q.Name]
+	e := g.acl.Load().entries[identityPrefix+q.Name]
 	if e == nil {
 		answer.Why = "there is nobody of that name"
 		return nil
 	}
-	answer.Allowed, answer.Why = e.who.Explain(right, q.Topic)
+	answer.Allowed, answer.Why = e.principal.Explain(right, q.Topic)
 	return nil
 }
 
-func (b *book) list() (all []*quirev1.Identity) {
+func (b *aclSnapshot) list() (all []*quirev1.Identity) {
 	for _, key := range slices.Sorted(maps.Keys(b.entries)) {
 		i := b.entries[key].identity
 		kind, name, _ := strings.Cut(key, "/")
-		if kind+"/" == aTenant {
+		if kind+"/" == tenantPrefix {
 			continue
 		}
-		m := &quirev1.Identity{Name: name, Role: kind+"/" == aRole, Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values()}
+		m := &quirev1.Identity{Name: name, Role: kind+"/" == rolePrefix, Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values()}
 		for _, r := range i.Rules {
 			m.Allow = append(m.Allow, r.String())
 		}

@@ -42,7 +42,7 @@ type Catalog interface {
 	SyncCatalog(ctx context.Context) error
 	// RequireFeatureLevel returns an error that names the feature what if the cluster's feature level is below
 	// level.
-	Needs(level int, what string) error
+	RequireFeatureLevel(level int, what string) error
 	// TopicsOf lists a tenant's topics, and StoredBytes returns the total size of the given topics.
 	TopicsOf(tenant string) []*catalog.Topic
 	StoredBytes(ctx context.Context, list []*catalog.Topic) uint64
@@ -56,9 +56,9 @@ type Provider interface {
 
 // Coordinator serves group and queue requests.
 type Coordinator interface {
-	Ask(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
+	Handle(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
 	// Begin is the non-blocking fast path. If it returns nil, the caller must use Handle.
-	Begin(request wire.Message) *wire.Begun
+	Begin(request wire.Message) *wire.PendingResponse
 }
 
 // Guard authenticates clients and tracks their sessions. It must be closed after use.
@@ -68,7 +68,7 @@ type Guard struct {
 	log     *slog.Logger
 	certs   *transport.Certificates
 	// authRequired is true if clients must authenticate.
-	asks bool
+	authRequired bool
 
 	throttle transport.Throttle
 	provider Provider
@@ -76,8 +76,8 @@ type Guard struct {
 	// audit records changes and denials. It may be nil.
 	audit *Audit
 
-	book     atomic.Pointer[book]
-	learning sync.Mutex // serializes updates of acl
+	acl      atomic.Pointer[aclSnapshot]
+	reloadMu sync.Mutex // serializes updates of acl
 
 	mu       sync.Mutex
 	sessions map[*Session]struct{}
@@ -100,7 +100,7 @@ type Config struct {
 	// Certificates is updated with the cluster's certificate authority when that is known.
 	Certificates *transport.Certificates
 	// AuthRequired is true if clients must authenticate.
-	Asks bool
+	AuthRequired bool
 	// Provider verifies external tokens. It may be nil.
 	Provider Provider
 	// Audit records changes and denials. It may be nil.
@@ -110,24 +110,24 @@ type Config struct {
 // New returns a Guard that tracks the catalog's access entries in the background.
 func New(cfg Config) *Guard {
 	g := &Guard{
-		catalog: cfg.Catalog, clock: cfg.Clock, log: cfg.Log, certs: cfg.Certificates, asks: cfg.Asks, audit: cfg.Audit, provider: cfg.Provider, sessions: map[*Session]struct{}{},
+		catalog: cfg.Catalog, clock: cfg.Clock, log: cfg.Log, certs: cfg.Certificates, authRequired: cfg.AuthRequired, audit: cfg.Audit, provider: cfg.Provider, sessions: map[*Session]struct{}{},
 		used: make(chan *Session, 100), hits: newHits(), loginLog: newLoginLog(cfg.Log),
 	}
-	g.book.Store(&book{})
-	changed := g.learn()
+	g.acl.Store(&aclSnapshot{})
+	changed := g.reload()
 	ctx, stop := context.WithCancel(context.Background())
 	g.running, g.stop = ctx, stop
 	g.tasks.Go(func() {
 		for {
 			select {
 			case <-changed:
-				changed = g.learn()
+				changed = g.reload()
 			case <-ctx.Done():
 				return
 			}
 		}
 	})
-	g.tasks.Go(func() { g.noteUses(ctx) })
+	g.tasks.Go(func() { g.recordTokenUses(ctx) })
 	return g
 }
 
@@ -143,24 +143,24 @@ func (g *Guard) Close() {
 
 // reload rebuilds the snapshot from the catalog, and ends the sessions whose credentials, permissions or quotas
 // have changed. It returns a channel that is closed on the next change.
-func (g *Guard) learn() <-chan struct{} {
-	g.learning.Lock()
-	defer g.learning.Unlock()
+func (g *Guard) reload() <-chan struct{} {
+	g.reloadMu.Lock()
+	defer g.reloadMu.Unlock()
 	entries, token, changed := g.catalog.AccessEntries()
-	old := g.book.Load()
+	old := g.acl.Load()
 	if token == old.token && !token.IsZero() {
 		return changed
 	}
-	next := read(old, entries, token, g.log)
+	next := buildSnapshot(old, entries, token, g.log)
 	g.openAccounts(next, old)
-	g.book.Store(next)
+	g.acl.Store(next)
 	if next.authority != nil && (old.authority == nil || next.authority.Pin() != old.authority.Pin()) {
-		g.certs.Use(next.authority)
+		g.certs.SetAuthority(next.authority)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for s := range g.sessions {
-		if who, _, err := next.find(s.name, s.token, g.clock()); err != nil || !s.Broker.same(restrict(who, s.Scope), next) {
+		if who, _, err := next.authenticate(s.name, s.token, g.clock()); err != nil || !s.Broker.sameAccess(restrict(who, s.Scope), next) {
 			s.end()
 		}
 	}
@@ -190,19 +190,19 @@ type Session struct {
 
 // Login authenticates a client and returns its session, which the caller must close. A failure is audited, and
 // delayed if the host has failed repeatedly.
-func (g *Guard) Login(claim transport.Claim, b *node.Broker, c Coordinator) (*Session, error) {
+func (g *Guard) Login(claim transport.Credentials, b *node.Broker, c Coordinator) (*Session, error) {
 	s := &Session{guard: g}
 	err := g.login(s, claim, b, c)
 	if err != nil {
 		if g.provider != nil && provider.IsToken(claim.Login) {
 			g.loginLog.failed(g.clock(), claim.From, s.name, err)
 		}
-		if !g.throttle.Slowed(claim.From, g.clock()) || g.audit.samplesFlood() {
+		if !g.throttle.IsThrottled(claim.From, g.clock()) || g.audit.sampleThrottled() {
 			name, _, _ := access.ParseCredential(claim.Login)
-			g.audit.note(Event{Who: cmp.Or(name, s.name), From: claim.From, Action: "log in"}, err)
+			g.audit.logEvent(Event{Who: cmp.Or(name, s.name), From: claim.From, Action: "log in"}, err)
 		}
 		if status.CodeOf(err) != status.Quota {
-			tasks.Pause(g.running, g.throttle.Refused(claim.From, g.clock()))
+			tasks.Pause(g.running, g.throttle.RecordFailure(claim.From, g.clock()))
 		}
 		return nil, err
 	}
@@ -211,7 +211,7 @@ func (g *Guard) Login(claim transport.Claim, b *node.Broker, c Coordinator) (*Se
 
 // login checks the credentials in claim and opens s. After a failure, s.name is set if the credentials yielded
 // a name.
-func (g *Guard) login(s *Session, claim transport.Claim, b *node.Broker, c Coordinator) error {
+func (g *Guard) login(s *Session, claim transport.Credentials, b *node.Broker, c Coordinator) error {
 	var ends time.Time // expiry of a read token or a provider's token
 	switch {
 	case claim.ReadToken != "":
@@ -226,7 +226,7 @@ func (g *Guard) login(s *Session, claim transport.Claim, b *node.Broker, c Coord
 		}
 		s.name, ends = name, until
 	case claim.Login == "" && len(claim.Names) > 0:
-		s.name = g.book.Load().known(claim.Names)
+		s.name = g.acl.Load().firstExternal(claim.Names)
 	default:
 		name, token, err := access.ParseCredential(claim.Login)
 		if err != nil {
@@ -238,13 +238,13 @@ func (g *Guard) login(s *Session, claim transport.Claim, b *node.Broker, c Coord
 	// Load the snapshot under the lock, so that a concurrent reload either is seen here or finds this session.
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	now, book := g.clock(), g.book.Load()
-	who, expires, err := book.find(s.name, s.token, now)
+	now, acl := g.clock(), g.acl.Load()
+	who, expires, err := acl.authenticate(s.name, s.token, now)
 	if err != nil {
 		return err
 	}
 	who = restrict(who, s.Scope)
-	meter := book.meter(who)
+	meter := acl.meter(who)
 	if err := meter.Connect(); err != nil {
 		return err
 	}
@@ -255,7 +255,7 @@ func (g *Guard) login(s *Session, claim transport.Claim, b *node.Broker, c Coord
 		s.Over, s.end = context.WithTimeout(context.Background(), s.expires.Sub(now))
 	}
 	g.sessions[s] = struct{}{}
-	if s.token != nil && book.isNew(s.name, *s.token, now) {
+	if s.token != nil && acl.shouldRecordUse(s.name, *s.token, now) {
 		select {
 		case g.used <- s:
 		default: // queue is full; the next login tries again
@@ -276,71 +276,71 @@ func (s *Session) Close() {
 }
 
 // aclSnapshot is an immutable snapshot of all identities, roles and tenants, and the certificate authority.
-type book struct {
+type aclSnapshot struct {
 	token     ident.Incarnation
 	entries   map[string]*entry
 	authority *transport.Authority
 	// unreadable holds the errors of entries that could not be decoded, perhaps because a later version wrote
 	// them. Such entries are never overwritten.
-	unread map[string]error
+	unreadable map[string]error
 }
 
 // entry is a decoded access entry of the catalog.
 type entry struct {
-	from     *catalog.Access
-	identity *access.Identity
-	who      *access.Who
+	source    *catalog.Access
+	identity  *access.Identity
+	principal *access.Principal
 	// account is nil if the entry has no quota.
 	account *quota.Account
 }
 
 // Names and name prefixes of catalog entries.
 const (
-	theAuthority = "authority"
-	anIdentity   = access.IdentityEntry
-	aRole        = access.RoleEntry
-	aTenant      = access.TenantEntry
+	authorityEntry = "authority"
+	identityPrefix = access.IdentityEntry
+	rolePrefix     = access.RoleEntry
+	tenantPrefix   = access.TenantEntry
 )
 
 // buildSnapshot decodes the catalog's entries, reusing the decoded identities of old for those that have not
 // changed.
-func read(old *book, entries []*catalog.Access, token ident.Incarnation, log *slog.Logger) *book {
-	b := &book{token: token, entries: make(map[string]*entry, len(entries)), unread: map[string]error{}}
+func buildSnapshot(old *aclSnapshot, entries []*catalog.Access, token ident.Incarnation, log *slog.Logger) *aclSnapshot {
+	b := &aclSnapshot{token: token, entries: make(map[string]*entry, len(entries)), unreadable: map[string]error{}}
 	for _, a := range entries {
 		if a.Name == access.BackupKeyEntry {
 			continue // only exports use it
 		}
-		if a.Name == theAuthority {
+		if a.Name == authorityEntry {
 			authority, err := transport.DecodeAuthority(a.Value)
 			if err != nil {
 				log.Error("the authority of the cluster cannot be read", "err", err)
-				b.unread[a.Name] = err
+				b.unreadable[a.Name] = err
 			}
 			b.authority = authority
 			continue
 		}
-		if known := old.entries[a.Name]; known != nil && known.from == a {
-			b.entries[a.Name] = &entry{from: a, identity: known.identity}
+		if known := old.entries[a.Name]; known != nil && known.source == a {
+			b.entries[a.Name] = &entry{source: a, identity: known.identity}
 			continue
 		}
 		identity, err := access.Decode(a.Value)
 		if err != nil {
 			log.Error("what a name may do cannot be read, so it may do nothing", "name", a.Name, "err", err)
-			b.unread[a.Name] = err
+			b.unreadable[a.Name] = err
 			continue
 		}
-		b.entries[a.Name] = &entry{from: a, identity: identity}
+		b.entries[a.Name] = &entry{source: a, identity: identity}
 	}
 	for name, e := range b.entries {
-		if name, ok := strings.CutPrefix(name, anIdentity); ok {
-			e.who = e.identity.Who(name, b.role)
+		if name, ok := strings.CutPrefix(name, identityPrefix); ok {
+			e.principal = e.identity.Principal(name, b.role)
 		}
 	}
 	return b
 }
 
-func (b *book) role(name string) *access.Identity {
-	if e := b.entries[aRole+name]; e != nil {
+func (b *aclSnapshot) role(name string) *access.Identity {
+	if e := b.entries[rolePrefix+name]; e != nil {
 		return e.identity
 	}
 	return nil
@@ -348,9 +348,9 @@ func (b *book) role(name string) *access.Identity {
 
 // firstExternal returns the first of names that is an externally authenticated identity, or "" if there is
 // none.
-func (b *book) known(names []string) string {
+func (b *aclSnapshot) firstExternal(names []string) string {
 	i := slices.IndexFunc(names, func(name string) bool {
-		e := b.entries[anIdentity+name]
+		e := b.entries[identityPrefix+name]
 		return e != nil && e.identity.External
 	})
 	if i < 0 {
@@ -361,14 +361,14 @@ func (b *book) known(names []string) string {
 
 // authenticate checks token against the named identity and returns the principal and the token's expiry. A nil
 // token means that the name was authenticated externally, which the identity must allow.
-func (b *book) find(name string, token *access.Hash, now time.Time) (*access.Who, time.Time, error) {
-	e := b.entries[anIdentity+name]
-	if e == nil || !b.hasTenant(e.who.Tenant) {
+func (b *aclSnapshot) authenticate(name string, token *access.Hash, now time.Time) (*access.Principal, time.Time, error) {
+	e := b.entries[identityPrefix+name]
+	if e == nil || !b.hasTenant(e.principal.Tenant) {
 		return nil, time.Time{}, access.ErrLogin
 	}
 	if token == nil {
 		if e.identity.External {
-			return e.who, time.Time{}, nil
+			return e.principal, time.Time{}, nil
 		}
 		return nil, time.Time{}, access.ErrLogin
 	}
@@ -376,5 +376,5 @@ func (b *book) find(name string, token *access.Hash, now time.Time) (*access.Who
 	if !ok {
 		return nil, time.Time{}, access.ErrLogin
 	}
-	return e.who, t.Expires, nil
+	return e.principal, t.Expires, nil
 }

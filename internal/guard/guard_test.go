@@ -49,7 +49,7 @@ func (s *shared) PutAccess(_ context.Context, entry catalog.Access, before ident
 	return nil
 }
 
-func (s *shared) Needs(_ int, what string) error {
+func (s *shared) RequireFeatureLevel(_ int, what string) error {
 	if s.old {
 		return status.New(status.NotSupported, "%s", what)
 	}
@@ -63,7 +63,7 @@ func (*shared) StoredBytes(context.Context, []*catalog.Topic) uint64 { return 0 
 func open(t *testing.T, s *shared) *Guard {
 	t.Helper()
 	g := New(Config{
-		Catalog: s, Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: transport.NewCertificates(time.Now), Asks: true,
+		Catalog: s, Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: transport.NewCertificates(time.Now), AuthRequired: true,
 	})
 	t.Cleanup(g.Close)
 	return g
@@ -71,7 +71,7 @@ func open(t *testing.T, s *shared) *Guard {
 
 func ask(t *testing.T, g *Guard, q *quirev1.AccessRequest) *quirev1.AccessResponse {
 	t.Helper()
-	m, err := g.Ask(t.Context(), nil, q)
+	m, err := g.HandleAccess(t.Context(), nil, q)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func created(t *testing.T, g *Guard, name string, life time.Duration, allow ...s
 
 func login(t *testing.T, g *Guard, login string) *Session {
 	t.Helper()
-	s, err := g.Login(transport.Claim{Login: login}, nil, nil)
+	s, err := g.Login(transport.Credentials{Login: login}, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func login(t *testing.T, g *Guard, login string) *Session {
 	return s
 }
 
-func TestASessionEndsWithItsRights(t *testing.T) {
+func TestSessionEndsWhenPermissionsChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		catalog := newShared()
 		here, there := open(t, catalog), open(t, catalog)
@@ -115,14 +115,14 @@ func TestASessionEndsWithItsRights(t *testing.T) {
 		if !over(a) || over(b) {
 			t.Errorf("one of two tokens was revoked: %v, %v", over(a), over(b))
 		}
-		if _, err := there.Login(transport.Claim{Login: first}, nil, nil); status.CodeOf(err) != status.LoginNeeded {
+		if _, err := there.Login(transport.Credentials{Login: first}, nil, nil); status.CodeOf(err) != status.LoginNeeded {
 			t.Errorf("a revoked token: %v", err)
 		}
 		created(t, here, "shop", 0, "read:orders", "write:orders")
 		if !over(b) {
 			t.Error("a session goes on with the rights of before")
 		}
-		if b = login(t, there, second); !b.Broker.Who().May(access.Write, "orders") {
+		if b = login(t, there, second); !b.Broker.Principal().Allows(access.Write, "orders") {
 			t.Error("who logs in again does not have the new rights")
 		}
 		if over(brief) {
@@ -139,7 +139,7 @@ func TestASessionEndsWithItsRights(t *testing.T) {
 	})
 }
 
-func TestThereIsAlwaysAnAdministrator(t *testing.T) {
+func TestClusterAlwaysHasAdministrator(t *testing.T) {
 	catalog := newShared()
 	nodes := []*Guard{open(t, catalog), open(t, catalog), open(t, catalog)}
 	// All nodes of a new cluster start at the same time, and exactly one creates the administrator.
@@ -148,7 +148,7 @@ func TestThereIsAlwaysAnAdministrator(t *testing.T) {
 	wins := make(chan string, len(nodes))
 	for i, g := range nodes {
 		made.Go(func() {
-			won, err := g.Found(t.Context(), func(login, _ string) error { kept.Store(i, login); return nil })
+			won, err := g.Bootstrap(t.Context(), func(login, _ string) error { kept.Store(i, login); return nil })
 			if err != nil {
 				t.Error(err)
 			}
@@ -161,18 +161,18 @@ func TestThereIsAlwaysAnAdministrator(t *testing.T) {
 	if len(wins) != 1 {
 		t.Fatalf("%d administrators were made", len(wins))
 	}
-	if s := login(t, nodes[2], <-wins); !s.Broker.Who().Admin {
+	if s := login(t, nodes[2], <-wins); !s.Broker.Principal().Admin {
 		t.Error("the first one is no administrator")
 	}
 	revoke := func(g *Guard, name string) error {
-		_, err := g.Ask(t.Context(), nil, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_REVOKE, Name: name})
+		_, err := g.HandleAccess(t.Context(), nil, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_REVOKE, Name: name})
 		return err
 	}
 	if err := revoke(nodes[0], "admin"); status.CodeOf(err) != status.ConditionFailed {
 		t.Errorf("the last administrator is revoked: %v", err)
 	}
 	grant := func(name string, life uint64, roles ...string) error {
-		_, err := nodes[0].Ask(t.Context(), nil, &quirev1.AccessRequest{
+		_, err := nodes[0].HandleAccess(t.Context(), nil, &quirev1.AccessRequest{
 			Action: quirev1.AccessRequest_ACTION_CREATE, Name: name, Roles: roles, ExpiresS: life,
 		})
 		return err
@@ -198,7 +198,7 @@ func TestThereIsAlwaysAnAdministrator(t *testing.T) {
 	}
 }
 
-func TestWhatIsStoredOfATokenLogsNobodyIn(t *testing.T) {
+func TestTokenHashCannotLogIn(t *testing.T) {
 	catalog := newShared()
 	g := open(t, catalog)
 	_, token, _ := strings.Cut(created(t, g, "shop", 0, "read:orders"), ".")
@@ -223,18 +223,18 @@ func (company) Verify(_ context.Context, token string) (string, time.Time, error
 }
 
 // A client authenticated by a provider or a certificate needs an identity that is marked as external.
-func TestOthersVouchForThoseWhoAreSaidToBeExternal(t *testing.T) {
+func TestExternalLoginRequiresExternalIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := New(Config{
 			Catalog: newShared(), Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: transport.NewCertificates(time.Now),
-			Asks: true, Provider: company{},
+			AuthRequired: true, Provider: company{},
 		})
 		defer g.Close()
 		ask(t, g, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE, Name: "ann", External: true, Allow: []string{"read:orders"}})
 		created(t, g, "shop", 0, "read:orders")
-		for _, claim := range []transport.Claim{{Login: "ey.ann.x"}, {Names: []string{"unknown", "ann"}}} {
+		for _, claim := range []transport.Credentials{{Login: "ey.ann.x"}, {Names: []string{"unknown", "ann"}}} {
 			s, err := g.Login(claim, nil, nil)
-			if err != nil || s.Broker.Who().Name != "ann" {
+			if err != nil || s.Broker.Principal().Name != "ann" {
 				t.Fatalf("%+v: %v", claim, err)
 			}
 			time.Sleep(time.Minute)
@@ -244,7 +244,7 @@ func TestOthersVouchForThoseWhoAreSaidToBeExternal(t *testing.T) {
 			}
 			s.Close()
 		}
-		for _, claim := range []transport.Claim{{Login: "ey.shop.x"}, {Names: []string{"shop"}}, {Login: "ey..x"}, {Login: "ey.admin.x"}, {}} {
+		for _, claim := range []transport.Credentials{{Login: "ey.shop.x"}, {Names: []string{"shop"}}, {Login: "ey..x"}, {Login: "ey.admin.x"}, {}} {
 			if _, err := g.Login(claim, nil, nil); status.CodeOf(err) != status.LoginNeeded {
 				t.Errorf("%+v: %v", claim, err)
 			}
@@ -252,7 +252,7 @@ func TestOthersVouchForThoseWhoAreSaidToBeExternal(t *testing.T) {
 	})
 }
 
-func TestTheLastUseOfATokenIsNoted(t *testing.T) {
+func TestTokenLastUseIsRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		here, there := func() (*Guard, *Guard) { s := newShared(); return open(t, s), open(t, s) }()
 		created(t, here, "shop", 0, "read:orders")
@@ -272,20 +272,20 @@ func TestTheLastUseOfATokenIsNoted(t *testing.T) {
 }
 
 // An entry that a later version wrote and this one cannot decode is neither overwritten nor treated as absent.
-func TestWhatCannotBeReadStays(t *testing.T) {
+func TestUnreadableEntryIsPreserved(t *testing.T) {
 	for name, ask := range map[string]*quirev1.AccessRequest{
-		theAuthority:       {Action: quirev1.AccessRequest_ACTION_CREATE, Name: "x", Allow: []string{"read:orders"}},
-		anIdentity + "ann": {Action: quirev1.AccessRequest_ACTION_CREATE, Name: "ann", Allow: []string{"read:orders"}},
+		authorityEntry:         {Action: quirev1.AccessRequest_ACTION_CREATE, Name: "x", Allow: []string{"read:orders"}},
+		identityPrefix + "ann": {Action: quirev1.AccessRequest_ACTION_CREATE, Name: "ann", Allow: []string{"read:orders"}},
 	} {
 		s := newShared()
 		if err := s.PutAccess(t.Context(), catalog.Access{Name: name, Value: []byte(`{"v":99}`)}, ident.Incarnation{}); err != nil {
 			t.Fatal(err)
 		}
 		g := open(t, s)
-		if _, err := g.Ask(t.Context(), nil, ask); status.CodeOf(err) != status.DataNewer {
+		if _, err := g.HandleAccess(t.Context(), nil, ask); status.CodeOf(err) != status.DataNewer {
 			t.Errorf("%s is replaced: %v", name, err)
 		}
-		if made, _ := g.Found(t.Context(), func(string, string) error { return nil }); made {
+		if made, _ := g.Bootstrap(t.Context(), func(string, string) error { return nil }); made {
 			t.Errorf("an administrator is made beside %s", name)
 		}
 	}
@@ -298,7 +298,7 @@ func TestOnlyReadersSeeKeys(t *testing.T) {
 		s := login(t, g, created(t, g, right, 0, right+":orders"))
 		d := topics.TopicDescription{Ranges: []topics.RangeDescription{{Load: topics.Load{Rate: 7, HotKey: []byte("bob")}}}}
 		d.Name = "orders"
-		s.Broker.withoutKeys(&d)
+		s.Broker.redactHotKeys(&d)
 		if got := d.Ranges[0].HotKey != nil; got != sees || d.Ranges[0].Rate != 7 {
 			t.Errorf("who may %s sees %+v", right, d.Ranges[0].Load)
 		}

@@ -16,7 +16,7 @@ import (
 // identity can no longer read.
 
 // readTokenKey returns the key that signs read tokens.
-func (b *book) readTokenKey() ([]byte, error) {
+func (b *aclSnapshot) readTokenKey() ([]byte, error) {
 	if b.authority == nil {
 		return nil, status.New(status.Unavailable, "this node does not know the cluster's certificate authority yet")
 	}
@@ -26,11 +26,11 @@ func (b *book) readTokenKey() ([]byte, error) {
 // NewReadToken returns a token that grants read access to scope for ttl, or until the session's own credentials
 // expire.
 func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token string, expires time.Time, err error) {
-	g, who := s.guard, s.Broker.who
+	g, who := s.guard, s.Broker.principal
 	if s.Scope != nil {
 		return "", expires, status.New(status.NotPermitted, "a read token cannot create another one")
 	}
-	if err := g.catalog.Needs(4, "a read token"); err != nil {
+	if err := g.catalog.RequireFeatureLevel(4, "a read token"); err != nil {
 		return "", expires, err
 	}
 	reader := restrict(who, &scope)
@@ -38,10 +38,10 @@ func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token 
 		if _, err := catalog.ParseName(topic); err != nil {
 			return "", expires, err
 		}
-		if err := s.Broker.May(access.Read, topic); err != nil {
+		if err := s.Broker.Authorize(access.Read, topic); err != nil {
 			return "", expires, err
 		}
-		if !reader.May(access.Read, topic) {
+		if !reader.Allows(access.Read, topic) {
 			return "", expires, status.New(status.InvalidArgument, "a read token is limited to tenant %s, and topic %q is in another one", who.Tenant, topic)
 		}
 	}
@@ -50,7 +50,7 @@ func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token 
 	if s.token != nil {
 		claims.Parent = s.token.ID()
 	}
-	key, err := g.book.Load().readTokenKey()
+	key, err := g.acl.Load().readTokenKey()
 	if err != nil {
 		return "", expires, err
 	}
@@ -60,7 +60,7 @@ func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token 
 
 // useReadToken fills in the session's identity, parent token and scope, and returns the token's expiry.
 func (s *Session) useReadToken(token string) (time.Time, error) {
-	b := s.guard.book.Load()
+	b := s.guard.acl.Load()
 	key, err := b.readTokenKey()
 	if err != nil {
 		return time.Time{}, err
@@ -72,7 +72,7 @@ func (s *Session) useReadToken(token string) (time.Time, error) {
 	s.name, s.Scope = claims.Identity, &claims.Scope
 	if claims.Parent != "" {
 		var tokens []access.Token
-		if e := b.entries[anIdentity+s.name]; e != nil {
+		if e := b.entries[identityPrefix+s.name]; e != nil {
 			tokens = e.identity.Tokens
 		}
 		i := slices.IndexFunc(tokens, func(t access.Token) bool { return t.Hash.ID() == claims.Parent })
@@ -85,17 +85,17 @@ func (s *Session) useReadToken(token string) (time.Time, error) {
 }
 
 // restrict returns who with only the permission to read the scope. A nil scope restricts nothing.
-func restrict(who *access.Who, scope *readtoken.Scope) *access.Who {
+func restrict(who *access.Principal, scope *readtoken.Scope) *access.Principal {
 	if scope == nil {
 		return who
 	}
 	reader := access.Identity{Tenant: who.Tenant}
 	for _, topic := range topicsOf(scope) {
-		if who.May(access.Read, topic) {
+		if who.Allows(access.Read, topic) {
 			reader.Rules = append(reader.Rules, access.Rule{Rights: access.Read, Topic: topic})
 		}
 	}
-	return reader.Who(who.Name, nil)
+	return reader.Principal(who.Name, nil)
 }
 
 // topicsOf returns the topics that reading a scope touches. The HTTP server limits a token to its streams within

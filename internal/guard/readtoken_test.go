@@ -21,7 +21,7 @@ func twoNodes(t *testing.T) (catalog *shared, here, there *Guard) {
 	t.Helper()
 	catalog = newShared()
 	here, there = open(t, catalog), open(t, catalog)
-	if _, err := here.Found(t.Context(), nil); err != nil {
+	if _, err := here.Bootstrap(t.Context(), nil); err != nil {
 		t.Fatal(err)
 	}
 	synctest.Wait()
@@ -41,7 +41,7 @@ func newReadToken(t *testing.T, s *Session, topics ...string) string {
 func reader(t *testing.T, g *Guard, token string) *Session {
 	t.Helper()
 	synctest.Wait()
-	s, err := g.Login(transport.Claim{ReadToken: token}, nil, nil)
+	s, err := g.Login(transport.Credentials{ReadToken: token}, nil, nil)
 	if status.CodeOf(err) == status.LoginNeeded {
 		return nil
 	}
@@ -58,12 +58,12 @@ func TestReadTokenOnlyReadsItsTopics(t *testing.T) {
 		admin := login(t, here, ask(t, here, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE, Name: "root", Roles: []string{"admin"}}).Login)
 		token := newReadToken(t, admin, "orders")
 		page := reader(t, there, token)
-		who := page.Broker.Who()
-		if !who.May(access.Read, "orders") || who.Admin || who.Knows("other") ||
-			who.May(access.Write, "orders") || who.May(access.Share, "orders") || who.May(access.Manage, "orders") {
+		who := page.Broker.Principal()
+		if !who.Allows(access.Read, "orders") || who.Admin || who.CanSee("other") ||
+			who.Allows(access.Write, "orders") || who.Allows(access.Share, "orders") || who.Allows(access.Manage, "orders") {
 			t.Errorf("permissions: %+v", who)
 		}
-		if _, err := there.Login(transport.Claim{Login: token}, nil, nil); err == nil {
+		if _, err := there.Login(transport.Credentials{Login: token}, nil, nil); err == nil {
 			t.Error("a read token works as an ordinary login")
 		}
 		if _, _, other := twoNodes(t); reader(t, other, token) != nil {
@@ -113,7 +113,7 @@ func TestReadTokenEndsWithItsParent(t *testing.T) {
 		}
 		created(t, here, "shop", 0, "read:news")
 		narrowed := reader(t, there, b)
-		if who := narrowed.Broker.Who(); pageB.Over.Err() == nil || who.May(access.Read, "orders") || !who.May(access.Read, "news") {
+		if who := narrowed.Broker.Principal(); pageB.Over.Err() == nil || who.Allows(access.Read, "orders") || !who.Allows(access.Read, "news") {
 			t.Errorf("after its identity lost a permission: %+v", who)
 		}
 		time.Sleep(readtoken.DefaultTTL - time.Minute)
@@ -155,7 +155,7 @@ func TestFailedOIDCLoginsAreLoggedAtLimitedRate(t *testing.T) {
 		g := open(t, newShared())
 		g.provider, g.loginLog = fakeProvider{}, newLoginLog(slog.New(slog.NewTextHandler(&log, nil)))
 		fail := func(token string) {
-			if _, err := g.Login(transport.Claim{Login: token, From: "127.0.0.1:1"}, nil, nil); err == nil {
+			if _, err := g.Login(transport.Credentials{Login: token, From: "127.0.0.1:1"}, nil, nil); err == nil {
 				t.Fatalf("%s logs in", token)
 			}
 		}

@@ -14,26 +14,26 @@ import (
 // tenantLevel is the feature level from which all nodes support tenants, quotas and the audit topic.
 const tenantLevel = 3
 
-func (b *book) hasTenant(name string) bool {
-	return name == access.DefaultTenant || b.entries[aTenant+name] != nil
+func (b *aclSnapshot) hasTenant(name string) bool {
+	return name == access.DefaultTenant || b.entries[tenantPrefix+name] != nil
 }
 
-func noTenant(name string) error {
+func errNoTenant(name string) error {
 	return status.New(status.TenantNotFound, "there is no tenant %q", name)
 }
 
 // encodeEntry validates an identity, role or tenant and encodes it as a catalog entry. It fails if some nodes
 // are too old to read the entry.
-func (g *Guard) put(name string, i *access.Identity) (catalog.Access, error) {
+func (g *Guard) encodeEntry(name string, i *access.Identity) (catalog.Access, error) {
 	err := i.Check()
-	if err == nil && strings.HasPrefix(name, anIdentity) {
+	if err == nil && strings.HasPrefix(name, identityPrefix) {
 		err = i.CheckScope()
 	}
 	if err == nil && i.Backup {
-		err = g.catalog.Needs(backupLevel, "the role backup")
+		err = g.catalog.RequireFeatureLevel(backupLevel, "the role backup")
 	}
-	if err == nil && (i.Version() > 1 || strings.HasPrefix(name, aTenant)) {
-		err = g.catalog.Needs(tenantLevel, "a tenant, a namespace or a quota")
+	if err == nil && (i.Version() > 1 || strings.HasPrefix(name, tenantPrefix)) {
+		err = g.catalog.RequireFeatureLevel(tenantLevel, "a tenant, a namespace or a quota")
 	}
 	value := i.Encode()
 	if err == nil && len(value) > catalog.MaxAccessValue {
@@ -43,7 +43,7 @@ func (g *Guard) put(name string, i *access.Identity) (catalog.Access, error) {
 }
 
 // withQuota returns the named entry with changes applied to its quota.
-func (g *Guard) withQuota(b *book, name string, changes map[string]uint64) (_ catalog.Access, err error) {
+func (g *Guard) withQuota(b *aclSnapshot, name string, changes map[string]uint64) (_ catalog.Access, err error) {
 	var next access.Identity
 	if e := b.entries[name]; e != nil {
 		next = *e.identity
@@ -51,15 +51,15 @@ func (g *Guard) withQuota(b *book, name string, changes map[string]uint64) (_ ca
 	if next.Quota, err = next.Quota.With(changes); err != nil {
 		return catalog.Access{}, err
 	}
-	return g.put(name, &next)
+	return g.encodeEntry(name, &next)
 }
 
 func (g *Guard) setQuota(ctx context.Context, q *quirev1.AccessRequest) error {
-	return g.change(ctx, func(b *book) (catalog.Access, error) {
-		if b.entries[anIdentity+q.Name] == nil {
-			return catalog.Access{}, nobody(q.Name)
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+		if b.entries[identityPrefix+q.Name] == nil {
+			return catalog.Access{}, errNoSuchName(q.Name)
 		}
-		return g.withQuota(b, anIdentity+q.Name, q.Quota)
+		return g.withQuota(b, identityPrefix+q.Name, q.Quota)
 	})
 }
 
@@ -67,20 +67,20 @@ func (g *Guard) createTenant(ctx context.Context, q *quirev1.AccessRequest) erro
 	if err := access.CheckTenant(q.Name); err != nil {
 		return err
 	}
-	return g.change(ctx, func(b *book) (catalog.Access, error) {
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
 		if b.hasTenant(q.Name) {
 			return catalog.Access{}, status.New(status.ConditionFailed, "the tenant %s exists: change it with `quire tenant set`", q.Name)
 		}
-		return g.withQuota(b, aTenant+q.Name, q.Quota)
+		return g.withQuota(b, tenantPrefix+q.Name, q.Quota)
 	})
 }
 
 func (g *Guard) setTenantQuota(ctx context.Context, q *quirev1.AccessRequest) error {
-	return g.change(ctx, func(b *book) (catalog.Access, error) {
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
 		if !b.hasTenant(q.Name) {
-			return catalog.Access{}, noTenant(q.Name)
+			return catalog.Access{}, errNoTenant(q.Name)
 		}
-		return g.withQuota(b, aTenant+q.Name, q.Quota)
+		return g.withQuota(b, tenantPrefix+q.Name, q.Quota)
 	})
 }
 
@@ -90,34 +90,34 @@ func (g *Guard) deleteTenant(ctx context.Context, name string) error {
 	if name == access.DefaultTenant {
 		return status.New(status.InvalidArgument, "the tenant default cannot be deleted")
 	}
-	return g.change(ctx, func(b *book) (catalog.Access, error) {
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
 		if !b.hasTenant(name) {
-			return catalog.Access{}, noTenant(name)
+			return catalog.Access{}, errNoTenant(name)
 		}
 		for _, e := range b.entries {
-			if e.who != nil && e.who.Tenant == name {
-				return catalog.Access{}, status.New(status.ConditionFailed, "the tenant %s has identities, such as %s: revoke them first", name, e.who.Name)
+			if e.principal != nil && e.principal.Tenant == name {
+				return catalog.Access{}, status.New(status.ConditionFailed, "the tenant %s has identities, such as %s: revoke them first", name, e.principal.Name)
 			}
 		}
 		if left := g.catalog.TopicsOf(name); len(left) > 0 {
 			return catalog.Access{}, status.New(status.ConditionFailed, "the tenant %s has topics, such as %s: delete them first", name, left[0].Name)
 		}
-		return catalog.Access{Name: aTenant + name}, nil
+		return catalog.Access{Name: tenantPrefix + name}, nil
 	})
 }
 
 // listTenants returns all tenants to an administrator. Other clients get their own tenant, with the usage of
 // only the topics visible to them.
-func (g *Guard) listTenants(ctx context.Context, who *access.Who) (list []*quirev1.Tenant) {
-	b, all := g.book.Load(), who == nil || who.Admin
+func (g *Guard) listTenants(ctx context.Context, who *access.Principal) (list []*quirev1.Tenant) {
+	b, all := g.acl.Load(), who == nil || who.Admin
 	names := b.tenants()
 	if !all {
 		names = []string{who.Tenant}
 	}
 	for _, name := range names {
-		topics := slices.DeleteFunc(g.catalog.TopicsOf(name), func(t *catalog.Topic) bool { return !all && !who.Knows(t.Name.Short()) })
+		topics := slices.DeleteFunc(g.catalog.TopicsOf(name), func(t *catalog.Topic) bool { return !all && !who.CanSee(t.Name.Short()) })
 		m := &quirev1.Tenant{Name: name, Topics: uint64(len(topics)), StoredBytes: g.catalog.StoredBytes(ctx, topics)}
-		if e := b.entries[aTenant+name]; e != nil {
+		if e := b.entries[tenantPrefix+name]; e != nil {
 			m.Quota = e.identity.Quota.Values()
 		}
 		list = append(list, m)
@@ -125,10 +125,10 @@ func (g *Guard) listTenants(ctx context.Context, who *access.Who) (list []*quire
 	return list
 }
 
-func (b *book) tenants() []string {
+func (b *aclSnapshot) tenants() []string {
 	names := []string{access.DefaultTenant}
 	for key := range b.entries {
-		if name, is := strings.CutPrefix(key, aTenant); is {
+		if name, is := strings.CutPrefix(key, tenantPrefix); is {
 			names = append(names, name)
 		}
 	}
@@ -138,15 +138,15 @@ func (b *book) tenants() []string {
 
 // assignTenant sets the tenant of a new identity. An existing identity cannot be moved, because its tokens
 // would then grant access to another tenant.
-func (b *book) join(next *access.Identity, q *quirev1.AccessRequest) error {
+func (b *aclSnapshot) assignTenant(next *access.Identity, q *quirev1.AccessRequest) error {
 	switch e := b.entries[entryName(q)]; {
 	case q.Role && (q.Tenant != "" || len(q.Quota) > 0):
 		return status.New(status.InvalidArgument, "a role has no tenant and no quota: its rules count in the tenant of whoever has it")
 	case q.Tenant == "":
 	case !b.hasTenant(q.Tenant):
-		return noTenant(q.Tenant)
-	case e != nil && e.who.Tenant != q.Tenant:
-		return status.New(status.ConditionFailed, "%s belongs to the tenant %s: choose another name, such as %s/%[1]s", q.Name, e.who.Tenant, q.Tenant)
+		return errNoTenant(q.Tenant)
+	case e != nil && e.principal.Tenant != q.Tenant:
+		return status.New(status.ConditionFailed, "%s belongs to the tenant %s: choose another name, such as %s/%[1]s", q.Name, e.principal.Tenant, q.Tenant)
 	case q.Tenant != access.DefaultTenant:
 		next.Tenant = q.Tenant
 	}

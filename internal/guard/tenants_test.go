@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestTenantsAndQuotasWaitForTheUpgrade(t *testing.T) {
+func TestTenantsAndQuotasRequireUpgrade(t *testing.T) {
 	s := newShared()
 	s.old = true
 	g := open(t, s)
@@ -19,13 +19,13 @@ func TestTenantsAndQuotasWaitForTheUpgrade(t *testing.T) {
 		{Action: quirev1.AccessRequest_ACTION_SET_QUOTA, Name: "shop", Quota: map[string]uint64{"topics": 1}},
 		{Action: quirev1.AccessRequest_ACTION_CREATE, Name: "shop", Allow: []string{"read:default/eu/*"}},
 	} {
-		if _, err := g.Ask(t.Context(), nil, q); status.CodeOf(err) != status.NotSupported {
+		if _, err := g.HandleAccess(t.Context(), nil, q); status.CodeOf(err) != status.NotSupported {
 			t.Errorf("%v: %v", q, err)
 		}
 	}
 }
 
-func TestTheIdentitiesOfATenantShareItsConnections(t *testing.T) {
+func TestIdentitiesShareTenantConnectionQuota(t *testing.T) {
 	g := open(t, newShared())
 	a, b := created(t, g, "a", 0, "read:*"), created(t, g, "b", 0, "read:*")
 	before := login(t, g, a)
@@ -39,7 +39,7 @@ func TestTheIdentitiesOfATenantShareItsConnections(t *testing.T) {
 	first := login(t, g, a)
 	admin := ask(t, g, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE, Name: "ops", Roles: []string{"admin"}})
 	login(t, g, admin.Login)
-	if _, err := g.Login(transport.Claim{Login: b}, nil, nil); status.CodeOf(err) != status.Quota || first.Over.Err() != nil {
+	if _, err := g.Login(transport.Credentials{Login: b}, nil, nil); status.CodeOf(err) != status.Quota || first.Over.Err() != nil {
 		t.Errorf("a second connection: %v, and the first: %v", err, first.Over.Err())
 	}
 	first.Close()

@@ -12,49 +12,49 @@ import (
 
 const (
 	// tokenUseInterval is the minimum time between updates of a token's last-used time.
-	noteAfter = 24 * time.Hour
+	tokenUseInterval = 24 * time.Hour
 	// tokenUsePause is the pause between updates, which protects the catalog from a burst of logins. A dropped
 	// update is retried on the next login.
-	notePause = time.Second
+	tokenUsePause = time.Second
 )
 
 // shouldRecordUse reports whether the token is valid and its last-used time is due for an update.
-func (b *book) isNew(name string, token access.Hash, now time.Time) bool {
-	e := b.entries[anIdentity+name]
+func (b *aclSnapshot) shouldRecordUse(name string, token access.Hash, now time.Time) bool {
+	e := b.entries[identityPrefix+name]
 	if e == nil {
 		return false
 	}
 	t, ok := e.identity.Valid(token, now)
-	return ok && now.Sub(t.Used) >= noteAfter
+	return ok && now.Sub(t.Used) >= tokenUseInterval
 }
 
 // recordTokenUses stores the last-used times of tokens in the catalog, so that operators can find unused
 // tokens. It runs until ctx is canceled.
-func (g *Guard) noteUses(ctx context.Context) {
+func (g *Guard) recordTokenUses(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case s := <-g.used:
-			_ = g.noteUse(ctx, s.name, *s.token) // retried on the next login
+			_ = g.recordTokenUse(ctx, s.name, *s.token) // retried on the next login
 		}
-		tasks.Pause(ctx, notePause)
+		tasks.Pause(ctx, tokenUsePause)
 	}
 }
 
-func (g *Guard) noteUse(ctx context.Context, name string, token access.Hash) error {
-	return g.change(ctx, func(b *book) (catalog.Access, error) {
+func (g *Guard) recordTokenUse(ctx context.Context, name string, token access.Hash) error {
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
 		now := g.clock()
-		if !b.isNew(name, token, now) {
+		if !b.shouldRecordUse(name, token, now) {
 			return catalog.Access{}, nil
 		}
-		next := *b.entries[anIdentity+name].identity
+		next := *b.entries[identityPrefix+name].identity
 		next.Tokens = slices.Clone(next.Tokens)
 		for i := range next.Tokens {
 			if next.Tokens[i].Hash == token {
 				next.Tokens[i].Used = now
 			}
 		}
-		return catalog.Access{Name: anIdentity + name, Value: next.Encode()}, nil
+		return catalog.Access{Name: identityPrefix + name, Value: next.Encode()}, nil
 	})
 }

@@ -84,18 +84,18 @@ func AppendTime(dst []byte, t time.Time) []byte {
 	}
 	hour, minute, second := t.Clock()
 	micros := t.Nanosecond() / 1000
-	dst = two(two(append(dst, '"'), year/100), year%100)
-	dst = two(append(dst, '-'), int(month))
-	dst = two(append(dst, '-'), day)
-	dst = two(append(dst, 'T'), hour)
-	dst = two(append(dst, ':'), minute)
-	dst = two(append(dst, ':'), second)
-	dst = two(two(two(append(dst, '.'), micros/10000), micros/100%100), micros%100)
+	dst = appendTwoDigits(appendTwoDigits(append(dst, '"'), year/100), year%100)
+	dst = appendTwoDigits(append(dst, '-'), int(month))
+	dst = appendTwoDigits(append(dst, '-'), day)
+	dst = appendTwoDigits(append(dst, 'T'), hour)
+	dst = appendTwoDigits(append(dst, ':'), minute)
+	dst = appendTwoDigits(append(dst, ':'), second)
+	dst = appendTwoDigits(appendTwoDigits(appendTwoDigits(append(dst, '.'), micros/10000), micros/100%100), micros%100)
 	return append(dst, 'Z', '"')
 }
 
 // appendTwoDigits appends n, which must be between 0 and 99, as two decimal digits.
-func two(dst []byte, n int) []byte { return append(dst, byte('0'+n/10), byte('0'+n%10)) }
+func appendTwoDigits(dst []byte, n int) []byte { return append(dst, byte('0'+n/10), byte('0'+n%10)) }
 
 // appendHeaders appends headers as one JSON object. The values of a repeated name form an array.
 func appendHeaders(dst []byte, headers []record.Header) []byte {

@@ -18,7 +18,7 @@ import (
 func rfc3339(text string) (time.Time, error) { return time.Parse(time.RFC3339, text) }
 
 // All fields of a record survive a round trip, except the append time, which the broker sets.
-func TestARecordIsReadAsItWasWritten(t *testing.T) {
+func TestRecordRoundTrip(t *testing.T) {
 	text := rapid.OneOf(rapid.SliceOfN(rapid.Byte(), 0, 9), rapid.Map(rapid.String(), func(s string) []byte { return []byte(s) }))
 	moment := rapid.Map(rapid.Int64Range(-1e15, 1e17), func(us int64) time.Time { return time.UnixMicro(us).UTC() })
 	rapid.Check(t, func(t *rapid.T) {
@@ -46,7 +46,7 @@ func TestARecordIsReadAsItWasWritten(t *testing.T) {
 	})
 }
 
-func TestWhatIsNoRecordIsRefusedWithItsReason(t *testing.T) {
+func TestParseRejectsInvalidLines(t *testing.T) {
 	for line, want := range map[string]string{
 		`{"value":"a","value":"b"}`:      `the field "value" is there twice`,
 		`{"valeu":"a"}`:                  `json: unknown field "valeu"`,
@@ -61,30 +61,30 @@ func TestWhatIsNoRecordIsRefusedWithItsReason(t *testing.T) {
 		`{"value" "a"}`:                  `'"' stands where ':' is to be`,
 		`{"value":}`:                     `'}' stands where a value is to be`,
 		`["a"]`:                          `'[' stands where '{' is to be`,
-		`{"type":"gap","records":null}`:  ErrOther.Error(),
-		`{"cursor":"c","type":"cursor"}`: ErrOther.Error(),
+		`{"type":"gap","records":null}`:  ErrNotRecord.Error(),
+		`{"cursor":"c","type":"cursor"}`: ErrNotRecord.Error(),
 		`{"type":"put"}`:                 `"type" is not "record"`,
 		`{"headers":["a"]}`:              `"headers" is not an object`,
 		`{"deleted":true}`:               `a record that is "deleted" has a key, and no value`,
 		`{"deleted":"yes"}`:              `"deleted" is true or false`,
 		`{"version":nonsense}`:           `"version" has no JSON value`,
-		`{"key":"a","value":"cut`:        ErrCut.Error(),
-		`{"key":"a","headers":{"a":["b"`: ErrCut.Error(),
-		`{"key":"a"`:                     ErrCut.Error(),
-		`{`:                              ErrCut.Error(),
+		`{"key":"a","value":"cut`:        ErrTruncated.Error(),
+		`{"key":"a","headers":{"a":["b"`: ErrTruncated.Error(),
+		`{"key":"a"`:                     ErrTruncated.Error(),
+		`{`:                              ErrTruncated.Error(),
 	} {
 		var rec record.Record
 		err := Parse([]byte(line), &rec, rfc3339)
 		if err == nil || err.Error() != want {
 			t.Errorf("%s\n got %v\nwant %s", line, err, want)
 		}
-		if want == ErrCut.Error() && !errors.Is(err, io.ErrUnexpectedEOF) {
+		if want == ErrTruncated.Error() && !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Errorf("%s: %v is no end of the input", line, err)
 		}
 	}
 }
 
-func TestFieldsThatAreNullOrLeftOutStayAsTheyWere(t *testing.T) {
+func TestParseKeepsNullAndAbsentFields(t *testing.T) {
 	rec := record.Record{Key: []byte("a")}
 	if err := Parse([]byte(` { "Key" : null , "value" : "\u00e9" , "headers":{"x":null,"y":[]} } `), &rec, rfc3339); err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func TestFieldsThatAreNullOrLeftOutStayAsTheyWere(t *testing.T) {
 }
 
 // A byte that needs escaping is found at every position, even after non-ASCII bytes.
-func TestEachSpecialByteIsFoundWhereItIs(t *testing.T) {
+func TestIndexSpecialFindsEveryByte(t *testing.T) {
 	for c := range 256 {
 		for at := range 20 {
 			b := bytes.Repeat([]byte{'\xe9'}, 20)
@@ -105,7 +105,7 @@ func TestEachSpecialByteIsFoundWhereItIs(t *testing.T) {
 			if c < ' ' || c == '"' || c == '\\' {
 				want = at
 			}
-			if got := special(b); got != want {
+			if got := indexSpecial(b); got != want {
 				t.Fatalf("%#x at %d is found at %d", c, at, got)
 			}
 		}

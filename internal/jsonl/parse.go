@@ -24,9 +24,9 @@ var (
 	// ErrUTF8 reports a line that is not valid UTF-8.
 	ErrUTF8 = errors.New(`it is not UTF-8: write other bytes as {"base64": "…"}`)
 	// ErrNotRecord reports a gap or cursor object, which can appear between records in the output of a read.
-	ErrOther = errors.New("it is no record")
+	ErrNotRecord = errors.New("it is no record")
 	// ErrTruncated reports an incomplete JSON object.
-	ErrCut = fmt.Errorf("unexpected end of JSON: %w", io.ErrUnexpectedEOF)
+	ErrTruncated = fmt.Errorf("unexpected end of JSON: %w", io.ErrUnexpectedEOF)
 )
 
 // fields lists the accepted field names. Some are ignored on input, and are accepted only so that printed
@@ -38,19 +38,19 @@ var fields = []string{
 
 // Parse decodes a JSON object into rec. Fields that are absent or null leave rec unchanged. The record may
 // point into line. parseTime converts the text of a JSON string or number to a time.
-func Parse(line []byte, rec *record.Record, when func(string) (time.Time, error)) error {
+func Parse(line []byte, rec *record.Record, parseTime func(string) (time.Time, error)) error {
 	if !utf8.Valid(line) {
 		return ErrUTF8
 	}
 	line = bytes.TrimPrefix(line, []byte("\ufeff")) // concatenated files have a byte order mark in the middle
-	err := parse(line, rec, when)
-	if err != nil && isOther(line) {
-		return ErrOther
+	err := parse(line, rec, parseTime)
+	if err != nil && isGapOrCursor(line) {
+		return ErrNotRecord
 	}
 	return err
 }
 
-func parse(line []byte, rec *record.Record, when func(string) (time.Time, error)) error {
+func parse(line []byte, rec *record.Record, parseTime func(string) (time.Time, error)) error {
 	s := scanner{rest: line}
 	if err := s.expect('{'); err != nil {
 		return err
@@ -74,7 +74,7 @@ func parse(line []byte, rec *record.Record, when func(string) (time.Time, error)
 			return fmt.Errorf("the field %q is there twice", fields[field])
 		}
 		seen |= 1 << field
-		if err := set(rec, fields[field], value, when); err != nil {
+		if err := set(rec, fields[field], value, parseTime); err != nil {
 			return err
 		}
 	}
@@ -120,7 +120,7 @@ func fieldOf(name []byte) int {
 }
 
 // set decodes one JSON field into rec.
-func set(rec *record.Record, field string, raw []byte, when func(string) (time.Time, error)) (err error) {
+func set(rec *record.Record, field string, raw []byte, parseTime func(string) (time.Time, error)) (err error) {
 	if string(raw) == "null" {
 		return nil
 	}
@@ -132,11 +132,11 @@ func set(rec *record.Record, field string, raw []byte, when func(string) (time.T
 	case "headers":
 		rec.Headers, err = parseHeaders(raw)
 	case "time":
-		rec.Time, err = moment(raw, when)
+		rec.Time, err = parseTimeField(raw, parseTime)
 	case "not_before":
-		rec.NotBefore, err = moment(raw, when)
+		rec.NotBefore, err = parseTimeField(raw, parseTime)
 	case "expires":
-		rec.Expires, err = moment(raw, when)
+		rec.Expires, err = parseTimeField(raw, parseTime)
 	case "deleted":
 		if err = json.Unmarshal(raw, &rec.Deleted); err != nil {
 			err = errors.New(`"deleted" is true or false`)
@@ -154,7 +154,7 @@ func set(rec *record.Record, field string, raw []byte, when func(string) (time.T
 }
 
 // parseTimeField decodes a time from a JSON string or a Unix timestamp. An empty string yields the zero time.
-func moment(raw []byte, when func(string) (time.Time, error)) (time.Time, error) {
+func parseTimeField(raw []byte, parseTime func(string) (time.Time, error)) (time.Time, error) {
 	text := raw
 	if raw[0] == '"' {
 		var err error
@@ -165,7 +165,7 @@ func moment(raw []byte, when func(string) (time.Time, error)) (time.Time, error)
 	if len(text) == 0 {
 		return time.Time{}, nil
 	}
-	return when(string(text))
+	return parseTime(string(text))
 }
 
 // Text decodes a JSON string or a {"base64":"…"} object. For a string without escapes, the result points into
@@ -179,7 +179,7 @@ func Text(raw []byte) ([]byte, error) {
 		if err := json.Unmarshal(raw, &s); err != nil {
 			return nil, err
 		}
-		if replaced(s, raw) {
+		if hasLoneSurrogate(s, raw) {
 			return nil, errors.New(`half of a surrogate pair stands for no character: write such bytes as {"base64": "…"}`)
 		}
 		return []byte(s), nil
@@ -197,7 +197,7 @@ func Text(raw []byte) ([]byte, error) {
 
 // hasLoneSurrogate reports whether s has more U+FFFD characters than b, the JSON that it was decoded from.
 // encoding/json silently substitutes that character for an unpaired surrogate escape.
-func replaced(s string, b []byte) bool {
+func hasLoneSurrogate(s string, b []byte) bool {
 	const mark = "\ufffd"
 	n := strings.Count(s, mark)
 	return n > 0 && n > bytes.Count(b, []byte(mark))+bytes.Count(bytes.ToLower(b), []byte(`\ufffd`))
@@ -241,7 +241,7 @@ func parseHeaders(raw []byte) (headers []record.Header, err error) {
 }
 
 // isGapOrCursor reports whether line is a gap or cursor object.
-func isOther(line []byte) bool {
+func isGapOrCursor(line []byte) bool {
 	var kind struct {
 		Type string `json:"type"`
 	}

@@ -31,7 +31,7 @@ func (s *scanner) expect(c byte) error {
 	case s.skip(c):
 		return nil
 	case len(s.rest) == 0:
-		return ErrCut
+		return ErrTruncated
 	}
 	return fmt.Errorf("%q stands where %q is to be", s.rest[0], c)
 }
@@ -57,7 +57,7 @@ func (s *scanner) member() (name, value []byte, err error) {
 func (s *scanner) value() (value []byte, err error) {
 	rest, n := s.trim(), 0
 	if len(rest) == 0 {
-		return nil, ErrCut
+		return nil, ErrTruncated
 	}
 	switch rest[0] {
 	case '"':
@@ -91,13 +91,13 @@ func nestedEnd(b []byte) (int, error) {
 			}
 		}
 	}
-	return 0, ErrCut
+	return 0, ErrTruncated
 }
 
 // stringEnd returns the length of the string at the start of b, including its quotes.
 func stringEnd(b []byte) (int, error) {
 	for i := 1; i < len(b); i++ {
-		if i += special(b[i:]); i >= len(b) {
+		if i += indexSpecial(b[i:]); i >= len(b) {
 			break
 		}
 		switch b[i] {
@@ -109,7 +109,7 @@ func stringEnd(b []byte) (int, error) {
 			return 0, errors.New("a string has a control character, which is to be escaped")
 		}
 	}
-	return 0, ErrCut
+	return 0, ErrTruncated
 }
 
 // wordEnd returns the length of the number or literal at the start of b.

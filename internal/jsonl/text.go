@@ -8,7 +8,7 @@ import (
 // indexSpecial returns the index of the first byte that must be escaped in a JSON string (a quote, backslash or
 // control character), or len(b) if there is none. Values are long and rarely contain one, so it tests eight
 // bytes at a time.
-func special(b []byte) int {
+func indexSpecial(b []byte) int {
 	const (
 		ones  = 0x0101010101010101
 		highs = 0x8080808080808080
@@ -34,7 +34,7 @@ func special(b []byte) int {
 func appendText(dst, b []byte) []byte {
 	dst = append(dst, '"')
 	for {
-		n := special(b)
+		n := indexSpecial(b)
 		dst = append(dst, b[:n]...)
 		if n == len(b) {
 			return append(dst, '"')

@@ -12,19 +12,19 @@ import (
 // that cannot take this path, for example because its leader is remote, its condition fails or there is no
 // capacity, completes with unavailable and has no effect. The caller should retry it with WriteKey, which
 // performs it or returns the real error. allDone is called once every write has completed.
-func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, landed func()) {
-	t, err := k.base.Lookup(topic)
+func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, allDone func()) {
+	t, err := k.manager.Lookup(topic)
 	if err != nil {
-		leader.LeaveGroup(writes)
-		landed()
+		leader.FailGroup(writes)
+		allDone()
 		return
 	}
-	info, level := t.Info(), k.base.Level()
+	info, level := t.Info(), k.manager.Level()
 	groups, last := map[*topics.Range][]*leader.GroupWrite{}, (*topics.Range)(nil)
 	group := make([]*leader.GroupWrite, 0, len(writes)) // writes for the range last
 	for i, w := range writes {
 		if w.Check(info.Type, &info.Settings) != nil || w.Change == leader.KeyTouch || level < 2 && w.NeedsLevel2(info.Type) != "" {
-			leader.LeaveGroup(writes[i : i+1])
+			leader.FailGroup(writes[i : i+1])
 			continue
 		}
 		if r := t.ActiveRange(keyspace.PositionOf(w.Key)); r != last {
@@ -38,16 +38,16 @@ func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, landed func
 	if last != nil {
 		groups[last] = group
 	}
-	end := tasks.Countdown(len(groups)+1, landed)
+	end := tasks.Countdown(len(groups)+1, allDone)
 	for r, group := range groups {
 		left := group
-		if r.Elsewhere().IsZero() {
+		if r.RemoteLeader().IsZero() {
 			left = r.AppendGroup(group, func(taken []*leader.GroupWrite, res leader.Result, err error) {
-				k.wrote(r, taken, res, err)
+				k.completeGroup(r, taken, res, err)
 				end()
 			})
 		}
-		leader.LeaveGroup(left)
+		leader.FailGroup(left)
 		if len(left) == len(group) {
 			end()
 		}
@@ -57,10 +57,10 @@ func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, landed func
 
 // completeGroup completes writes that were appended in one batch. It caches the new values, because they are
 // often read next.
-func (k *Keys) wrote(r *topics.Range, writes []*leader.GroupWrite, res leader.Result, err error) {
+func (k *Keys) completeGroup(r *topics.Range, writes []*leader.GroupWrite, res leader.Result, err error) {
 	for _, w := range writes {
 		if err == nil && w.Change == leader.KeyPut && cache.ShortOf(w.Value, w.Expiry) == 0 { // short values are stored in the index itself
-			id := valueOf(r.Topic(), keyspace.PositionOf(w.Key), w.Version)
+			id := valueIDOf(r.Topic(), keyspace.PositionOf(w.Key), w.Version)
 			k.values.put(id, &KeyValue{Value: w.Value, Expiry: w.Expiry, Written: res.AppendTime})
 		}
 		w.Done(w.Version, err)

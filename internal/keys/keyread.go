@@ -33,11 +33,11 @@ func (v *KeyValue) read(list segment.Batches, p keytable.Place) error {
 	if err := stream.ReadAt(&r, list, p); err != nil {
 		return err
 	}
-	return v.take(&r)
+	return v.decodeNext(&r)
 }
 
 // decodeNext fills in v from the next record of r. It clears v.Found if that record is not a value of v.Key.
-func (v *KeyValue) take(r *batch.Reader) error {
+func (v *KeyValue) decodeNext(r *batch.Reader) error {
 	if !r.Next() || !bytes.Equal(r.Record().Key, v.Key) {
 		v.Found = false // the requested version belongs to another key
 		return r.Err()
@@ -54,7 +54,7 @@ func (v *KeyValue) take(r *batch.Reader) error {
 
 // recordsAt reads the values of the listed keys. It visits them in log order, so that each batch is read only
 // once.
-func (k *Keys) recordsAt(ctx context.Context, t *topics.Topic, items []keytable.Listed) ([]KeyValue, error) {
+func (k *Keys) recordsAt(ctx context.Context, t *topics.Topic, items []keytable.ScanItem) ([]KeyValue, error) {
 	values := make([]KeyValue, len(items))
 	order := make([]int, len(items))
 	for i := range items {
@@ -82,7 +82,7 @@ func (k *Keys) recordsAt(ctx context.Context, t *topics.Topic, items []keytable.
 				return nil, err
 			}
 		}
-		if err := values[i].take(&r); err != nil {
+		if err := values[i].decodeNext(&r); err != nil {
 			return nil, err
 		}
 		next = keytable.Place{Range: p.Range, Offset: p.Offset + 1}
@@ -91,7 +91,7 @@ func (k *Keys) recordsAt(ctx context.Context, t *topics.Topic, items []keytable.
 }
 
 // sumsOf converts index entries to counter values. The index holds the sums, so the log is not read.
-func sumsOf(items []keytable.Listed) (sums []KeyValue) {
+func sumsOf(items []keytable.ScanItem) (sums []KeyValue) {
 	for i := range items {
 		e := &items[i].Entry
 		sums = append(sums, KeyValue{Key: items[i].Key, Found: true, Sum: e.Number, Version: e.Version.String(), Expiry: e.Expiry})
@@ -100,7 +100,7 @@ func sumsOf(items []keytable.Listed) (sums []KeyValue) {
 }
 
 // keysOf converts index entries to results without values.
-func keysOf(items []keytable.Listed) (keys []KeyValue) {
+func keysOf(items []keytable.ScanItem) (keys []KeyValue) {
 	for i := range items {
 		e := &items[i].Entry
 		keys = append(keys, KeyValue{Key: items[i].Key, Found: true, Version: e.Version.String(), Expiry: e.Expiry})
@@ -140,7 +140,7 @@ const (
 // ScanKeys lists keys with their values. Within a page, the keys of each range are a consistent snapshot, but
 // different ranges and later pages may reflect later writes. It returns the same errors as ReadKey.
 func (k *Keys) ScanKeys(ctx context.Context, q KeyScan) (KeyPage, error) {
-	t, err := k.base.Lookup(q.Topic)
+	t, err := k.manager.Lookup(q.Topic)
 	if err != nil {
 		return KeyPage{}, err
 	}
@@ -151,7 +151,7 @@ func (k *Keys) scan(ctx context.Context, t *topics.Topic, q KeyScan) (KeyPage, e
 	of := KeyRead{Topic: q.Topic, Sum: q.Sums}
 	err := of.checkTopic(t.Info())
 	if err == nil && q.Sums {
-		err = k.base.Needs(2, "to list counters")
+		err = k.manager.RequireFeatureLevel(2, "to list counters")
 	}
 	if err != nil {
 		return KeyPage{}, err
@@ -159,7 +159,7 @@ func (k *Keys) scan(ctx context.Context, t *topics.Topic, q KeyScan) (KeyPage, e
 	if q.Limit <= 0 || q.Limit > maxScanKeys {
 		q.Limit = maxScanKeys
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, topics.CurrentLimit, leader.ErrNoLeader)
+	ctx, cancel := context.WithTimeoutCause(ctx, topics.LeaderReadTimeout, leader.ErrNoLeader)
 	defer cancel()
 	for {
 		page, ok, err := k.scanKeys(ctx, t, &q)
@@ -181,10 +181,10 @@ func (k *Keys) scanKeys(ctx context.Context, t *topics.Topic, q *KeyScan) (page 
 	asked.SetLimit(16)
 	for i, r := range activeRanges {
 		asked.Go(func() (err error) {
-			if to := r.Elsewhere(); to.IsZero() {
-				pages[i], oks[i], err = k.scanHere(ctx, r, q)
+			if to := r.RemoteLeader(); to.IsZero() {
+				pages[i], oks[i], err = k.scanLocal(ctx, r, q)
 			} else {
-				pages[i], oks[i], err = k.scanThere(ctx, r, to, q)
+				pages[i], oks[i], err = k.scanRemote(ctx, r, to, q)
 			}
 			return err
 		})
@@ -216,18 +216,18 @@ func (k *Keys) scanKeys(ctx context.Context, t *topics.Topic, q *KeyScan) (page 
 }
 
 // scanLocal returns a page of a locally led range. It returns false if the scan must be retried.
-func (k *Keys) scanHere(ctx context.Context, r *topics.Range, q *KeyScan) (out KeyPage, ok bool, err error) {
-	part, err := r.Reading(ctx)
+func (k *Keys) scanLocal(ctx context.Context, r *topics.Range, q *KeyScan) (out KeyPage, ok bool, err error) {
+	part, err := r.LockForRead(ctx)
 	if part == nil || err != nil {
 		return out, false, err
 	}
-	page := r.Keys().Scan(q.Prefix, q.After, q.Limit, k.base.Clock().Timestamp())
+	page := r.Keys().Scan(q.Prefix, q.After, q.Limit, k.manager.Clock().Timestamp())
 	if page.Tick {
-		return out, false, r.TickAndWait(ctx, part.Unlock)
+		return out, false, r.TickAndWait(ctx, part.FlushAndUnlock)
 	}
 	// Confirming the read releases the lock, after which a split may take the index away.
 	counters, cache := r.Keys().Counter.Index != nil, r.Keys().Cache.Index != nil
-	if current, err := r.Vouch(ctx, part, topics.ByLease); !current || err != nil {
+	if current, err := r.ConfirmReadAndUnlock(ctx, part, topics.ByLease); !current || err != nil {
 		return out, false, err
 	}
 	if counters {

@@ -15,24 +15,24 @@ import (
 
 // This file forwards reads and scans to a remote leader, and handles them there.
 
-func (k *Keys) readThere(ctx context.Context, r *topics.Range, to ident.StoreID, q *KeyRead) (KeyValue, bool, error) {
+func (k *Keys) readRemote(ctx context.Context, r *topics.Range, to ident.StoreID, q *KeyRead) (KeyValue, bool, error) {
 	var res peerpb.KeyValue
-	_, err := k.base.Cluster().Call(ctx, to, peer.Small, membership.TypeReadKey,
-		&peerpb.ReadKeyRequest{Topic: topicOf(r), Range: uint64(r.ID()), Key: q.Key, Version: q.Version, By: uint32(q.By)}, &res)
+	_, err := k.manager.Cluster().Call(ctx, to, peer.Small, membership.TypeReadKey,
+		&peerpb.ReadKeyRequest{Topic: topicIDBytes(r), Range: uint64(r.ID()), Key: q.Key, Version: q.Version, By: uint32(q.By)}, &res)
 	if err != nil {
-		return KeyValue{}, false, k.elsewhereAgain(ctx, r, err)
+		return KeyValue{}, false, k.backOffIfTransient(ctx, r, err)
 	}
 	v := valueFromPB(&res)
 	v.Key = q.Key
 	return v, true, nil
 }
 
-func (k *Keys) scanThere(ctx context.Context, r *topics.Range, to ident.StoreID, q *KeyScan) (page KeyPage, ok bool, err error) {
+func (k *Keys) scanRemote(ctx context.Context, r *topics.Range, to ident.StoreID, q *KeyScan) (page KeyPage, ok bool, err error) {
 	var res peerpb.ScanKeysResponse
-	_, err = k.base.Cluster().Call(ctx, to, peer.Bulk, membership.TypeScanKeys,
-		&peerpb.ScanKeysRequest{Topic: topicOf(r), Range: uint64(r.ID()), Prefix: q.Prefix, After: q.After, Limit: uint32(q.Limit)}, &res)
+	_, err = k.manager.Cluster().Call(ctx, to, peer.Bulk, membership.TypeScanKeys,
+		&peerpb.ScanKeysRequest{Topic: topicIDBytes(r), Range: uint64(r.ID()), Prefix: q.Prefix, After: q.After, Limit: uint32(q.Limit)}, &res)
 	if err != nil {
-		return page, false, k.elsewhereAgain(ctx, r, err)
+		return page, false, k.backOffIfTransient(ctx, r, err)
 	}
 	page.Next = res.Next
 	for _, m := range res.Items {
@@ -43,23 +43,23 @@ func (k *Keys) scanThere(ctx context.Context, r *topics.Range, to ident.StoreID,
 
 // backOffIfTransient waits for one retry interval if err may go away with a new leader, and returns nil so that
 // the caller retries. Other errors are returned unchanged.
-func (k *Keys) elsewhereAgain(ctx context.Context, r *topics.Range, err error) error {
+func (k *Keys) backOffIfTransient(ctx context.Context, r *topics.Range, err error) error {
 	switch status.CodeOf(err) {
 	case status.Unavailable, status.Unknown, status.Timeout:
-		return r.Await(ctx, nil)
+		return r.WaitForChange(ctx, nil)
 	}
 	return err
 }
 
 // topicIDBytes returns the ID of the range's topic in the form used in peer messages.
-func topicOf(r *topics.Range) []byte {
+func topicIDBytes(r *topics.Range) []byte {
 	id := r.Topic().ID()
 	return id[:]
 }
 
 // HandlePeerRequest handles a key read or scan from another broker, asynchronously. It returns false for other
 // message types. Requests are never forwarded a second time.
-func (k *Keys) Request(m *peer.Message, answer func(peer.Message, error)) bool {
+func (k *Keys) HandlePeerRequest(m *peer.Message, answer func(peer.Message, error)) bool {
 	var serve func(context.Context) (wire.Message, error)
 	switch m.Type {
 	case membership.TypeReadKey:
@@ -68,7 +68,7 @@ func (k *Keys) Request(m *peer.Message, answer func(peer.Message, error)) bool {
 			if err := q.UnmarshalVT(m.Body); err != nil {
 				return nil, err
 			}
-			return k.readFor(ctx, &q)
+			return k.handleRead(ctx, &q)
 		}
 	case membership.TypeScanKeys:
 		serve = func(ctx context.Context) (wire.Message, error) {
@@ -76,20 +76,20 @@ func (k *Keys) Request(m *peer.Message, answer func(peer.Message, error)) bool {
 			if err := q.UnmarshalVT(m.Body); err != nil {
 				return nil, err
 			}
-			return k.scanFor(ctx, &q)
+			return k.handleScan(ctx, &q)
 		}
 	default:
 		return false
 	}
-	k.base.Answer(k.base.Context(), m, answer, func(ctx context.Context) (wire.Message, []byte, error) {
+	k.manager.RespondAsync(k.manager.Context(), m, answer, func(ctx context.Context) (wire.Message, []byte, error) {
 		res, err := serve(ctx)
 		return res, nil, err
 	})
 	return true
 }
 
-func (k *Keys) readFor(ctx context.Context, q *peerpb.ReadKeyRequest) (wire.Message, error) {
-	r, err := k.base.ActiveRange(q.Topic, q.Range)
+func (k *Keys) handleRead(ctx context.Context, q *peerpb.ReadKeyRequest) (wire.Message, error) {
+	r, err := k.manager.ActiveRange(q.Topic, q.Range)
 	if err != nil {
 		return nil, err
 	}
@@ -97,8 +97,8 @@ func (k *Keys) readFor(ctx context.Context, q *peerpb.ReadKeyRequest) (wire.Mess
 	if err != nil {
 		return nil, err
 	}
-	for r.LedHere() {
-		v, ok, err := k.readHere(ctx, r, q.Key, version, topics.Freshness(q.By))
+	for r.IsLedLocally() {
+		v, ok, err := k.readLocal(ctx, r, q.Key, version, topics.Freshness(q.By))
 		if ok || err != nil {
 			return valueToPB(&v), err
 		}
@@ -106,13 +106,13 @@ func (k *Keys) readFor(ctx context.Context, q *peerpb.ReadKeyRequest) (wire.Mess
 	return nil, leader.ErrNotLeader
 }
 
-func (k *Keys) scanFor(ctx context.Context, q *peerpb.ScanKeysRequest) (wire.Message, error) {
-	r, err := k.base.ActiveRange(q.Topic, q.Range)
+func (k *Keys) handleScan(ctx context.Context, q *peerpb.ScanKeysRequest) (wire.Message, error) {
+	r, err := k.manager.ActiveRange(q.Topic, q.Range)
 	if err != nil {
 		return nil, err
 	}
-	for r.LedHere() {
-		page, ok, err := k.scanHere(ctx, r, &KeyScan{Prefix: q.Prefix, After: q.After, Limit: int(q.Limit)})
+	for r.IsLedLocally() {
+		page, ok, err := k.scanLocal(ctx, r, &KeyScan{Prefix: q.Prefix, After: q.After, Limit: int(q.Limit)})
 		if !ok && err == nil {
 			continue
 		}

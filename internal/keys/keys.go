@@ -25,15 +25,15 @@ import (
 
 // Keys provides key-value access to a broker's topics. It is safe for concurrent use.
 type Keys struct {
-	base   *topics.Base
-	values values
+	manager *topics.Manager
+	values  valueCache
 	// touchSem limits the memory used by concurrent touches.
-	touching *semaphore.Weighted
+	touchSem *semaphore.Weighted
 }
 
 // New returns a Keys that caches up to valueBytes of values in memory.
-func New(base *topics.Base, valueBytes int64) *Keys {
-	return &Keys{base: base, values: values{limit: valueBytes}, touching: semaphore.NewWeighted(touchBytes)}
+func New(base *topics.Manager, valueBytes int64) *Keys {
+	return &Keys{manager: base, values: valueCache{limit: valueBytes}, touchSem: semaphore.NewWeighted(maxTouchBytes)}
 }
 
 // KeyResult is the result of a successful key write.
@@ -91,7 +91,7 @@ type KeyValue struct {
 }
 
 // setSum fills in v from the index entry of a counter.
-func (v *KeyValue) count(f *leader.Found) {
+func (v *KeyValue) setSum(f *leader.Found) {
 	v.Found, v.Sum, v.Version, v.Expiry = f.Found, f.Sum, f.Version.String(), f.Expiry
 }
 
@@ -99,7 +99,7 @@ func (v *KeyValue) count(f *leader.Found) {
 // the call. The errors are topic_not_found, wrong_topic_type, unavailable, data_corrupt, and canceled if ctx is
 // done.
 func (k *Keys) ReadKey(ctx context.Context, q KeyRead) (KeyValue, error) {
-	t, err := k.base.Lookup(q.Topic)
+	t, err := k.manager.Lookup(q.Topic)
 	if err != nil {
 		return KeyValue{}, err
 	}
@@ -114,7 +114,7 @@ func (k *Keys) readKey(ctx context.Context, t *topics.Topic, q KeyRead) (KeyValu
 	if err != nil {
 		return KeyValue{}, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, topics.CurrentLimit, leader.ErrNoLeader)
+	ctx, cancel := context.WithTimeoutCause(ctx, topics.LeaderReadTimeout, leader.ErrNoLeader)
 	defer cancel()
 	for {
 		r := t.ActiveRange(keyspace.PositionOf(q.Key))
@@ -125,10 +125,10 @@ func (k *Keys) readKey(ctx context.Context, t *topics.Topic, q KeyRead) (KeyValu
 				return v, nil
 			}
 		}
-		if to := r.Elsewhere(); to.IsZero() {
-			v, ok, err = k.readHere(ctx, r, q.Key, version, q.By)
+		if to := r.RemoteLeader(); to.IsZero() {
+			v, ok, err = k.readLocal(ctx, r, q.Key, version, q.By)
 		} else {
-			v, ok, err = k.readThere(ctx, r, to, &q)
+			v, ok, err = k.readRemote(ctx, r, to, &q)
 		}
 		if ok || err != nil {
 			return v, err
@@ -148,8 +148,8 @@ func refresh(t *topics.Topic) error {
 }
 
 // TryReadKey is the fast path of ReadKey. It returns false if the read would need the disk or another broker.
-func (k *Keys) ReadKeyNow(q KeyRead) (KeyValue, bool) {
-	t, err := k.base.Lookup(q.Topic)
+func (k *Keys) TryReadKey(q KeyRead) (KeyValue, bool) {
+	t, err := k.manager.Lookup(q.Topic)
 	if err != nil || q.Version != "" || q.By != topics.ByLease || q.checkTopic(t.Info()) != nil {
 		return KeyValue{}, false
 	}
@@ -159,19 +159,19 @@ func (k *Keys) ReadKeyNow(q KeyRead) (KeyValue, bool) {
 	if part == nil {
 		return KeyValue{}, false
 	}
-	defer part.Leave()
+	defer part.Unlock()
 	v := KeyValue{Key: q.Key}
 	f := r.FindKey(q.Key, keytable.Version{})
 	switch {
 	case f.Tick:
 		return v, false
 	case r.Keys().Counter.Index != nil:
-		v.count(&f)
+		v.setSum(&f)
 		return v, true
 	case !f.Found:
 		return v, true
 	}
-	ok := k.values.get(valueOf(t, at, f.Version), &v)
+	ok := k.values.get(valueIDOf(t, at, f.Version), &v)
 	if ok {
 		v.Version = f.Version.String()
 	}
@@ -180,8 +180,8 @@ func (k *Keys) ReadKeyNow(q KeyRead) (KeyValue, bool) {
 
 // TryVersion returns the version of a key's newest record, or "" if there is none. It returns false if that
 // would need the disk or another broker.
-func (k *Keys) VersionNow(topic string, key []byte) (version string, ok bool) {
-	t, err := k.base.Lookup(topic)
+func (k *Keys) TryVersion(topic string, key []byte) (version string, ok bool) {
+	t, err := k.manager.Lookup(topic)
 	if err != nil {
 		return "", false
 	}
@@ -190,7 +190,7 @@ func (k *Keys) VersionNow(topic string, key []byte) (version string, ok bool) {
 	if part == nil {
 		return "", false
 	}
-	defer part.Leave()
+	defer part.Unlock()
 	f := r.FindKey(key, keytable.Version{})
 	if !f.Found {
 		return "", !f.Tick
@@ -207,7 +207,7 @@ func (k *Keys) readStale(r *topics.Range, key []byte, version keytable.Version) 
 		return v, false
 	case counts:
 		if !f.Tick { // Tick means that the counter has expired
-			v.count(&f)
+			v.setSum(&f)
 		}
 		return v, true
 	case !f.Found || f.Tick:
@@ -224,9 +224,9 @@ func (k *Keys) readStale(r *topics.Range, key []byte, version keytable.Version) 
 
 // readLocal reads a key of a locally led range. It returns false if the read must be retried, for example
 // because this process is not the leader.
-func (k *Keys) readHere(ctx context.Context, r *topics.Range, key []byte, version keytable.Version, by topics.Freshness) (KeyValue, bool, error) {
+func (k *Keys) readLocal(ctx context.Context, r *topics.Range, key []byte, version keytable.Version, by topics.Freshness) (KeyValue, bool, error) {
 	v := KeyValue{Key: key}
-	part, err := r.Reading(ctx)
+	part, err := r.LockForRead(ctx)
 	if part == nil || err != nil {
 		return v, false, err
 	}
@@ -234,25 +234,25 @@ func (k *Keys) readHere(ctx context.Context, r *topics.Range, key []byte, versio
 	switch {
 	case by == topics.Stale:
 		// The index holds committed writes only, so a leader that has lost its majority can still use it.
-		part.Unlock()
+		part.FlushAndUnlock()
 		if f.Tick {
 			return v, true, nil // expired by this broker's clock
 		}
 	case f.Tick:
-		return v, false, r.TickAndWait(ctx, part.Unlock)
+		return v, false, r.TickAndWait(ctx, part.FlushAndUnlock)
 	default:
-		if current, err := r.Vouch(ctx, part, by); !current || err != nil {
+		if current, err := r.ConfirmReadAndUnlock(ctx, part, by); !current || err != nil {
 			return v, false, err
 		}
 	}
 	switch {
 	case counts:
-		v.count(&f)
+		v.setSum(&f)
 		return v, true, nil
 	case !f.Found:
 		return v, true, nil
 	}
-	id := valueOf(r.Topic(), keyspace.PositionOf(key), f.Version)
+	id := valueIDOf(r.Topic(), keyspace.PositionOf(key), f.Version)
 	if version.Epoch == 0 && r.Topic().Info().Type == catalog.Cache && k.values.get(id, &v) {
 		v.Version = f.Version.String()
 		return v, true, nil

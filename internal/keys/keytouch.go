@@ -14,26 +14,26 @@ import (
 // clients, see an ordinary put.
 
 // maxTouchBytes limits the total size of the values that concurrent touches may hold.
-const touchBytes = 64 << 20
+const maxTouchBytes = 64 << 20
 
 // touch changes the expiry of a cache key asynchronously.
 func (k *Keys) touch(t *topics.Topic, w leader.KeyWrite, done func(KeyResult, error)) {
-	k.base.SpawnOr(func() {
-		ctx, cancel := context.WithTimeoutCause(k.base.Context(), topics.CurrentLimit, leader.ErrNoLeader)
+	k.manager.SpawnOr(func() {
+		ctx, cancel := context.WithTimeoutCause(k.manager.Context(), topics.LeaderReadTimeout, leader.ErrNoLeader)
 		defer cancel()
-		size, room := int64(t.Info().Settings.MaxValueBytes), k.touching
+		size, room := int64(t.Info().Settings.MaxValueBytes), k.touchSem
 		if room.Acquire(ctx, size) != nil {
 			done(KeyResult{}, status.New(status.Overloaded, "too many values are written again"))
 			return
 		}
 		defer room.Release(size)
-		done(k.writeAgain(ctx, t, w))
+		done(k.rewriteValue(ctx, t, w))
 	}, func() { done(KeyResult{}, membership.ErrClosed) })
 }
 
 // rewriteValue writes the key's current value again with the new expiry. If a concurrent write intervenes, it
 // retries, unless the caller specified a version.
-func (k *Keys) writeAgain(ctx context.Context, t *topics.Topic, w leader.KeyWrite) (KeyResult, error) {
+func (k *Keys) rewriteValue(ctx context.Context, t *topics.Topic, w leader.KeyWrite) (KeyResult, error) {
 	for {
 		v, err := k.readKey(ctx, t, KeyRead{Key: w.Key})
 		switch {

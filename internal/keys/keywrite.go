@@ -14,7 +14,7 @@ import (
 // does not hold, with sum_overflow if a sum would overflow int64, and with key_not_found for a touch. These
 // errors leave the key unchanged.
 func (k *Keys) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
-	t, err := k.base.Lookup(w.Topic)
+	t, err := k.manager.Lookup(w.Topic)
 	if err != nil {
 		done(KeyResult{}, err)
 		return
@@ -27,7 +27,7 @@ func (k *Keys) writeKey(t *topics.Topic, w leader.KeyWrite, cached bool, done fu
 	info := t.Info()
 	err := w.Check(info.Type, &info.Settings)
 	if what := w.NeedsLevel2(info.Type); err == nil && what != "" {
-		err = k.base.Needs(2, what)
+		err = k.manager.RequireFeatureLevel(2, what)
 	}
 	switch {
 	case err != nil:
@@ -36,17 +36,17 @@ func (k *Keys) writeKey(t *topics.Topic, w leader.KeyWrite, cached bool, done fu
 		k.touch(t, w, done)
 	case cached && w.Change == leader.KeyPut && w.TTL == 0 && !w.KeepTTL: // only the leader knows when a value expires
 		key, value := w.Key, w.Value
-		t.AppendFenced(w.Append(k.base.Elapsed(), func(res leader.Result, err error) {
-			if err == nil && !res.Repeated { // a value is often read soon after it is written
-				k.values.put(valueOf(t, keyspace.PositionOf(key), res.Version), &KeyValue{Value: value, Written: res.AppendTime})
+		t.AppendFenced(w.Append(k.manager.Elapsed(), func(res leader.Result, err error) {
+			if err == nil && !res.Duplicate { // a value is often read soon after it is written
+				k.values.put(valueIDOf(t, keyspace.PositionOf(key), res.Version), &KeyValue{Value: value, Written: res.AppendTime})
 			}
 			done(resultOf(&res), err)
 		}))
 	default:
-		t.AppendFenced(w.Append(k.base.Elapsed(), func(res leader.Result, err error) { done(resultOf(&res), err) }))
+		t.AppendFenced(w.Append(k.manager.Elapsed(), func(res leader.Result, err error) { done(resultOf(&res), err) }))
 	}
 }
 
 func resultOf(res *leader.Result) KeyResult {
-	return KeyResult{Version: res.Version.String(), Sum: res.Sum, Repeated: res.Repeated, ShortWindow: res.ShortWindow}
+	return KeyResult{Version: res.Version.String(), Sum: res.Sum, Repeated: res.Duplicate, ShortWindow: res.ShortWindow}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // PeekResult is one lookup of Peek. The caller sets Key. The other fields are valid only if Known is set.
-type Peeked struct {
+type PeekResult struct {
 	Key          []byte
 	Known, Found bool
 	// Value is shared and must not be modified.
@@ -29,8 +29,8 @@ type Peeked struct {
 
 // Peek looks up at most keytable.PrefetchKeys keys of a cache in memory. It leaves Known unset for keys that
 // would need the disk or another broker.
-func (k *Keys) Peek(topic string, list []Peeked) {
-	t, err := k.base.Lookup(topic)
+func (k *Keys) Peek(topic string, list []PeekResult) {
+	t, err := k.manager.Lookup(topic)
 	if err != nil || t.Info().Type != catalog.Cache {
 		return
 	}
@@ -45,7 +45,7 @@ func (k *Keys) Peek(topic string, list []Peeked) {
 		if r == nil {
 			continue
 		}
-		same := make([]*Peeked, 0, keytable.PrefetchKeys)
+		same := make([]*PeekResult, 0, keytable.PrefetchKeys)
 		for i := first; i < len(list); i++ {
 			if ranges[i] == r {
 				same, ranges[i] = append(same, &list[i]), nil
@@ -54,7 +54,7 @@ func (k *Keys) Peek(topic string, list []Peeked) {
 		peekIndex(r, same)
 	}
 	var shorts []byte
-	long, longAt := make([]*Peeked, 0, keytable.PrefetchKeys), at[:0]
+	long, longAt := make([]*PeekResult, 0, keytable.PrefetchKeys), at[:0]
 	for i := range list {
 		if p := &list[i]; p.short != 0 {
 			shorts = p.short.Append(slices.Grow(shorts[len(shorts):], (cache.MaxShort+1)*(len(list)-i)))
@@ -69,24 +69,24 @@ func (k *Keys) Peek(topic string, list []Peeked) {
 }
 
 // peek fills in the values of list from the cache, and clears Known on a miss. at holds the keys' positions.
-func (c *values) peek(t *topics.Topic, list []*Peeked, at []ident.Position) {
+func (c *valueCache) peek(t *topics.Topic, list []*PeekResult, at []ident.Position) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.prefetch(t, at)
 	var v KeyValue
 	for i, p := range list {
-		p.Known = c.read(valueOf(t, at[i], p.Version), &v) && p.Known
+		p.Known = c.getLocked(valueIDOf(t, at[i], p.Version), &v) && p.Known
 		p.Value, p.Expiry = v.Value, v.Expiry
 	}
 }
 
 // peekIndex looks up keys of one range in its index, provided that this process holds the lease.
-func peekIndex(r *topics.Range, list []*Peeked) {
+func peekIndex(r *topics.Range, list []*PeekResult) {
 	part := lockLeased(r)
 	if part == nil {
 		return
 	}
-	defer part.Leave()
+	defer part.Unlock()
 	r.Keys().Prefetch(len(list), func(i int) []byte { return list[i].Key })
 	head := r.Keys().Head()
 	for _, p := range list {
@@ -97,14 +97,14 @@ func peekIndex(r *topics.Range, list []*Peeked) {
 
 // lockLeased locks the range if this process holds its lease and has a key index, so that lookups are
 // linearizable. Otherwise it returns nil without the lock.
-func lockLeased(r *topics.Range) *replica.Range {
-	part := r.Part()
+func lockLeased(r *topics.Range) *replica.Driver {
+	part := r.LocalReplica()
 	if part == nil {
 		return nil
 	}
 	part.Lock()
 	if r.Keys() == nil || r.Ended() != nil || !part.Leased() {
-		part.Leave()
+		part.Unlock()
 		return nil
 	}
 	return part
@@ -112,7 +112,7 @@ func lockLeased(r *topics.Range) *replica.Range {
 
 // prefetch loads the buckets and then the values of several keys into the CPU cache, so that their memory
 // latencies overlap. The caller must hold c.mu.
-func (c *values) prefetch(t *topics.Topic, at []ident.Position) {
+func (c *valueCache) prefetch(t *topics.Topic, at []ident.Position) {
 	if len(at) < 2 {
 		return
 	}
@@ -120,18 +120,18 @@ func (c *values) prefetch(t *topics.Topic, at []ident.Position) {
 	var slots [keytable.PrefetchKeys]*slot
 	var sum byte
 	for i := range at {
-		buckets[i], _ = c.bucket(valueOf(t, at[i], keytable.Version{}))
+		buckets[i], _ = c.bucket(valueIDOf(t, at[i], keytable.Version{}))
 	}
 	for _, b := range buckets[:len(at)] {
 		sum += byte(b[0].tag)
 	}
 	for i := range at {
-		slots[i] = c.find(valueOf(t, at[i], keytable.Version{}))
+		slots[i] = c.find(valueIDOf(t, at[i], keytable.Version{}))
 	}
 	for _, s := range slots[:len(at)] {
 		if s.chunk > c.dropped {
 			b := c.chunks[s.chunk-c.dropped-1][s.offset:]
-			sum += b[0] + b[valueHead-1]
+			sum += b[0] + b[valueHeaderBytes-1]
 		}
 	}
 	runtime.KeepAlive(sum)

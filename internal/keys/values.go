@@ -19,7 +19,7 @@ import (
 // eviction is appended again. A hash table points to the newest value of each key. Neither the chunks nor the
 // table contain pointers: with a Go map, allocation and garbage collection accounted for a third of the cost of
 // a write.
-type values struct {
+type valueCache struct {
 	limit int64
 
 	mu      sync.Mutex
@@ -30,12 +30,12 @@ type values struct {
 	dropped uint32
 	bytes   int64
 	// pending holds the slots of the newest values, which have not been written to their buckets yet.
-	late []lateSlot
+	pending []pendingSlot
 }
 
 // pendingSlot is a deferred bucket update. Each update is likely to miss the CPU cache, and applying several
 // together overlaps the misses.
-type lateSlot struct {
+type pendingSlot struct {
 	in *bucket
 	slot
 }
@@ -44,7 +44,7 @@ type lateSlot struct {
 // record. Two keys with the same position are always in the same range, so they never share a version.
 type valueID [4]uint64
 
-func valueOf(t *topics.Topic, key ident.Position, v keytable.Version) valueID {
+func valueIDOf(t *topics.Topic, key ident.Position, v keytable.Version) valueID {
 	topic := t.ID() // random, so 8 bytes suffice
 	return valueID{binary.LittleEndian.Uint64(topic[:]), uint64(key), uint64(v.Epoch), uint64(v.Offset)}
 }
@@ -63,34 +63,34 @@ const (
 	chunkBytes = 1 << 16
 	// valueHeaderBytes is the size of the header before each value: ID (32 bytes), expiry (8), write time (8)
 	// and length (4).
-	valueHead = 52
+	valueHeaderBytes = 52
 	// bucketBytes is the cache capacity per bucket. The table thus takes one sixteenth of the limit.
 	bucketBytes = 1 << 10
 )
 
 // find returns the key's slot, or the slot that the key would replace.
-func (c *values) find(id valueID) *slot {
-	if len(c.late) > 0 {
-		c.writeSlots()
+func (c *valueCache) find(id valueID) *slot {
+	if len(c.pending) > 0 {
+		c.flushPending()
 	}
 	b, tag := c.bucket(id)
 	return b.find(tag)
 }
 
-func (c *values) writeSlots() {
+func (c *valueCache) flushPending() {
 	var sum uint16
-	for _, s := range c.late {
+	for _, s := range c.pending {
 		sum += s.in[0].tag
 	}
 	runtime.KeepAlive(sum)
-	for _, s := range c.late {
+	for _, s := range c.pending {
 		*s.in.find(s.tag) = s.slot
 	}
-	clear(c.late)
-	c.late = c.late[:0]
+	clear(c.pending)
+	c.pending = c.pending[:0]
 }
 
-func (c *values) bucket(id valueID) (*bucket, uint16) {
+func (c *valueCache) bucket(id valueID) (*bucket, uint16) {
 	if c.buckets == nil || c.dropped > math.MaxUint32/2 {
 		c.buckets, c.chunks, c.dropped, c.bytes = make([]bucket, c.limit/bucketBytes+1), nil, 0, c.limit/16
 	}
@@ -111,13 +111,13 @@ func (b *bucket) find(tag uint16) *slot {
 }
 
 // get fills in v from the cache and reports whether the value was found. v.Value must not be modified.
-func (c *values) get(id valueID, v *KeyValue) bool {
+func (c *valueCache) get(id valueID, v *KeyValue) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.read(id, v)
+	return c.getLocked(id, v)
 }
 
-func (c *values) read(id valueID, v *KeyValue) bool {
+func (c *valueCache) getLocked(id valueID, v *KeyValue) bool {
 	s := c.find(id)
 	if s.chunk <= c.dropped {
 		return false
@@ -128,22 +128,22 @@ func (c *values) read(id valueID, v *KeyValue) bool {
 		return false
 	}
 	v.Found, v.Expiry, v.Written = true, ident.Timestamp(le.Uint64(b[32:])), ident.Timestamp(le.Uint64(b[40:]))
-	v.Value = slices.Clip(b[valueHead:][:le.Uint32(b[48:])])
+	v.Value = slices.Clip(b[valueHeaderBytes:][:le.Uint32(b[48:])])
 	if c.bytes > c.limit*3/4 && chunk < len(c.chunks)/4 { // about to be evicted, so move it to the newest chunk
-		c.keep(id, v)
+		c.putLocked(id, v)
 	}
 	return true
 }
 
 // put adds a copy of a value, unless it is larger than an eighth of the cache.
-func (c *values) put(id valueID, v *KeyValue) {
+func (c *valueCache) put(id valueID, v *KeyValue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.keep(id, v)
+	c.putLocked(id, v)
 }
 
-func (c *values) keep(id valueID, v *KeyValue) {
-	size := valueHead + len(v.Value)
+func (c *valueCache) putLocked(id valueID, v *KeyValue) {
+	size := valueHeaderBytes + len(v.Value)
 	if int64(size) > c.limit/8 {
 		return
 	}
@@ -152,9 +152,9 @@ func (c *values) keep(id valueID, v *KeyValue) {
 		c.addChunk(max(size, int(min(chunkBytes, c.limit/8))))
 	}
 	last := &c.chunks[len(c.chunks)-1]
-	c.late = append(c.late, lateSlot{in, slot{chunk: c.dropped + uint32(len(c.chunks)), offset: uint16(len(*last)), tag: tag}})
-	if len(c.late) == keytable.PrefetchKeys {
-		c.writeSlots()
+	c.pending = append(c.pending, pendingSlot{in, slot{chunk: c.dropped + uint32(len(c.chunks)), offset: uint16(len(*last)), tag: tag}})
+	if len(c.pending) == keytable.PrefetchKeys {
+		c.flushPending()
 	}
 	b, le := *last, binary.LittleEndian
 	for _, n := range id {
@@ -164,7 +164,7 @@ func (c *values) keep(id valueID, v *KeyValue) {
 	*last = append(le.AppendUint32(b, uint32(len(v.Value))), v.Value...)
 }
 
-func (c *values) addChunk(size int) {
+func (c *valueCache) addChunk(size int) {
 	c.chunks = append(c.chunks, make([]byte, 0, size))
 	for c.bytes += int64(size); c.bytes > c.limit; c.dropped++ {
 		c.bytes -= int64(cap(c.chunks[0]))

@@ -13,7 +13,7 @@ func drawKeyRange(t *rapid.T, name string) KeyRange {
 	return KeyRange{ident.Position(min(a, b)), ident.Position(max(a, b))}
 }
 
-func TestBandsHaveThePositionsThatTheirOperationsSay(t *testing.T) {
+func TestKeyRangeSetOperations(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b, c := drawKeyRange(t, "b"), drawKeyRange(t, "c")
 		p := ident.Position(rapid.Uint64().Draw(t, "p"))
@@ -39,7 +39,7 @@ func TestBandsHaveThePositionsThatTheirOperationsSay(t *testing.T) {
 	})
 }
 
-func TestTheMiddleHalvesABand(t *testing.T) {
+func TestMiddleSplitsKeyRangeInHalf(t *testing.T) {
 	for _, c := range []struct {
 		keyRange KeyRange
 		want     ident.Position

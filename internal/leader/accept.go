@@ -16,21 +16,21 @@ import (
 )
 
 // emptySpan is the key span of a batch without keys. It is not a valid key range.
-var nowhere = keyspace.KeyRange{First: 1}
+var emptySpan = keyspace.KeyRange{First: 1}
 
 // Accept validates a batch for a topic and returns an Append with the metadata needed to route and deduplicate
 // it. split must be set if the topic has several ranges. The Append is returned even with an error, and the
 // caller must still complete it.
 func Accept(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done func(Result, error)) (Append, error) {
-	a := Append{Batch: b, Began: began, Done: done, Span: nowhere, Located: split}
-	limits := batch.Limits{MaxValue: int(t.Settings.MaxValueBytes), Keyed: t.Type == catalog.Cache, Each: a.note}
+	a := Append{Batch: b, Began: began, Done: done, Span: emptySpan, Located: split}
+	limits := batch.Limits{MaxValue: int(t.Settings.MaxValueBytes), Keyed: t.Type == catalog.Cache, Each: a.noteRecord}
 	if split {
 		limits.Span = &a.Span
 	}
 	h, err := batch.ParseHeader(b)
 	if err == nil && h.HasProducer {
 		a.Located = true
-		err = a.number(&limits)
+		err = a.collectSequences(&limits)
 	}
 	if err == nil {
 		h, err = batch.Validate(b, limits)
@@ -38,7 +38,7 @@ func Accept(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done f
 	if err != nil {
 		return a, InvalidBatch(err)
 	}
-	producers.MarkRepeated(a.messages)
+	producers.MarkDuplicates(a.messages)
 	a.Records = int(h.Count)
 	return a, nil
 }
@@ -69,15 +69,15 @@ type Condition struct {
 
 // condition is a parsed Condition and the key to which it applies.
 type condition struct {
-	said Condition
-	key  []byte
+	requested Condition
+	key       []byte
 	history.Condition
 }
 
 // SetCondition makes the append conditional, or returns an error if c is invalid for the topic. All records of
 // a conditional append must have the same key, so that they go to one range and are appended atomically.
 // Appends to a counter topic are rejected even without a condition.
-func (a *Append) Demand(t *catalog.Topic, c Condition) error {
+func (a *Append) SetCondition(t *catalog.Topic, c Condition) error {
 	switch {
 	case t.Type == catalog.Counter:
 		return status.New(status.WrongTopicType, "topic %q is a counter, and records do not change its sums: add to it", t.Name.Short())
@@ -133,11 +133,11 @@ func ParseVersion(s string) (keytable.Version, error) {
 }
 
 // checkCondition returns an error if c does not hold. A nil condition always holds.
-func (r *Range) judgeCondition(c *condition) error {
+func (r *Leader) checkCondition(c *condition) error {
 	if c == nil {
 		return nil
 	}
-	current, holds := r.keys.Log.Judge(c.key, c.Condition, r.retained)
+	current, holds := r.keys.Log.Evaluate(c.key, c.Condition, r.retained)
 	switch {
 	case holds:
 		return nil
@@ -148,8 +148,8 @@ func (r *Range) judgeCondition(c *condition) error {
 }
 
 // retained reports whether the record at a location is still in the log.
-func (r *Range) retained(at keytable.Place) bool {
-	cr, ok := r.cfg.World.Topic().Range(at.Range)
+func (r *Leader) retained(at keytable.Place) bool {
+	cr, ok := r.cfg.Env.Topic().Range(at.Range)
 	return ok && at.Offset >= cr.Start
 }
 

@@ -27,9 +27,9 @@ type Append struct {
 	Began quorum.Instant
 	Done  func(Result, error)
 	// Internal is set if the broker itself issued the append. It is not retried automatically.
-	Own bool
+	Internal bool
 	// Ambiguous is set if an earlier attempt on another broker got no response and may be in the log.
-	Doubtful bool
+	Ambiguous bool
 	// Fences is set if the append has no records and fences a producer's earlier sessions, see Fence.
 	Fences bool
 	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
@@ -37,13 +37,13 @@ type Append struct {
 
 	// sequenced is set if the batch has producer sequence numbers. messages lists the records that have a
 	// message ID. condition, if not nil, must hold for the batch's key.
-	numbered  *numbered
+	sequenced *sequenced
 	messages  []producers.Message
 	condition *condition
 	// acked is set if the append was acknowledged early and is only waiting to commit.
-	told bool
+	acked bool
 	// original, if not nil, is the append as it was before dropDuplicateMessages removed records.
-	whole *Append
+	original *Append
 }
 
 // Result is the response to a successful append.
@@ -51,7 +51,7 @@ type Result struct {
 	AppendTime ident.Timestamp
 	// Duplicate is set if an earlier attempt had already appended the records. AppendTime is then the time of
 	// that attempt, or zero if it is no longer known.
-	Repeated bool
+	Duplicate bool
 	// Version is the version of the last record, unless the batch was split across ranges. Sum is a counter's
 	// value after the write.
 	Version keytable.Version
@@ -73,18 +73,18 @@ func (a *Append) Size() int64 {
 	if a.Write != nil {
 		n += int64(len(a.Write.Key) + len(a.Write.Value))
 	}
-	if a.numbered != nil {
-		n += numberedBytes * int64(len(a.numbered.records))
+	if a.sequenced != nil {
+		n += sequencedRecordBytes * int64(len(a.sequenced.records))
 	}
 	return n
 }
 
 // Producer returns the producer fields of an idempotent append, or nil.
 func (a *Append) Producer() *batch.Producer {
-	if a.numbered == nil {
+	if a.sequenced == nil {
 		return nil
 	}
-	return &a.numbered.fields
+	return &a.sequenced.fields
 }
 
 // If returns the append's condition as it was passed to SetCondition.
@@ -92,14 +92,14 @@ func (a *Append) If() Condition {
 	if a.condition == nil {
 		return Condition{}
 	}
-	return a.condition.said
+	return a.condition.requested
 }
 
 // HasMessageIDs reports whether any record in the batch has a message ID.
-func (a *Append) Messages() bool { return len(a.messages) > 0 }
+func (a *Append) HasMessageIDs() bool { return len(a.messages) > 0 }
 
 // Completion is a finished append and its outcome.
-type Answer struct {
+type Completion struct {
 	Append
 	Result Result
 	Err    error
@@ -107,41 +107,41 @@ type Answer struct {
 
 // Finish releases the append's pooled memory and returns the values to pass to Done. It returns false if the
 // append was already acknowledged.
-func (a *Answer) Conclude() (Result, error, bool) {
-	defer a.numbered.release()
-	if a.told {
+func (a *Completion) Finish() (Result, error, bool) {
+	defer a.sequenced.release()
+	if a.acked {
 		return Result{}, nil, false
 	}
-	if err := a.truly(a.Err); err != nil {
+	if err := a.markAmbiguous(a.Err); err != nil {
 		return Result{}, err, true
 	}
 	return a.Result, nil, true
 }
 
 // Reject returns the Completion of an append that failed before any range accepted it.
-func Refuse(a *Append, err error) Answer { return Answer{Append: *a, Err: err} }
+func Reject(a *Append, err error) Completion { return Completion{Append: *a, Err: err} }
 
 // complete records an append's outcome, for the driver to deliver after unlocking.
-func (r *Range) answer(a *Append, res Result, err error) {
-	if r.answers == nil {
-		if spare, ok := spareAnswers.Get().(*[]Answer); ok {
-			r.answers = *spare
+func (r *Leader) complete(a *Append, res Result, err error) {
+	if r.completions == nil {
+		if spare, ok := completionPool.Get().(*[]Completion); ok {
+			r.completions = *spare
 		}
 	}
-	r.answers = append(r.answers, Answer{*a, res, err})
+	r.completions = append(r.completions, Completion{*a, res, err})
 }
 
-var spareAnswers sync.Pool
+var completionPool sync.Pool
 
 // maxPooledCompletions is the largest capacity of a slice that is kept for reuse.
-const keptAnswers = 1024
+const maxPooledCompletions = 1024
 
 // RecycleCompletions returns a slice from Leader.Completions to the pool. Call it after running all the
 // callbacks.
-func Told(answers []Answer) {
-	if len(answers) > 0 && cap(answers) <= keptAnswers {
+func RecycleCompletions(answers []Completion) {
+	if len(answers) > 0 && cap(answers) <= maxPooledCompletions {
 		clear(answers)
-		spareAnswers.Put(new(answers[:0]))
+		completionPool.Put(new(answers[:0]))
 	}
 }
 
@@ -155,7 +155,7 @@ type Budget struct {
 func NewBudget(limit int64) *Budget { return &Budget{limit: limit} }
 
 // tryAcquire reserves n bytes and reports whether they fit within the limit.
-func (b *Budget) take(n int64) bool {
+func (b *Budget) tryAcquire(n int64) bool {
 	if b.used.Add(n) <= b.limit {
 		return true
 	}

@@ -19,7 +19,7 @@ import (
 const (
 	// minDeadBytes is the amount of garbage below which a range is not compacted. A topic with smaller segments
 	// uses its segment size instead.
-	leastDead = 16 << 20
+	minDeadBytes = 16 << 20
 	// CopyBytes is the default for Config.CompactionChunkBytes.
 	CopyBytes = 64 << 10
 	// sweepLeaves is the number of index leaves swept per lock acquisition.
@@ -71,7 +71,7 @@ const (
 	// Grace means that compacted segments are waiting for their grace period to end.
 	Grace
 	// TrimSegments means that compacted segments can be deleted.
-	LetGo
+	TrimSegments
 	// Compact means that the log has more dead bytes than live ones.
 	Compact
 	// CompactOpen is like Compact, but much of the garbage is in the open segment, which must be rolled first.
@@ -79,7 +79,7 @@ const (
 )
 
 // Upkeep returns the next maintenance action for the range's log. It also sweeps a small part of the index.
-func (r *Range) Upkeep(t *catalog.Topic) Upkeep {
+func (r *Leader) Upkeep(t *catalog.Topic) Upkeep {
 	if r.keys == nil || !r.open {
 		return NoUpkeep
 	}
@@ -88,25 +88,25 @@ func (r *Range) Upkeep(t *catalog.Topic) Upkeep {
 		return SweepKeys
 	}
 	now := r.keys.Usage()
-	least := worthCompacting(t) + r.snapshotAllowance()
+	least := compactionThreshold(t) + r.snapshotAllowance()
 	switch dead := now.Dead() - min(now.Dead(), now.emptied); {
 	case dead >= least && dead > now.Live && now.OpenDead() >= least:
 		return CompactOpen
 	case dead >= least && dead > now.Live:
 		return Compact
-	case len(r.pastGrace(r.keys.Free())) > 0:
-		return LetGo
-	case len(r.keys.Free()) > 0:
+	case len(r.pastGrace(r.keys.Trimmable())) > 0:
+		return TrimSegments
+	case len(r.keys.Trimmable()) > 0:
 		return Grace
 	}
 	return NoUpkeep
 }
 
 // compactionThreshold returns the minimum number of dead bytes for which a range of t is compacted.
-func worthCompacting(t *catalog.Topic) uint64 { return min(t.Settings.SegmentBytes, leastDead) }
+func compactionThreshold(t *catalog.Topic) uint64 { return min(t.Settings.SegmentBytes, minDeadBytes) }
 
 // Sweep removes some keys that no longer belong to the range from its index, and reports whether more remain.
-func (r *Range) Sweep() bool { return r.keys != nil && r.keys.Sweep(sweepLeaves) }
+func (r *Leader) Sweep() bool { return r.keys != nil && r.keys.Sweep(sweepLeaves) }
 
 // Compaction is the state of one compaction of a cache or counter range.
 //
@@ -130,9 +130,9 @@ func (r *Range) Sweep() bool { return r.keys != nil && r.keys.Sweep(sweepLeaves)
 // The driver calls Next in a loop with the lock held, and performs each Step without it. The compaction fails
 // with ErrInterrupted if the epoch changes, the range stops serving or appends are rolled back.
 type Compaction struct {
-	r        *Range
-	epoch    ident.Epoch
-	discards int
+	r         *Leader
+	epoch     ident.Epoch
+	rollbacks int
 	// last is the last range whose segments are compacted. end is the base of the open segment when the
 	// compaction started.
 	last ident.RangeID
@@ -152,9 +152,9 @@ type Compaction struct {
 
 // Compact starts a compaction up to and including the segments of last, which is this range or one of its
 // ancestors. If last is zero, it copies nothing and only trims segments that are already free.
-func (r *Range) Compact(last ident.RangeID) *Compaction {
+func (r *Leader) Compact(last ident.RangeID) *Compaction {
 	open, _, _ := r.log.Committed()
-	return &Compaction{r: r, epoch: r.log.Epoch(), discards: r.discards, last: last, end: open.Base}
+	return &Compaction{r: r, epoch: r.log.Epoch(), rollbacks: r.rollbacks, last: last, end: open.Base}
 }
 
 // Step is the next action that the driver of a compaction must perform.
@@ -187,7 +187,7 @@ const (
 // Interrupted reports whether the range has changed so that the compaction must stop.
 func (c *Compaction) Interrupted() bool {
 	r := c.r
-	return r.ended != nil || r.keys == nil || !r.Serves() || r.log.Epoch() != c.epoch || r.discards != c.discards
+	return r.ended != nil || r.keys == nil || !r.Serves() || r.log.Epoch() != c.epoch || r.rollbacks != c.rollbacks
 }
 
 // Next returns the next step, or ErrInterrupted.
@@ -202,18 +202,18 @@ func (c *Compaction) Next() (Step, error) {
 	if _, tail, _ := r.log.Committed(); tail.End < c.until {
 		return Step{Do: Commit}, nil
 	}
-	r.keys.Forget(r.cfg.World.Topic())
+	r.keys.Forget(r.cfg.Env.Topic())
 	if r.keys.Sweep(sweepLeaves) {
 		return Step{Do: Again}, nil
 	}
-	if rec, due := r.keys.Emptied(); due {
+	if rec, due := r.keys.EmptiedRecord(); due {
 		// Record in the log how far it has been copied (K5).
 		b := batch.NewBuilder(batch.Options{Kind: batch.Control})
 		rec.Time = r.now()
 		if err := b.Add(&rec); err != nil {
 			return Step{}, err
 		}
-		if err := r.AppendOwn(b.Finish(), 1, func(error) {}); err != nil {
+		if err := r.AppendInternal(b.Finish(), 1, func(error) {}); err != nil {
 			return Step{}, err
 		}
 		c.until = r.end
@@ -258,7 +258,7 @@ func (c *Compaction) Copy(left []keytable.Source, done func(error)) (rest []keyt
 	}
 	c.copies.Reset(batch.Options{Kind: batch.Restated, Compression: left[0].Compression()})
 	for len(left) > 0 {
-		more, err := r.keys.restate(&left[0], &c.copies, cmp.Or(r.cfg.PieceBytes, CopyBytes))
+		more, err := r.keys.rewriteLive(&left[0], &c.copies, cmp.Or(r.cfg.CompactionChunkBytes, CopyBytes))
 		if err != nil {
 			return nil, false, err
 		}
@@ -275,7 +275,7 @@ func (c *Compaction) Copy(left []keytable.Source, done func(error)) (rest []keyt
 		}
 		if n > 0 {
 			some = true
-			err = r.AppendOwn(b, n, done)
+			err = r.AppendInternal(b, n, done)
 		}
 	}
 	// Records were skipped because newer ones replace them, so those must be committed too.
@@ -284,9 +284,9 @@ func (c *Compaction) Copy(left []keytable.Source, done func(error)) (rest []keyt
 }
 
 // free returns the segments that the range no longer needs.
-func (r *Range) free() []keytable.Extent {
+func (r *Leader) free() []keytable.Extent {
 	if !r.breaks(ruleKeyOrder) {
-		return r.keys.Free()
+		return r.keys.Trimmable()
 	}
 	var own []keytable.Extent
 	for _, e := range r.keys.Extents() {
@@ -301,12 +301,12 @@ func (r *Range) free() []keytable.Extent {
 }
 
 // FreeOf returns the offset below which this range no longer needs the log of its ancestor id.
-func (r *Range) FreeOf(id ident.RangeID) (to ident.Offset) {
-	r.keys.Forget(r.cfg.World.Topic())
+func (r *Leader) FreeOf(id ident.RangeID) (to ident.Offset) {
+	r.keys.Forget(r.cfg.Env.Topic())
 	if !slices.ContainsFunc(r.keys.Extents(), func(e keytable.Extent) bool { return e.Range == id }) {
 		return math.MaxInt64
 	}
-	for _, e := range r.keys.Free() {
+	for _, e := range r.keys.Trimmable() {
 		if e.Range == id {
 			to = e.End
 		}
@@ -317,7 +317,7 @@ func (r *Range) FreeOf(id ident.RangeID) (to ident.Offset) {
 // Sharers returns the other active ranges that descend from range id. Their leaders must agree before its
 // segments are trimmed (K5). An agreement is recorded in that range's log, so it stays valid and also binds its
 // future children.
-func (r *Range) Sharers(t *catalog.Topic, id ident.RangeID) (list []ident.RangeID) {
+func (r *Leader) Sharers(t *catalog.Topic, id ident.RangeID) (list []ident.RangeID) {
 	if id == r.cfg.Range || r.breaks(ruleKeySharers) {
 		return nil
 	}

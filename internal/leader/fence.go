@@ -13,24 +13,24 @@ import (
 func Fence(id batch.ProducerID, session uint64, keyRange keyspace.KeyRange, began quorum.Instant, done func(Result, error)) Append {
 	return Append{
 		Fences: true, Span: keyRange, Located: true, Began: began, Done: done,
-		numbered: &numbered{fields: batch.Producer{ID: id, Session: session, KeyRange: keyRange}},
+		sequenced: &sequenced{fields: batch.Producer{ID: id, Session: session, KeyRange: keyRange}},
 	}
 }
 
 // fence is the part of tryAppend for an append made by Fence. It writes the record even if the session is
 // known: the state keeps a session whose batches were truncated, so the log may not have it.
-func (r *Range) fence(a *Append, at ident.Timestamp) bool {
-	id, session := a.numbered.fields.ID, a.numbered.fields.Session
+func (r *Leader) fence(a *Append, at ident.Timestamp) bool {
+	id, session := a.sequenced.fields.ID, a.sequenced.fields.Session
 	r.updatePolicy()
 	if err := r.producers.CheckSession(id, session, at); err != nil {
-		r.rest(pending{a: *a, err: err}, ruleEarlyAnswer)
+		r.completeAfterCommit(pending{a: *a, err: err}, ruleEarlyAnswer)
 		return true
 	}
 	rec := producers.FenceRecord(id, session)
-	if err := r.control(at, pending{}, &rec); err != nil {
-		return r.turnedAway(a, err)
+	if err := r.appendControl(at, pending{}, &rec); err != nil {
+		return r.handleAppendError(a, err)
 	}
 	r.producers.Fence(id, session, at)
-	r.rest(pending{a: *a}, ruleEarlyAnswer)
+	r.completeAfterCommit(pending{a: *a}, ruleEarlyAnswer)
 	return true
 }

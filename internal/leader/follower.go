@@ -16,7 +16,7 @@ type Follower struct {
 	in ident.SegmentID
 	at ident.Offset
 	// completeAt is the last topic state for which the index was known to be complete.
-	whole *catalog.Topic
+	completeAt *catalog.Topic
 }
 
 // errTrimmed means that the next records to replay have been trimmed.
@@ -49,7 +49,7 @@ func (f *Follower) Follow(x *Recovery, end ident.Offset, maps SegmentMaps) (err 
 		if f.keys, err = x.Keys(maps); err != nil {
 			return err
 		}
-		f.in, f.at, f.whole = 0, 0, nil
+		f.in, f.at, f.completeAt = 0, 0, nil
 		if n := len(cr.Segments); n > 0 {
 			f.in, f.at = cr.Segments[n-1].ID, cr.Segments[n-1].End
 		}
@@ -80,7 +80,7 @@ func (f *Follower) read(x *Recovery, g *catalog.OpenSegment, to ident.Offset) er
 		if g.Base > f.at && f.in != 0 {
 			return errTrimmed // the records in between were trimmed before they were replayed
 		}
-		if err := f.keys.Begin(keytable.Extent{Range: cr.ID, KeyRange: cr.KeyRange, Epoch: g.Epoch, Base: g.Base}); err != nil {
+		if err := f.keys.BeginExtent(keytable.Extent{Range: cr.ID, KeyRange: cr.KeyRange, Epoch: g.Epoch, Base: g.Base}); err != nil {
 			return err
 		}
 		f.in, f.at = g.ID, g.Base
@@ -103,23 +103,23 @@ func (f *Follower) read(x *Recovery, g *catalog.OpenSegment, to ident.Offset) er
 // that was complete earlier is returned without applying the trim, so that it still shows a state that once
 // existed.
 func (f *Follower) Keys(t *catalog.Topic, id ident.RangeID) *KeyIndex {
-	if f.whole == t {
+	if f.completeAt == t {
 		return f.keys
 	}
 	if cr, ok := t.Range(id); !ok || !f.keys.hasAll(t, cr) {
-		if f.whole == nil {
+		if f.completeAt == nil {
 			return nil
 		}
 		return f.keys
 	}
 	f.keys.Forget(t)
-	f.whole = t
+	f.completeAt = t
 	return f.keys
 }
 
 // Promote returns the key index for a new leader and resets the follower. It catches the follower's index up if
 // it can, which reused reports, and otherwise replays the whole log.
-func (f *Follower) Lead(x *Recovery, maps SegmentMaps) (keys *KeyIndex, spared bool, err error) {
+func (f *Follower) Promote(x *Recovery, maps SegmentMaps) (keys *KeyIndex, reused bool, err error) {
 	cr := x.Range
 	if cr.Open == nil {
 		f.keys = nil

@@ -13,46 +13,46 @@ import (
 
 // Append submits an append from a client of this node. It is appended at once or queued until there is a
 // leader. If Append returns an error, the append had no effect and the caller must complete it.
-func (r *Range) Append(a Append) error {
+func (r *Leader) Append(a Append) error {
 	if r.ended != nil {
 		return r.ended
 	}
-	return r.take(a)
+	return r.submit(a)
 }
 
 // AppendForwarded submits an append that another node forwarded. It returns ErrNotLeader unless this process is
 // the leader or should become it.
-func (r *Range) Take(a Append) error {
-	if r.ended != nil || r.log.State() == quorum.Idle && r.Leader() != r.cfg.Self.Store {
+func (r *Leader) AppendForwarded(a Append) error {
+	if r.ended != nil || r.log.State() == quorum.Idle && r.LeaderStore() != r.cfg.Self.Store {
 		return ErrNotLeader
 	}
-	return r.take(a)
+	return r.submit(a)
 }
 
 // ErrNotLeader rejects a request that only the range's leader can serve. The sending node looks up the leader
 // again.
 var ErrNotLeader = status.New(status.Unavailable, "this broker is not the leader of the range")
 
-func (r *Range) take(a Append) error {
-	if err := r.cfg.World.Room(len(a.Batch)); err != nil {
+func (r *Leader) submit(a Append) error {
+	if err := r.cfg.Env.Room(len(a.Batch)); err != nil {
 		return err
 	}
-	if err := r.roomForKey(&a); err != nil {
+	if err := r.checkKeyMemory(&a); err != nil {
 		return err
 	}
-	if r.open && r.hand(&a) {
+	if r.open && r.tryAppend(&a) {
 		return nil
 	}
-	return r.wait(a)
+	return r.enqueue(a)
 }
 
 // checkKeyMemory rejects an append that may add a key while the key indexes are at their memory limit. Deletes
 // and writes to existing keys are allowed.
-func (r *Range) roomForKey(a *Append) error {
+func (r *Leader) checkKeyMemory(a *Append) error {
 	if r.keys == nil || a.Fences {
 		return nil
 	}
-	err := r.cfg.World.RoomForKeys()
+	err := r.cfg.Env.RoomForKeys()
 	if w := a.Write; err != nil && w != nil && (w.Change == KeyDelete || r.keys.Latest(w.Key).Version != (keytable.Version{})) {
 		return nil
 	}
@@ -77,12 +77,12 @@ func (r *Range) roomForKey(a *Append) error {
 // duplicate or a rejection may be based on uncommitted records, so its response waits in Leader.pending until
 // those commit (I13). Second, if the log returns a batch uncommitted, for example after a roll, rollBack undoes
 // its effects, and the batch and all responses after it go through tryAppend again in order.
-func (r *Range) hand(a *Append) bool {
+func (r *Leader) tryAppend(a *Append) bool {
 	tail := r.log.Tail()
-	at := max(r.cfg.World.Now(), tail.LastTime)
+	at := max(r.cfg.Env.Now(), tail.LastTime)
 	if r.snapshot.due(&tail) {
 		if err := r.writeSnapshot(at); err != nil {
-			return r.turnedAway(a, err)
+			return r.handleAppendError(a, err)
 		}
 	}
 	if a.Fences {
@@ -90,27 +90,27 @@ func (r *Range) hand(a *Append) bool {
 	}
 	byID, answered := r.deduplicate(a, at)
 	if !answered {
-		a, answered = r.repeats(a, at)
+		a, answered = r.dropDuplicateMessages(a, at)
 	}
 	if answered {
 		return true
 	}
-	if refused := r.judgeCondition(a.condition); refused != nil {
-		err := r.deny(a, Result{}, refused, at)
-		return err == nil || r.turnedAway(a, err)
+	if refused := r.checkCondition(a.condition); refused != nil {
+		err := r.reject(a, Result{}, refused, at)
+		return err == nil || r.handleAppendError(a, err)
 	}
 	var res Result
 	if a.Write != nil {
 		var err error
 		if res, answered, err = r.prepare(a, byID, at); answered || err != nil {
-			return answered || r.turnedAway(a, err)
+			return answered || r.handleAppendError(a, err)
 		}
 	}
 	// The result carries the version of the batch's last record.
 	res.Version = keytable.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End + ident.Offset(a.Records) - 1}
-	base, err := r.put(a.Batch, a.Records, at, pending{a: *a, at: at, res: res})
+	base, err := r.appendToLog(a.Batch, a.Records, at, pending{a: *a, at: at, res: res})
 	if err != nil {
-		return r.turnedAway(a, err)
+		return r.handleAppendError(a, err)
 	}
 	if r.first == 0 {
 		r.first = at
@@ -121,21 +121,21 @@ func (r *Range) hand(a *Append) bool {
 	r.producers.Remember(a.messages, r.log.Epoch(), base, at)
 	if byID {
 		r.producers.RememberKeyWrite(a.Write.ID, producers.Place{Epoch: r.log.Epoch(), Offset: base, AppendTime: at, Sum: res.Sum})
-	} else if a.numbered != nil {
-		r.accept(a.numbered, base, at)
+	} else if a.sequenced != nil {
+		r.recordSequences(a.sequenced, base, at)
 	}
 	if r.producers != nil { // after storing the IDs, so that the write that evicts some is warned too
 		r.pending[len(r.pending)-1].res.ShortWindow = r.shortWindow(a, at)
 	}
 	if r.log.Tail().Bytes >= r.snapshot.bytes+r.rollBytes() {
-		r.Succeed(Full)
+		r.RollSegment(Full)
 	}
 	return true
 }
 
 // appendToLog passes a batch to the replicated log, tracks it as pending and applies it to the key index. It
 // returns the batch's first offset.
-func (r *Range) put(b []byte, records int, at ident.Timestamp, p pending) (ident.Offset, error) {
+func (r *Leader) appendToLog(b []byte, records int, at ident.Timestamp, p pending) (ident.Offset, error) {
 	base := r.log.Tail().End
 	p.token, p.end = r.token+1, base+ident.Offset(records)
 	if err := r.log.Append(at, p.token, b); err != nil {
@@ -145,8 +145,8 @@ func (r *Range) put(b []byte, records int, at ident.Timestamp, p pending) (ident
 	r.addPending(&p)
 	if r.keys != nil {
 		if err := r.keys.append(r.cfg.Maps, b); err != nil {
-			r.cfg.World.Fault("the keys of a range are read again", err)
-			r.readAgain()
+			r.cfg.Env.Fault("the keys of a range are read again", err)
+			r.reloadState()
 		}
 	}
 	r.end = p.end
@@ -155,7 +155,7 @@ func (r *Range) put(b []byte, records int, at ident.Timestamp, p pending) (ident
 
 // appendControl appends internal records as one control batch. Callers need not wait for it to commit, because
 // anything that depends on it comes later in the log.
-func (r *Range) control(at ident.Timestamp, p pending, records ...*batch.Record) error {
+func (r *Leader) appendControl(at ident.Timestamp, p pending, records ...*batch.Record) error {
 	b := batch.NewBuilder(batch.Options{Kind: batch.Control})
 	for _, rec := range records {
 		rec.Time = at
@@ -164,7 +164,7 @@ func (r *Range) control(at ident.Timestamp, p pending, records ...*batch.Record)
 		}
 	}
 	p.at = at
-	if _, err := r.put(b.Finish(), len(records), at, p); err != nil {
+	if _, err := r.appendToLog(b.Finish(), len(records), at, p); err != nil {
 		return err
 	}
 	if r.producers == nil {
@@ -175,89 +175,89 @@ func (r *Range) control(at ident.Timestamp, p pending, records ...*batch.Record)
 
 // AppendInternal appends a batch generated by the broker, and calls done when it is committed or has failed.
 // The range must be serving.
-func (r *Range) AppendOwn(b []byte, records int, done func(error)) error {
+func (r *Leader) AppendInternal(b []byte, records int, done func(error)) error {
 	at, tail := r.now(), r.log.Tail()
 	if r.snapshot.due(&tail) {
 		if err := r.writeSnapshot(at); err != nil {
 			return err
 		}
 	}
-	if _, err := r.put(b, records, at, pending{a: r.own(done), at: at}); err != nil {
+	if _, err := r.appendToLog(b, records, at, pending{a: r.internalAppend(done), at: at}); err != nil {
 		return err
 	}
 	if r.log.Tail().Bytes >= r.rollBytes() {
-		r.Succeed(Full)
+		r.RollSegment(Full)
 	}
 	return nil
 }
 
 // handleAppendError completes an append that the log rejected and returns true. It returns false if the append
 // should be queued instead.
-func (r *Range) turnedAway(a *Append, err error) bool {
+func (r *Leader) handleAppendError(a *Append, err error) bool {
 	switch {
 	case errors.Is(err, quorum.ErrFrozen), errors.Is(err, quorum.ErrNotLeader):
 		return false
-	case errors.Is(err, quorum.ErrNoRoom):
-		err = r.noRoom()
+	case errors.Is(err, quorum.ErrDiskFull):
+		err = r.diskFullError()
 	case errors.Is(err, quorum.ErrOverloaded):
-		r.cfg.World.Limit("uncommitted_bytes")
+		r.cfg.Env.Limit("uncommitted_bytes")
 		err = status.New(status.Overloaded, "too much waits for the replicas of the range: %w", err)
 	case errors.Is(err, quorum.ErrFailed):
-		err = r.cfg.World.Failure()
+		err = r.cfg.Env.Failure()
 	}
-	r.answer(a, Result{}, err)
+	r.complete(a, Result{}, err)
 	return true
 }
 
 // diskFullError returns the error for an append that the store rejected for lack of disk space or file
 // descriptors.
-func (r *Range) noRoom() error {
-	if err := r.cfg.World.Refusal(); status.CodeOf(err) == status.LimitReached {
+func (r *Leader) diskFullError() error {
+	if err := r.cfg.Env.Refusal(); status.CodeOf(err) == status.LimitReached {
 		return err
 	}
 	return status.New(status.DiskFull, "the disk has too little space for the append")
 }
 
 // enqueue queues an append and looks for a leader. It fails if the queue budget is exhausted.
-func (r *Range) wait(a Append) error {
-	if !r.cfg.Waiting.take(a.Size()) {
-		r.cfg.World.Limit("waiting_bytes")
+func (r *Leader) enqueue(a Append) error {
+	if !r.cfg.QueueBudget.tryAcquire(a.Size()) {
+		r.cfg.Env.Limit("waiting_bytes")
 		return status.New(status.Overloaded, "too many batches wait for a segment to be opened")
 	}
-	r.waiting = append(r.waiting, a)
-	r.Find()
+	r.queue = append(r.queue, a)
+	r.DispatchQueued()
 	return nil
 }
 
 // QueueForRetry queues an append that an earlier leader did not apply. It is dispatched by the retry timer and
 // not at once, because no new leader may have been elected yet.
-func (r *Range) Wait(a Append) error {
+func (r *Leader) QueueForRetry(a Append) error {
 	switch {
 	case r.ended != nil:
 		return r.ended
-	case r.cfg.World.Elapsed() >= a.Began.Add(Patience):
+	case r.cfg.Env.Elapsed() >= a.Began.Add(AppendTimeout):
 		return ErrNoLeader
 	}
-	r.cfg.Waiting.add(a.Size())
-	r.waiting = append(r.waiting, a)
+	r.cfg.QueueBudget.add(a.Size())
+	r.queue = append(r.queue, a)
 	r.work.Retry = true
 	return nil
 }
 
 // drainQueue removes and returns all queued appends.
-func (r *Range) leaveWaiting() []Append {
-	waiting := r.waiting
-	r.waiting, r.returned = nil, 0
+func (r *Leader) drainQueue() []Append {
+	waiting := r.queue
+	r.queue, r.returned = nil, 0
 	for i := range waiting {
-		r.cfg.Waiting.add(-waiting[i].Size())
+		r.cfg.QueueBudget.add(-waiting[i].Size())
 	}
 	return waiting
 }
 
 // failQueued completes all queued appends with err.
-func (r *Range) refuseWaiting(err error) {
-	waiting := r.leaveWaiting()
+func (r *Leader) failQueued(err error) {
+	waiting := r.drainQueue()
 	for i := range waiting {
-		r.answer(&waiting[i], Result{}, err)
+		r.complete(&waiting[i], Result{}, err)
 	}
 }

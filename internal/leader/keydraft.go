@@ -15,35 +15,35 @@ import (
 type draft struct {
 	record batch.Record
 	// sum is the counter's value after the write.
-	sum     int64
-	refused error
+	sum       int64
+	rejection error
 	// current is the key's current version, if a condition failed.
 	current keytable.Version
 }
 
 // deltaBuffer is the reusable memory of the last drafted counter delta.
-type deltaMemory struct {
+type deltaBuffer struct {
 	value   []byte
 	headers [1]record.Header
 }
 
 // draft builds the record for a key write at log time at. version is the version that its condition requires,
 // or zero. The record is valid until the next call.
-func (r *Range) draft(w *KeyWrite, version keytable.Version, at ident.Timestamp) (d draft, err error) {
+func (r *Leader) draft(w *KeyWrite, version keytable.Version, at ident.Timestamp) (d draft, err error) {
 	if r.keys.Counter.Index != nil {
 		d.record = batch.Record{Key: w.Key, Time: at}
 		err = r.draftCount(&d, w)
 		return d, err
 	}
-	now, err := r.judgeKey(w, version, at)
+	now, err := r.checkKeyCondition(w, version, at)
 	if err != nil {
 		return d, err
 	}
 	if !now.Holds {
 		d.current = now.Current
-		d.refused = status.New(status.ConditionFailed, "the key has no value")
+		d.rejection = status.New(status.ConditionFailed, "the key has no value")
 		if now.Current.Epoch != 0 {
-			d.refused = status.New(status.ConditionFailed, "the key has a value of version %s", now.Current.String())
+			d.rejection = status.New(status.ConditionFailed, "the key has a value of version %s", now.Current.String())
 		}
 		return d, nil
 	}
@@ -64,44 +64,44 @@ func (w *KeyWrite) cacheRecord(at ident.Timestamp) batch.Record {
 // checkKeyCondition evaluates a cache write's condition against all appended records, committed or not. It
 // skips the lookup if the write does not need the key's state. If the result depends on an expiry that log time
 // has not reached, it first appends a time record.
-func (r *Range) judgeKey(w *KeyWrite, version keytable.Version, at ident.Timestamp) (now cache.Verdict, err error) {
+func (r *Leader) checkKeyCondition(w *KeyWrite, version keytable.Version, at ident.Timestamp) (now cache.Decision, err error) {
 	if !w.IfAbsent && version == (keytable.Version{}) && !w.KeepTTL {
-		return cache.Verdict{Holds: true}, nil
+		return cache.Decision{Holds: true}, nil
 	}
 	cond := cache.Condition{Absent: w.IfAbsent, Version: version}
 	if r.breaks(ruleKeyAppended) {
-		return judgeCommitted(r.keys, w.Key, cond, at), nil
+		return checkCommitted(r.keys, w.Key, cond, at), nil
 	}
-	now = r.keys.Cache.Judge(w.Key, cond, at)
+	now = r.keys.Cache.Evaluate(w.Key, cond, at)
 	if now.Tick {
-		if err := r.logTime(at); err != nil {
+		if err := r.appendTimeRecord(at); err != nil {
 			return now, err
 		}
-		now = r.keys.Cache.Judge(w.Key, cond, at)
+		now = r.keys.Cache.Evaluate(w.Key, cond, at)
 	}
 	return now, nil
 }
 
 // draftCount builds the record for a counter write. Every delta carries the counter's expiry and sum, so the
 // last record fully describes the counter.
-func (r *Range) draftCount(d *draft, w *KeyWrite) (err error) {
+func (r *Leader) draftCount(d *draft, w *KeyWrite) (err error) {
 	rec := &d.record
 	if w.Change == KeyDelete {
 		rec.Kind = batch.Tombstone
 		return nil
 	}
-	now := r.keys.Counter.Present(w.Key, rec.Time)
+	now := r.keys.Counter.LatestSum(w.Key, rec.Time)
 	if r.breaks(ruleSumAppended) {
 		now = r.keys.Counter.Get(w.Key)
 	}
 	if w.Change == KeyTouch && !now.Found {
-		if r.keys.Counter.Present(w.Key, 0).Found {
-			err = r.logTime(rec.Time)
+		if r.keys.Counter.LatestSum(w.Key, 0).Found {
+			err = r.appendTimeRecord(rec.Time)
 		}
-		d.refused = status.New(status.KeyNotFound, "there is no counter %q", w.Key)
+		d.rejection = status.New(status.KeyNotFound, "there is no counter %q", w.Key)
 		return err
 	}
-	if d.sum, d.refused = now.Plus(w.Delta); d.refused != nil {
+	if d.sum, d.rejection = now.Plus(w.Delta); d.rejection != nil {
 		return nil
 	}
 	m := &r.keys.delta

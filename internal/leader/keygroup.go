@@ -26,14 +26,14 @@ type GroupWrite struct {
 }
 
 // Unbatched returns the equivalent standalone write.
-func (w *GroupWrite) Alone() KeyWrite {
+func (w *GroupWrite) Unbatched() KeyWrite {
 	alone := w.KeyWrite
 	alone.IfVersion = w.If.String()
 	return alone
 }
 
 // FailGroup completes the writes with ErrNoLeader, which tells their callers to retry them individually.
-func LeaveGroup(writes []*GroupWrite) {
+func FailGroup(writes []*GroupWrite) {
 	for _, w := range writes {
 		w.Done(keytable.Version{}, ErrNoLeader)
 	}
@@ -46,16 +46,16 @@ func LeaveGroup(writes []*GroupWrite) {
 //
 // If any write was accepted, done is called once with all accepted writes. ErrNoLeader means that none of them
 // is in the log. The batch is never retried automatically, because its conditions may no longer hold.
-func (r *Range) AppendGroup(writes []*GroupWrite, done func([]*GroupWrite, Result, error)) (left []*GroupWrite) {
-	if r.ended != nil || !r.Serves() || r.keys == nil || r.cfg.World.RoomForKeys() != nil {
+func (r *Leader) AppendGroup(writes []*GroupWrite, done func([]*GroupWrite, Result, error)) (left []*GroupWrite) {
+	if r.ended != nil || !r.Serves() || r.keys == nil || r.cfg.Env.RoomForKeys() != nil {
 		return writes
 	}
 	tail := r.log.Tail()
-	at := max(r.cfg.World.Now(), tail.LastTime)
+	at := max(r.cfg.Env.Now(), tail.LastTime)
 	if r.snapshot.due(&tail) && r.writeSnapshot(at) != nil {
 		return writes
 	}
-	b := batch.Borrow(batch.Options{})
+	b := batch.Acquire(batch.Options{})
 	defer b.Release()
 	taken := make([]*GroupWrite, 0, len(writes))
 	head := r.keys.Head()
@@ -71,7 +71,7 @@ func (r *Range) AppendGroup(writes []*GroupWrite, done func([]*GroupWrite, Resul
 			d, err = r.draft(&w.KeyWrite, w.If, at)
 		}
 		full := b.Count() > 0 && b.Size()+len(w.Key)+len(w.Value) > GroupBytes
-		if err != nil || d.refused != nil || full || b.Add(&d.record) != nil {
+		if err != nil || d.rejection != nil || full || b.Add(&d.record) != nil {
 			left = append(left, w)
 			continue
 		}
@@ -79,13 +79,13 @@ func (r *Range) AppendGroup(writes []*GroupWrite, done func([]*GroupWrite, Resul
 		taken = append(taken, w)
 	}
 	// Drafting may have appended a time record and found that this process is no longer serving.
-	if len(taken) == 0 || !r.Serves() || r.cfg.World.Room(b.Size()) != nil {
+	if len(taken) == 0 || !r.Serves() || r.cfg.Env.Room(b.Size()) != nil {
 		return writes
 	}
-	a := Append{Own: true, Batch: b.Finish(), Records: len(taken), Began: r.cfg.World.Elapsed()}
+	a := Append{Internal: true, Batch: b.Finish(), Records: len(taken), Began: r.cfg.Env.Elapsed()}
 	a.Done = func(res Result, err error) { done(taken, res, err) }
 	first, epoch := r.log.Tail().End, r.log.Epoch()
-	if _, err := r.put(a.Batch, a.Records, at, pending{a: a, at: at}); err != nil {
+	if _, err := r.appendToLog(a.Batch, a.Records, at, pending{a: a, at: at}); err != nil {
 		return writes
 	}
 	if r.first == 0 {
@@ -95,7 +95,7 @@ func (r *Range) AppendGroup(writes []*GroupWrite, done func([]*GroupWrite, Resul
 		w.Version = keytable.Version{Epoch: epoch, Offset: first + ident.Offset(n)}
 	}
 	if r.producers != nil && r.log.Tail().Bytes >= r.snapshot.bytes+r.rollBytes() {
-		r.Succeed(Full)
+		r.RollSegment(Full)
 	}
 	return left
 }

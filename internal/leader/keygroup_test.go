@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/quorum"
 )
 
-func TestAConditionThatHeldIsJudgedAgainAfterAnyAppend(t *testing.T) {
+func TestGroupConditionIsRecheckedAfterAppend(t *testing.T) {
 	r, w := serve(t, catalog.Cache)
 	create := func(key string) *GroupWrite {
 		return &GroupWrite{KeyWrite: KeyWrite{Key: []byte(key), IfAbsent: true}, HeldAt: r.Keys().Head()}

@@ -21,7 +21,7 @@ type KeyIndex struct {
 	Counter counter.State
 	Log     history.State
 	reader  batch.Reader
-	delta   deltaMemory
+	delta   deltaBuffer
 	// open is the segment that is currently being appended to.
 	open ident.SegmentID
 }
@@ -43,7 +43,7 @@ func NewKeyIndex(t *catalog.Topic, id ident.RangeID, keyRange keyspace.KeyRange)
 }
 
 // withIndex returns a KeyIndex of the same type as x, backed by i.
-func (x *KeyIndex) over(i *keytable.Index) *KeyIndex {
+func (x *KeyIndex) withIndex(i *keytable.Index) *KeyIndex {
 	switch {
 	case x.Cache.Index != nil:
 		return &KeyIndex{Index: i, Cache: cache.State{Index: i}}
@@ -78,7 +78,7 @@ func (x *KeyIndex) append(maps SegmentMaps, b []byte) error {
 }
 
 // truncateMaps truncates the open segment's key map at offset from.
-func (x *KeyIndex) cut(maps SegmentMaps, from ident.Offset) {
+func (x *KeyIndex) truncateMaps(maps SegmentMaps, from ident.Offset) {
 	if maps != nil && x.Log.Index != nil {
 		maps.Cut(x.open, from)
 	}
@@ -93,11 +93,11 @@ func (x *KeyIndex) Read(b []byte) error {
 }
 
 // rewriteLive adds the live records of s to b, up to about budget bytes, and reports whether s has more.
-func (x *KeyIndex) restate(s *keytable.Source, b *batch.Builder, budget int) (more bool, err error) {
+func (x *KeyIndex) rewriteLive(s *keytable.Source, b *batch.Builder, budget int) (more bool, err error) {
 	if x.Cache.Index != nil {
-		return x.Cache.Restate(s, b, budget)
+		return x.Cache.CopyLive(s, b, budget)
 	}
-	return x.Counter.Restate(s, b, budget)
+	return x.Counter.CopyLive(s, b, budget)
 }
 
 // hasAll reports whether the index has seen the compacted copies of all trimmed segments.
@@ -105,21 +105,21 @@ func (x *KeyIndex) hasAll(t *catalog.Topic, cr *catalog.Range) bool {
 	if !t.Type.Compacts() || t.Settings.RetentionBytes > 0 || t.Settings.RetentionAge > 0 {
 		return true
 	}
-	return !slices.ContainsFunc(t.Lineage(cr), func(in *catalog.Range) bool { return !x.Knows(in.ID, in.Start) })
+	return !slices.ContainsFunc(t.Lineage(cr), func(in *catalog.Range) bool { return !x.Covers(in.ID, in.Start) })
 }
 
 // beginKeys registers the open segment with the index, unless that was done already.
-func (r *Range) beginKeys() error {
+func (r *Leader) beginKeys() error {
 	open, _, _ := r.log.Committed()
 	if r.keys == nil || r.keys.open == open.ID {
 		return nil
 	}
 	r.keys.open = open.ID
 	if r.keys.Log.Index != nil {
-		r.keys.Forget(r.cfg.World.Topic())
+		r.keys.Forget(r.cfg.Env.Topic())
 		if r.cfg.Maps != nil {
 			r.cfg.Maps.Begin(open.ID, open.Base)
 		}
 	}
-	return r.keys.Begin(keytable.Extent{Range: r.cfg.Range, KeyRange: r.cfg.KeyRange, Epoch: open.Epoch, Base: open.Base})
+	return r.keys.BeginExtent(keytable.Extent{Range: r.cfg.Range, KeyRange: r.cfg.KeyRange, Epoch: open.Epoch, Base: open.Base})
 }

@@ -47,13 +47,13 @@ func (x *KeyIndex) Find(key []byte, version keytable.Version, now ident.Timestam
 
 // FindKey looks up a key on the leader. The caller must call CheckRead afterwards to learn whether the result
 // is linearizable (R9).
-func (r *Range) FindKey(key []byte, version keytable.Version) Found {
+func (r *Leader) FindKey(key []byte, version keytable.Version) Found {
 	if r.keys.Cache.Index != nil && r.breaks(ruleKeyCommitted) {
 		e := r.keys.Latest(key)
 		return Found{Found: e.Size > 0, Version: e.Version, Place: r.keys.PlaceOf(&e)}
 	}
 	f := r.keys.Find(key, version, 0)
-	f.Tick = f.Expiry != 0 && f.Expiry <= r.cfg.World.Now() // read the clock only for keys that expire
+	f.Tick = f.Expiry != 0 && f.Expiry <= r.cfg.Env.Now() // read the clock only for keys that expire
 	if f.Tick && r.breaks(ruleKeyTick) {
 		return Found{}
 	}
@@ -62,35 +62,35 @@ func (r *Range) FindKey(key []byte, version keytable.Version) Found {
 
 // checkCommitted evaluates a condition against committed records only. That violates K7, and is used only by
 // tests that disable ruleKeyAppended.
-func judgeCommitted(x *KeyIndex, key []byte, c cache.Condition, at ident.Timestamp) cache.Verdict {
+func checkCommitted(x *KeyIndex, key []byte, c cache.Condition, at ident.Timestamp) cache.Decision {
 	a := x.Cache.Get(key, at)
 	none := !a.Found || a.Tick
-	v := cache.Verdict{Current: a.Item.Version}
+	v := cache.Decision{Current: a.Item.Version}
 	v.Holds = (!c.Absent || none) && (c.Version == keytable.Version{} || !none && c.Version == v.Current)
 	return v
 }
 
 // ReadStatus indicates whether a lookup on the leader is linearizable.
-type Currency uint8
+type ReadStatus uint8
 
 const (
 	// NotLeading means that this process is not serving the range.
-	NotLeading Currency = iota
+	NotLeading ReadStatus = iota
 	// Linearizable means that the lease is valid, so no other leader can have appended.
-	Current
+	Linearizable
 	// NeedsQuorum means that a majority must first confirm this process's leadership.
-	AskQuorum
+	NeedsQuorum
 )
 
 // CheckRead returns the status of a lookup that was just made. byQuorum disables the use of leases. Call it
 // after the lookup without releasing the lock in between; otherwise leadership could move away and back
 // unnoticed (R9).
-func (r *Range) Currency(byQuorum bool) Currency {
+func (r *Leader) CheckRead(byQuorum bool) ReadStatus {
 	switch {
 	case r.log.State() != quorum.Serving:
 		return NotLeading
 	case !byQuorum && r.log.Leased(), r.breaks(ruleKeyCurrent):
-		return Current
+		return Linearizable
 	}
-	return AskQuorum
+	return NeedsQuorum
 }

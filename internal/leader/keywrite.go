@@ -63,7 +63,7 @@ func (w *KeyWrite) Identify(id []byte) error {
 	}
 	w.ID = producers.KeyWriteID(id, w.Key, uint8(w.Change))
 	if w.Number == nil {
-		w.Number = NumberOf(producers.DrawnID(w.ID), 1, 1, 0)
+		w.Number = NumberOf(producers.RandomID(w.ID), 1, 1, 0)
 	}
 	return nil
 }
@@ -116,8 +116,8 @@ func (w *KeyWrite) Append(began quorum.Instant, done func(Result, error)) Append
 		a.Write = new(*w)
 		return a
 	}
-	a.numbered = w.numbered(at)
-	a.Write = &a.numbered.write
+	a.sequenced = w.sequenced(at)
+	a.Write = &a.sequenced.write
 	return a
 }
 
@@ -139,7 +139,7 @@ func (w *KeyWrite) expiry(at ident.Timestamp) ident.Timestamp {
 // prepare builds the batch for a key write at log time at. If the write is rejected, answered is set and the
 // response waits until the records it depends on are committed. With byID, the batch stores the write's message
 // ID instead of its producer.
-func (r *Range) prepare(a *Append, byID bool, at ident.Timestamp) (res Result, answered bool, err error) {
+func (r *Leader) prepare(a *Append, byID bool, at ident.Timestamp) (res Result, answered bool, err error) {
 	w := a.Write
 	version, err := ParseVersion(w.IfVersion)
 	if err != nil {
@@ -149,20 +149,20 @@ func (r *Range) prepare(a *Append, byID bool, at ident.Timestamp) (res Result, a
 	if err != nil {
 		return res, false, err
 	}
-	if d.refused != nil {
+	if d.rejection != nil {
 		res.Version = d.current
-		err = r.deny(a, res, d.refused, at)
+		err = r.reject(a, res, d.rejection, at)
 		return res, err == nil, err
 	}
 	fields := w.Number
 	if byID {
 		fields = new(producers.KeyWriteFields(w.ID))
 	}
-	if res.Sum = d.sum; a.numbered != nil {
+	if res.Sum = d.sum; a.sequenced != nil {
 		d.record.Sequence = fields.First
-		a.numbered.records[0].Sum = d.sum
+		a.sequenced.records[0].Sum = d.sum
 	}
-	one := batch.Borrow(batch.Options{Producer: fields})
+	one := batch.Acquire(batch.Options{Producer: fields})
 	defer one.Release()
 	if err := one.Add(&d.record); err != nil {
 		return res, false, InvalidBatch(err)
@@ -174,24 +174,24 @@ func (r *Range) prepare(a *Append, byID bool, at ident.Timestamp) (res Result, a
 // reject fails the write once the records that its condition read are committed. A rejection reveals the key's
 // state, so it must be linearizable like a read. Without a valid lease, reject first appends a time record,
 // whose commit proves that this process was still the leader.
-func (r *Range) deny(a *Append, res Result, why error, at ident.Timestamp) error {
+func (r *Leader) reject(a *Append, res Result, why error, at ident.Timestamp) error {
 	if !r.log.Leased() && !r.breaks(ruleKeyRefusal) {
-		if err := r.logTime(at); err != nil {
+		if err := r.appendTimeRecord(at); err != nil {
 			return err
 		}
 	}
-	r.rest(pending{a: *a, res: res, err: why}, ruleKeyWait)
+	r.completeAfterCommit(pending{a: *a, res: res, err: why}, ruleKeyWait)
 	return nil
 }
 
 // appendTimeRecord appends an empty control record that advances log time to at. A key counts as expired only
 // once log time has reached its expiry, so that all replicas agree (K6).
-func (r *Range) logTime(at ident.Timestamp) error {
-	return r.control(at, pending{a: r.own(func(error) {})}, &batch.Record{})
+func (r *Leader) appendTimeRecord(at ident.Timestamp) error {
+	return r.appendControl(at, pending{a: r.internalAppend(func(error) {})}, &batch.Record{})
 }
 
 // Tick advances log time to the present by appending a control record, and calls done when that is committed or
 // has failed.
-func (r *Range) Tick(done func(error)) error {
-	return r.control(r.now(), pending{a: r.own(done)}, &batch.Record{})
+func (r *Leader) Tick(done func(error)) error {
+	return r.appendControl(r.now(), pending{a: r.internalAppend(done)}, &batch.Record{})
 }

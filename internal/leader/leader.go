@@ -50,20 +50,20 @@ type Log interface {
 	Epoch() ident.Epoch
 	Tail() quorum.Tail
 	Committed() (catalog.OpenSegment, quorum.Tail, bool)
-	Own() ident.Offset
+	LocalEnd() ident.Offset
 	Leased() bool
 	Append(at ident.Timestamp, token uint64, b []byte) error
-	Claim(quorum.View) error
+	AcquireLeadership(quorum.View) error
 	Roll() error
 	Regrant() error
-	HandOver(to catalog.Owner) error
+	TransferLeadership(to catalog.Owner) error
 	End() error
 	Cancel()
 	Resign()
 }
 
 // Env is a Leader's view of the broker. None of its methods may block.
-type World interface {
+type Env interface {
 	// Topic returns the topic's catalog entry as this process has cached it.
 	Topic() *catalog.Topic
 	// Present returns the range's latest catalog entry, which may be newer than the one in Topic, or nil if the
@@ -106,13 +106,13 @@ type Config struct {
 	Range    ident.RangeID
 	KeyRange keyspace.KeyRange
 	// Self identifies the local store and process. SingleNode is set if there are no other nodes.
-	Self  catalog.Owner
-	Alone bool
-	World World
+	Self       catalog.Owner
+	SingleNode bool
+	Env        Env
 	// Maps may be nil.
 	Maps SegmentMaps
 	// QueueBudget limits the bytes of queued appends. All ranges of the process share it.
-	Waiting *Budget
+	QueueBudget *Budget
 	// SnapshotBytes is the number of bytes appended between two snapshots of the producer state. A large
 	// snapshot is written less often; see snapshotRatio.
 	SnapshotBytes int64
@@ -120,7 +120,7 @@ type Config struct {
 	SegmentBytes uint64
 	// CompactionChunkBytes is about how many bytes a compaction copies per lock acquisition. The default is
 	// CopyBytes.
-	PieceBytes int
+	CompactionChunkBytes int
 
 	broken rule
 }
@@ -129,27 +129,27 @@ type Config struct {
 // leads the range; if it does not, the Leader forwards appends or starts an election. Appends are queued in
 // order while there is no leader, while a segment is being sealed, and during a split or merge, after which
 // they move to the child ranges.
-type Range struct {
+type Leader struct {
 	cfg Config
 	log Log
 
 	// open is set while appends go straight to the log. Otherwise they wait in queue.
-	open    bool
-	waiting []Append
+	open  bool
+	queue []Append
 	// pending holds the uncommitted appends and the responses that depend on them. orphaned holds those left
 	// from an earlier period of leadership.
-	pending, former pendings
-	pendingRoom     pendings // backing array of pending; see addPending
-	token           uint64
+	pending, orphaned pendingQueue
+	pendingBuf        pendingQueue // backing array of pending; see addPending
+	token             uint64
 	// returned is the number of appends at the front of queue that the log has returned.
 	returned int
 	// onDrained, if not nil, is called when pending becomes empty.
-	whenIdle func()
+	onDrained func()
 
 	first ident.Timestamp // time of the open segment's first append, or 0
 	// end is the offset after the last batch passed to the log. rollbacks counts how often it has moved back.
-	end      ident.Offset
-	discards int
+	end       ident.Offset
+	rollbacks int
 	// producers is the deduplication state. It is nil until it has been recovered.
 	producers *producers.State
 	snapshot  snapshot
@@ -161,28 +161,28 @@ type Range struct {
 	// valid. In a later epoch another leader may have appended, so they must be recovered from the log.
 	inherited ident.Epoch
 	// skipGraceUntil is the time up to which segments get no grace period; see SkipGrace.
-	ungraced ident.Timestamp
+	skipGraceUntil ident.Timestamp
 
 	// probing is set while the driver checks that the control plane is reachable before a roll. rollReason is
 	// the reason for that roll.
-	reaching bool
-	why      Succession
+	probing    bool
+	rollReason RollReason
 	// ending, if not nil, receives the proposal that ends the range; see Freeze.
 	ending func(quorum.Proposal)
 	// ended is the reason why the range accepts no more appends. It is ErrMoved after a split or merge.
 	ended error
 	// yieldUntil is the time before which this process does not campaign, so that another can take over.
-	yield quorum.Instant
+	yieldUntil quorum.Instant
 
-	work    Work
-	answers []Answer
+	work        Work
+	completions []Completion
 }
 
 // New returns an idle Leader. Call Attach before using it.
-func New(cfg Config) *Range { return &Range{cfg: cfg} }
+func New(cfg Config) *Leader { return &Leader{cfg: cfg} }
 
 // Attach sets the range's log. It must be called before any method that uses the log.
-func (r *Range) Attach(log Log) { r.log = log }
+func (r *Leader) Attach(log Log) { r.log = log }
 
 // ErrMoved means that the range was split or merged, and its appends must go to its children.
 var ErrMoved = errors.New("the range has moved")
@@ -190,14 +190,14 @@ var ErrMoved = errors.New("the range has moved")
 // Timeouts and intervals.
 const (
 	// RetryInterval is the time between attempts to dispatch queued appends.
-	Retry = 30 * time.Millisecond
+	RetryInterval = 30 * time.Millisecond
 	// AppendTimeout is how long an append waits for a leader or for a quorum.
-	Patience = 10 * time.Second
+	AppendTimeout = 10 * time.Second
 	// diskFullBackoff is how long a leader whose disk was full leaves the range to other stores.
-	crowdedFor = 2 * time.Second
+	diskFullBackoff = 2 * time.Second
 	// deposedBackoff is how long a former leader refrains from campaigning. Its successor needs that time,
 	// because it must wait for the old leases to expire.
-	yieldFor = 1500 * time.Millisecond
+	deposedBackoff = 1500 * time.Millisecond
 )
 
 // Work lists the tasks that a Leader needs from its driver. The driver performs them before it releases the
@@ -207,19 +207,19 @@ type Work struct {
 	Recover ident.Epoch
 	// ProbeControlPlane asks the driver to check that the control plane is reachable and then call
 	// OnControlPlaneProbe.
-	Reach bool
+	ProbeControlPlane bool
 	// Refresh asks the driver to reload the topic, because the cached entry may be stale.
 	Refresh bool
 	// Retry asks the driver to call OnRetryTimer after RetryInterval.
 	Retry bool
 	// Yield asks the driver to get another replica of the open segment to take over.
-	Leave bool
+	Yield bool
 	// StateChanged asks the driver to wake goroutines waiting for a state change.
-	Changed bool
+	StateChanged bool
 	// Forward lists appends to send, in order, to the leader on another node.
 	Forward []Forward
 	// Dropped lists appends that the log dropped. The driver calls QueueForRetry for each.
-	Again []Append
+	Dropped []Append
 }
 
 // Forward is an append to be sent to the node of store To.
@@ -229,9 +229,9 @@ type Forward struct {
 }
 
 // Work returns and clears the outstanding tasks. some is false if there are none.
-func (r *Range) Work() (w Work, some bool) {
+func (r *Leader) Work() (w Work, some bool) {
 	w = r.work
-	some = w.Recover != 0 || w.Reach || w.Refresh || w.Retry || w.Leave || w.Changed || len(w.Forward)+len(w.Again) > 0
+	some = w.Recover != 0 || w.ProbeControlPlane || w.Refresh || w.Retry || w.Yield || w.StateChanged || len(w.Forward)+len(w.Dropped) > 0
 	if some {
 		r.work = Work{}
 	}
@@ -239,40 +239,40 @@ func (r *Range) Work() (w Work, some bool) {
 }
 
 // Completions returns the finished appends. Run their callbacks after unlocking.
-func (r *Range) Answers() []Answer {
-	if len(r.pending) > 0 && r.cfg.World.Topic().Settings.Ack == catalog.AckPrimary {
-		r.answerEarly()
+func (r *Leader) Completions() []Completion {
+	if len(r.pending) > 0 && r.cfg.Env.Topic().Settings.Ack == catalog.AckPrimary {
+		r.ackLocallyDurable()
 	}
-	answers := r.answers
-	r.answers = nil
+	answers := r.completions
+	r.completions = nil
 	return answers
 }
 
 // Serves reports whether this process is the leader and accepts appends.
-func (r *Range) Serves() bool { return r.open && r.log.State() == quorum.Serving }
+func (r *Leader) Serves() bool { return r.open && r.log.State() == quorum.Serving }
 
 // Ended returns the reason why the range accepts no more appends, or nil.
-func (r *Range) Ended() error { return r.ended }
+func (r *Leader) Ended() error { return r.ended }
 
 // HasQueued reports whether any append is waiting for a leader or an open segment.
-func (r *Range) Waits() bool { return len(r.waiting) > 0 }
+func (r *Leader) HasQueued() bool { return len(r.queue) > 0 }
 
 // Busy reports whether any append is queued or being replicated.
-func (r *Range) Busy() bool { return len(r.waiting)+len(r.pending) > 0 }
+func (r *Leader) Busy() bool { return len(r.queue)+len(r.pending) > 0 }
 
 // FirstAppendTime returns the time of the open segment's first append, or 0 if there was none.
-func (r *Range) Began() ident.Timestamp { return r.first }
+func (r *Leader) FirstAppendTime() ident.Timestamp { return r.first }
 
 // Keys returns the key index, or nil if this process does not lead the range or the topic is not read by key.
-func (r *Range) Keys() *KeyIndex { return r.keys }
+func (r *Leader) Keys() *KeyIndex { return r.keys }
 
 // now returns the log time for the next append. It never decreases, even if the wall clock does.
-func (r *Range) now() ident.Timestamp { return max(r.cfg.World.Now(), r.log.Tail().LastTime) }
+func (r *Leader) now() ident.Timestamp { return max(r.cfg.Env.Now(), r.log.Tail().LastTime) }
 
 // cachedCatalogRange returns the range's entry in the cached topic, or a placeholder if the topic no longer
 // lists it.
-func (r *Range) known() *catalog.Range {
-	if cr, ok := r.cfg.World.Topic().Range(r.cfg.Range); ok {
+func (r *Leader) cachedCatalogRange() *catalog.Range {
+	if cr, ok := r.cfg.Env.Topic().Range(r.cfg.Range); ok {
 		return cr
 	}
 	return &catalog.Range{ID: r.cfg.Range, KeyRange: r.cfg.KeyRange}

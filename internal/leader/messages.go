@@ -17,14 +17,14 @@ func policyOf(t *catalog.Topic, level int) producers.Policy {
 }
 
 // updatePolicy passes the current duplicate window and feature level to the producer state.
-func (r *Range) updatePolicy() {
-	level := r.cfg.World.Level()
-	r.producers.Policy, r.producers.Patient = policyOf(r.cfg.World.Topic(), level), level < 2
+func (r *Leader) updatePolicy() {
+	level := r.cfg.Env.Level()
+	r.producers.Policy, r.producers.NoEarlyEviction = policyOf(r.cfg.Env.Topic(), level), level < 2
 }
 
 // noteRecord counts a record of the batch and collects its message ID, if any. A record without a key or
 // sequence number is routed by that ID.
-func (a *Append) note(v *batch.View) {
+func (a *Append) noteRecord(v *batch.View) {
 	if id, ok := producers.MessageOf(v); ok {
 		a.messages = append(a.messages, producers.NewMessage(a.Records, v.Key, id))
 		if v.Key == nil && v.Sequence == 0 {
@@ -37,7 +37,7 @@ func (a *Append) note(v *batch.View) {
 // dropDuplicateMessages returns an append without the records whose message IDs are already in the log. If all
 // records are duplicates, answered is set, and the append completes as a duplicate once the originals are
 // committed.
-func (r *Range) repeats(a *Append, at ident.Timestamp) (rest *Append, answered bool) {
+func (r *Leader) dropDuplicateMessages(a *Append, at ident.Timestamp) (rest *Append, answered bool) {
 	messages := a.messages
 	if a.UploadKey != "" && r.producers.Messages() > 0 {
 		messages = a.lineMessages()
@@ -45,17 +45,17 @@ func (r *Range) repeats(a *Append, at ident.Timestamp) (rest *Append, answered b
 	if len(messages) == 0 || r.producers.Policy.Window == 0 {
 		return a, false
 	}
-	repeated, last := r.producers.Repeated(messages, at)
+	repeated, last := r.producers.Duplicates(messages, at)
 	if len(repeated) == 0 {
 		return a, false
 	}
 	if len(repeated) == a.Records {
-		r.duplicate(a, last, at)
+		r.completeDuplicate(a, last, at)
 		return a, true
 	}
 	rest, err := a.without(repeated)
 	if err != nil {
-		r.answer(a, Result{}, InvalidBatch(err))
+		r.complete(a, Result{}, InvalidBatch(err))
 		return a, true
 	}
 	return rest, false
@@ -69,10 +69,10 @@ func (a *Append) without(indices []int) (*Append, error) {
 	}
 	whole := *a
 	rest, opts := *a, batch.Options{Compression: in.Header().Compression}
-	rest.whole, rest.Records, rest.messages = &whole, 0, nil
-	if a.numbered != nil {
-		rest.numbered = &numbered{fields: a.numbered.fields}
-		opts.Producer = &rest.numbered.fields
+	rest.original, rest.Records, rest.messages = &whole, 0, nil
+	if a.sequenced != nil {
+		rest.sequenced = &sequenced{fields: a.sequenced.fields}
+		opts.Producer = &rest.sequenced.fields
 	}
 	out := batch.NewBuilder(opts)
 	for i := 0; in.Next(); i++ {
@@ -83,13 +83,13 @@ func (a *Append) without(indices []int) (*Append, error) {
 		if err := out.AddView(v); err != nil {
 			return nil, err
 		}
-		if a.numbered != nil {
-			rest.numbered.records = append(rest.numbered.records, a.numbered.records[i])
+		if a.sequenced != nil {
+			rest.sequenced.records = append(rest.sequenced.records, a.sequenced.records[i])
 		}
-		rest.note(v)
+		rest.noteRecord(v)
 	}
-	if a.numbered != nil {
-		rest.numbered.fields.First = rest.numbered.records[0].Sequence
+	if a.sequenced != nil {
+		rest.sequenced.fields.First = rest.sequenced.records[0].Sequence
 	}
 	rest.Batch = out.Finish()
 	return &rest, in.Err()
@@ -98,9 +98,9 @@ func (a *Append) without(indices []int) (*Append, error) {
 // cloneForRetry returns the append to retry after the log has returned or dropped a. It restores records that
 // were removed as duplicates, since their originals may have been rolled back too. The result does not share
 // a's batch, which replication may still be sending.
-func (a *Append) anew() Append {
-	if a.whole != nil {
-		return *a.whole
+func (a *Append) cloneForRetry() Append {
+	if a.original != nil {
+		return *a.original
 	}
 	next := *a
 	next.Batch = bytes.Clone(a.Batch)
@@ -126,9 +126,9 @@ func (a *Append) lineMessages() []producers.Message {
 }
 
 // completeDuplicate completes an append with the result of its first attempt, once that is committed.
-func (r *Range) duplicate(a *Append, first producers.Place, at ident.Timestamp) {
-	r.rest(pending{a: *a, res: Result{
-		Repeated: true, AppendTime: first.AppendTime, Sum: first.Sum,
+func (r *Leader) completeDuplicate(a *Append, first producers.Place, at ident.Timestamp) {
+	r.completeAfterCommit(pending{a: *a, res: Result{
+		Duplicate: true, AppendTime: first.AppendTime, Sum: first.Sum,
 		Version:     keytable.Version{Epoch: first.Epoch, Offset: first.Offset},
 		ShortWindow: r.shortWindow(a, at),
 	}}, ruleEarlyAnswer)
@@ -136,14 +136,14 @@ func (r *Range) duplicate(a *Append, first producers.Place, at ident.Timestamp) 
 
 // deduplicate completes an append whose producer sequences or key write ID are in the log already, or
 // whose sequences are rejected. byID is set if the message ID of a key write replaces its sequence.
-func (r *Range) deduplicate(a *Append, at ident.Timestamp) (byID, answered bool) {
-	if a.numbered == nil && len(a.messages) == 0 {
+func (r *Leader) deduplicate(a *Append, at ident.Timestamp) (byID, answered bool) {
+	if a.sequenced == nil && len(a.messages) == 0 {
 		return false, false
 	}
 	r.updatePolicy()
 	if w := a.Write; w != nil && w.hasID() {
-		if first, ok := r.producers.RepeatedKeyWrite(w.ID, at); ok {
-			r.duplicate(a, first, at)
+		if first, ok := r.producers.FindKeyWrite(w.ID, at); ok {
+			r.completeDuplicate(a, first, at)
 			return true, true
 		}
 		// The first attempt may have been stored as a producer, before an upgrade.
@@ -151,11 +151,11 @@ func (r *Range) deduplicate(a *Append, at ident.Timestamp) (byID, answered bool)
 			return true, false
 		}
 	}
-	return false, a.numbered != nil && r.judge(a, at)
+	return false, a.sequenced != nil && r.checkSequences(a, at)
 }
 
 // shortWindow returns Result.ShortWindow for an append, and counts it in the metrics.
-func (r *Range) shortWindow(a *Append, at ident.Timestamp) (covered time.Duration) {
+func (r *Leader) shortWindow(a *Append, at ident.Timestamp) (covered time.Duration) {
 	if a.Write != nil && a.Write.hasID() {
 		covered = r.producers.ShortKeyWriteWindow(at)
 	}
@@ -166,7 +166,7 @@ func (r *Range) shortWindow(a *Append, at ident.Timestamp) (covered time.Duratio
 		covered = Shorter(covered, r.producers.ShortUploadWindow(at))
 	}
 	if covered > 0 {
-		r.cfg.World.Limit("message_ids")
+		r.cfg.Env.Limit("message_ids")
 	}
 	return covered
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // appendIDs appends records with the message IDs in [from, to), and returns the result of the last batch.
-func appendIDs(t *testing.T, r *Range, w *world, from, to int) (last Result) {
+func appendIDs(t *testing.T, r *Leader, w *fakeEnv, from, to int) (last Result) {
 	t.Helper()
 	for from < to {
 		b := batch.NewBuilder(batch.Options{})
@@ -54,15 +54,15 @@ func TestRecoverySkipsInterruptedSnapshots(t *testing.T) {
 	}
 }
 
-func TestWriterIsToldOfEvictedIDs(t *testing.T) {
+func TestResultReportsEvictedIDs(t *testing.T) {
 	r, w := serve(t, catalog.Log)
 	if res := appendIDs(t, r, w, 0, producers.MaxMessages); res.ShortWindow != 0 {
 		t.Fatalf("a short window of %v before any ID was evicted", res.ShortWindow)
 	}
-	if res := appendIDs(t, r, w, 0, 1); !res.Repeated {
+	if res := appendIDs(t, r, w, 0, 1); !res.Duplicate {
 		t.Fatal("the oldest ID of a full table is not a duplicate")
 	}
-	w.day += 30e6
+	w.wallTime += 30e6
 	if res := appendIDs(t, r, w, -1, 0); res.ShortWindow != 30*time.Second {
 		t.Errorf("the write that evicts an ID is told of a window of %v, want 30s", res.ShortWindow)
 	}
@@ -72,9 +72,9 @@ func TestIdleRangeReleasesExpiredIDs(t *testing.T) {
 	r, w := serve(t, catalog.Log)
 	appendIDs(t, r, w, 0, 100)
 	for again := r.Shrink(); again != 0; again = r.Shrink() {
-		w.day = again
+		w.wallTime = again
 	}
-	if n := r.producers.Messages(); n != 0 || w.day < 120e6 {
-		t.Errorf("%d IDs remain at %d µs", n, w.day)
+	if n := r.producers.Messages(); n != 0 || w.wallTime < 120e6 {
+		t.Errorf("%d IDs remain at %d µs", n, w.wallTime)
 	}
 }

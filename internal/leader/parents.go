@@ -19,11 +19,11 @@ type Parents struct {
 // ExportState adds this range's producer state and key index to p. parent is the range's catalog entry after
 // the split or merge. It does nothing unless this process ended the range: a leader that was deposed without
 // noticing has records that never committed, and lacks those of its successors.
-func (r *Range) Leave(p *Parents, parent *catalog.Range) {
+func (r *Leader) ExportState(p *Parents, parent *catalog.Range) {
 	if (parent.Owner != r.cfg.Self || parent.Epoch != r.log.Epoch()) && !r.breaks(ruleParentOwner) {
 		return
 	}
-	r.discard(parent.End())
+	r.rollBack(parent.End())
 	if r.producers != nil {
 		p.producers, p.last = append(p.producers, r.producers), max(p.last, parent.LastTime)
 	}
@@ -39,7 +39,7 @@ func (r *Range) Leave(p *Parents, parent *catalog.Range) {
 // if this process is the child's first leader, and the state is valid only in the epoch of cr. Any state that
 // cannot be inherited is recovered from the log later. Inherit reports whether there is producer state, which
 // should soon be written to the child's own log.
-func (r *Range) Inherit(p *Parents, cr *catalog.Range) bool {
+func (r *Leader) Inherit(p *Parents, cr *catalog.Range) bool {
 	parents := len(cr.Parents)
 	if parents == 0 || cr.Owner != r.cfg.Self && !r.breaks(ruleParentOwner) || r.breaks(ruleInherit) {
 		return false
@@ -67,19 +67,19 @@ func childKeys(parents []*KeyIndex, id ident.RangeID, keyRange keyspace.KeyRange
 	if err != nil {
 		return nil
 	}
-	return parents[0].over(x)
+	return parents[0].withIndex(x)
 }
 
 // Moved ends the range after a split or merge, and returns the queued appends for the caller to route to the
 // children.
-func (r *Range) Moved() []Append {
+func (r *Leader) Moved() []Append {
 	r.ended, r.open = ErrMoved, false
-	return r.leaveWaiting()
+	return r.drainQueue()
 }
 
 // QueueFromParent queues an append that was queued in a parent range. To preserve order, the caller must pass
 // all of them, in order, before the range receives new appends.
-func (r *Range) Follow(a Append) {
-	r.cfg.Waiting.add(a.Size())
-	r.waiting = append(r.waiting, a)
+func (r *Leader) QueueFromParent(a Append) {
+	r.cfg.QueueBudget.add(a.Size())
+	r.queue = append(r.queue, a)
 }

@@ -20,10 +20,10 @@ type pending struct {
 }
 
 // pendingQueue holds pending entries in log order. The first entry is always an append.
-type pendings []pending
+type pendingQueue []pending
 
 // take removes the first append, if it has this token, and the responses that directly follow it.
-func (f *pendings) take(token uint64) (x pending, resting []pending, ok bool) {
+func (f *pendingQueue) take(token uint64) (x pending, resting []pending, ok bool) {
 	list := *f
 	if len(list) == 0 || list[0].token != token {
 		return x, nil, false
@@ -42,13 +42,13 @@ func (f *pendings) take(token uint64) (x pending, resting []pending, ok bool) {
 }
 
 // addPending appends p to r.pending. It reuses the backing array whenever the queue has drained.
-func (r *Range) addPending(p *pending) {
+func (r *Leader) addPending(p *pending) {
 	if len(r.pending) == 0 {
-		r.pending = r.pendingRoom
+		r.pending = r.pendingBuf
 	}
 	grows := len(r.pending) == cap(r.pending)
 	if r.pending = append(r.pending, *p); grows {
-		r.pendingRoom = r.pending[:0]
+		r.pendingBuf = r.pending[:0]
 	}
 }
 
@@ -57,9 +57,9 @@ const idleExpiryInterval = time.Minute
 
 // Shrink releases memory that an idle range does not need. If the range still holds message IDs or uploads,
 // it returns the time at which to call it again, and otherwise zero.
-func (r *Range) Shrink() (again ident.Timestamp) {
+func (r *Leader) Shrink() (again ident.Timestamp) {
 	if len(r.pending) == 0 {
-		r.pending, r.pendingRoom = nil, nil
+		r.pending, r.pendingBuf = nil, nil
 	}
 	if !r.open {
 		return 0
@@ -73,40 +73,40 @@ func (r *Range) Shrink() (again ident.Timestamp) {
 
 // completeAfterCommit completes p, which appends nothing, once all appends before it are committed. If a test
 // has disabled the rule unless, it completes p at once.
-func (r *Range) rest(p pending, unless rule) {
+func (r *Leader) completeAfterCommit(p pending, unless rule) {
 	if len(r.pending) == 0 || r.breaks(unless) {
-		r.settle(&p, p.err)
+		r.completePending(&p, p.err)
 		return
 	}
 	r.addPending(&p)
 }
 
 // OnceCommitted calls done when everything appended so far is committed or has failed.
-func (r *Range) OnceCommitted(done func(error)) {
-	r.rest(pending{a: r.own(done)}, ruleNone)
+func (r *Leader) OnceCommitted(done func(error)) {
+	r.completeAfterCommit(pending{a: r.internalAppend(done)}, ruleNone)
 }
 
 // internalAppend returns an Append without a batch that reports its outcome to done.
-func (r *Range) own(done func(error)) Append {
-	return Append{Own: true, Began: r.cfg.World.Elapsed(), Done: func(_ Result, err error) { done(err) }}
+func (r *Leader) internalAppend(done func(error)) Append {
+	return Append{Internal: true, Began: r.cfg.Env.Elapsed(), Done: func(_ Result, err error) { done(err) }}
 }
 
 // ackLocallyDurable acknowledges the appends that are durable on the leader's own store, for topics that do not
 // wait for a quorum. Replication continues, and a failover may still lose them.
-func (r *Range) answerEarly() {
-	own := r.log.Own()
+func (r *Leader) ackLocallyDurable() {
+	own := r.log.LocalEnd()
 	for i := range r.pending {
 		p := &r.pending[i]
 		if p.token != 0 && p.end > own {
 			return
 		}
-		if p.a.Done != nil && !p.a.told {
+		if p.a.Done != nil && !p.a.acked {
 			early := *p
 			// The pending entry may still need the pooled memory, so the completion must not release it.
 			// Compute the error, which depends on that memory, now.
-			early.a.numbered, early.a.Write, early.a.Doubtful = nil, nil, false
-			r.settle(&early, p.a.truly(p.err))
-			p.a.told = true
+			early.a.sequenced, early.a.Write, early.a.Ambiguous = nil, nil, false
+			r.completePending(&early, p.a.markAmbiguous(p.err))
+			p.a.acked = true
 		}
 	}
 }

@@ -23,7 +23,7 @@ type Segments interface {
 
 // RecoveredState is the state that a leader needs before it can append. Keys is nil unless the topic is read by
 // key.
-type Known struct {
+type RecoveredState struct {
 	Producers *producers.State
 	Keys      *KeyIndex
 }
@@ -42,8 +42,8 @@ type Recovery struct {
 }
 
 // Recovery returns a Recovery for this range.
-func (r *Range) Recovery(t *catalog.Topic, log Segments, workers *Workers) Recovery {
-	x := Recovery{Topic: t, Log: log, Workers: workers, policy: policyOf(t, r.cfg.World.Level()), broken: r.cfg.broken}
+func (r *Leader) Recovery(t *catalog.Topic, log Segments, workers *Workers) Recovery {
+	x := Recovery{Topic: t, Log: log, Workers: workers, policy: policyOf(t, r.cfg.Env.Level()), broken: r.cfg.broken}
 	var ok bool
 	if x.Range, ok = t.Range(r.cfg.Range); !ok {
 		x.Range = &catalog.Range{ID: r.cfg.Range, KeyRange: r.cfg.KeyRange} // no longer in the catalog
@@ -138,7 +138,7 @@ func (x *Recovery) lastSnapshot(cr *catalog.Range, g *catalog.OpenSegment, end i
 				if err != nil {
 					return 0, err
 				}
-				if h.Kind == batch.Control && producers.Begins(b) {
+				if h.Kind == batch.Control && producers.StartsSnapshot(b) {
 					found = h.Base
 				}
 			}

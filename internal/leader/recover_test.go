@@ -12,7 +12,7 @@ import (
 )
 
 // Recovery starts at the last producer snapshot, which is always close to the end of the segment.
-func TestTheLastSnapshotIsFound(t *testing.T) {
+func TestRecoveryFindsLastSnapshot(t *testing.T) {
 	r, w := serve(t, catalog.Log)
 	key := []byte(strings.Repeat("k", 1000))
 	found := map[ident.Offset]bool{}
@@ -23,7 +23,7 @@ func TestTheLastSnapshotIsFound(t *testing.T) {
 		}
 		want := ident.Offset(0)
 		for _, b := range w.batches {
-			if h, err := batch.ParseHeader(b); err == nil && producers.Begins(b) {
+			if h, err := batch.ParseHeader(b); err == nil && producers.StartsSnapshot(b) {
 				want = h.Base
 			}
 		}

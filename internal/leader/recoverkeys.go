@@ -18,10 +18,10 @@ type Workers struct {
 }
 
 // minParallelReplayRecords is the log size below which a parallel replay gains nothing.
-const replayTogether = 200_000
+const minParallelReplayRecords = 200_000
 
 // segmentSpan is a segment to replay, with its range and its readable end.
-type stretch struct {
+type segmentSpan struct {
 	in  *catalog.Range
 	g   catalog.OpenSegment
 	end ident.Offset
@@ -39,18 +39,18 @@ func (x *Recovery) Keys(maps SegmentMaps) (*KeyIndex, error) {
 	if x.broken == ruleKeyInherit {
 		lineage = []*catalog.Range{cr}
 	}
-	var log []stretch
+	var log []segmentSpan
 	for _, in := range lineage {
 		for _, g := range in.All() {
 			if in != cr || cr.Open == nil || g.ID != cr.Open.ID {
-				log = append(log, stretch{in, g, x.Log.End(in, &g)})
+				log = append(log, segmentSpan{in, g, x.Log.End(in, &g)})
 			}
 		}
 	}
 	if index.Log.Index == nil {
 		maps = nil
 	}
-	f := x.replaying(index.Index, log)
+	f := x.newReplay(index.Index, log)
 	for i := range log {
 		s := &log[i]
 		if err := f.begin(keytable.Extent{Range: s.in.ID, KeyRange: s.in.KeyRange, Epoch: s.g.Epoch, Base: s.g.Base}); err != nil {
@@ -76,19 +76,19 @@ func (x *Recovery) Keys(maps SegmentMaps) (*KeyIndex, error) {
 }
 
 // parallelReplay replays a log into an index that is partitioned by key, with one worker per partition.
-type replaying struct {
+type parallelReplay struct {
 	workers *Workers
 	parts   []*keytable.Index
 	readers []batch.Reader
 }
 
-func (x *Recovery) replaying(index *keytable.Index, log []stretch) *replaying {
-	f := &replaying{workers: x.Workers, parts: []*keytable.Index{index}}
+func (x *Recovery) newReplay(index *keytable.Index, log []segmentSpan) *parallelReplay {
+	f := &parallelReplay{workers: x.Workers, parts: []*keytable.Index{index}}
 	records := ident.Offset(0)
 	for i := range log {
 		records += log[i].end - log[i].g.Base
 	}
-	if x.Workers != nil && x.Workers.Count > 1 && records >= replayTogether {
+	if x.Workers != nil && x.Workers.Count > 1 && records >= minParallelReplayRecords {
 		f.parts = index.Parts(x.bounds(log, records, x.Workers.Count))
 	}
 	f.readers = make([]batch.Reader, len(f.parts))
@@ -97,7 +97,7 @@ func (x *Recovery) replaying(index *keytable.Index, log []stretch) *replaying {
 
 // bounds samples the log and returns the keys at which to partition it. A poor sample only unbalances the
 // workers.
-func (x *Recovery) bounds(log []stretch, records ident.Offset, parts int) (bounds [][]byte) {
+func (x *Recovery) bounds(log []segmentSpan, records ident.Offset, parts int) (bounds [][]byte) {
 	const batches, each = 32, 64
 	var keys [][]byte
 	for i := range log {
@@ -125,9 +125,9 @@ func (x *Recovery) bounds(log []stretch, records ident.Offset, parts int) (bound
 	return bounds
 }
 
-func (f *replaying) begin(e keytable.Extent) error {
+func (f *parallelReplay) begin(e keytable.Extent) error {
 	for _, x := range f.parts {
-		if err := x.Begin(e); err != nil {
+		if err := x.BeginExtent(e); err != nil {
 			return err
 		}
 	}
@@ -135,7 +135,7 @@ func (f *replaying) begin(e keytable.Extent) error {
 }
 
 // replay applies the batches to every partition.
-func (f *replaying) replay(list [][]byte) error {
+func (f *parallelReplay) replay(list [][]byte) error {
 	work := func(i int) error {
 		for _, b := range list {
 			if err := f.readers[i].Reset(b); err != nil {

@@ -6,7 +6,7 @@ import (
 )
 
 // SegmentsBefore returns the number of sealed segments of a range that end at or before offset to.
-func Before(cr *catalog.Range, to ident.Offset) (n int) {
+func SegmentsBefore(cr *catalog.Range, to ident.Offset) (n int) {
 	for n < len(cr.Segments) && cr.Segments[n].End <= to {
 		n++
 	}
@@ -16,7 +16,7 @@ func Before(cr *catalog.Range, to ident.Offset) (n int) {
 // SnapshotHolders returns the active ranges that must have a producer snapshot in their open segment (see
 // HasSnapshot) before the last sealed segment of cr is trimmed. That segment may hold the only copy of their
 // producer state. Descendants with sealed segments of their own already have a snapshot there.
-func (r *Range) Keepers(t *catalog.Topic, cr *catalog.Range) (list []*catalog.Range) {
+func (r *Leader) SnapshotHolders(t *catalog.Topic, cr *catalog.Range) (list []*catalog.Range) {
 	if r.breaks(ruleKeepState) {
 		return nil
 	}

@@ -77,11 +77,11 @@ func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 	if !a.Located {
 		// The topic was split after the batch was validated, so its key span is not known yet.
 		a.Records, a.messages = 0, a.messages[:0]
-		limits := batch.Limits{MaxValue: int(s.topic.Settings.MaxValueBytes), Span: &a.Span, Each: a.note}
+		limits := batch.Limits{MaxValue: int(s.topic.Settings.MaxValueBytes), Span: &a.Span, Each: a.noteRecord}
 		if _, err := batch.Validate(a.Batch, limits); err != nil {
 			return nil, InvalidBatch(err)
 		}
-		producers.MarkRepeated(a.messages)
+		producers.MarkDuplicates(a.messages)
 		a.Located = true
 	}
 	if !a.Span.Valid() {
@@ -90,10 +90,10 @@ func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 	if i := s.Find(a.Span.First); s.ranges[i].KeyRange.Contains(a.Span.Last) {
 		return []Part{{i, *a}}, nil
 	}
-	if a.numbered != nil {
+	if a.sequenced != nil {
 		return nil, moved(s.topic)
 	}
-	return s.cut(a)
+	return s.splitBatch(a)
 }
 
 // Hint returns the range boundaries for a client that splits its batches into keyRanges ranges, if that number
@@ -124,7 +124,7 @@ func (s *Routes) BatchBytes(n int) int {
 
 // splitBatch builds one batch for each range that has keys of a. A record without a position stays with the
 // preceding record.
-func (s *Routes) cut(a *Append) ([]Part, error) {
+func (s *Routes) splitBatch(a *Append) ([]Part, error) {
 	type target struct {
 		to      int
 		builder *batch.Builder
@@ -142,7 +142,7 @@ func (s *Routes) cut(a *Append) ([]Part, error) {
 		x := known[to]
 		if x == nil {
 			x = &target{to: to, builder: batch.NewBuilder(options), a: *a}
-			x.a.Span, x.a.Records, x.a.messages = nowhere, 0, nil
+			x.a.Span, x.a.Records, x.a.messages = emptySpan, 0, nil
 			known[to] = x
 			targets = append(targets, x)
 		}
@@ -158,20 +158,20 @@ func (s *Routes) cut(a *Append) ([]Part, error) {
 		if err := to.builder.AddView(rec); err != nil {
 			return nil, InvalidBatch(err)
 		}
-		to.a.note(rec)
+		to.a.noteRecord(rec)
 	}
 	if err := r.Err(); err != nil {
 		return nil, InvalidBatch(err)
 	}
-	all := &joined{left: len(targets), done: a.Done}
+	all := &splitCompletion{left: len(targets), done: a.Done}
 	parts := make([]Part, 0, len(targets))
 	for _, x := range targets {
 		if x.a.Records == 0 {
 			all.left-- // the default target for leading keyless records got none
 			continue
 		}
-		x.a.Batch, x.a.Done = x.builder.Finish(), all.one
-		producers.MarkRepeated(x.a.messages)
+		x.a.Batch, x.a.Done = x.builder.Finish(), all.partDone
+		producers.MarkDuplicates(x.a.messages)
 		parts = append(parts, Part{x.to, x.a})
 	}
 	return parts, nil
@@ -179,7 +179,7 @@ func (s *Routes) cut(a *Append) ([]Part, error) {
 
 // splitCompletion completes a split batch once all of its parts have completed, with the first error or else
 // the latest append time. Each part is atomic, but the batch as a whole is not.
-type joined struct {
+type splitCompletion struct {
 	mu    sync.Mutex
 	left  int
 	made  bool // at least one part is in the log
@@ -190,10 +190,10 @@ type joined struct {
 	done  func(Result, error)
 }
 
-func (j *joined) one(res Result, err error) {
+func (j *splitCompletion) partDone(res Result, err error) {
 	j.mu.Lock()
 	j.left--
-	j.made, j.fresh = j.made || err == nil, j.fresh || !res.Repeated
+	j.made, j.fresh = j.made || err == nil, j.fresh || !res.Duplicate
 	j.last, j.short = max(j.last, res.AppendTime), Shorter(j.short, res.ShortWindow)
 	if err != nil && j.first == nil {
 		j.first = err
@@ -204,36 +204,36 @@ func (j *joined) one(res Result, err error) {
 		return
 	}
 	if j.first != nil && j.made {
-		j.first = NotNone("a part of the batch is in the log, and another one was refused", j.first)
+		j.first = UnknownOutcome("a part of the batch is in the log, and another one was refused", j.first)
 	}
 	if j.first != nil {
 		j.done(Result{}, j.first)
 		return
 	}
-	j.done(Result{AppendTime: j.last, Repeated: !j.fresh, ShortWindow: j.short}, nil)
+	j.done(Result{AppendTime: j.last, Duplicate: !j.fresh, ShortWindow: j.short}, nil)
 }
 
 // markAmbiguous returns the error to report for an append that failed with err. If an earlier attempt got no
 // response, that attempt may be in the log, so an error that implies "no effect" becomes unknown_outcome.
-func (a *Append) truly(err error) error {
+func (a *Append) markAmbiguous(err error) error {
 	switch {
-	case err == nil || !a.Doubtful:
+	case err == nil || !a.Ambiguous:
 		return err
-	case AsRefusal(err) != nil, status.CodeOf(err) == status.ConditionFailed && a.ifVersion():
+	case AsRejection(err) != nil, status.CodeOf(err) == status.ConditionFailed && a.ifVersion():
 		// These errors stay accurate. After a Rejection the producer retries with the same sequence numbers. An
 		// outdated version never matches again, not even for an earlier attempt that arrives late.
 		return err
 	}
-	return NotNone("an earlier try had no answer, and then", err)
+	return UnknownOutcome("an earlier try had no answer, and then", err)
 }
 
 func (a *Append) ifVersion() bool {
-	return a.Write != nil && a.Write.IfVersion != "" || a.condition != nil && a.condition.said.IfVersion != ""
+	return a.Write != nil && a.Write.IfVersion != "" || a.condition != nil && a.condition.requested.IfVersion != ""
 }
 
 // UnknownOutcome wraps an error that implies "no effect" in unknown_outcome, and returns any other error
 // unchanged.
-func NotNone(what string, err error) error {
+func UnknownOutcome(what string, err error) error {
 	if status.Lookup(status.CodeOf(err)).Outcome != status.No {
 		return err
 	}

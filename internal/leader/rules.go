@@ -39,10 +39,10 @@ const (
 )
 
 // breaks reports whether a test has disabled the rule.
-func (r *Range) breaks(x rule) bool { return x != ruleNone && r.cfg.broken == x }
+func (r *Leader) breaks(x rule) bool { return x != ruleNone && r.cfg.broken == x }
 
 // ignoresDecision reports whether a test has disabled the rule that led to v.
-func (r *Range) overlooks(v *producers.Verdict) bool {
+func (r *Leader) ignoresDecision(v *producers.Evaluation) bool {
 	switch r.cfg.broken {
 	case ruleRetry:
 		return v.Decision == producers.Duplicate

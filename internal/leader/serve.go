@@ -6,49 +6,49 @@ import (
 )
 
 // OnStateChange handles a change of this process's leadership state.
-func (r *Range) Changed(s quorum.State, why quorum.Why) {
+func (r *Leader) OnStateChange(s quorum.State, why quorum.StepDownReason) {
 	r.open = false
 	r.returned = 0
 	switch s {
 	case quorum.Serving:
-		r.begin()
+		r.startServing()
 	case quorum.Idle:
 		r.stepDown(why)
 	case quorum.Ended:
 		r.work.Refresh = true
 	case quorum.Stopped:
 		r.producers, r.keys = nil, nil
-		r.refuseWaiting(r.cfg.World.Failure())
+		r.failQueued(r.cfg.Env.Failure())
 	}
-	r.work.Changed = true
+	r.work.StateChanged = true
 }
 
 // startServing starts appending to a newly opened segment. It keeps the in-memory state if that is still valid,
 // and otherwise requests a recovery first.
-func (r *Range) begin() {
+func (r *Leader) startServing() {
 	r.first = 0
 	if r.inherited != 0 && r.inherited != r.log.Epoch() && !r.breaks(ruleParentOwner) {
 		r.producers, r.keys = nil, nil
 	}
 	r.inherited = 0
-	if r.producers == nil || r.keys == nil && r.cfg.World.Topic().ReadByKey() {
+	if r.producers == nil || r.keys == nil && r.cfg.Env.Topic().ReadByKey() {
 		r.work.Recover = r.log.Epoch()
 		return
 	}
-	r.discard(r.log.Tail().End)
+	r.rollBack(r.log.Tail().End)
 	r.resume()
 }
 
 // Recovered delivers the result of a recovery for an epoch. If the recovery failed, it fails the queued appends
 // and returns false, and the driver must retry. Resigning instead would trigger an immediate new election, each
 // one adding an epoch and a segment, until the other stores accept no more segments.
-func (r *Range) Recovered(epoch ident.Epoch, known Known, err error) bool {
+func (r *Leader) Recovered(epoch ident.Epoch, known RecoveredState, err error) bool {
 	switch {
 	case r.log.State() != quorum.Serving || r.log.Epoch() != epoch || r.ended != nil:
 	case err != nil:
-		r.refuseWaiting(err)
+		r.failQueued(err)
 		return false
-	case known.Keys != nil && r.newest().Epoch > epoch:
+	case known.Keys != nil && r.latestCatalogRange().Epoch > epoch:
 		// The grant came from an old view of the catalog, and the recovery has used a newer one. The index
 		// includes the records of later leaders, so this leader's open segment cannot continue it.
 		r.log.Resign()
@@ -60,21 +60,21 @@ func (r *Range) Recovered(epoch ident.Epoch, known Known, err error) bool {
 }
 
 // resume opens the range for appends and submits the queued ones in order.
-func (r *Range) resume() {
+func (r *Leader) resume() {
 	r.snapshot, r.end = snapshot{}, r.log.Tail().End
 	if err := r.beginKeys(); err != nil {
-		r.cfg.World.Fault("a range cannot be read by key", err)
-		r.readAgain()
+		r.cfg.Env.Fault("a range cannot be read by key", err)
+		r.reloadState()
 		return
 	}
 	r.open = true
-	for _, a := range r.leaveWaiting() {
-		if r.open && r.hand(&a) {
+	for _, a := range r.drainQueue() {
+		if r.open && r.tryAppend(&a) {
 			continue
 		}
 		r.open = false
-		r.cfg.Waiting.add(a.Size())
-		r.waiting = append(r.waiting, a)
+		r.cfg.QueueBudget.add(a.Size())
+		r.queue = append(r.queue, a)
 	}
 	if r.open && !r.snapshot.written {
 		// Write a snapshot, so that recovery no longer needs the earlier segments. If that fails, the next
@@ -86,7 +86,7 @@ func (r *Range) resume() {
 
 // reloadState discards the in-memory state and recovers it from the log once no append is pending. A key index
 // is rebuilt from sealed segments only, so a range that has one resigns, which leads to a new segment.
-func (r *Range) readAgain() {
+func (r *Leader) reloadState() {
 	keyed := r.keys != nil
 	r.producers, r.keys = nil, nil
 	r.quiesce(func() {
@@ -100,21 +100,21 @@ func (r *Range) readAgain() {
 
 // stepDown discards the leader's state after it has lost leadership. Pending appends are kept until their
 // outcome is known.
-func (r *Range) stepDown(why quorum.Why) {
+func (r *Leader) stepDown(why quorum.StepDownReason) {
 	switch why {
 	case quorum.NoSpace:
-		r.yield = r.cfg.World.Elapsed().Add(crowdedFor)
-		r.work.Leave = true
-	case quorum.Deposed, quorum.HandedOver:
-		r.yield = r.cfg.World.Elapsed().Add(yieldFor)
+		r.yieldUntil = r.cfg.Env.Elapsed().Add(diskFullBackoff)
+		r.work.Yield = true
+	case quorum.Deposed, quorum.Transferred:
+		r.yieldUntil = r.cfg.Env.Elapsed().Add(deposedBackoff)
 	}
-	r.producers, r.keys, r.whenIdle, r.ending = nil, nil, nil, nil
-	r.former = append(r.former, r.pending...)
-	r.pending, r.pendingRoom = nil, nil
+	r.producers, r.keys, r.onDrained, r.ending = nil, nil, nil, nil
+	r.orphaned = append(r.orphaned, r.pending...)
+	r.pending, r.pendingBuf = nil, nil
 	switch {
-	case len(r.waiting) == 0:
-	case why == quorum.HandedOver:
-		r.Find() // the new leader is already known
+	case len(r.queue) == 0:
+	case why == quorum.Transferred:
+		r.DispatchQueued() // the new leader is already known
 	default:
 		// Retry after a delay. If the catalog view was stale, it still is.
 		r.work.Retry = true
@@ -123,36 +123,36 @@ func (r *Range) stepDown(why quorum.Why) {
 
 // OnQuorumLost handles a long silence of the quorum (R1). It asks for another store to take over, and starts
 // the retry timer so that waiting appends time out.
-func (r *Range) CutOff() { r.work.Leave, r.work.Retry = true, true }
+func (r *Leader) OnQuorumLost() { r.work.Yield, r.work.Retry = true, true }
 
 // quiesce stops new appends and calls do once all pending ones have completed. New appends are queued until the
 // range resumes.
-func (r *Range) quiesce(do func()) {
+func (r *Leader) quiesce(do func()) {
 	r.open = false
 	if len(r.pending) == 0 {
 		do()
 		return
 	}
-	r.whenIdle = do
+	r.onDrained = do
 }
 
 // Close stops accepting appends and fails the queued ones with err. Appends already in the log complete when
 // the store closes.
-func (r *Range) Close(err error) {
+func (r *Leader) Close(err error) {
 	r.ended, r.open = err, false
-	r.refuseWaiting(err)
+	r.failQueued(err)
 }
 
 // End shuts the range down because its topic was deleted, the store failed or the broker closed. All
 // outstanding appends fail with err.
-func (r *Range) End(err error) {
+func (r *Leader) End(err error) {
 	r.Close(err)
-	for _, list := range []pendings{r.pending, r.former} {
+	for _, list := range []pendingQueue{r.pending, r.orphaned} {
 		for i := range list {
-			r.settle(&list[i], err)
+			r.completePending(&list[i], err)
 		}
 	}
-	r.pending, r.former = nil, nil
+	r.pending, r.orphaned = nil, nil
 	r.log.Resign()
-	r.work.Changed = true
+	r.work.StateChanged = true
 }

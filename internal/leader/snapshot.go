@@ -30,7 +30,7 @@ const (
 func (s *snapshot) due(tail *quorum.Tail) bool { return !s.written || tail.Bytes >= s.next }
 
 // writeSnapshot appends a snapshot of the producer state at log time at, and schedules the next one.
-func (r *Range) writeSnapshot(at ident.Timestamp) error {
+func (r *Leader) writeSnapshot(at ident.Timestamp) error {
 	before := r.log.Tail().Bytes
 	r.snapshot.written = false
 	if r.producers.Len()+r.producers.Messages() > 0 && !r.breaks(ruleSnapshot) {
@@ -48,11 +48,11 @@ func (r *Range) writeSnapshot(at ident.Timestamp) error {
 }
 
 // writeProducers writes the state of producers and message IDs as control batches.
-func (r *Range) writeProducers(at ident.Timestamp) error {
+func (r *Leader) writeProducers(at ident.Timestamp) error {
 	r.updatePolicy()
 	r.producers.Expire(at)
 	for records := range r.producers.Checkpoint(at) {
-		if err := r.control(at, pending{}, records...); err != nil {
+		if err := r.appendControl(at, pending{}, records...); err != nil {
 			return err
 		}
 	}
@@ -62,7 +62,7 @@ func (r *Range) writeProducers(at ident.Timestamp) error {
 // snapshotAllowance returns the bytes by which a large snapshot raises the thresholds for rolling a
 // segment and for compacting. Each roll writes the snapshot again, and compaction counts it as garbage,
 // so without the allowance a snapshot larger than a threshold would trigger the next roll by itself.
-func (r *Range) snapshotAllowance() uint64 {
+func (r *Leader) snapshotAllowance() uint64 {
 	if r.snapshot.last < minRollBytes {
 		return 0
 	}
@@ -71,7 +71,7 @@ func (r *Range) snapshotAllowance() uint64 {
 
 // HasSnapshot reports whether the open segment has a committed producer snapshot, so that recovering the
 // producers needs no earlier segment.
-func (r *Range) HasSnapshot() bool {
+func (r *Leader) HasSnapshot() bool {
 	_, tail, serving := r.log.Committed()
 	return serving && r.open && r.snapshot.written && tail.End >= r.snapshot.end
 }

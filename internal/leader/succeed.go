@@ -9,10 +9,10 @@ import (
 )
 
 // RollReason is the reason for rolling the open segment.
-type Succession uint8
+type RollReason uint8
 
 const (
-	_ Succession = iota
+	_ RollReason = iota
 	// Full means that the segment is full or old, or that a better replica set is available.
 	Full
 	// Renew means that the next segment needs a new epoch, because the topic's durability changed or a follower
@@ -23,51 +23,51 @@ const (
 // RollSegment asks for the open segment to be sealed and a new one opened. A roll freezes the range, so it
 // first has the driver check that the control plane is reachable; until it is, the segment keeps growing (R5).
 // A single node skips the check.
-func (r *Range) Succeed(why Succession) {
-	r.why = max(r.why, why)
+func (r *Leader) RollSegment(why RollReason) {
+	r.rollReason = max(r.rollReason, why)
 	switch {
-	case r.ended != nil || r.reaching:
-	case r.cfg.Alone:
+	case r.ended != nil || r.probing:
+	case r.cfg.SingleNode:
 		r.roll()
 	default:
-		r.reaching, r.work.Reach = true, true
+		r.probing, r.work.ProbeControlPlane = true, true
 	}
 }
 
 // OnControlPlaneProbe reports whether the control plane was reachable. If so, the roll proceeds.
-func (r *Range) Reached(ok bool) {
-	if r.reaching = false; ok {
+func (r *Leader) OnControlPlaneProbe(ok bool) {
+	if r.probing = false; ok {
 		r.roll()
 	}
 }
 
 // OnHigherPromise handles a follower that has promised a higher epoch. A new grant wins it back, unless another
 // process was granted that epoch.
-func (r *Range) Challenged() { r.Succeed(Renew) }
+func (r *Leader) OnHigherPromise() { r.RollSegment(Renew) }
 
 // CheckDurability rolls the open segment if the topic's durability has changed since it was opened.
-func (r *Range) CheckDurability() {
-	if open, _, serving := r.log.Committed(); serving && r.cfg.World.Outdated(open.ID) {
-		r.Succeed(Renew)
+func (r *Leader) CheckDurability() {
+	if open, _, serving := r.log.Committed(); serving && r.cfg.Env.Outdated(open.ID) {
+		r.RollSegment(Renew)
 	}
 }
 
 // roll seals the open segment and opens the next. If that is not possible now, the next append or age check
 // tries again.
-func (r *Range) roll() {
-	renew := r.why == Renew
-	if r.log.State() != quorum.Serving || !r.open && !(renew && r.whenIdle != nil) {
+func (r *Leader) roll() {
+	renew := r.rollReason == Renew
+	if r.log.State() != quorum.Serving || !r.open && !(renew && r.onDrained != nil) {
 		return
 	}
 	if renew {
 		// Do not wait for pending appends, which may need the very follower that is being won back. Uncommitted
 		// ones are returned and retried. An operation that was waiting for them is abandoned, and its caller
 		// sees the state change.
-		r.why, r.open, r.whenIdle, r.ending = 0, false, nil, nil
+		r.rollReason, r.open, r.onDrained, r.ending = 0, false, nil, nil
 		_ = r.log.Regrant()
 		return
 	}
-	r.why = 0
+	r.rollReason = 0
 	r.quiesce(func() { _ = r.log.Roll() })
 }
 
@@ -76,8 +76,8 @@ const minRollBytes = 64 << 10
 
 // rollBytes returns the size at which the open segment is rolled. It is the topic's segment size, capped at a
 // quarter of the retention limit so that the retained bytes stay close to that limit.
-func (r *Range) rollBytes() uint64 {
-	s := &r.cfg.World.Topic().Settings
+func (r *Leader) rollBytes() uint64 {
+	s := &r.cfg.Env.Topic().Settings
 	if r.cfg.SegmentBytes > 0 {
 		return r.cfg.SegmentBytes
 	}
@@ -99,24 +99,24 @@ func RollAge(s *catalog.Settings) time.Duration {
 
 // RollIfOld requests a roll if the open segment has reached RollAge, or if all its records are past retention
 // and could be deleted. It reports whether it did.
-func (r *Range) RollIfOld(s *catalog.Settings, now ident.Timestamp) bool {
+func (r *Leader) RollIfOld(s *catalog.Settings, now ident.Timestamp) bool {
 	_, tail, serving := r.log.Committed()
 	old := r.first != 0 && now.Sub(r.first) >= RollAge(s)
 	if !serving || !old && !(s.RetentionAge > 0 && tail.Users > 0 && now.Sub(tail.LastTime) > s.RetentionAge) {
 		return false
 	}
-	r.Succeed(Full)
+	r.RollSegment(Full)
 	return true
 }
 
 // TransferLeadership makes another process the leader. The target should be alive and a replica of the open
 // segment. Appends that arrive in the meantime are queued and then forwarded. It returns false if this process
 // is not serving the range, or if a roll, split or merge is in progress.
-func (r *Range) HandOver(to catalog.Owner) bool {
-	if r.ended != nil || !r.Serves() || r.ending != nil || r.reaching {
+func (r *Leader) TransferLeadership(to catalog.Owner) bool {
+	if r.ended != nil || !r.Serves() || r.ending != nil || r.probing {
 		return false
 	}
-	r.quiesce(func() { _ = r.log.HandOver(to) })
+	r.quiesce(func() { _ = r.log.TransferLeadership(to) })
 	return true
 }
 
@@ -135,7 +135,7 @@ func (r *Range) HandOver(to catalog.Owner) bool {
 // The parent stops before any child starts, so the records of a key stay in order (I6, I7). If the driver
 // abandons the command, it must call Thaw. proposed may never be called, for example after Thaw or if the
 // process loses leadership first.
-func (r *Range) Freeze(proposed func(quorum.Proposal)) error {
+func (r *Leader) Freeze(proposed func(quorum.Proposal)) error {
 	switch {
 	case r.ended != nil:
 		return r.ended
@@ -152,7 +152,7 @@ func (r *Range) Freeze(proposed func(quorum.Proposal)) error {
 }
 
 // OnEndProposal passes the proposal that ends the range to the caller of Freeze.
-func (r *Range) Ending(p quorum.Proposal) {
+func (r *Leader) OnEndProposal(p quorum.Proposal) {
 	proposed := r.ending
 	if r.ending = nil; proposed == nil {
 		r.log.Cancel() // the caller of Freeze has canceled
@@ -162,13 +162,13 @@ func (r *Range) Ending(p quorum.Proposal) {
 }
 
 // Thaw resumes the range after a Freeze whose split or merge was abandoned.
-func (r *Range) Thaw() {
+func (r *Leader) Thaw() {
 	r.ending = nil
 	switch {
 	case r.log.State() == quorum.Frozen:
 		r.log.Cancel()
-	case r.log.State() == quorum.Serving && r.whenIdle != nil:
-		r.whenIdle = nil
+	case r.log.State() == quorum.Serving && r.onDrained != nil:
+		r.onDrained = nil
 		r.resume()
 	}
 }

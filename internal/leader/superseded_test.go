@@ -12,7 +12,7 @@ import (
 
 // resignLog records whether the leader has resigned.
 type resignLog struct {
-	theLog
+	fakeLog
 	resigned *bool
 }
 
@@ -20,18 +20,18 @@ func (l resignLog) Resign() { *l.resigned = true }
 
 func TestSupersededLeaderResignsAfterRecovery(t *testing.T) {
 	_, w := serve(t, catalog.Counter)
-	r := New(Config{Range: 1, KeyRange: keyspace.Full(), Self: self, World: w, Waiting: NewBudget(1 << 20)})
+	r := New(Config{Range: 1, KeyRange: keyspace.Full(), Self: self, Env: w, QueueBudget: NewBudget(1 << 20)})
 	resigned := false
-	r.Attach(resignLog{theLog{w}, &resigned})
-	r.Changed(quorum.Serving, 0)
+	r.Attach(resignLog{fakeLog{w}, &resigned})
+	r.OnStateChange(quorum.Serving, 0)
 
 	// While this leader recovers in epoch 1, the catalog reaches epoch 3, and so does the index.
 	w.topic.Ranges[0].Epoch = 3
 	keys := NewKeyIndex(w.topic, 1, keyspace.Full())
-	if err := keys.Begin(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 2, Base: 10}); err != nil {
+	if err := keys.BeginExtent(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 2, Base: 10}); err != nil {
 		t.Fatal(err)
 	}
-	if !r.Recovered(1, Known{Producers: producers.New(1, keyspace.Full()), Keys: keys}, nil) || r.Serves() || !resigned {
+	if !r.Recovered(1, RecoveredState{Producers: producers.New(1, keyspace.Full()), Keys: keys}, nil) || r.Serves() || !resigned {
 		t.Errorf("serves %v, resigned %v; want the leader to resign", r.Serves(), resigned)
 	}
 }

@@ -32,11 +32,11 @@ type Keys interface {
 	ChangeAll(changes []keys.Change, done func(error))
 	Value(ctx context.Context, key []byte) (keys.KeyValue, error)
 	Page(ctx context.Context, q keys.KeyScan) (keys.KeyPage, error)
-	Holder
+	Locator
 }
 
 // Locator finds the coordinator of a key. See Ledger.Home and Ledger.LeaderEpoch.
-type Holder interface {
+type Locator interface {
 	Home(key []byte) ident.StoreID
 	LeaderEpoch(key []byte) ident.Epoch
 }
@@ -79,7 +79,7 @@ func (l *Ledger) Put(ctx context.Context, key, value []byte, version string) (st
 		case status.CodeOf(a.err) == status.DiskFull:
 			return "", a.err // retrying is pointless until space is freed
 		}
-		tasks.Pause(ctx, leader.Retry)
+		tasks.Pause(ctx, leader.RetryInterval)
 	}
 }
 
@@ -118,7 +118,7 @@ func (l *Ledger) Delete(ctx context.Context, gone ...[]byte) error {
 		if ctx.Err() != nil {
 			return status.New(status.Unknown, "it is not known whether the state has changed: %w", err)
 		}
-		tasks.Pause(ctx, leader.Retry)
+		tasks.Pause(ctx, leader.RetryInterval)
 	}
 }
 

@@ -12,7 +12,7 @@ const Readers = "_quire.readers"
 
 // StateTopics returns the names of the ledgers, indexed by queue shard. All but the first are created when a
 // queue is sharded.
-func States() []string {
+func StateTopics() []string {
 	names := []string{Readers}
 	for number := 1; number < queue.MaxParts; number++ {
 		names = append(names, Readers+"-"+strconv.Itoa(number))

@@ -21,7 +21,7 @@ func (p Place) past(end Place) bool {
 // range. It returns false for cursors of different topics.
 func (c Cursor) Reached(end Cursor) bool {
 	reached := c.Topic == end.Topic
-	beside(c.Entries, end.Entries, func(_ keyspace.KeyRange, at, end Place) {
+	zipEntries(c.Entries, end.Entries, func(_ keyspace.KeyRange, at, end Place) {
 		reached = reached && (at.Range == 0 || at.past(end))
 	})
 	return reached
@@ -30,7 +30,7 @@ func (c Cursor) Reached(end Cursor) bool {
 // Behind returns, in order, the key ranges in which a reader at c has not yet reached end. Both cursors must
 // belong to the same topic and have a place in every key range.
 func (c Cursor) Behind(end Cursor) (keyRanges []keyspace.KeyRange) {
-	beside(c.Entries, end.Entries, func(keyRange keyspace.KeyRange, at, end Place) {
+	zipEntries(c.Entries, end.Entries, func(keyRange keyspace.KeyRange, at, end Place) {
 		if !at.past(end) {
 			keyRanges = append(keyRanges, keyRange)
 		}
@@ -41,7 +41,7 @@ func (c Cursor) Behind(end Cursor) (keyRanges []keyspace.KeyRange) {
 // Until returns c clamped to end: in each key range, the earlier of the two places.
 func (c Cursor) Until(end Cursor) Cursor {
 	out := Cursor{Topic: c.Topic, Gaps: c.Gaps}
-	beside(c.Entries, end.Entries, func(keyRange keyspace.KeyRange, at, end Place) {
+	zipEntries(c.Entries, end.Entries, func(keyRange keyspace.KeyRange, at, end Place) {
 		if at.Range != 0 && at.past(end) {
 			at = end
 		}
@@ -53,7 +53,7 @@ func (c Cursor) Until(end Cursor) Cursor {
 // Later returns a cursor that has, in each key range, the later of the places of c and o.
 func (c Cursor) Later(o Cursor) Cursor {
 	out := Cursor{Topic: c.Topic, Gaps: c.Gaps}
-	beside(c.Entries, o.Entries, func(keyRange keyspace.KeyRange, at, other Place) {
+	zipEntries(c.Entries, o.Entries, func(keyRange keyspace.KeyRange, at, other Place) {
 		if other.past(at) {
 			at = other
 		}
@@ -97,7 +97,7 @@ func (c Cursor) entryOf(at ident.Position) *Entry {
 
 // zipEntries calls f for each intersection of an entry of a with an entry of b, in key order. Both lists must
 // cover the keyspace without overlap.
-func beside(a, b []Entry, f func(keyRange keyspace.KeyRange, a, b Place)) {
+func zipEntries(a, b []Entry, f func(keyRange keyspace.KeyRange, a, b Place)) {
 	for i, j := 0, 0; i < len(a) && j < len(b); {
 		if keyRange, ok := a[i].KeyRange.Intersect(b[j].KeyRange); ok {
 			f(keyRange, a[i].Place, b[j].Place)

@@ -6,7 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-func TestReachedComparesEveryBand(t *testing.T) {
+func TestReachedComparesEveryKeyRange(t *testing.T) {
 	whole := func(offset ident.Offset) Cursor {
 		return tile(nil, func(int) Place { return Place{Range: 1, Epoch: 1, Offset: offset} })
 	}
@@ -39,7 +39,7 @@ func TestReachedComparesEveryBand(t *testing.T) {
 
 // If a read starts in the children of the range where the broker places the end, Later must choose the
 // children.
-func TestTheLaterPlaceOfEachBand(t *testing.T) {
+func TestLaterPicksLaterPlacePerKeyRange(t *testing.T) {
 	parent := tile(nil, func(int) Place { return Place{Range: 1, Epoch: 1, Offset: 9} })
 	children := tile(halves(2), func(i int) Place { return Place{Range: ident.RangeID(2 + i), Epoch: 2, Offset: ident.Offset(i)} })
 	for _, got := range []Cursor{parent.Later(children), children.Later(parent)} {
@@ -51,7 +51,7 @@ func TestTheLaterPlaceOfEachBand(t *testing.T) {
 
 // A reader does not wait for unsynced records that were lost in a crash, because records of a later epoch have
 // replaced them.
-func TestALostEndIsReached(t *testing.T) {
+func TestLostEndCountsAsReached(t *testing.T) {
 	at := func(epoch ident.Epoch, offset ident.Offset) Cursor {
 		return tile(nil, func(int) Place { return Place{Range: 1, Epoch: epoch, Offset: offset} })
 	}

@@ -129,7 +129,7 @@ func (g *Graph) step(f *Frontier) (next []Entry, moved bool, err error) {
 		r, ok := g.Find(e.Place.Range)
 		var to []Entry
 		switch {
-		case e.Elsewhere():
+		case e.Unassigned():
 			if moved {
 				next = append(next, e)
 			}

@@ -300,7 +300,7 @@ func (w *world) find(id ident.RangeID) *worldRange {
 	return w.ranges[i]
 }
 
-func TestEveryRecordIsReadOnceInOrderOrTold(t *testing.T) {
+func TestEveryRecordIsReadOnceOrReportedMissing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld()
 		w.join(t)
@@ -331,7 +331,7 @@ func TestEveryRecordIsReadOnceInOrderOrTold(t *testing.T) {
 }
 
 // Unless a range was forgotten, the reported gaps add up to exactly the number of missed records.
-func TestGapsCountWhatWasMissed(t *testing.T) {
+func TestGapsCountMissedRecords(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld()
 		w.join(t)
@@ -356,7 +356,7 @@ func TestGapsCountWhatWasMissed(t *testing.T) {
 	})
 }
 
-func TestACursorFromLaterIsToldApart(t *testing.T) {
+func TestCursorAheadOfGraphIsDetected(t *testing.T) {
 	w := newWorld()
 	c := tile(nil, func(int) Place { return Place{Range: 2} })
 	if !w.graph().Behind(c) || w.graph().Behind(w.graph().Start(topic)) {

@@ -9,7 +9,7 @@ import (
 )
 
 // However many gaps a reader crosses, its cursor stays small and still covers every missed record.
-func TestACursorKnowsAllGapsAndStaysSmall(t *testing.T) {
+func TestCursorCoversAllGapsAndStaysSmall(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := tile(halves(rapid.SampledFrom([]int{1, 2, 4}).Draw(t, "entries")), func(int) Place { return Place{Range: 1} })
 		var all []Gap
@@ -42,7 +42,7 @@ func covers(h, g Gap) bool {
 	return ok && both == g.KeyRange && early && late && h.To >= g.To
 }
 
-func TestAGapIsOfSomeBandAndRange(t *testing.T) {
+func TestGapRequiresKeyRangeAndRange(t *testing.T) {
 	for name, g := range map[string]Gap{"no key range": {KeyRange: keyspace.KeyRange{First: 2, Last: 1}, To: 1}, "no range": {KeyRange: keyspace.Full()}} {
 		c := golden()
 		if c.Gaps = []Gap{g}; c.Check() == nil {

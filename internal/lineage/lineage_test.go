@@ -104,7 +104,7 @@ func drawCursor(t *rapid.T) Cursor {
 	return c
 }
 
-func TestCheckRefusesBandsThatDoNotTile(t *testing.T) {
+func TestCheckRejectsNonContiguousKeyRanges(t *testing.T) {
 	quarter := ident.Position(1) << 62
 	for name, change := range map[string]func(*Cursor){
 		"none":               func(c *Cursor) { c.Entries = nil },

@@ -31,7 +31,7 @@ func (g *Graph) Parts(c *Cursor) []Part {
 	parts := make([]Part, 0, len(c.Entries))
 	for i := range c.Entries {
 		e := &c.Entries[i]
-		if e.Elsewhere() {
+		if e.Unassigned() {
 			continue
 		}
 		r, ok := g.Find(e.Place.Range)
@@ -55,7 +55,7 @@ func (c *Cursor) part(r *Range, entry int) (Part, bool) {
 	for i := first; i < len(c.Entries) && c.Entries[i].KeyRange.First <= r.KeyRange.Last; i++ {
 		other := &c.Entries[i]
 		switch x := other.Place; {
-		case i == entry || other.Elsewhere() || x.Range > at.Range:
+		case i == entry || other.Unassigned() || x.Range > at.Range:
 		case x.Range < at.Range || x.Offset < at.Offset, x.Offset == at.Offset && i < entry:
 			return p, false
 		case x.Offset == at.Offset:

@@ -25,7 +25,7 @@ func halved(i int) keyspace.KeyRange {
 
 // Two readers reach the start of a merged range, one before and one after its first epoch ended without
 // records. Their entries must merge, so that a reader of both covers the whole range.
-func TestPlacesBeforeTheFirstRecordAreOneWhateverTheirEpoch(t *testing.T) {
+func TestPlacesBeforeFirstRecordMergeAcrossEpochs(t *testing.T) {
 	c := tile(halves(2), func(i int) Place { return Place{Range: 3, Epoch: ident.Epoch(5 + i)} })
 	f, err := merged().Normalize(c)
 	if err != nil || len(f.Entries) != 1 || f.Entries[0].Place != (Place{Range: 3, Epoch: 5}) {
@@ -33,7 +33,7 @@ func TestPlacesBeforeTheFirstRecordAreOneWhateverTheirEpoch(t *testing.T) {
 	}
 }
 
-func TestWhatAReaderReadsNext(t *testing.T) {
+func TestPartsSelectsNextRead(t *testing.T) {
 	both := func(a, b Place) Cursor { return tile(halves(2), func(i int) Place { return []Place{a, b}[i] }) }
 	for _, test := range []struct {
 		name string
@@ -66,7 +66,7 @@ func TestPartsWaitUntilAllBrokersReadThem(t *testing.T) {
 }
 
 // However a range is divided, each record belongs to one of its parts.
-func TestEveryRecordHasAPositionInItsRange(t *testing.T) {
+func TestPositionStaysWithinRange(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := rapid.Uint64().Draw(t, "a"), rapid.Uint64().Draw(t, "b")
 		keyRange := keyspace.KeyRange{First: ident.Position(min(a, b)), Last: ident.Position(max(a, b))}

@@ -30,7 +30,7 @@ func (w *world) end() Cursor {
 
 // A reader that resumes from its cursor after each bounded or abandoned read gets every record once and in
 // order, across any splits and merges.
-func TestShortReadingsGiveEveryRecordOnce(t *testing.T) {
+func TestBoundedReadsDeliverEveryRecordOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld()
 		token, next := w.graph().Start(topic).Encode(), [16]int{}

@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-func TestEveryChangedCharacterIsRefused(t *testing.T) {
+func TestDecodeRejectsChangedCharacter(t *testing.T) {
 	token := golden().Encode()
 	for i := range token {
 		for c := range 256 {
@@ -23,7 +23,7 @@ func TestEveryChangedCharacterIsRefused(t *testing.T) {
 	}
 }
 
-func TestEveryCutOrLengthenedTokenIsRefused(t *testing.T) {
+func TestDecodeRejectsTruncatedOrExtendedToken(t *testing.T) {
 	token := golden().Encode()
 	for i := range token {
 		if _, err := Decode(token[:i]); !errors.Is(err, ErrMalformed) {
@@ -42,7 +42,7 @@ func TestEveryCutOrLengthenedTokenIsRefused(t *testing.T) {
 // reseal returns a token with a valid checksum for an arbitrary body.
 func reseal(version byte, body []byte) string { return seal(append([]byte{version}, body...)) }
 
-func TestOtherFormsOfACursorAreRefused(t *testing.T) {
+func TestDecodeRejectsNonCanonicalTokens(t *testing.T) {
 	one := tile(nil, func(int) Place { return Place{Range: 1} })
 	_, body, err := open(one.Encode())
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 )
 
 // Unassigned reports whether the entry's key range belongs to another reader.
-func (e *Entry) Elsewhere() bool { return e.Place.Range == 0 }
+func (e *Entry) Unassigned() bool { return e.Place.Range == 0 }
 
 // Share returns c restricted to the given key ranges. All other key ranges become unassigned.
 func (c Cursor) Share(keyRanges []keyspace.KeyRange) Cursor {
@@ -43,7 +43,7 @@ func (c Cursor) With(share Cursor) Cursor {
 		}
 	}
 	for _, e := range share.Entries {
-		if !e.Elsewhere() {
+		if !e.Unassigned() {
 			entries = append(entries, e)
 		}
 	}
@@ -61,7 +61,7 @@ func (c Cursor) KeyRanges() (keyRanges []keyspace.KeyRange) {
 	for i := range c.Entries {
 		e := &c.Entries[i]
 		switch n := len(keyRanges); {
-		case e.Elsewhere():
+		case e.Unassigned():
 		case n > 0 && keyRanges[n-1].Last+1 == e.KeyRange.First:
 			keyRanges[n-1].Last = e.KeyRange.Last
 		default:

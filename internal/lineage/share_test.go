@@ -10,7 +10,7 @@ import (
 
 // The cost of Share must be about linear in the number of key ranges. A queue calls it on every poll, with up
 // to 500 lagging keys.
-func TestTheCostOfAShareGrowsWithItsBands(t *testing.T) {
+func TestShareCostIsLinearInKeyRanges(t *testing.T) {
 	allocations := func(n int) float64 {
 		at := Cursor{Topic: topic}
 		var odd []keyspace.KeyRange

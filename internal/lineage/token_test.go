@@ -31,7 +31,7 @@ func TestTokensNeverChange(t *testing.T) {
 	}
 }
 
-func TestDecodeGivesBackWhatWasEncoded(t *testing.T) {
+func TestTokenRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := drawCursor(t)
 		got, err := Decode(c.Encode())

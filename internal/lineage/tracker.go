@@ -71,7 +71,7 @@ func (t *Tracker) Jump(token string) {
 // Move advances past a record of the delivery that started at the last Jump. If the record was written after
 // the end of a bounded read, it returns false and does not advance.
 func (t *Tracker) Move(entry int, to Step) bool {
-	if t.end != nil && t.behindEnd(entry, &to) {
+	if t.end != nil && t.afterEnd(entry, &to) {
 		return false
 	}
 	t.token = ""
@@ -84,7 +84,7 @@ func (t *Tracker) Move(entry int, to Step) bool {
 }
 
 // afterEnd reports whether the record just before to.Next was written after the end of the bounded read.
-func (t *Tracker) behindEnd(entry int, to *Step) bool {
+func (t *Tracker) afterEnd(entry int, to *Step) bool {
 	if m := &t.moving; !m.known || m.entry != entry {
 		if !t.decode() || entry < 0 || entry >= len(t.cursor.Entries) {
 			return false

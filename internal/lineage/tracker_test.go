@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-func TestATrackerMovesTheEntriesOfTheLastDelivery(t *testing.T) {
+func TestTrackerMovesEntriesOfLastDelivery(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var tr Tracker
 		for range rapid.IntRange(1, 4).Draw(t, "deliveries") {
@@ -36,7 +36,7 @@ func TestATrackerMovesTheEntriesOfTheLastDelivery(t *testing.T) {
 }
 
 // A client that cannot decode a newer broker's cursor rereads some records but misses none.
-func TestATrackerGoesBackToACursorThatItCannotRead(t *testing.T) {
+func TestTrackerFallsBackOnUnknownCursor(t *testing.T) {
 	for _, token := range []string{"newer", golden().Encode()} {
 		var tr Tracker
 		tr.Jump(token)
@@ -47,7 +47,7 @@ func TestATrackerGoesBackToACursorThatItCannotRead(t *testing.T) {
 	}
 }
 
-func TestRecordsOfATrackerDoNotAllocate(t *testing.T) {
+func TestTrackerMoveDoesNotAllocate(t *testing.T) {
 	var tr Tracker
 	tr.EndAt(golden())
 	tr.Jump(golden().Encode())

@@ -27,9 +27,9 @@ type Clock struct {
 	// median beyond maxAhead.
 	ahead atomic.Int64
 
-	mu      sync.Mutex
-	unsound bool
-	others  map[ident.StoreID]otherClock
+	mu        sync.Mutex
+	untrusted bool
+	others    map[ident.StoreID]otherClock
 }
 
 // otherClock is the latest sample of another node's clock. by is its lead over the local clock in microseconds.
@@ -43,7 +43,7 @@ const (
 	// one wrong clock from expiring values early (K6).
 	maxAhead = int64(time.Second / time.Microsecond)
 	// clockSampleTTL is how long a sample of another node's clock stays valid.
-	heardFor = 10 * time.Second
+	clockSampleTTL = 10 * time.Second
 )
 
 // NewClock returns a Clock that reads the wall time from now.
@@ -58,7 +58,7 @@ func (c *Clock) Timestamp() ident.Timestamp {
 
 // Observe records another node's wall time and updates the skew correction. With an even number of clocks, the
 // slower of the two middle ones is the median.
-func (c *Clock) Hear(store ident.StoreID, theirs ident.Timestamp) {
+func (c *Clock) Observe(store ident.StoreID, theirs ident.Timestamp) {
 	now := c.elapsed()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,7 +68,7 @@ func (c *Clock) Hear(store ident.StoreID, theirs ident.Timestamp) {
 	c.others[store] = otherClock{int64(theirs - ident.TimestampOf(c.now())), now}
 	all := []int64{0}
 	for s, o := range c.others {
-		if now-o.heard > heardFor {
+		if now-o.heard > clockSampleTTL {
 			delete(c.others, s)
 			continue
 		}
@@ -84,6 +84,6 @@ func (c *Clock) Check() (ident.Timestamp, bool) {
 	jump := now.Round(0).Sub(c.base.Round(0)) - c.elapsed()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.unsound = jump.Abs() > maxJump
-	return ident.TimestampOf(now) - ident.Timestamp(c.ahead.Load()), !c.unsound
+	c.untrusted = jump.Abs() > maxJump
+	return ident.TimestampOf(now) - ident.Timestamp(c.ahead.Load()), !c.untrusted
 }

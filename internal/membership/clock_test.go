@@ -6,7 +6,7 @@ import (
 )
 
 // Retention continues after a system suspend, but stops while the wall clock is set an hour ahead.
-func TestSleepIsNoJumpOfTheClock(t *testing.T) {
+func TestSuspendIsNotClockJump(t *testing.T) {
 	day, passed := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC), time.Duration(0)
 	c := NewClock(func() time.Time { return day })
 	c.elapsed = func() time.Duration { return passed }

@@ -103,8 +103,8 @@ type Cluster struct {
 	// joined is closed once this node has the catalog and is registered in it.
 	joined chan struct{}
 	// rejected holds the error that permanently excludes this node from the cluster.
-	refused   chan error
-	histories histories
+	rejected  chan error
+	progress  writeProgress
 	leavers   leavers
 	sightings sightings
 	// inviting has the stores at whose addresses an invitation is in flight.
@@ -119,8 +119,8 @@ type Cluster struct {
 // New returns the Cluster for a broker. changed is called whenever the catalog's node list changes.
 func New(b Broker, cfg Config, changed func()) (*Cluster, error) {
 	c := &Cluster{
-		Broker: b, cfg: cfg, changed: changed, nodes: make(chan struct{}, 1), joined: make(chan struct{}), refused: make(chan error, 1),
-		began: time.Now(), histories: histories{stores: map[ident.StoreID]*history{}},
+		Broker: b, cfg: cfg, changed: changed, nodes: make(chan struct{}, 1), joined: make(chan struct{}), rejected: make(chan error, 1),
+		began: time.Now(), progress: writeProgress{stores: map[ident.StoreID]*storeProgress{}},
 	}
 	c.id.Store(&ident.Incarnation{})
 	if len(cfg.Attributes) >= catalog.MaxAttributes {
@@ -136,7 +136,7 @@ func (c *Cluster) peerConfig() peer.Config {
 	return peer.Config{
 		Self:    peer.Remote{Store: c.Owner.Store, Process: c.Owner.Process, Name: c.cfg.Name},
 		Cluster: func() ident.Incarnation { return *c.id.Load() },
-		Written: c.Store.Written, Admit: c.histories.admit, Refused: c.refusedBy,
+		Written: c.Store.Written, Admit: c.progress.admit, Refused: c.onConnectError,
 		Vacant: c.empty, Sought: c.sightings.dialed, FoundVacant: c.invite,
 		Secret: c.cfg.Secret, Secure: c.cfg.Secure, Handler: handler{c}, Dial: c.cfg.Dial, Log: c.Log, Registerer: c.Registry,
 	}
@@ -145,7 +145,7 @@ func (c *Cluster) peerConfig() peer.Config {
 // Connect configures the control plane to communicate through this Cluster.
 func (c *Cluster) Connect(cfg *control.Config) {
 	cfg.Transport, cfg.Forward = raftTransport{c}, c.forward
-	cfg.Admit = func(consensus.Stranger) bool { return true } // the sender has already proven the secret
+	cfg.Admit = func(consensus.UnknownPeer) bool { return true } // the sender has already proven the secret
 	cfg.FoundLater = true
 }
 
@@ -182,7 +182,7 @@ func (c *Cluster) Attach(plane *control.Control, replicas *replica.Host) {
 		c.Members.level.Store(int32(s.Level()))
 		c.id.Store(ptr(s.Cluster()))
 	})
-	c.histories.learn(plane.Nodes())
+	c.progress.mergeCatalog(plane.Nodes())
 }
 
 // Run starts accepting connections and starts the background loops that join the cluster, maintain membership
@@ -194,7 +194,7 @@ func (c *Cluster) Run() {
 			c.Log.Error("no connections of other brokers are taken any more", "err", err)
 		}
 	})
-	c.Go(c.enter)
+	c.Go(c.joinLoop)
 	c.Go(c.maintain)
 	c.Go(c.maintainVnodes)
 	c.Go(c.renew)
@@ -209,8 +209,8 @@ func (c *Cluster) Joined(ctx context.Context) error {
 	select {
 	case <-c.joined:
 		return nil
-	case err := <-c.refused:
-		c.refuse(err) // put the error back for the next caller
+	case err := <-c.rejected:
+		c.setRejected(err) // put the error back for the next caller
 		return err
 	case <-c.Store.Done():
 		return c.Store.Err()
@@ -223,19 +223,19 @@ func (c *Cluster) Joined(ctx context.Context) error {
 
 // rejectionTimeout is how long a node keeps retrying while it is being rejected. A dead node's name becomes
 // available only after a delay.
-const refusedFor = 6 * time.Second
+const rejectionTimeout = 6 * time.Second
 
 // notJoinedLogInterval is how often a node logs why it has not joined yet.
 const notJoinedLogInterval = 5 * time.Second
 
 // joinLoop joins or bootstraps the cluster and registers this process in the catalog. It retries until it
 // succeeds or is permanently rejected.
-func (c *Cluster) enter() {
+func (c *Cluster) joinLoop() {
 	ctx := c.Context
 	var since time.Time // time of the first of the consecutive rejections
 	var warned time.Time
 	for attempt := 0; ctx.Err() == nil; attempt++ {
-		err := c.tryEnter(ctx)
+		err := c.tryJoin(ctx)
 		if err == nil {
 			close(c.joined)
 			return
@@ -248,21 +248,21 @@ func (c *Cluster) enter() {
 		}
 		switch code := status.CodeOf(err); {
 		case code == status.NodeLost, errors.Is(err, errForeign), errors.Is(err, errClusterExists):
-			c.refuse(err)
+			c.setRejected(err)
 			return
 		case code != status.Unauthorized && code != status.NodeExists:
 			since = time.Time{}
 		case since.IsZero():
 			since = time.Now()
-		case time.Since(since) > refusedFor:
-			c.refuse(err)
+		case time.Since(since) > rejectionTimeout:
+			c.setRejected(err)
 			return
 		}
 		tasks.Pause(ctx, 250*time.Millisecond)
 	}
 }
 
-func (c *Cluster) tryEnter(ctx context.Context) error {
+func (c *Cluster) tryJoin(ctx context.Context) error {
 	if !c.hasCatalog() {
 		if err := c.joinOrFound(ctx); err != nil {
 			return err
@@ -274,7 +274,7 @@ func (c *Cluster) tryEnter(ctx context.Context) error {
 		known, _ = s.Node(c.Owner.Store)
 		id = s.Cluster()
 	})
-	if err := c.compare(ctx, id); err != nil {
+	if err := c.checkSameCluster(ctx, id); err != nil {
 		return err
 	}
 	if id.IsZero() {
@@ -307,7 +307,7 @@ func (c *Cluster) join(ctx context.Context) error {
 	last := error(status.New(status.Unavailable, "this store is in no cluster, and no broker is named that would take it in"))
 	var fromMember, fromEmpty, wrongSecret error
 	for _, addr := range slices.Concat(c.cfg.Join, c.sightings.invitations()) {
-		res, id, err := knock(ctx, c.peerConfig(), addr, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
+		res, id, err := requestJoin(ctx, c.peerConfig(), addr, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
 		if !id.IsZero() {
 			c.sightings.saw(addr)
 		}
@@ -360,8 +360,8 @@ func (c *Cluster) Follow() {
 		c.id.Store(&id)
 	}
 	c.connect()
-	c.histories.learn(c.Nodes())
-	c.Members.turn.Add(1)
+	c.progress.mergeCatalog(c.Nodes())
+	c.Members.generation.Add(1)
 	select {
 	case c.nodes <- struct{}{}:
 	default:
@@ -371,21 +371,21 @@ func (c *Cluster) Follow() {
 
 // Intervals of the membership maintenance loop.
 const (
-	maintainMembers = 100 * time.Millisecond
-	tellMembers     = 300 * time.Millisecond
+	maintainInterval = 100 * time.Millisecond
+	presenceInterval = 300 * time.Millisecond
 	// deadAfter is how long a node may be silent before the leader considers it dead.
 	deadAfter = time.Second
 	// noteWrittenInterval is how often the stores' write progress is recorded in the catalog.
-	noteWritten = time.Minute
+	noteWrittenInterval = time.Minute
 	// removalCheckInterval is how often a node without contact to a leader checks whether it was removed.
-	askReplaced = 5 * time.Second
+	removalCheckInterval = 5 * time.Second
 )
 
 // maintain is the membership maintenance loop. On the root vnode's leader it broadcasts the set of live nodes,
 // records write progress and adjusts the Raft membership. On every node it disconnects departed nodes and
 // checks for its own removal.
 func (c *Cluster) maintain() {
-	ticker := time.NewTicker(maintainMembers)
+	ticker := time.NewTicker(maintainInterval)
 	defer ticker.Stop()
 	var told, noted, asked time.Time
 	for {
@@ -395,24 +395,24 @@ func (c *Cluster) maintain() {
 		case <-c.nodes:
 		case <-ticker.C:
 		}
-		if c.Members.CutOff() && time.Since(asked) >= askReplaced {
+		if c.Members.CutOff() && time.Since(asked) >= removalCheckInterval {
 			asked = time.Now()
-			c.Go(c.askReplaced)
+			c.Go(c.checkRemoved)
 		}
-		if c.leavers.left(c.mesh.Silence) {
+		if c.leavers.expire(c.mesh.Silence) {
 			c.connect()
 		}
 		if !c.control.Root().Leading() {
 			continue
 		}
-		if time.Since(noted) >= noteWritten && c.Members.Level() >= 2 {
+		if time.Since(noted) >= noteWrittenInterval && c.Members.Level() >= 2 {
 			noted = time.Now()
 			c.Go(c.noteWritten)
 		}
 		nodes := c.Nodes()
-		if c.Members.See(c.Present(nodes)) || time.Since(told) >= tellMembers {
+		if c.Members.SetLive(c.Present(nodes)) || time.Since(told) >= presenceInterval {
 			told = time.Now()
-			c.tellPresence(nodes)
+			c.broadcastPresence(nodes)
 		}
 		if change, ok := reconcile.Voters(c.control.Root().Membership(), c.members(), c.Members.Alive); ok {
 			c.change(c.control.Root(), change)
@@ -422,8 +422,8 @@ func (c *Cluster) maintain() {
 
 // noteWritten records the stores' write progress in the catalog.
 func (c *Cluster) noteWritten() {
-	c.histories.hear(c.Owner.Store, c.Owner.Process, c.Store.Written())
-	if news := c.histories.news(c.Nodes()); len(news) > 0 {
+	c.progress.observe(c.Owner.Store, c.Owner.Process, c.Store.Written())
+	if news := c.progress.unrecorded(c.Nodes()); len(news) > 0 {
 		_, _ = c.Propose(c.Context, catalog.NoteWritten{Stores: news}) // a failure is retried at the next interval
 	}
 }
@@ -453,14 +453,14 @@ func (c *Cluster) Present(nodes []*catalog.Node) []ident.StoreID {
 	return live
 }
 
-func (c *Cluster) tellPresence(nodes []*catalog.Node) {
+func (c *Cluster) broadcastPresence(nodes []*catalog.Node) {
 	m := &peerpb.Presence{}
 	for _, s := range c.Members.list() {
 		m.Live = append(m.Live, s[:])
 	}
 	for _, n := range nodes {
 		if n.Store != c.Owner.Store {
-			c.tell(n.Store, typePresence, m)
+			c.notify(n.Store, typePresence, m)
 		}
 	}
 }

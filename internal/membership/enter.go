@@ -19,14 +19,14 @@ var errForeign = errors.New("this data directory has a cluster of its own: join 
 
 // StandaloneError returns the error for opening a cluster member's store as a standalone broker. Such a broker
 // could not reach a quorum, so it could never write.
-func Severed(members int) error {
+func StandaloneError(members int) error {
 	return status.New(status.InvalidArgument,
 		"this data directory is of a cluster with %d members: start it with the cluster's secret-file", members)
 }
 
 // requestJoin asks the broker at addr to admit this node. It returns that broker's cluster ID even if the
 // request is rejected after the handshake.
-func knock(ctx context.Context, cfg peer.Config, addr string, q *peerpb.JoinRequest) (*peerpb.JoinResponse, ident.Incarnation, error) {
+func requestJoin(ctx context.Context, cfg peer.Config, addr string, q *peerpb.JoinRequest) (*peerpb.JoinResponse, ident.Incarnation, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	res := &peerpb.JoinResponse{}
@@ -44,7 +44,7 @@ func knock(ctx context.Context, cfg peer.Config, addr string, q *peerpb.JoinRequ
 // checkSameCluster returns an error if this node is a single-node cluster but its join list leads to a
 // different cluster. The operator would otherwise assume that its records are replicated. Unreachable addresses
 // are ignored, because the cluster's first node may have the same join list as the others.
-func (c *Cluster) compare(ctx context.Context, id ident.Incarnation) error {
+func (c *Cluster) checkSameCluster(ctx context.Context, id ident.Incarnation) error {
 	if len(c.control.Root().Membership().Members) > 1 || !c.id.Load().IsZero() && id.IsZero() {
 		return nil // it has joined or is about to
 	}
@@ -52,7 +52,7 @@ func (c *Cluster) compare(ctx context.Context, id ident.Incarnation) error {
 	cfg.Cluster = nil // otherwise the handshake fails without returning the other cluster's ID
 	for _, addr := range c.cfg.Join {
 		// An empty join request is always rejected, so it has no side effects.
-		if _, theirs, _ := knock(ctx, cfg, addr, &peerpb.JoinRequest{}); !theirs.IsZero() && theirs != id {
+		if _, theirs, _ := requestJoin(ctx, cfg, addr, &peerpb.JoinRequest{}); !theirs.IsZero() && theirs != id {
 			return status.New(status.InvalidArgument, "join by %s: %w", addr, errForeign)
 		}
 	}
@@ -60,35 +60,35 @@ func (c *Cluster) compare(ctx context.Context, id ident.Incarnation) error {
 }
 
 // setRejected records why this node cannot join or remain in the cluster.
-func (c *Cluster) refuse(err error) {
+func (c *Cluster) setRejected(err error) {
 	select {
-	case c.refused <- err:
+	case c.rejected <- err:
 	default: // an error is already pending
 	}
 }
 
 // Refused returns a channel that delivers the reason if this node cannot join or remain in the cluster.
-func (c *Cluster) Refused() <-chan error { return c.refused }
+func (c *Cluster) Refused() <-chan error { return c.rejected }
 
 // onConnectError handles the failure of an outbound connection. It stops this node if a peer reports that its
 // data directory is outdated, or keeps reporting that it is in use.
-func (c *Cluster) refusedBy(err error) {
+func (c *Cluster) onConnectError(err error) {
 	switch status.CodeOf(err) {
 	case status.DataOutdated:
-		c.refuse(err)
+		c.setRejected(err)
 	case status.DataLocked:
 		// Allow a grace period: a process that was just killed may still be considered alive.
-		if c.locked.CompareAndSwap(0, int64(time.Since(c.began))); time.Since(c.began)-time.Duration(c.locked.Load()) > refusedFor {
-			c.refuse(err)
+		if c.locked.CompareAndSwap(0, int64(time.Since(c.began))); time.Since(c.began)-time.Duration(c.locked.Load()) > rejectionTimeout {
+			c.setRejected(err)
 		}
 	}
 }
 
 // checkRemoved stops this node if it was removed from the cluster while running. A removed node is not
 // notified, so it has to ask.
-func (c *Cluster) askReplaced() {
+func (c *Cluster) checkRemoved() {
 	if err := c.replaced(c.Context); err != nil {
-		c.refuse(err)
+		c.setRejected(err)
 	}
 }
 
@@ -99,7 +99,7 @@ func (c *Cluster) replaced(ctx context.Context) error {
 		if n.Store == c.Owner.Store || n.Lost || n.Peer == "" {
 			continue
 		}
-		_, _, err := knock(ctx, c.peerConfig(), n.Peer, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
+		_, _, err := requestJoin(ctx, c.peerConfig(), n.Peer, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
 		if status.CodeOf(err) == status.NodeLost {
 			return err
 		}

@@ -18,7 +18,7 @@ type fullDisks struct {
 	stores map[ident.StoreID]bool
 }
 
-func (f *fullDisks) see(s ident.StoreID, full bool) {
+func (f *fullDisks) set(s ident.StoreID, full bool) {
 	if !full && !f.any.Load() {
 		return
 	}
@@ -53,7 +53,7 @@ func (m *Members) SomeFull() bool { return m.full.any.Load() }
 // CheckSpace returns a status.DiskFull error if full disks leave the open segment without a writable majority,
 // and too few other nodes have space for a new segment. The information can be up to one lease renewal interval
 // old.
-func (m *Members) NoRoom(nodes []*catalog.Node, open *catalog.OpenSegment) error {
+func (m *Members) CheckSpace(nodes []*catalog.Node, open *catalog.OpenSegment) error {
 	if open == nil {
 		return nil
 	}
@@ -68,14 +68,14 @@ func (m *Members) NoRoom(nodes []*catalog.Node, open *catalog.OpenSegment) error
 			room++ // a node that is down may have space when it returns
 		}
 	}
-	if room > len(open.Replicas)/2 || len(names) == 0 || m.others(nodes) > len(open.Replicas)/2 {
+	if room > len(open.Replicas)/2 || len(names) == 0 || m.nodesWithSpace(nodes) > len(open.Replicas)/2 {
 		return nil
 	}
 	return status.New(status.DiskFull, "a majority of the copies is needed, and the disks of these nodes have too little space: %s", strings.Join(names, ", "))
 }
 
 // nodesWithSpace returns the number of live nodes with free disk space, which could hold the next segment.
-func (m *Members) others(nodes []*catalog.Node) (n int) {
+func (m *Members) nodesWithSpace(nodes []*catalog.Node) (n int) {
 	for _, node := range nodes {
 		if !node.Lost && m.Alive(node.Store) && !m.full.has(node.Store) {
 			n++

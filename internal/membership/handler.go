@@ -58,7 +58,7 @@ func (c *Cluster) presence(m *peer.Message) error {
 	for i, s := range p.Live {
 		live[i] = StoreOf(s)
 	}
-	c.Members.See(live)
+	c.Members.SetLive(live)
 	return nil
 }
 
@@ -72,7 +72,7 @@ func (c handler) Up(r peer.Remote) {
 // Down implements peer.Handler.
 func (c handler) Down(s ident.StoreID) {
 	c.Log.Info("another broker is not connected any more", "store", s)
-	c.histories.gone(s)
+	c.progress.disconnected(s)
 	c.Requests.Down(s)
 }
 
@@ -98,11 +98,11 @@ func (c handler) Request(from peer.Remote, m peer.Message, answer func(peer.Mess
 }
 
 // serveTimeout limits the handling of a request from another broker.
-const serveLimit = 10 * time.Second
+const serveTimeout = 10 * time.Second
 
 // serve handles a join, bootstrap, invitation or forwarded proposal request. It may block.
 func (c *Cluster) serve(from peer.Remote, m *peer.Message) (wire.Message, error) {
-	ctx, cancel := context.WithTimeout(c.Context, serveLimit)
+	ctx, cancel := context.WithTimeout(c.Context, serveTimeout)
 	defer cancel()
 	switch m.Type {
 	case typeFounding:

@@ -13,13 +13,13 @@ import (
 // writeProgress tracks how far each store has written, from the stores' own reports and from the catalog. It is
 // used to reject a data directory that was rolled back to an older copy, which has lost votes and acknowledged
 // writes, and a second copy of a directory that is in use (D8).
-type histories struct {
+type writeProgress struct {
 	mu     sync.Mutex
-	stores map[ident.StoreID]*history
+	stores map[ident.StoreID]*storeProgress
 }
 
 // storeProgress is the last known process and write progress of one store.
-type history struct {
+type storeProgress struct {
 	process ident.Incarnation
 	written uint64
 	heard   time.Time // last contact with the process; zero once it has disconnected
@@ -27,14 +27,14 @@ type history struct {
 
 const (
 	// inUseTimeout is how long after the last contact a store is still considered in use by its process.
-	inUse = time.Second
+	inUseTimeout = time.Second
 	// maxTrackedStores limits the number of stores in a writeProgress.
-	maxHistories = 2 * catalog.MaxNodes
+	maxTrackedStores = 2 * catalog.MaxNodes
 )
 
 // admit returns an error if a connecting node's data directory is outdated or in use by another process.
 // Otherwise it records the node's progress.
-func (h *histories) admit(r peer.Remote) error {
+func (h *writeProgress) admit(r peer.Remote) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	k := h.stores[r.Store]
@@ -43,7 +43,7 @@ func (h *histories) admit(r peer.Remote) error {
 	case r.Written > 0 && r.Written < k.written:
 		return status.New(status.DataOutdated, "the data directory of node %s was at %d when its cluster heard of it last, and is at %d now",
 			r.Name, k.written, r.Written)
-	case time.Since(k.heard) < inUse:
+	case time.Since(k.heard) < inUseTimeout:
 		return status.New(status.DataLocked, "another process uses the data directory of node %s, or a copy of it", r.Name)
 	}
 	h.note(r.Store, r.Process, r.Written)
@@ -51,7 +51,7 @@ func (h *histories) admit(r peer.Remote) error {
 }
 
 // observe records a store's reported progress, unless the report comes from a process other than the known one.
-func (h *histories) hear(store ident.StoreID, process ident.Incarnation, written uint64) {
+func (h *writeProgress) observe(store ident.StoreID, process ident.Incarnation, written uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if k := h.stores[store]; k == nil || k.process == process {
@@ -60,13 +60,13 @@ func (h *histories) hear(store ident.StoreID, process ident.Incarnation, written
 }
 
 // note records a store's process and progress. h.mu must be held.
-func (h *histories) note(store ident.StoreID, process ident.Incarnation, written uint64) {
+func (h *writeProgress) note(store ident.StoreID, process ident.Incarnation, written uint64) {
 	k := h.stores[store]
 	if k == nil {
-		if len(h.stores) == maxHistories {
+		if len(h.stores) == maxTrackedStores {
 			return
 		}
-		k = &history{}
+		k = &storeProgress{}
 		h.stores[store] = k
 	}
 	k.process, k.written, k.heard = process, max(k.written, written), time.Now()
@@ -77,16 +77,16 @@ func (c *Cluster) Written(store ident.StoreID) uint64 {
 	if store == c.Owner.Store {
 		return c.Store.Written()
 	}
-	c.histories.mu.Lock()
-	defer c.histories.mu.Unlock()
-	if k := c.histories.stores[store]; k != nil {
+	c.progress.mu.Lock()
+	defer c.progress.mu.Unlock()
+	if k := c.progress.stores[store]; k != nil {
 		return k.written
 	}
 	return 0
 }
 
 // disconnected marks a store as no longer in use by its last process.
-func (h *histories) gone(store ident.StoreID) {
+func (h *writeProgress) disconnected(store ident.StoreID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if k := h.stores[store]; k != nil {
@@ -95,14 +95,14 @@ func (h *histories) gone(store ident.StoreID) {
 }
 
 // mergeCatalog merges in the progress recorded in the catalog.
-func (h *histories) learn(nodes []*catalog.Node) {
+func (h *writeProgress) mergeCatalog(nodes []*catalog.Node) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, n := range nodes {
 		if k := h.stores[n.Store]; k != nil {
 			k.written = max(k.written, n.Written)
-		} else if n.Written > 0 && len(h.stores) < maxHistories {
-			h.stores[n.Store] = &history{process: n.Process, written: n.Written}
+		} else if n.Written > 0 && len(h.stores) < maxTrackedStores {
+			h.stores[n.Store] = &storeProgress{process: n.Process, written: n.Written}
 		}
 	}
 }
@@ -112,7 +112,7 @@ func (h *histories) learn(nodes []*catalog.Node) {
 const noteAfter = 16
 
 // unrecorded returns the stores whose progress exceeds the catalog's record by more than noteAfter.
-func (h *histories) news(nodes []*catalog.Node) (list []catalog.Written) {
+func (h *writeProgress) unrecorded(nodes []*catalog.Node) (list []catalog.Written) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, n := range nodes {

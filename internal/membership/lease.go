@@ -25,13 +25,13 @@ func (c *Cluster) renew() {
 		case <-ticker.C:
 		}
 		leases, full := c.replicas.Leases(), c.Store.Full()
-		c.Members.full.see(c.Owner.Store, full)
+		c.Members.full.set(c.Owner.Store, full)
 		for _, n := range c.Nodes() {
 			if n.Store == c.Owner.Store || n.Lost {
 				continue
 			}
 			r := leases.Renewal(c.replicas.Now(), n.Store)
-			c.tell(n.Store, typeRenewal, &peerpb.Renewal{
+			c.notify(n.Store, typeRenewal, &peerpb.Renewal{
 				Sent: int64(r.Sent), Dropped: exceptionsToPB(r.Dropped), ClockUs: int64(ident.TimestampOf(c.Clock.now())), DiskFull: full,
 				Written: c.Store.Written(), Load: c.Members.Load(c.Owner.Store),
 			})
@@ -57,15 +57,15 @@ func (c *Cluster) lease(from peer.Remote, m *peer.Message) error {
 	if err := r.UnmarshalVT(m.Body); err != nil {
 		return err
 	}
-	c.Members.full.see(from.Store, r.DiskFull)
+	c.Members.full.set(from.Store, r.DiskFull)
 	c.Members.SetLoad(from.Store, r.Load)
-	c.histories.hear(from.Store, from.Process, r.Written)
+	c.progress.observe(from.Store, from.Process, r.Written)
 	if r.ClockUs != 0 {
-		c.Clock.Hear(from.Store, ident.Timestamp(r.ClockUs))
+		c.Clock.Observe(from.Store, ident.Timestamp(r.ClockUs))
 	}
 	g, ok := leases.Grant(now, quorum.Renewal{Holder: other, Sent: quorum.Instant(r.Sent), Dropped: exceptionsFromPB(r.Dropped)})
 	if ok {
-		c.tell(from.Store, typeGrant, &peerpb.Grant{Sent: int64(g.Sent), Except: exceptionsToPB(g.Except)})
+		c.notify(from.Store, typeGrant, &peerpb.Grant{Sent: int64(g.Sent), Except: exceptionsToPB(g.Except)})
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 
 // leaveTimeout is the maximum time that a drained node stays connected after its removal. The node needs this
 // time to learn of the removal from the catalog, respond to its clients and stop.
-const leaveWithin = 15 * time.Second
+const leaveTimeout = 15 * time.Second
 
 // leavers tracks draining nodes. Each maps to the deadline for disconnecting it, which is zero until the node
 // is removed.
@@ -35,7 +35,7 @@ func (l *leavers) connected(n *catalog.Node) bool {
 	case !n.Lost && !n.Draining:
 		delete(l.nodes, n.Store)
 	case n.Lost && drained && until.IsZero():
-		until = time.Now().Add(leaveWithin)
+		until = time.Now().Add(leaveTimeout)
 		l.nodes[n.Store] = until
 	}
 	return !n.Lost || time.Now().Before(until)
@@ -43,7 +43,7 @@ func (l *leavers) connected(n *catalog.Node) bool {
 
 // expire drops the removed nodes that have gone silent or passed their deadline, and reports whether there were
 // any.
-func (l *leavers) left(silence func(ident.StoreID) time.Duration) (any bool) {
+func (l *leavers) expire(silence func(ident.StoreID) time.Duration) (any bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for store, until := range l.nodes {
@@ -63,7 +63,7 @@ func (c *Cluster) connect() {
 			peers = append(peers, peer.Peer{Store: n.Store, Addr: n.Peer})
 		}
 		if n.Store == c.Owner.Store && n.Lost {
-			c.refuse(n.LostError())
+			c.setRejected(n.LostError())
 		}
 	}
 	if len(peers) > 0 {

@@ -13,11 +13,11 @@ import (
 
 // A removed node stays connected until it stops or times out if it was drained, and is disconnected at once
 // otherwise.
-func TestARemovedNodeStaysConnectedUntilItHasStopped(t *testing.T) {
+func TestRemovedNodeStaysConnectedUntilStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l leavers
 		silence := map[ident.StoreID]time.Duration{}
-		left := func() bool { return l.left(func(s ident.StoreID) time.Duration { return silence[s] }) }
+		left := func() bool { return l.expire(func(s ident.StoreID) time.Duration { return silence[s] }) }
 		drained := func(s byte) *catalog.Node { return &catalog.Node{Store: ident.StoreID{s}, Draining: true} }
 		removed := func(s byte) *catalog.Node { return &catalog.Node{Store: ident.StoreID{s}, Lost: true} }
 		if !l.connected(drained(1)) || !l.connected(drained(2)) || !l.connected(&catalog.Node{Store: ident.StoreID{3}}) {
@@ -33,7 +33,7 @@ func TestARemovedNodeStaysConnectedUntilItHasStopped(t *testing.T) {
 		if !left() || l.connected(removed(1)) || !l.connected(removed(2)) {
 			t.Error("not only the node that has stopped has left")
 		}
-		time.Sleep(leaveWithin + 1)
+		time.Sleep(leaveTimeout + 1)
 		if l.connected(removed(2)) || !left() {
 			t.Error("a node that does not stop stays for ever")
 		}
@@ -41,15 +41,15 @@ func TestARemovedNodeStaysConnectedUntilItHasStopped(t *testing.T) {
 }
 
 // Every caller gets the rejection error, even while further rejections are reported concurrently.
-func TestARefusalIsToldToAll(t *testing.T) {
-	c := &Cluster{refused: make(chan error, 1), joined: make(chan struct{})}
+func TestRejectionReachesAllCallers(t *testing.T) {
+	c := &Cluster{rejected: make(chan error, 1), joined: make(chan struct{})}
 	c.Store, c.Context = new(segment.Store), t.Context()
-	c.refuse(errForeign)
+	c.setRejected(errForeign)
 	saying := make(chan struct{})
 	go func() {
 		defer close(saying)
 		for range 10_000 {
-			c.refuse(errForeign)
+			c.setRejected(errForeign)
 		}
 	}()
 	for range 1000 {

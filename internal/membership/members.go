@@ -16,15 +16,15 @@ import (
 type Members struct {
 	self ident.StoreID
 
-	mu   sync.RWMutex
-	live map[ident.StoreID]bool // nil until the first update
-	said time.Time              // time of the last update
+	mu        sync.RWMutex
+	live      map[ident.StoreID]bool // nil until the first update
+	updatedAt time.Time              // time of the last update
 	// alone is set for a standalone broker, for which no other node is ever alive.
 	alone bool
 	// generation counts the changes to the live set and to the catalog's node list.
-	turn  atomic.Uint64
-	full  fullDisks
-	loads loads
+	generation atomic.Uint64
+	full       fullDisks
+	loads      loads
 	// level is the cluster's feature level, or 0 until it is read from the catalog.
 	level atomic.Int32
 }
@@ -33,7 +33,7 @@ type Members struct {
 func NewMembers(self ident.StoreID, alone bool) *Members { return &Members{self: self, alone: alone} }
 
 // Generation returns a counter that changes whenever the set of live nodes or the catalog's node list changes.
-func (m *Members) Turn() uint64 { return m.turn.Load() }
+func (m *Members) Generation() uint64 { return m.generation.Load() }
 
 // Level returns the feature level that all nodes support. Data that needs a higher level must be neither stored
 // nor sent. A standalone broker has the newest level.
@@ -62,24 +62,24 @@ const CutOffAfter = 3 * time.Second
 func (m *Members) CutOff() bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return !m.alone && m.live != nil && time.Since(m.said) > CutOffAfter
+	return !m.alone && m.live != nil && time.Since(m.updatedAt) > CutOffAfter
 }
 
 // SetLive replaces the set of live stores and reports whether it changed.
-func (m *Members) See(live []ident.StoreID) bool {
+func (m *Members) SetLive(live []ident.StoreID) bool {
 	now := make(map[ident.StoreID]bool, len(live))
 	for _, s := range live {
 		now[s] = true
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.said = time.Now()
+	m.updatedAt = time.Now()
 	same := len(now) == len(m.live)
 	for s := range now {
 		same = same && m.live[s]
 	}
 	if m.live = now; !same {
-		m.turn.Add(1)
+		m.generation.Add(1)
 	}
 	return !same
 }

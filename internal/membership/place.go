@@ -32,7 +32,7 @@ func (m *Members) FirstOwner(nodes []*catalog.Node, self catalog.Owner, key uint
 		return self
 	}
 	usable := func(s ident.StoreID) bool { return m.Alive(s) && !m.Full(s) }
-	if heir, ok := reconcile.Heir(nodes, usable, &catalog.Range{ID: ident.RangeID(key), Owner: self}); ok {
+	if heir, ok := reconcile.TransferTarget(nodes, usable, &catalog.Range{ID: ident.RangeID(key), Owner: self}); ok {
 		return heir
 	}
 	return self
@@ -40,12 +40,12 @@ func (m *Members) FirstOwner(nodes []*catalog.Node, self catalog.Owner, key uint
 
 // PlacementWouldImprove reports whether rolling the open segment would give a better replica set: more live
 // replicas, more of the required zones, or no draining node.
-func (m *Members) Better(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeID, cr *catalog.Range) bool {
+func (m *Members) PlacementWouldImprove(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeID, cr *catalog.Range) bool {
 	if cr.Open == nil {
 		return false
 	}
 	copies := reconcile.Replicas(t.Settings.Replicas, max(reconcile.Remaining(nodes), 1))
-	stores, zones := m.living(t, nodes, cr.Open.Replicas)
+	stores, zones := m.countLive(t, nodes, cr.Open.Replicas)
 	if drained(nodes, cr.Open.Replicas) {
 		return !drained(nodes, m.Place(nodes, t, id, cr.Version, cr.KeyRange.First, m.self))
 	}
@@ -54,13 +54,13 @@ func (m *Members) Better(nodes []*catalog.Node, t *catalog.Topic, id ident.Range
 		return false
 	}
 	next := m.Place(nodes, t, id, cr.Version, cr.KeyRange.First, m.self)
-	then, wider := m.living(t, nodes, next)
+	then, wider := m.countLive(t, nodes, next)
 	return then > stores || len(next) > len(cr.Open.Replicas) && then == len(next) || then == stores && narrow && wider > zones
 }
 
 // countLive returns the number of live stores in slots and, if the topic has a spread-min, the number of their
 // zones.
-func (m *Members) living(t *catalog.Topic, nodes []*catalog.Node, slots []ident.StoreID) (stores, zones int) {
+func (m *Members) countLive(t *catalog.Topic, nodes []*catalog.Node, slots []ident.StoreID) (stores, zones int) {
 	for _, s := range slots {
 		if !s.IsZero() && m.Alive(s) {
 			stores++

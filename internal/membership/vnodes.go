@@ -16,7 +16,7 @@ const spreadEvery = 5 * time.Second
 // maintainVnodes keeps the membership of the vnodes that this node leads in line with the root's, and spreads
 // their leaders over the voters.
 func (c *Cluster) maintainVnodes() {
-	members, leaders := time.NewTicker(maintainMembers), time.NewTicker(spreadEvery)
+	members, leaders := time.NewTicker(maintainInterval), time.NewTicker(spreadEvery)
 	defer members.Stop()
 	defer leaders.Stop()
 	for {

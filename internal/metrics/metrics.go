@@ -22,22 +22,22 @@ type Metrics struct {
 	ProduceBytes   prometheus.Counter
 	ProduceErrors  prometheus.Counter
 	// ProduceRepeated counts duplicate batches. Like ProduceErrors, it does not count individual records.
-	ProduceRepeated prometheus.Counter
-	Stream          stream.Metrics
-	syncs           map[segment.SyncKind]prometheus.Observer
-	queued          prometheus.Histogram
-	round           prometheus.Histogram
-	roundAppends    prometheus.Histogram
-	limits          *prometheus.CounterVec
-	damage          prometheus.Counter
-	Compacted       prometheus.Counter
-	GivenBack       prometheus.Counter
-	Recalled        *prometheus.CounterVec
-	KeyMemory       prometheus.Gauge
+	ProduceRepeated    prometheus.Counter
+	Stream             stream.Metrics
+	syncs              map[segment.SyncKind]prometheus.Observer
+	queued             prometheus.Histogram
+	round              prometheus.Histogram
+	roundAppends       prometheus.Histogram
+	limits             *prometheus.CounterVec
+	damage             prometheus.Counter
+	Compacted          prometheus.Counter
+	ReclaimedBytes     prometheus.Counter
+	KeyIndexRecoveries *prometheus.CounterVec
+	KeyMemory          prometheus.Gauge
 
 	log *slog.Logger
 	// lastDiskFullLog is the Unix time at which a full disk was last logged.
-	toldFull atomic.Int64
+	lastDiskFullLog atomic.Int64
 }
 
 // New creates the metrics and registers them with r.
@@ -77,10 +77,10 @@ func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
 		round:  histogram("quire_commit_round_seconds", "Time of a commit round, its sync included.", seconds),
 		roundAppends: histogram("quire_commit_round_appends", "Appends made durable by one commit round.",
 			prometheus.ExponentialBuckets(1, 2, 14)),
-		limits:    vec("quire_limit_hits_total", "Times that a limit was hit.", "limit"),
-		Compacted: counter("quire_compaction_bytes_total", "Bytes of logs that were read to compact them."),
-		GivenBack: counter("quire_compaction_freed_bytes_total", "Bytes of segments that left the logs of caches and counters, on one store."),
-		Recalled: vec("quire_key_recalls_total",
+		limits:         vec("quire_limit_hits_total", "Times that a limit was hit.", "limit"),
+		Compacted:      counter("quire_compaction_bytes_total", "Bytes of logs that were read to compact them."),
+		ReclaimedBytes: counter("quire_compaction_freed_bytes_total", "Bytes of segments that left the logs of caches and counters, on one store."),
+		KeyIndexRecoveries: vec("quire_key_recalls_total",
 			"Times that a new leader learned the keys of a range: from memory, or by reading its log.", "from"),
 		damage:    counter("quire_scrub_damage_total", "Damages that scrubs found."),
 		syncs:     map[segment.SyncKind]prometheus.Observer{},
@@ -98,7 +98,7 @@ func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
 }
 
 // RegisterGauges registers the gauges that are computed at scrape time.
-func (m *Metrics) Watch(store *segment.Store, topics func() int) {
+func (m *Metrics) RegisterGauges(store *segment.Store, topics func() int) {
 	gauge := func(name, help string, f func() float64) {
 		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, f))
 	}
@@ -144,8 +144,8 @@ func (m *Metrics) Damaged() { m.damage.Inc() }
 // Limit counts a hit of the named limit. A full disk is also logged, at most once a minute.
 func (m *Metrics) Limit(name string) {
 	m.limits.WithLabelValues(name).Inc()
-	now, last := time.Now().Unix(), m.toldFull.Load()
-	if name == "disk_full" && now-last >= 60 && m.toldFull.CompareAndSwap(last, now) {
+	now, last := time.Now().Unix(), m.lastDiskFullLog.Load()
+	if name == "disk_full" && now-last >= 60 && m.lastDiskFullLog.CompareAndSwap(last, now) {
 		m.log.Error("the disk is full: appends that need it are refused until there is room")
 	}
 }

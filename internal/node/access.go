@@ -11,7 +11,7 @@ import (
 // AccessEntries returns the access control entries, the token of their last change, and a channel that is
 // closed when they may have changed again.
 func (b *Broker) AccessEntries() (entries []*catalog.Access, token ident.Incarnation, changed <-chan struct{}) {
-	changed = b.access.Watch()
+	changed = b.accessChanged.Watch()
 	b.control.ViewRoot(func(s *catalog.State) { entries, token = s.Access() })
 	return entries, token, changed
 }
@@ -19,7 +19,7 @@ func (b *Broker) AccessEntries() (entries []*catalog.Access, token ident.Incarna
 // PutAccess changes an access control entry. It fails with catalog.ErrConflict unless before is the token of
 // the last change.
 func (b *Broker) PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error {
-	if err := b.Needs(2, "who may do what"); err != nil {
+	if err := b.RequireFeatureLevel(2, "who may do what"); err != nil {
 		return err
 	}
 	_, err := b.Propose(ctx, catalog.PutAccess{Entry: entry, Before: before, Token: ident.NewIncarnation()})
@@ -28,8 +28,8 @@ func (b *Broker) PutAccess(ctx context.Context, entry catalog.Access, before ide
 
 // catalogChanged is the control plane's callback for each command that changes the catalog.
 func (b *Broker) catalogChanged(x control.Change) {
-	b.Changed(x)
+	b.OnCatalogChange(x)
 	if x.Nodes || x.All {
-		b.access.Tell()
+		b.accessChanged.Notify()
 	}
 }

@@ -15,7 +15,7 @@ const (
 	// backupBytes is the approximate amount of segment or catalog data in one response.
 	backupBytes = 4 << 20
 	// catalogBytesPerSegment is the estimated size of a segment's catalog entry.
-	sealedBytes = 100
+	catalogBytesPerSegment = 100
 )
 
 // BackupCatalog returns the catalog entry of one topic, or a page of the entries of all topics, for a backup.
@@ -46,7 +46,7 @@ func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequ
 				}
 				topics = append(topics, t)
 				for _, r := range t.Ranges {
-					size += (len(r.Segments) + 2) * sealedBytes
+					size += (len(r.Segments) + 2) * catalogBytesPerSegment
 				}
 			}
 		}
@@ -89,7 +89,7 @@ func (b *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequ
 		return &quirev1.BackupRecordsResponse{Gone: true}, nil
 	}
 	if q.End == 0 {
-		if err := t.CurrentRange(ctx, ident.RangeID(q.Log)); err != nil {
+		if err := t.SyncRange(ctx, ident.RangeID(q.Log)); err != nil {
 			return nil, err
 		}
 	}

@@ -46,7 +46,7 @@ func describe(t *testing.T, b *node.Broker, topic string) topics.RangeDescriptio
 }
 
 // A full disk rejects appends but still serves reads. Appends resume automatically once space is freed.
-func TestAFullDiskRefusesAppendsAndGivesReads(t *testing.T) {
+func TestFullDiskRejectsAppendsAndServesReads(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{Capacity: 3 << 20})
 	b := open(t, fs)
 	create(t, b, "kept", nil)
@@ -83,7 +83,7 @@ func TestAFullDiskRefusesAppendsAndGivesReads(t *testing.T) {
 
 // After a failed sync the broker acknowledges nothing and reports the error. When reopened, it has exactly the
 // acknowledged records.
-func TestAFailedSyncStopsTheBroker(t *testing.T) {
+func TestFailedSyncStopsBroker(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	b := open(t, fs)
 	create(t, b, "t", nil)
@@ -113,7 +113,7 @@ func TestAFailedSyncStopsTheBroker(t *testing.T) {
 
 // A topic without fsync may lose its tail in a power failure, and readers get a gap with the count. A durable
 // topic loses nothing.
-func TestAWeakTopicTellsWhatAPowerCutTook(t *testing.T) {
+func TestUnsyncedTopicReportsLostTail(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	b := open(t, fs)
 	create(t, b, "weak", map[string]string{"fsync": "never"})
@@ -147,7 +147,7 @@ func TestAWeakTopicTellsWhatAPowerCutTook(t *testing.T) {
 }
 
 // An fsync interval limits how much a power failure can lose.
-func TestAnIntervalSyncKeepsWhatIsOlder(t *testing.T) {
+func TestIntervalSyncLimitsLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := faultfs.New(faultfs.Config{})
 		b := open(t, fs)
@@ -162,7 +162,7 @@ func TestAnIntervalSyncKeepsWhatIsOlder(t *testing.T) {
 	})
 }
 
-func TestRetentionByBytesKeepsTheNewestAndTellsTheGap(t *testing.T) {
+func TestRetentionByBytesKeepsNewestRecords(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"retention-bytes": "300000"})
 	filler := string(bytes.Repeat([]byte("x"), 1000))
@@ -186,7 +186,7 @@ func TestRetentionByBytesKeepsTheNewestAndTellsTheGap(t *testing.T) {
 }
 
 // A reader whose position was trimmed gets a gap with the number of missed records.
-func TestACursorThatRetentionPassedGetsAGap(t *testing.T) {
+func TestTrimmedCursorGetsGap(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"segment-bytes": "65536"})
 	filler := string(bytes.Repeat([]byte("x"), 1000))
@@ -213,7 +213,7 @@ func TestACursorThatRetentionPassedGetsAGap(t *testing.T) {
 }
 
 // A clock jump must not trigger retention by age.
-func TestAClockThatJumpsDeletesNothing(t *testing.T) {
+func TestClockJumpDeletesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var jump atomic.Int64
 		clock := func() time.Time { return time.Now().Add(time.Duration(jump.Load())) }
@@ -244,7 +244,7 @@ func TestAClockThatJumpsDeletesNothing(t *testing.T) {
 	})
 }
 
-func TestRetentionByAgeLetsOldRecordsGo(t *testing.T) {
+func TestRetentionByAgeDeletesOldRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, vfs.NewMem())
 		create(t, b, "t", map[string]string{"retention-age": "1s"})
@@ -260,7 +260,7 @@ func TestRetentionByAgeLetsOldRecordsGo(t *testing.T) {
 }
 
 // Records discarded by a repair are reported to readers as lost, and their offsets are not reused.
-func TestARepairedTopicTellsWhatIsLost(t *testing.T) {
+func TestRepairedTopicReportsLostRecords(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	b := open(t, fs)
 	create(t, b, "t", nil)
@@ -311,7 +311,7 @@ func TestARepairedTopicTellsWhatIsLost(t *testing.T) {
 }
 
 // Replicas are sealed even when a range rolls rapidly, so that they need no recovery at the next start.
-func TestARangeThatIsRolledQuicklySealsItsCopies(t *testing.T) {
+func TestRapidRollsSealReplicas(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
 	create(t, b, "t", map[string]string{"segment-bytes": "64KiB"})

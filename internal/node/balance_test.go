@@ -66,10 +66,10 @@ func active(t *testing.T, b *node.Broker, topic string) (ranges []topics.RangeDe
 
 // A busy topic is split automatically and its leaders spread over several nodes, without errors for the
 // producer. When the load drops, automatic splits are merged again but a manual split stays.
-func TestRangesFollowTheLoad(t *testing.T) {
+func TestRangesSplitAndMergeWithLoad(t *testing.T) {
 	t.Parallel()
-	c := &trio{t: t, balance: 20 * time.Millisecond}
-	c.in("", "", "")
+	c := &testCluster{t: t, balance: 20 * time.Millisecond}
+	c.startInZones("", "", "")
 	b := c.nodes[0].Broker
 	create(t, b, "t", map[string]string{"split-rate": "64KiB"})
 	if err := b.SplitTopic(t.Context(), "t", nil); err != nil {
@@ -105,10 +105,10 @@ func TestRangesFollowTheLoad(t *testing.T) {
 }
 
 // A range whose load comes from one key is not split, and reports that key.
-func TestAHotKeyIsNamedAndNotSplit(t *testing.T) {
+func TestHotKeyIsReportedNotSplit(t *testing.T) {
 	t.Parallel()
-	c := &trio{t: t, balance: 20 * time.Millisecond}
-	c.in("", "")
+	c := &testCluster{t: t, balance: 20 * time.Millisecond}
+	c.startInZones("", "")
 	b := c.nodes[0].Broker
 	create(t, b, "t", map[string]string{"split-rate": "64KiB"})
 	stop := load(t, b, "t", 1)
@@ -123,7 +123,7 @@ func TestAHotKeyIsNamedAndNotSplit(t *testing.T) {
 	})
 }
 
-func TestALargeRangeIsSplitAndStaysSoWhileItsRecordsDo(t *testing.T) {
+func TestLargeRangeStaysSplitUntilTrimmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, faultfs.New(faultfs.Config{}))
 		create(t, b, "t", map[string]string{"split-bytes": "1MiB", "segment-bytes": "64KiB"})
@@ -152,7 +152,7 @@ func TestALargeRangeIsSplitAndStaysSoWhileItsRecordsDo(t *testing.T) {
 	})
 }
 
-func TestWhatAUserHasSplitStaysSoUnderALightLoad(t *testing.T) {
+func TestManualSplitSurvivesLightLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, faultfs.New(faultfs.Config{}))
 		create(t, b, "t", map[string]string{"split-bytes": "0"}) // so that its size does not keep it split

@@ -18,7 +18,7 @@ func (b *Broker) Brokers() (Brokers, <-chan struct{}) {
 	if b.cluster == nil {
 		return Brokers{}, nil
 	}
-	changed := b.news.Watch()
+	changed := b.brokersChanged.Watch()
 	var list Brokers
 	b.control.ViewRoot(func(s *catalog.State) {
 		if id := s.Cluster(); !id.IsZero() {

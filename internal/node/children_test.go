@@ -16,9 +16,9 @@ import (
 
 // The leader that split a range keeps the parent's state in memory. If it becomes leader again after other
 // brokers have written, it must recover from the log instead of using that state.
-func TestAPrimaryThatReturnsKnowsWhatOthersWrote(t *testing.T) {
+func TestReturningLeaderSeesInterveningWrites(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	first, second := c.nodes[0].Broker, c.nodes[1].Broker
 	createKeyed(t, first, "c", catalog.Cache)
 	createKeyed(t, first, "n", catalog.Counter)
@@ -55,9 +55,9 @@ func TestAPrimaryThatReturnsKnowsWhatOthersWrote(t *testing.T) {
 }
 
 // A partitioned leader does not know that it has been replaced, and must not serve reads from its index.
-func TestAPrimaryThatIsCutOffAnswersNoReads(t *testing.T) {
+func TestPartitionedLeaderServesNoReads(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	first, second := c.nodes[0].Broker, c.nodes[1].Broker
 	createKeyed(t, first, "c", catalog.Cache)
 	createKeyed(t, first, "n", catalog.Counter)
@@ -66,7 +66,7 @@ func TestAPrimaryThatIsCutOffAnswersNoReads(t *testing.T) {
 	if _, err := write(first, add); err != nil {
 		t.Fatal(err)
 	}
-	c.cutOff(c.nodes[0])
+	c.partition(c.nodes[0])
 	for _, w := range []leader.KeyWrite{{Topic: "c", Key: []byte("k"), Value: []byte("two")}, add} {
 		eventually(t, "a write by another leader", func() bool {
 			_, err := write(second, w)
@@ -84,9 +84,9 @@ func TestAPrimaryThatIsCutOffAnswersNoReads(t *testing.T) {
 }
 
 // Values do not expire early when the new leader's clock is an hour ahead of the other nodes.
-func TestOneClockThatIsAheadExpiresNothing(t *testing.T) {
+func TestSkewedLeaderClockExpiresNothing(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 1)
+	c := newTestCluster(t, 1)
 	for i, ahead := range []time.Duration{time.Hour, 0} {
 		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), peer: "127.0.0.1:0", ahead: ahead})
 		c.start(i + 1)
@@ -109,7 +109,7 @@ func TestOneClockThatIsAheadExpiresNothing(t *testing.T) {
 
 // A merging broker takes leadership from another one. Writes and compactions on the old leader must not make it
 // take the ranges back immediately.
-func TestAMergeIsNotFoughtByThePrimary(t *testing.T) {
+func TestOldLeaderDoesNotContestMerge(t *testing.T) {
 	t.Parallel()
 	for name, disturb := range map[string]func(*node.Broker, int){
 		"writes": func(b *node.Broker, i int) {
@@ -118,7 +118,7 @@ func TestAMergeIsNotFoughtByThePrimary(t *testing.T) {
 		"compactions": func(b *node.Broker, _ int) { _ = b.CompactTopic(t.Context(), "n") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newTrio(t, 3)
+			c := newTestCluster(t, 3)
 			first, second := c.nodes[0].Broker, c.nodes[1].Broker
 			createKeyed(t, first, "n", catalog.Counter)
 			born := describe(t, first, "n").Epoch

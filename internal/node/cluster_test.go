@@ -21,7 +21,7 @@ import (
 )
 
 // testCluster is an in-process cluster whose brokers are connected over loopback.
-type trio struct {
+type testCluster struct {
 	t     testing.TB
 	nodes []*member
 
@@ -41,7 +41,7 @@ type link struct {
 }
 
 // dial returns the dialer for the broker at from. It records connections and enforces the partition.
-func (c *trio) dial(from string) func(context.Context, string, string) (net.Conn, error) {
+func (c *testCluster) dial(from string) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, to string) (net.Conn, error) {
 		nc, err := new(net.Dialer).DialContext(ctx, network, to)
 		if err != nil {
@@ -58,7 +58,7 @@ func (c *trio) dial(from string) func(context.Context, string, string) (net.Conn
 }
 
 // partition disconnects a broker from all others.
-func (c *trio) cutOff(m *member) {
+func (c *testCluster) partition(m *member) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.alone = m.peer
@@ -80,9 +80,9 @@ type member struct {
 	join     string        // address to join; default: the first broker's
 }
 
-func newTrio(t testing.TB, n int) *trio {
+func newTestCluster(t testing.TB, n int) *testCluster {
 	t.Helper()
-	c := &trio{t: t}
+	c := &testCluster{t: t}
 	for i := range n {
 		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), peer: "127.0.0.1:0"})
 		c.start(i)
@@ -91,13 +91,13 @@ func newTrio(t testing.TB, n int) *trio {
 }
 
 // start starts broker i on its previous address and waits until it has joined the cluster.
-func (c *trio) start(i int) {
+func (c *testCluster) start(i int) {
 	c.t.Helper()
 	c.begin(i)
 	c.joined(i)
 }
 
-func (c *trio) begin(i int) {
+func (c *testCluster) begin(i int) {
 	c.t.Helper()
 	m := c.nodes[i]
 	ln, err := net.Listen("tcp", m.peer)
@@ -130,7 +130,7 @@ func (c *trio) begin(i int) {
 	c.t.Cleanup(func() { _ = b.Close() })
 }
 
-func (c *trio) joined(i int) {
+func (c *testCluster) joined(i int) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Second)
 	defer cancel()
@@ -139,8 +139,8 @@ func (c *trio) joined(i int) {
 	}
 }
 
-func TestWhatOneBrokerTakesAllGive(t *testing.T) {
-	c := newTrio(t, 3)
+func TestWritesAreReadableOnAllBrokers(t *testing.T) {
+	c := newTestCluster(t, 3)
 	create(t, c.nodes[1].Broker, "t", nil)
 	for i := range 30 {
 		if err := produce(c.nodes[i%3].Broker, "t", fmt.Sprint("v", i)); err != nil {
@@ -154,9 +154,9 @@ func TestWhatOneBrokerTakesAllGive(t *testing.T) {
 }
 
 // When the leader stops, another broker takes over with all acknowledged records, and appends resume.
-func TestAnotherBrokerTakesOverFromOneThatEnds(t *testing.T) {
+func TestFailoverKeepsAcknowledgedRecords(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", nil)
 	produceAll(t, c.nodes[0].Broker, "t", numbers(0, 20))
 	if err := c.nodes[0].Close(); err != nil {
@@ -172,9 +172,9 @@ func TestAnotherBrokerTakesOverFromOneThatEnds(t *testing.T) {
 	same(t, got, numbers(0, 21))
 }
 
-func TestATopicIsSplitAndMergedByAnyBroker(t *testing.T) {
+func TestAnyBrokerSplitsAndMerges(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", nil)
 	n := 0
 	more := func() {
@@ -206,8 +206,8 @@ func TestATopicIsSplitAndMergedByAnyBroker(t *testing.T) {
 }
 
 // With ack=primary, an append is acknowledged once the leader has it on disk, even if no other replica does.
-func TestAPrimaryMayAnswerByItself(t *testing.T) {
-	c := newTrio(t, 3)
+func TestAckPrimaryNeedsNoFollower(t *testing.T) {
+	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", map[string]string{"ack": "primary"})
 	produceAll(t, c.nodes[0].Broker, "t", numbers(0, 10))
 	for _, m := range c.nodes[1:] {
@@ -225,9 +225,9 @@ func TestAPrimaryMayAnswerByItself(t *testing.T) {
 
 // A power failure of all brokers loses no acknowledged record of a durable topic. A topic without fsync may
 // lose its tail, and readers get a gap with the count.
-func TestAPowerCutOfAllBrokers(t *testing.T) {
+func TestClusterSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "strong", nil)
 	create(t, c.nodes[0].Broker, "weak", map[string]string{"fsync": "never"})
 	produceAll(t, c.nodes[1].Broker, "strong", numbers(0, 20))

@@ -24,7 +24,7 @@ func BenchmarkCompaction(b *testing.B) {
 	}
 }
 
-func tellTimes(b *testing.B, when string, all []time.Duration) {
+func reportLatencies(b *testing.B, when string, all []time.Duration) {
 	slices.Sort(all)
 	b.ReportMetric(float64(all[len(all)/2].Microseconds()), when+"-p50-µs")
 	b.ReportMetric(float64(all[len(all)*99/100].Microseconds()), when+"-p99-µs")
@@ -80,8 +80,8 @@ func compaction(b *testing.B, perSecond int64) {
 			took = time.Since(began)
 		})
 		b.ReportMetric(float64(before)/(1<<20)/took.Seconds(), "MiB/s")
-		tellTimes(b, "quiet", quiet)
-		tellTimes(b, "during", during)
+		reportLatencies(b, "quiet", quiet)
+		reportLatencies(b, "during", during)
 		if err := br.Close(); err != nil {
 			b.Fatal(err)
 		}

@@ -41,7 +41,7 @@ func bytesOf(t testing.TB, b *node.Broker, topic string) uint64 {
 
 // A cache with a few frequently overwritten keys stays small, and returns the right values during compaction
 // and after a restart.
-func TestACacheThatIsWrittenAgainAndAgainKeepsItsSize(t *testing.T) { synctest.Test(t, keepsItsSize) }
+func TestOverwrittenCacheStaysSmall(t *testing.T) { synctest.Test(t, keepsItsSize) }
 
 func keepsItsSize(t *testing.T) {
 	fs := vfs.NewMem()
@@ -122,7 +122,7 @@ func read(t testing.TB, b *node.Broker, topic, cursor string, limit int) (list [
 
 // A stream reader of a cache sees the newest value of each key once: the original, or a copy if the original
 // was trimmed. A reader that has seen all originals sees no copies.
-func TestAStreamOfACompactedCacheShowsEachValueOnce(t *testing.T) {
+func TestCompactedStreamShowsEachValueOnce(t *testing.T) {
 	// Disable automatic compaction, because a reader that hits a second gap may see a copy twice.
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.MaintenanceInterval = time.Hour })
 	createSmall(t, b, "c", catalog.Cache)
@@ -176,7 +176,7 @@ func TestAStreamOfACompactedCacheShowsEachValueOnce(t *testing.T) {
 }
 
 // A reader at the end of the log gets no gap, even after repeated compactions.
-func TestACompactionIsNoGapForWhoHasReadAll(t *testing.T) {
+func TestCaughtUpReaderSeesNoCompactionGap(t *testing.T) {
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.MaintenanceInterval = time.Hour })
 	createSmall(t, b, "c", catalog.Cache)
 	for _, key := range []string{"a", "b", "a"} {
@@ -219,7 +219,7 @@ func checkAll(t testing.TB, b *node.Broker, topic, when string, all map[string]s
 }
 
 // A split range's log is deleted once all its descendants, including idle ones, have copied their live records.
-func TestTheLogOfASplitRangeGoesWhenNobodyNeedsIt(t *testing.T) {
+func TestParentLogIsDeletedAfterCompaction(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
 	createSmall(t, b, "c", catalog.Cache)
@@ -261,7 +261,7 @@ func TestTheLogOfASplitRangeGoesWhenNobodyNeedsIt(t *testing.T) {
 }
 
 // A counter's index entry points to its first delta, so compaction can stop reading the segment after that.
-func TestACompactionReadsNoFurtherThanTheLastKeyItNeeds(t *testing.T) {
+func TestCompactionStopsAtLastLiveKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		metrics := prometheus.NewRegistry()
 		b := open(t, vfs.NewMem(), func(c *node.Config) { c.Registry = metrics })
@@ -286,7 +286,7 @@ func TestACompactionReadsNoFurtherThanTheLastKeyItNeeds(t *testing.T) {
 	})
 }
 
-func TestACompactionByCommandLeavesWhatIsNeeded(t *testing.T) {
+func TestManualCompactionKeepsLiveData(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "log", nil)
 	if err := b.CompactTopic(t.Context(), "log"); status.CodeOf(err) != status.WrongTopicType {
@@ -324,8 +324,8 @@ func TestACompactionByCommandLeavesWhatIsNeeded(t *testing.T) {
 
 // A manual compaction succeeds even if the broker's catalog does not yet show the segment that it has just
 // sealed.
-func TestEveryCompactionByCommandIsMade(t *testing.T) {
-	c := newTrio(t, 3)
+func TestManualCompactionToleratesStaleCatalog(t *testing.T) {
+	c := newTestCluster(t, 3)
 	for i := range 10 {
 		name := fmt.Sprint("c", i)
 		createSmall(t, c.nodes[0].Broker, name, catalog.Cache)
@@ -340,8 +340,8 @@ func TestEveryCompactionByCommandIsMade(t *testing.T) {
 }
 
 // An uncommitted put that overwrites a record being compacted does not abort the compaction.
-func TestACompactionWaitsForThePutsOnTheirWay(t *testing.T) {
-	c := newTrio(t, 3)
+func TestCompactionWaitsForInFlightPuts(t *testing.T) {
+	c := newTestCluster(t, 3)
 	b := c.nodes[0].Broker
 	createKeyed(t, b, "c", catalog.Cache)
 	put(t, b, "c", "k", "v")
@@ -367,9 +367,9 @@ func TestACompactionWaitsForThePutsOnTheirWay(t *testing.T) {
 }
 
 // Compaction works in a cluster, across a split and a failover.
-func TestACacheOfAClusterKeepsItsSize(t *testing.T) {
+func TestReplicatedCacheStaysSmall(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	createSmall(t, c.nodes[0].Broker, "c", catalog.Cache)
 	all := fill(t, c.nodes[0].Broker, "c", 50)
 	if err := c.nodes[1].SplitTopic(t.Context(), "c", nil); err != nil {
@@ -406,7 +406,7 @@ func TestACacheOfAClusterKeepsItsSize(t *testing.T) {
 
 // During compactions, splits and merges, gets return the newest value and a stream reader sees each key's
 // changes in order, without duplicates.
-func TestACompactionGoesUnnoticed(t *testing.T) {
+func TestCompactionIsTransparentToClients(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	createSmall(t, b, "c", catalog.Cache)
 	all := fill(t, b, "c", 100)
@@ -476,7 +476,7 @@ func TestACompactionGoesUnnoticed(t *testing.T) {
 }
 
 // Copies match their originals even when the log is read in chunks into reused buffers.
-func TestCopiesAreWhatWasWritten(t *testing.T) {
+func TestCompactionCopiesMatchOriginals(t *testing.T) {
 	b := open(t, vfs.Default, func(c *node.Config) { c.Dir, c.MaintenanceInterval = t.TempDir(), time.Hour })
 	createKeyed(t, b, "c", catalog.Cache)
 	const batches, records = 64, 100
@@ -506,7 +506,7 @@ func TestCopiesAreWhatWasWritten(t *testing.T) {
 }
 
 // The first child to finish compacting must not trim the parent's log while its sibling still needs it.
-func TestALogStaysWhileOneHeirNeedsIt(t *testing.T) {
+func TestParentLogStaysWhileChildNeedsIt(t *testing.T) {
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.MaintenanceInterval = time.Hour })
 	createSmall(t, b, "c", catalog.Cache)
 	all := fill(t, b, "c", 200)
@@ -522,7 +522,7 @@ func TestALogStaysWhileOneHeirNeedsIt(t *testing.T) {
 
 // A retried add returns its original sum even after its record was compacted away, so a counter can issue
 // unique numbers.
-func TestARepeatedAddHasItsSumAfterACompaction(t *testing.T) {
+func TestRetriedAddKeepsSumAfterCompaction(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
 	createKeyed(t, b, "n", catalog.Counter)
@@ -531,7 +531,7 @@ func TestARepeatedAddHasItsSumAfterACompaction(t *testing.T) {
 		for sequence := range uint64(5) {
 			r, err := write(b, leader.KeyWrite{
 				Topic: "n", Key: []byte("k"), Change: leader.KeyAdd, Delta: 10,
-				Number: leader.NumberOf(drawn(1), 1, sequence+1, 0),
+				Number: leader.NumberOf(randomProducerID(1), 1, sequence+1, 0),
 			})
 			if want := 10 * int64(sequence+1); err != nil || r.Sum != want {
 				t.Errorf("%s: add %d gives %d, %v, want %d", when, sequence, r.Sum, err, want)

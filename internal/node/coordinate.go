@@ -19,18 +19,18 @@ import (
 )
 
 // CoordinatorHooks are the callbacks through which the broker uses its group and queue coordinator.
-type Coordination struct {
+type CoordinatorHooks struct {
 	// Handle handles a group or queue request that another broker sent with Forward.
-	Answer func(ctx context.Context, part queue.Part, request wire.Message) (wire.Message, error)
+	Handle func(ctx context.Context, part queue.Part, request wire.Message) (wire.Message, error)
 	// RetentionHolds reports which records groups and queues still need.
-	Needs topics.Needs
+	RetentionHolds topics.RetentionHoldFunc
 	// HandOver releases the groups and queues that this broker coordinates. It calls move to transfer
 	// leadership of the ranges that store their state.
 	HandOver func(ctx context.Context, move func(context.Context))
 }
 
 // SetCoordinator installs the coordinator. Until then, forwarded requests are rejected.
-func (b *Broker) Coordinate(c Coordination) { b.coordinate.Store(&c) }
+func (b *Broker) SetCoordinator(c CoordinatorHooks) { b.coordinator.Store(&c) }
 
 // TypeQueuePart is the request type of a peerpb.QueuePartRequest. No client request has this type.
 const TypeQueuePart wire.Type = 0
@@ -51,11 +51,11 @@ func (b *Broker) Forward(ctx context.Context, to ident.StoreID, part queue.Part,
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, leader.Patience+topics.CallLimit)
+	ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout+topics.PeerCallTimeout)
 	defer cancel()
 	_, answer := messagesOf(t)
 	q := &peerpb.CoordinateRequest{Type: uint32(t), Message: message, Part: uint32(part.Number), Parts: uint32(part.Of)}
-	number := b.asked.number()
+	number := b.forwarded.nextID()
 	_, err = b.cluster.Call(ctx, to, peer.Bulk, membership.TypeCoordinate, q, answer, number)
 	if ctx.Err() != nil {
 		b.cluster.Send(to, peer.Bulk, peer.Message{Type: membership.TypeGiveUp, Body: number})
@@ -64,8 +64,8 @@ func (b *Broker) Forward(ctx context.Context, to ident.StoreID, part queue.Part,
 }
 
 // handleCoordinate passes a forwarded request to the local coordinator.
-func (b *Broker) coordinated(ctx context.Context, q *peerpb.CoordinateRequest) (wire.Message, error) {
-	h := b.coordinate.Load()
+func (b *Broker) handleCoordinate(ctx context.Context, q *peerpb.CoordinateRequest) (wire.Message, error) {
+	h := b.coordinator.Load()
 	request, _ := messagesOf(wire.Type(q.Type))
 	if h == nil || request == nil {
 		return nil, leader.ErrNotLeader
@@ -73,26 +73,26 @@ func (b *Broker) coordinated(ctx context.Context, q *peerpb.CoordinateRequest) (
 	if err := request.UnmarshalVT(q.Message); err != nil {
 		return nil, err
 	}
-	return h.Answer(ctx, queue.Part{Number: int(q.Part), Of: int(q.Parts)}, request)
+	return h.Handle(ctx, queue.Part{Number: int(q.Part), Of: int(q.Parts)}, request)
 }
 
 var errNoCoordinator = errors.New("this broker does not know its groups and queues yet")
 
 // retentionHolds is the broker's topics.RetentionHoldFunc. It fails until a coordinator is installed.
-func (b *Broker) needs(ctx context.Context, topic ident.TopicID) ([]lineage.Cursor, []keytable.Place, error) {
-	h := b.coordinate.Load()
+func (b *Broker) retentionHolds(ctx context.Context, topic ident.TopicID) ([]lineage.Cursor, []keytable.Place, error) {
+	h := b.coordinator.Load()
 	if h == nil {
 		return nil, nil, errNoCoordinator
 	}
-	return h.Needs(ctx, topic)
+	return h.RetentionHolds(ctx, topic)
 }
 
 // HasLedger reports whether the named ledger exists.
-func (b *Broker) HasLedger(name string) bool { return b.HasOwnKeys(name) }
+func (b *Broker) HasLedger(name string) bool { return b.HasInternalCache(name) }
 
 // Ledger returns the named ledger, creating its internal topic if necessary.
 func (b *Broker) Ledger(ctx context.Context, name string) (*ledger.Ledger, error) {
-	keys, err := b.OwnKeys(ctx, name)
+	keys, err := b.OpenInternalCache(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -100,40 +100,40 @@ func (b *Broker) Ledger(ctx context.Context, name string) (*ledger.Ledger, error
 }
 
 // peerHandler implements membership.Requests by dispatching messages from other brokers.
-type requests struct{ b *Broker }
+type peerHandler struct{ b *Broker }
 
 // Message handles a one-way message. The only valid kind cancels a forwarded request.
-func (q requests) Message(from peer.Remote, m *peer.Message) error {
+func (q peerHandler) Message(from peer.Remote, m *peer.Message) error {
 	if m.Type != membership.TypeGiveUp {
 		return status.New(status.ProtocolViolation, "a message of type %d", m.Type)
 	}
-	q.b.asked.giveUp(from.Store, m.Body)
+	q.b.forwarded.cancelFrom(from.Store, m.Body)
 	return nil
 }
 
 // Down cancels all requests forwarded by a store whose connection was lost.
-func (q requests) Down(s ident.StoreID) { q.b.asked.giveUp(s, nil) }
+func (q peerHandler) Down(s ident.StoreID) { q.b.forwarded.cancelFrom(s, nil) }
 
 // Request routes a request to the repairer, the coordinator, or the keys or topics package.
-func (q requests) Request(from peer.Remote, m peer.Message, answer func(peer.Message, error)) {
+func (q peerHandler) Request(from peer.Remote, m peer.Message, answer func(peer.Message, error)) {
 	b := q.b
 	if m.Type == membership.TypeMissing {
-		b.Answer(b.Context(), &m, answer, b.missing)
+		b.RespondAsync(b.Context(), &m, answer, b.handleMissing)
 		return
 	}
 	if m.Type != membership.TypeCoordinate {
-		if !b.Keys.Request(&m, answer) {
-			b.Base.Request(&m, answer)
+		if !b.Keys.HandlePeerRequest(&m, answer) {
+			b.Manager.HandlePeerRequest(&m, answer)
 		}
 		return
 	}
-	ctx, end := b.asked.begin(b.Context(), from.Store, &m)
-	b.Answer(ctx, &m, func(m peer.Message, err error) { end(); answer(m, err) }, func(ctx context.Context) (wire.Message, []byte, error) {
+	ctx, end := b.forwarded.register(b.Context(), from.Store, &m)
+	b.RespondAsync(ctx, &m, func(m peer.Message, err error) { end(); answer(m, err) }, func(ctx context.Context) (wire.Message, []byte, error) {
 		var q peerpb.CoordinateRequest
 		if err := q.UnmarshalVT(m.Body); err != nil {
 			return nil, nil, err
 		}
-		res, err := b.coordinated(ctx, &q)
+		res, err := b.handleCoordinate(ctx, &q)
 		return res, nil, err
 	})
 }

@@ -8,7 +8,7 @@ import (
 
 func TestDrainedNodeStaysEmptyWhenItCreatesTopics(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	drained := c.nodes[2].Broker
 	eventually(t, "three live nodes", func() bool {
 		n, s := nodeOf(t, drained, "n1")

@@ -11,9 +11,9 @@ import (
 
 // On every broker, the end cursor is after all acknowledged records, including those in a range that was just
 // created.
-func TestTheEndHasWhatWasAcknowledgedWhileRangesChange(t *testing.T) {
+func TestEndCursorIsCurrentDuringSplits(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", nil)
 	n := 0
 	for round := range 60 {
@@ -33,7 +33,7 @@ func TestTheEndHasWhatWasAcknowledgedWhileRangesChange(t *testing.T) {
 				}
 			default:
 			}
-			if err := <-begin(c.nodes[n%3].Broker, "t", keyed(fmt.Sprint("k", n%7), fmt.Sprint(n))); err.err != nil {
+			if err := <-produceAsync(c.nodes[n%3].Broker, "t", keyed(fmt.Sprint("k", n%7), fmt.Sprint(n))); err.err != nil {
 				t.Fatal(err.err)
 			}
 			end, err := c.nodes[(n+1)%3].Resolve(t.Context(), "t", stream.Start{Kind: stream.StartEnd})

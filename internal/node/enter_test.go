@@ -10,8 +10,8 @@ import (
 
 // Opening a cluster member's directory as a single node fails with a clear error. Such a broker could not
 // accept any write.
-func TestAMemberIsNotOpenedAlone(t *testing.T) {
-	c := newTrio(t, 3)
+func TestMemberDirectoryRequiresClusterConfig(t *testing.T) {
+	c := newTestCluster(t, 3)
 	eventually(t, "three members", func() bool {
 		s, err := c.nodes[2].ClusterStatus(t.Context())
 		return err == nil && len(s.Nodes) == 3

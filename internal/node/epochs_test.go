@@ -11,7 +11,7 @@ import (
 )
 
 // A version from another topic, or from a deleted topic of the same name, never satisfies a condition.
-func TestAVersionOfAnotherTopicIsNotTaken(t *testing.T) {
+func TestForeignVersionFailsCondition(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	createKeyed(t, b, "c", catalog.Cache)
 	createKeyed(t, b, "other", catalog.Cache)

@@ -33,7 +33,7 @@ func packed(t *testing.T, b *node.Broker, batches int, keys ...string) {
 }
 
 // Filtered responses are limited by their uncompressed size, and each response advances the cursor.
-func TestAFilterOfCompressedBatchesGivesAllInBoundedAnswers(t *testing.T) {
+func TestFilterLimitsUncompressedResponseSize(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	packed(t, b, 20, "a", "b")
@@ -72,7 +72,7 @@ func TestAFilterOfCompressedBatchesGivesAllInBoundedAnswers(t *testing.T) {
 
 // One read scans only a limited number of bytes. If the filter matched nothing in them, the subscription must
 // keep scanning instead of waiting for a new write.
-func TestASubscriberGetsWhatStandsFarBehindWhatItsFilterLeavesOut(t *testing.T) {
+func TestFilteredSubscriptionContinuesPastScanLimit(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	packed(t, b, 30, "a")
@@ -88,7 +88,7 @@ func TestASubscriberGetsWhatStandsFarBehindWhatItsFilterLeavesOut(t *testing.T) 
 }
 
 // A reader that fetches a few records at a time does not receive the whole large batch with each fetch.
-func TestAFewRecordsOfALargeBatchComeAlone(t *testing.T) {
+func TestSmallFetchDoesNotSendWholeBatch(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	const all = 1000

@@ -25,7 +25,7 @@ func overwritten(t *testing.T, values int) *node.Broker {
 	return b
 }
 
-func TestAReaderThatIsSecondsBehindMissesNoChange(t *testing.T) {
+func TestCompactionWaitsForGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := overwritten(t, 150)
 		time.Sleep(8 * time.Second)
@@ -39,7 +39,7 @@ func TestAReaderThatIsSecondsBehindMissesNoChange(t *testing.T) {
 	})
 }
 
-func TestWhatStaysForReadersIsBounded(t *testing.T) {
+func TestGracePeriodRetainsBoundedBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		if n := bytesOf(t, overwritten(t, 2000), "c"); n < 256<<10 || n > 330<<10 {
 			t.Errorf("the log has %d bytes, want four segments behind the oldest", n)
@@ -47,7 +47,7 @@ func TestWhatStaysForReadersIsBounded(t *testing.T) {
 	})
 }
 
-func TestACompactionByCommandWaitsForNoReader(t *testing.T) {
+func TestManualCompactionSkipsGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := overwritten(t, 150)
 		if err := b.CompactTopic(t.Context(), "c"); err != nil {

@@ -13,49 +13,49 @@ import (
 )
 
 // maxConcurrentTransfers limits the number of leadership transfers in flight.
-const atATime = 32
+const maxConcurrentTransfers = 32
 
 // HandOver transfers this node's ranges, groups and queues to other nodes before a shutdown. This avoids the
 // delay of failure detection: appends wait for only one catalog command. Ranges that no other node can lead
 // stay here.
 func (b *Broker) HandOver(ctx context.Context) {
-	if h := b.coordinate.Load(); h != nil {
-		h.HandOver(ctx, b.handOverAll)
+	if h := b.coordinator.Load(); h != nil {
+		h.HandOver(ctx, b.transferAll)
 	} else {
-		b.handOverAll(ctx)
+		b.transferAll(ctx)
 	}
 }
 
-func (b *Broker) handOverAll(ctx context.Context) {
+func (b *Broker) transferAll(ctx context.Context) {
 	if b.cluster == nil {
 		return
 	}
 	// Transfer internal topics first. They hold the state of groups and queues, on which many requests wait.
 	var own, others []*topics.Range
-	for _, r := range b.Led() {
+	for _, r := range b.LedRanges() {
 		if r.Topic().Info().Name.IsInternal() {
 			own = append(own, r)
 		} else {
 			others = append(others, r)
 		}
 	}
-	moved := b.handOver(ctx, own) + b.handOver(ctx, others)
+	moved := b.transferRanges(ctx, own) + b.transferRanges(ctx, others)
 	b.log.Info("other nodes lead the ranges of this one", "ranges", moved, "left", len(own)+len(others)-moved)
 }
 
 // transferRanges transfers leadership of the ranges concurrently and returns how many were transferred.
-func (b *Broker) handOver(ctx context.Context, ranges []*topics.Range) int {
+func (b *Broker) transferRanges(ctx context.Context, ranges []*topics.Range) int {
 	nodes := b.Nodes()
 	var moved atomic.Int64
 	var moving errgroup.Group
-	moving.SetLimit(atATime)
+	moving.SetLimit(maxConcurrentTransfers)
 	for _, r := range ranges {
-		heir, ok := b.heir(nodes, r)
+		heir, ok := b.transferTarget(nodes, r)
 		if !ok {
 			continue
 		}
 		moving.Go(func() error {
-			if err := r.HandOver(ctx, heir); err != nil {
+			if err := r.TransferLeadership(ctx, heir); err != nil {
 				b.log.Warn("a range is not handed over", "topic", r.Topic().Name(), "range", r.ID(), "err", err)
 				return nil // continue with the other ranges
 			}
@@ -69,10 +69,10 @@ func (b *Broker) handOver(ctx context.Context, ranges []*topics.Range) int {
 
 // transferTarget chooses a live node with free disk space to take over a range. It returns false if there is
 // none.
-func (b *Broker) heir(nodes []*catalog.Node, r *topics.Range) (heir catalog.Owner, any bool) {
+func (b *Broker) transferTarget(nodes []*catalog.Node, r *topics.Range) (heir catalog.Owner, any bool) {
 	cr, ok := r.Topic().Info().Range(r.ID())
 	if !ok {
 		return heir, false
 	}
-	return reconcile.Heir(nodes, func(s ident.StoreID) bool { return b.members.Alive(s) && !b.members.Full(s) }, cr)
+	return reconcile.TransferTarget(nodes, func(s ident.StoreID) bool { return b.members.Alive(s) && !b.members.Full(s) }, cr)
 }

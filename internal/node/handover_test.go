@@ -9,9 +9,9 @@ import (
 )
 
 // HandOver moves leadership of all ranges to other brokers, and writes continue.
-func TestLeadersAreHandedOver(t *testing.T) {
+func TestHandOverTransfersAllRanges(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	const topics = 5
 	for i := range topics {
 		create(t, c.nodes[0].Broker, fmt.Sprint("t", i), nil)

@@ -9,7 +9,7 @@ import (
 
 // With automatic replica counts, two replicas are healthy while one of three nodes is draining. A third is
 // wanted only once there are three nodes that stay.
-func TestATopicLacksNothingBesideADrainedNode(t *testing.T) {
+func TestDrainingNodeLowersWantedReplicas(t *testing.T) {
 	a, b, c := ident.StoreID{1}, ident.StoreID{2}, ident.StoreID{3}
 	nodes := []*catalog.Node{{Store: a}, {Store: b}, {Store: c, Draining: true}}
 	on := catalog.OpenSegment{ID: 1, Replicas: []ident.StoreID{a, b}}

@@ -60,7 +60,7 @@ func historyOf(t testing.TB, b *node.Broker, topic, key string) (list []string) 
 
 // Appends with the current version succeed and those with an outdated condition fail, across splits, merges,
 // rolls and restarts.
-func TestAnAppendMayHaveACondition(t *testing.T) {
+func TestConditionalAppend(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
 	create(t, b, "log", map[string]string{"key-index": "true", "segment-bytes": "65536"})
@@ -105,9 +105,9 @@ func TestAnAppendMayHaveACondition(t *testing.T) {
 
 // Of several concurrent appends with the same expected version, exactly one succeeds, whichever brokers receive
 // them.
-func TestOneOfManyWritersIsFirst(t *testing.T) {
+func TestConcurrentConditionalAppendsHaveOneWinner(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "log", map[string]string{"key-index": "true"})
 	version, err := appendIf(c.nodes[1].Broker, "log", leader.Condition{IfAbsent: true}, keyed("k", "0"))
 	if err != nil {
@@ -151,7 +151,7 @@ func TestOneOfManyWritersIsFirst(t *testing.T) {
 	})
 }
 
-func TestConditionsThatCannotBeAreRefused(t *testing.T) {
+func TestInvalidConditionsAreRejected(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "plain", nil)
 	create(t, b, "log", map[string]string{"key-index": "true"})
@@ -188,7 +188,7 @@ func TestConditionsThatCannotBeAreRefused(t *testing.T) {
 }
 
 // Reading one key skips most records of other keys, including those written before a restart.
-func TestAHistoryIsReadWithoutTheRest(t *testing.T) {
+func TestKeyHistorySkipsOtherKeys(t *testing.T) {
 	fs := vfs.NewMem()
 	metrics := prometheus.NewRegistry()
 	b := open(t, fs)
@@ -244,7 +244,7 @@ func counted(t testing.TB, r *prometheus.Registry, name string) int {
 }
 
 // A key whose records were all deleted by retention is absent, both before and after a restart.
-func TestAKeyWhoseRecordsAreGoneIsAbsent(t *testing.T) {
+func TestTrimmedKeyIsAbsent(t *testing.T) {
 	fs := vfs.NewMem()
 	soon := func(c *node.Config) { c.MaintenanceInterval = time.Millisecond }
 	b := open(t, fs, soon)

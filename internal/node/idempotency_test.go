@@ -112,7 +112,7 @@ func TestRetriedPutAndDeleteDoNotUndoLaterWrites(t *testing.T) {
 
 func TestMessageIDSurvivesFailover(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	createKeyed(t, c.nodes[0].Broker, "n", catalog.Counter)
 	addOnce(t, c.nodes[1].Broker, "k", "a")
 	addOnce(t, c.nodes[2].Broker, "k", "b")
@@ -128,7 +128,7 @@ func TestMessageIDSurvivesFailover(t *testing.T) {
 
 func TestNewSessionFencesEveryRange(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", nil)
 	for range 2 {
 		if err := c.nodes[0].SplitTopic(t.Context(), "t", nil); err != nil {
@@ -149,9 +149,9 @@ func TestNewSessionFencesEveryRange(t *testing.T) {
 		t.Fatal(err)
 	}
 	for k := range 20 {
-		var got answer
+		var got produceResult
 		eventually(t, "an outcome", func() bool {
-			got = <-begin(c.nodes[2].Broker, "t", sequences(old, 1, 1, fmt.Sprint("key", k)))
+			got = <-produceAsync(c.nodes[2].Broker, "t", sequences(old, 1, 1, fmt.Sprint("key", k)))
 			return got.err == nil || !status.Lookup(status.CodeOf(got.err)).Retryable
 		})
 		if status.CodeOf(got.err) != status.ProducerFenced {

@@ -57,7 +57,7 @@ func value(t testing.TB, b *node.Broker, topic, key string) string {
 	return string(v.Value)
 }
 
-func TestACacheGivesTheNewestValueOfAKey(t *testing.T) {
+func TestCacheReturnsNewestValue(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
 	createKeyed(t, b, "c", catalog.Cache)
@@ -105,7 +105,7 @@ func TestACacheGivesTheNewestValueOfAKey(t *testing.T) {
 	check("after a restart")
 }
 
-func TestACounterAnswersWithTheSum(t *testing.T) {
+func TestCounterReturnsSum(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
 	createKeyed(t, b, "n", catalog.Counter)
@@ -137,7 +137,7 @@ func TestACounterAnswersWithTheSum(t *testing.T) {
 	}
 }
 
-func TestAValueExpires(t *testing.T) {
+func TestValueExpires(t *testing.T) {
 	var later atomic.Int64 // nanoseconds since the start
 	now := func() time.Time { return time.Unix(1_700_000_000, later.Load()) }
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.Clock = now })
@@ -158,7 +158,7 @@ func TestAValueExpires(t *testing.T) {
 	}
 }
 
-func TestAScanGoesThroughTheKeysInTheirOrder(t *testing.T) {
+func TestScanReturnsKeysInOrder(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	createKeyed(t, b, "c", catalog.Cache)
 	const n = 300
@@ -186,9 +186,9 @@ func TestAScanGoesThroughTheKeysInTheirOrder(t *testing.T) {
 	}
 }
 
-func TestCachesAndCountersInACluster(t *testing.T) {
+func TestCachesAndCountersWorkInCluster(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	createKeyed(t, c.nodes[0].Broker, "c", catalog.Cache)
 	createKeyed(t, c.nodes[1].Broker, "n", catalog.Counter)
 	for i := range 30 {
@@ -236,9 +236,9 @@ func TestTopicsReadByKeyWantSmallBatches(t *testing.T) {
 
 // A leader without a quorum may have been replaced, so it must not report a failed condition from its possibly
 // stale index.
-func TestARefusalIsAsCurrentAsAGet(t *testing.T) {
+func TestConditionFailureRequiresQuorum(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	b := c.nodes[0].Broker
 	createKeyed(t, b, "c", catalog.Cache)
 	put(t, b, "c", "k", "v")
@@ -271,7 +271,7 @@ func TestCountersHaveNoRetention(t *testing.T) {
 }
 
 // At the index memory limit, new keys are rejected. Existing keys can still be written and deleted.
-func TestTheMemoryOfKeysIsBounded(t *testing.T) {
+func TestKeyIndexMemoryIsBounded(t *testing.T) {
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.KeyIndexBytes, c.MaintenanceInterval = 1000, time.Millisecond })
 	createKeyed(t, b, "c", catalog.Cache)
 	last := 0

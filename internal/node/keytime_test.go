@@ -58,7 +58,7 @@ func (b *timed) do(w leader.KeyWrite, want status.Code) keys.KeyResult {
 	return r
 }
 
-func TestAPutKeepsTheExpiryOnlyWhenItSaysSo(t *testing.T) {
+func TestPutKeepsExpiryOnlyWithKeepTTL(t *testing.T) {
 	b := newTimed(t)
 	createKeyed(t, b.Broker, "c", catalog.Cache)
 	w := leader.KeyWrite{Topic: "c", Key: []byte("kept"), Value: []byte("v"), TTL: time.Minute}
@@ -83,7 +83,7 @@ func TestAPutKeepsTheExpiryOnlyWhenItSaysSo(t *testing.T) {
 	b.do(again, status.ConditionFailed)
 }
 
-func TestATouchChangesTheExpiryAlone(t *testing.T) {
+func TestTouchChangesOnlyExpiry(t *testing.T) {
 	b := newTimed(t)
 	createKeyed(t, b.Broker, "c", catalog.Cache)
 	b.do(leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("v"), TTL: time.Minute}, "")
@@ -109,7 +109,7 @@ func TestATouchChangesTheExpiryAlone(t *testing.T) {
 }
 
 // A touch that races with a put never restores the older value.
-func TestATouchTakesNoPutBack(t *testing.T) {
+func TestTouchDoesNotUndoConcurrentPut(t *testing.T) {
 	b := newTimed(t)
 	createKeyed(t, b.Broker, "c", catalog.Cache)
 	put(t, b.Broker, "c", "k", "0")
@@ -201,7 +201,7 @@ func TestCountersAreListedDeletedAndExpire(t *testing.T) {
 }
 
 // Writes that a broker of the first release would ignore are rejected until all nodes support them.
-func TestWhatNotAllNodesKnowIsRefused(t *testing.T) {
+func TestKeyWritesRequireFeatureLevel(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -34,23 +34,23 @@ func (b *Broker) NodeName() string {
 // nil.
 func (b *Broker) PlanMove(ledgers []string, which int) func(context.Context) {
 	r := b.ledgerRange(ledgers[which])
-	if r == nil || !r.Elsewhere().IsZero() {
+	if r == nil || !r.RemoteLeader().IsZero() {
 		return nil
 	}
 	led := map[ident.StoreID]int{}
 	for _, name := range ledgers {
 		if other := b.ledgerRange(name); other != nil {
-			led[leader.Of(other.Catalog(), b.members.Alive)]++
+			led[leader.StoreFor(other.Catalog(), b.members.Alive)]++
 		}
 	}
-	to, ok := reconcile.Heir(b.Nodes(), func(s ident.StoreID) bool {
+	to, ok := reconcile.TransferTarget(b.Nodes(), func(s ident.StoreID) bool {
 		return led[s]+2 <= led[b.owner.Store] && b.members.Alive(s) && !b.members.Full(s)
 	}, r.Catalog())
 	if !ok {
 		return nil
 	}
 	return func(ctx context.Context) {
-		if err := r.HandOver(ctx, to); err != nil {
+		if err := r.TransferLeadership(ctx, to); err != nil {
 			b.log.Warn("a range is not handed over", "topic", ledgers[which], "range", r.ID(), "err", err)
 			return
 		}

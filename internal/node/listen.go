@@ -32,7 +32,7 @@ func IsLoopback(addr string) (bool, error) {
 	if host == "" {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), resolveLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
 	defer cancel()
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
@@ -47,7 +47,7 @@ func IsLoopback(addr string) (bool, error) {
 }
 
 // resolveTimeout limits the DNS lookup of a listen address.
-const resolveLimit = 5 * time.Second
+const resolveTimeout = 5 * time.Second
 
 // Listen opens a TCP listener. It does not validate addr; see CheckListen.
 func Listen(addr string) (net.Listener, error) {

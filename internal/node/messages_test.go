@@ -16,7 +16,7 @@ import (
 // messages returns a batch with the given message IDs from a new producer, as a restarted program would send
 // it.
 func messages(producer int, ids ...string) []byte {
-	b := batch.NewBuilder(batch.Options{Producer: &batch.Producer{ID: drawn(producer), Session: 1, KeyRange: keyspace.Full()}})
+	b := batch.NewBuilder(batch.Options{Producer: &batch.Producer{ID: randomProducerID(producer), Session: 1, KeyRange: keyspace.Full()}})
 	for i, id := range ids {
 		rec := batch.Record{Key: []byte("key"), Value: []byte(id), Sequence: uint64(i + 1)}
 		if id != "" {
@@ -31,7 +31,7 @@ func messages(producer int, ids ...string) []byte {
 
 // Keyless records with a message ID are routed to the range that can deduplicate them, regardless of the
 // producer or batch.
-func TestMessagesWithoutAKeyAreTakenOnce(t *testing.T) {
+func TestKeylessMessagesAreDeduplicated(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	batchOf := func(from, to int) []byte {
@@ -44,14 +44,14 @@ func TestMessagesWithoutAKeyAreTakenOnce(t *testing.T) {
 		}
 		return out.Finish()
 	}
-	ask(t, b, "t", batchOf(0, 20), "appended")
+	expectProduce(t, b, "t", batchOf(0, 20), "appended")
 	for range 3 {
 		if err := b.SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	ask(t, b, "t", batchOf(10, 30), "appended")
-	ask(t, b, "t", batchOf(0, 30), "repeated")
+	expectProduce(t, b, "t", batchOf(10, 30), "appended")
+	expectProduce(t, b, "t", batchOf(0, 30), "repeated")
 	got, _ := readAll(t, b, "t", stream.Start{}, 0)
 	slices.Sort(got)
 	want := numbers(0, 30)
@@ -61,32 +61,32 @@ func TestMessagesWithoutAKeyAreTakenOnce(t *testing.T) {
 
 // A restarted program resends its unacknowledged messages. Each is stored once, across splits, crashes, rolls
 // and merges.
-func TestAMessageIsTakenOnce(t *testing.T) {
+func TestMessageIDIsDeduplicated(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	b := open(t, fs)
 	create(t, b, "t", map[string]string{"segment-bytes": "64KiB"})
-	first := ask(t, b, "t", messages(1, "a", "b"), "appended")
-	again := ask(t, b, "t", messages(2, "a", "b"), "repeated")
+	first := expectProduce(t, b, "t", messages(1, "a", "b"), "appended")
+	again := expectProduce(t, b, "t", messages(2, "a", "b"), "repeated")
 	if again.AppendTime != first.AppendTime || again.Version != first.Version {
 		t.Errorf("it was appended as %+v, and is answered as %+v", first.Result, again.Result)
 	}
-	ask(t, b, "t", messages(3, "b", "c", "", "c"), "appended")
+	expectProduce(t, b, "t", messages(3, "b", "c", "", "c"), "appended")
 	if err := b.SplitTopic(t.Context(), "t", nil); err != nil {
 		t.Fatal(err)
 	}
-	ask(t, b, "t", messages(4, "c"), "repeated")
+	expectProduce(t, b, "t", messages(4, "c"), "repeated")
 	fs = fs.CrashClone(vfs.CrashCloneCfg{})
 	b = open(t, fs)
-	ask(t, b, "t", messages(5, "a"), "repeated")
-	ask(t, b, "t", messages(6, "d"), "appended")
+	expectProduce(t, b, "t", messages(5, "a"), "repeated")
+	expectProduce(t, b, "t", messages(6, "d"), "appended")
 	if err := b.RestripeTopic(t.Context(), "t"); err != nil { // the new segment starts with a deduplication snapshot
 		t.Fatal(err)
 	}
-	ask(t, b, "t", messages(7, "d"), "repeated")
+	expectProduce(t, b, "t", messages(7, "d"), "repeated")
 	if err := b.MergeTopic(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
-	ask(t, b, "t", messages(8, "b", "d"), "repeated")
+	expectProduce(t, b, "t", messages(8, "b", "d"), "repeated")
 	got, _ := readAll(t, b, "t", stream.Start{}, 0)
 	if fmt.Sprint(got) != "[a b c  d]" {
 		t.Errorf("the topic has %q", got)
@@ -94,12 +94,12 @@ func TestAMessageIsTakenOnce(t *testing.T) {
 	if _, err := b.AlterTopic(t.Context(), "t", map[string]string{"duplicate-window": "0"}); err != nil {
 		t.Fatal(err)
 	}
-	ask(t, b, "t", messages(9, "d"), "appended")
+	expectProduce(t, b, "t", messages(9, "d"), "appended")
 }
 
 // The deduplication snapshot at the start of each segment does not count towards the size at which it is
 // rolled.
-func TestSmallSegmentsHoldMoreThanWhatIsRemembered(t *testing.T) {
+func TestSnapshotDoesNotFillSmallSegments(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"segment-bytes": "64KiB"})
 	for from := 0; from < 5000; from += 1000 {
@@ -107,11 +107,11 @@ func TestSmallSegmentsHoldMoreThanWhatIsRemembered(t *testing.T) {
 		for i := range ids {
 			ids[i] = fmt.Sprint("message ", from+i)
 		}
-		ask(t, b, "t", messages(from, ids...), "appended")
+		expectProduce(t, b, "t", messages(from, ids...), "appended")
 	}
 	before := len(describe(t, b, "t").Segments)
 	for n := range 50 {
-		ask(t, b, "t", messages(10_000+n, fmt.Sprint("another ", n)), "appended")
+		expectProduce(t, b, "t", messages(10_000+n, fmt.Sprint("another ", n)), "appended")
 	}
 	if more := len(describe(t, b, "t").Segments) - before; more > 2 {
 		t.Errorf("50 records took %d segments", more)

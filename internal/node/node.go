@@ -148,7 +148,7 @@ func (c Config) withDefaults() Config {
 // Broker is the broker of one node. It gets its topic operations from the embedded topics.Manager, and its
 // key-value operations from keys.Keys.
 type Broker struct {
-	*topics.Base
+	*topics.Manager
 	*keys.Keys
 	cfg      Config
 	log      *slog.Logger
@@ -161,17 +161,17 @@ type Broker struct {
 	metrics  *metrics.Metrics
 
 	// cluster is nil on a single-node broker. brokersChanged fires when the list returned by Brokers changes.
-	cluster *membership.Cluster
-	news    stream.News
+	cluster        *membership.Cluster
+	brokersChanged stream.Notifier
 	// accessChanged fires when the access control entries may have changed.
-	access stream.News
+	accessChanged stream.Notifier
 	// repairer restores missing and damaged segments. It is nil on a single-node broker.
 	repairer *repair.Repairer
 
 	// coordinator is nil until SetCoordinator is called.
-	coordinate atomic.Pointer[Coordination]
-	asked      asked
-	sizes      vnodeSizes
+	coordinator atomic.Pointer[CoordinatorHooks]
+	forwarded   forwardedRequests
+	sizes       vnodeSizes
 
 	closeOnce sync.Once
 	closeErr  error
@@ -192,15 +192,15 @@ func Open(cfg Config) (*Broker, error) {
 	b.store = store
 	b.owner = catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
 	b.members = membership.NewMembers(b.owner.Store, cfg.Cluster == nil)
-	b.Base = topics.New(topics.Config{
-		Owner: b.owner, Store: store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics, Needs: b.needs,
+	b.Manager = topics.New(topics.Config{
+		Owner: b.owner, Store: store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics, RetentionHolds: b.retentionHolds,
 		MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.WaitingBytes, SnapshotBytes: cfg.SnapshotBytes,
 		HistoryBytes: cfg.HistoryBytes, KeyIndexBytes: cfg.KeyIndexBytes, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
 	})
-	b.Keys = keys.New(b.Base, cfg.ValueCacheBytes)
+	b.Keys = keys.New(b.Manager, cfg.ValueCacheBytes)
 	controlConfig := control.Config{Clock: cfg.Clock, Log: cfg.Log, Changed: b.catalogChanged, Voters: []ident.StoreID{store.Identity()}}
 	if cfg.Cluster != nil {
-		if b.cluster, err = b.join(*cfg.Cluster); err != nil {
+		if b.cluster, err = b.newCluster(*cfg.Cluster); err != nil {
 			return nil, errors.Join(err, store.Close())
 		}
 		b.cluster.Connect(&controlConfig)
@@ -208,13 +208,13 @@ func Open(cfg Config) (*Broker, error) {
 	if b.control, err = control.Open(store, controlConfig); err != nil {
 		return nil, errors.Join(err, b.cluster.Close(), store.Close())
 	}
-	b.Plane(b.control)
+	b.SetControlPlane(b.control)
 	if n := len(b.control.Root().Membership().Members); cfg.Cluster == nil && n > 1 {
 		b.control.Close()
-		return nil, errors.Join(membership.Severed(n), store.Close())
+		return nil, errors.Join(membership.StandaloneError(n), store.Close())
 	}
 	b.replicas, err = replica.Open(replica.Config{
-		Store: store, Self: b.owner, Clock: cfg.Clock, Send: b.cluster.SendReplica, Catalog: b.Catalog(), Alone: cfg.Cluster == nil, Log: cfg.Log,
+		Store: store, Self: b.owner, Clock: cfg.Clock, Send: b.cluster.SendReplica, Catalog: b.Catalog(), SingleNode: cfg.Cluster == nil, Log: cfg.Log,
 	})
 	if err != nil {
 		b.control.Close()
@@ -223,14 +223,14 @@ func Open(cfg Config) (*Broker, error) {
 	b.cluster.Attach(b.control, b.replicas)
 	served := b.Serve(b.replicas, b.cluster)
 	if b.cluster != nil {
-		b.repairs()
-		b.Spawn(b.drain)
+		b.startRepairer()
+		b.Spawn(b.drainLoop)
 	}
-	b.Spawn(b.endWithTheStore)
+	b.Spawn(b.watchStoreFailure)
 	b.sizes.register(cfg.Registry, cfg.VnodeSnapshotBytes)
 	b.Spawn(b.maintainVnodes)
 	balancer := balance.New(balance.Config{
-		Topics: b.Base, Members: b.members, Self: b.owner.Store, Interval: cfg.BalanceInterval, Log: b.log, Registry: cfg.Registry,
+		Topics: b.Manager, Members: b.members, Self: b.owner.Store, Interval: cfg.BalanceInterval, Log: b.log, Registry: cfg.Registry,
 	})
 	b.Spawn(func() { balancer.Run(b.Context()) })
 	if b.cluster != nil {
@@ -246,11 +246,11 @@ func Open(cfg Config) (*Broker, error) {
 }
 
 // newCluster creates the broker's cluster membership. Open starts it later.
-func (b *Broker) join(cfg ClusterConfig) (*membership.Cluster, error) {
+func (b *Broker) newCluster(cfg ClusterConfig) (*membership.Cluster, error) {
 	return membership.New(membership.Broker{
 		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
-		Context: b.Context(), Go: func(f func()) { b.Spawn(f) }, Propose: b.Propose, Requests: requests{b},
-	}, cfg, b.news.Tell)
+		Context: b.Context(), Go: func(f func()) { b.Spawn(f) }, Propose: b.Propose, Requests: peerHandler{b},
+	}, cfg, b.brokersChanged.Notify)
 }
 
 // ClusterConfig configures a broker's membership in a cluster.
@@ -328,17 +328,17 @@ func (b *Broker) Close() error {
 		b.control.Close()
 		_ = b.cluster.Close()
 		b.closeErr = b.store.Close()
-		b.End(membership.ErrClosed)
+		b.FailRanges(membership.ErrClosed)
 	})
 	return b.closeErr
 }
 
 // watchStoreFailure fails all ranges if the store fails.
-func (b *Broker) endWithTheStore() {
+func (b *Broker) watchStoreFailure() {
 	select {
 	case <-b.Context().Done():
 	case <-b.store.Done():
-		b.End(b.store.Err())
+		b.FailRanges(b.store.Err())
 	}
 }
 

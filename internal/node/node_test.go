@@ -118,7 +118,7 @@ func same(t testing.TB, got, want []string) {
 }
 
 // A cursor resumes at exactly the same record across rolls and restarts.
-func TestACursorGoesOnThroughRollsAndRestarts(t *testing.T) {
+func TestCursorSurvivesRollsAndRestarts(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
 	create(t, b, "orders", map[string]string{"segment-bytes": "65536"})
@@ -180,7 +180,7 @@ func TestPipelinedAppendsKeepTheirOrderThroughRolls(t *testing.T) {
 	same(t, got, numbers(0, n))
 }
 
-func TestALongPollWakesAtTheFirstRecord(t *testing.T) {
+func TestLongPollWakesOnFirstRecord(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	got := make(chan []string)
@@ -206,7 +206,7 @@ func TestALongPollWakesAtTheFirstRecord(t *testing.T) {
 	}
 }
 
-func TestDeletedTopicsAreToldApart(t *testing.T) {
+func TestCursorErrorsDistinguishDeletedTopics(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	create(t, b, "other", nil)

@@ -27,8 +27,8 @@ import (
 )
 
 // randomProducerID returns a fixed ID of the kind that unnamed producers choose at random, distinct for each n.
-func drawn(n int) batch.ProducerID {
-	return producers.DrawnID([16]byte{1: byte(n), 2: byte(n >> 8)})
+func randomProducerID(n int) batch.ProducerID {
+	return producers.RandomID([16]byte{1: byte(n), 2: byte(n >> 8)})
 }
 
 // sequences returns a producer's batch with the sequence numbers first to last. Record n has the value "v<n>".
@@ -52,34 +52,34 @@ func sequences(h batch.Producer, first, last uint64, key ...string) []byte {
 }
 
 // produceResult is the outcome of Produce.
-type answer struct {
+type produceResult struct {
 	leader.Result
 	err error
 }
 
-func (a answer) String() string {
+func (a produceResult) String() string {
 	switch {
 	case a.err != nil:
 		return string(status.CodeOf(a.err))
-	case a.Repeated:
+	case a.Duplicate:
 		return "repeated"
 	}
 	return "appended"
 }
 
-func begin(b *node.Broker, topic string, raw []byte) <-chan answer {
-	ch := make(chan answer, 1)
-	b.Produce(topics.ProduceRequest{Topic: topic, Batch: raw}, func(res leader.Result, err error) { ch <- answer{res, err} })
+func produceAsync(b *node.Broker, topic string, raw []byte) <-chan produceResult {
+	ch := make(chan produceResult, 1)
+	b.Produce(topics.ProduceRequest{Topic: topic, Batch: raw}, func(res leader.Result, err error) { ch <- produceResult{res, err} })
 	return ch
 }
 
 // expectProduce appends a batch and checks the outcome. Like a real producer it retries no_quorum, which can
 // occur on a slow machine while the range is recovering.
-func ask(t testing.TB, b *node.Broker, topic string, raw []byte, want string) answer {
+func expectProduce(t testing.TB, b *node.Broker, topic string, raw []byte, want string) produceResult {
 	t.Helper()
-	a := <-begin(b, topic, bytes.Clone(raw))
+	a := <-produceAsync(b, topic, bytes.Clone(raw))
 	for tries := 1; tries < 10 && want != "no_quorum" && status.CodeOf(a.err) == status.NoQuorum; tries++ {
-		a = <-begin(b, topic, bytes.Clone(raw))
+		a = <-produceAsync(b, topic, bytes.Clone(raw))
 	}
 	if a.String() != want {
 		t.Fatalf("%v (%v), want %s", a, a.err, want)
@@ -88,7 +88,7 @@ func ask(t testing.TB, b *node.Broker, topic string, raw []byte, want string) an
 }
 
 // A retried batch is deduplicated and gets its original result, across rolls, crashes, splits and merges.
-func TestARetryIsRecognized(t *testing.T) {
+func TestProducerRetryIsDeduplicated(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	var b *node.Broker
 	crash := func() {
@@ -133,25 +133,25 @@ func TestARetryIsRecognized(t *testing.T) {
 			fs = vfs.NewCrashableMem()
 			b = open(t, fs)
 			create(t, b, "t", map[string]string{"segment-bytes": "65536"})
-			h := batch.Producer{ID: drawn(1), Session: 1}
-			first := ask(t, b, "t", sequences(h, 1, 5, "k"), "appended")
+			h := batch.Producer{ID: randomProducerID(1), Session: 1}
+			first := expectProduce(t, b, "t", sequences(h, 1, 5, "k"), "appended")
 			h.Prev = 5
-			second := ask(t, b, "t", sequences(h, 6, 9, "k"), "appended")
+			second := expectProduce(t, b, "t", sequences(h, 6, 9, "k"), "appended")
 			for _, f := range befall {
 				f()
 			}
-			if again := ask(t, b, "t", sequences(h, 6, 9, "k"), "repeated"); again.AppendTime != second.AppendTime {
+			if again := expectProduce(t, b, "t", sequences(h, 6, 9, "k"), "repeated"); again.AppendTime != second.AppendTime {
 				t.Errorf("appended at %d, and by the repetition at %d", second.AppendTime, again.AppendTime)
 			}
 			h.Prev = 0
-			if again := ask(t, b, "t", sequences(h, 1, 5, "k"), "repeated"); again.AppendTime != first.AppendTime {
+			if again := expectProduce(t, b, "t", sequences(h, 1, 5, "k"), "repeated"); again.AppendTime != first.AppendTime {
 				t.Errorf("appended at %d, and by the repetition at %d", first.AppendTime, again.AppendTime)
 			}
 			h.Floor, h.Prev = 9, 9
-			ask(t, b, "t", sequences(h, 10, 12, "k"), "appended")
-			ask(t, b, "t", sequences(h, 10, 12, "k"), "repeated")
+			expectProduce(t, b, "t", sequences(h, 10, 12, "k"), "appended")
+			expectProduce(t, b, "t", sequences(h, 10, 12, "k"), "repeated")
 			h.Floor, h.Prev = 9, 13
-			if a := <-begin(b, "t", sequences(h, 14, 14, "k")); a.err == nil {
+			if a := <-produceAsync(b, "t", sequences(h, 14, 14, "k")); a.err == nil {
 				t.Errorf("a record after one that is missing: %v", a)
 			}
 
@@ -168,31 +168,31 @@ func TestARetryIsRecognized(t *testing.T) {
 }
 
 // Child ranges deduplicate batches that their parent appended, even before they have records of their own.
-func TestARetryIsRecognizedByHeirs(t *testing.T) {
+func TestChildRangesDeduplicateRetries(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
-	h := batch.Producer{ID: drawn(1), Session: 1}
-	ask(t, b, "t", sequences(h, 1, 5, "k"), "appended")
+	h := batch.Producer{ID: randomProducerID(1), Session: 1}
+	expectProduce(t, b, "t", sequences(h, 1, 5, "k"), "appended")
 	for range 4 {
 		if err := b.SplitTopic(context.Background(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
-		ask(t, b, "t", sequences(h, 1, 5, "k"), "repeated")
+		expectProduce(t, b, "t", sequences(h, 1, 5, "k"), "repeated")
 	}
 	if err := b.MergeTopic(context.Background(), "t"); err != nil {
 		t.Fatal(err)
 	}
-	ask(t, b, "t", sequences(h, 1, 5, "k"), "repeated")
+	expectProduce(t, b, "t", sequences(h, 1, 5, "k"), "repeated")
 }
 
 // No response may depend on uncommitted records (I13). A duplicate waits for the original append and shares its
 // outcome.
-func TestARepetitionIsAnsweredWhenTheLogIsCommitted(t *testing.T) {
+func TestDuplicateWaitsForCommit(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	b := open(t, fs)
 	create(t, b, "t", nil)
-	h := batch.Producer{ID: drawn(1), Session: 1}
-	ask(t, b, "t", sequences(h, 1, 1), "appended")
+	h := batch.Producer{ID: randomProducerID(1), Session: 1}
+	expectProduce(t, b, "t", sequences(h, 1, 1), "appended")
 
 	hold, syncing := make(chan error), make(chan struct{}, 100)
 	fs.SetInjector(func(op faultfs.Op) faultfs.Fault {
@@ -203,12 +203,12 @@ func TestARepetitionIsAnsweredWhenTheLogIsCommitted(t *testing.T) {
 		return faultfs.Fault{Err: <-hold}
 	})
 	h.Prev = 1
-	first := begin(b, "t", sequences(h, 2, 2))
+	first := produceAsync(b, "t", sequences(h, 2, 2))
 	<-syncing
-	again := begin(b, "t", sequences(h, 2, 2))
-	early := begin(b, "t", sequences(batch.Producer{ID: h.ID, Session: 1, Prev: 3}, 4, 4))
-	old := begin(b, "t", sequences(batch.Producer{ID: h.ID, Session: 0}, 9, 9))
-	for what, ch := range map[string]<-chan answer{"a repetition": again, "an early one": early, "one of an old session": old} {
+	again := produceAsync(b, "t", sequences(h, 2, 2))
+	early := produceAsync(b, "t", sequences(batch.Producer{ID: h.ID, Session: 1, Prev: 3}, 4, 4))
+	old := produceAsync(b, "t", sequences(batch.Producer{ID: h.ID, Session: 0}, 9, 9))
+	for what, ch := range map[string]<-chan produceResult{"a repetition": again, "an early one": early, "one of an old session": old} {
 		select {
 		case a := <-ch:
 			close(hold)
@@ -219,26 +219,26 @@ func TestARepetitionIsAnsweredWhenTheLogIsCommitted(t *testing.T) {
 	hold <- errors.New("input/output error")
 	fs.SetInjector(nil)
 	close(hold)
-	for _, ch := range []<-chan answer{first, again, early, old} {
+	for _, ch := range []<-chan produceResult{first, again, early, old} {
 		if a := <-ch; a.String() != "store_failed" {
 			t.Errorf("after a failed sync: %v", a)
 		}
 	}
 	_ = b.Close()
 	b = open(t, fs.Crash(faultfs.CrashOptions{}))
-	ask(t, b, "t", sequences(h, 2, 2), "appended") // the failed append did not survive the crash
+	expectProduce(t, b, "t", sequences(h, 2, 2), "appended") // the failed append did not survive the crash
 	got, _ := readAll(t, b, "t", stream.Start{}, 0)
 	same(t, got, numbers(1, 3))
 }
 
 // A batch rejected by a full disk is not treated as a duplicate when it is retried.
-func TestWhatAFullDiskRefusedIsForgotten(t *testing.T) {
+func TestRetryAfterFullDiskIsNotDuplicate(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{Capacity: 3 << 20})
 	b := open(t, fs)
 	create(t, b, "t", nil)
 	create(t, b, "big", nil)
-	h := batch.Producer{ID: drawn(1), Session: 1}
-	ask(t, b, "t", sequences(h, 1, 2), "appended")
+	h := batch.Producer{ID: randomProducerID(1), Session: 1}
+	expectProduce(t, b, "t", sequences(h, 1, 2), "appended")
 	filler := strings.Repeat("x", 100<<10)
 	for produce(b, "big", filler) == nil {
 	}
@@ -246,7 +246,7 @@ func TestWhatAFullDiskRefusedIsForgotten(t *testing.T) {
 	n := uint64(3)
 	for ; ; n++ {
 		h.Floor, h.Prev = n-1, n-1
-		if a := <-begin(b, "t", sequences(h, n, n, long)); a.err != nil {
+		if a := <-produceAsync(b, "t", sequences(h, n, n, long)); a.err != nil {
 			if a.String() != "disk_full" {
 				t.Fatal(a.err)
 			}
@@ -257,20 +257,20 @@ func TestWhatAFullDiskRefusedIsForgotten(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "an append after space returned", func() bool {
-		a := <-begin(b, "t", sequences(h, n, n, long))
-		if a.err == nil && a.Repeated {
+		a := <-produceAsync(b, "t", sequences(h, n, n, long))
+		if a.err == nil && a.Duplicate {
 			t.Error("what was refused is taken for a repetition")
 		}
 		return a.err == nil
 	})
-	ask(t, b, "t", sequences(h, n, n, long), "repeated")
+	expectProduce(t, b, "t", sequences(h, n, n, long), "repeated")
 	got, _ := readAll(t, b, "t", stream.Start{}, 0)
 	same(t, got, numbers(1, int(n)+1))
 }
 
 // Producer state survives a power failure at any step of writing its snapshot to a new segment. Recovery uses
 // the previous segment until the snapshot is complete.
-func TestAPowerCutWhileTheStateIsCarried(t *testing.T) {
+func TestProducerSnapshotSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
 	// Make each chunk of the snapshot a separate group commit.
 	small := func(c *node.Config) { c.Store.RoundBytes = 64 << 10 }
@@ -279,7 +279,7 @@ func TestAPowerCutWhileTheStateIsCarried(t *testing.T) {
 	create(t, b, "t", nil)
 	const producers, records = 80, 8000 // too large for one snapshot chunk
 	last := func(n int) []byte {
-		h := batch.Producer{ID: drawn(n), Session: 1, First: 1, KeyRange: keyspace.Full()}
+		h := batch.Producer{ID: randomProducerID(n), Session: 1, First: 1, KeyRange: keyspace.Full()}
 		raw := batch.NewBuilder(batch.Options{Producer: &h})
 		for i := range uint64(records) {
 			if err := raw.Add(&batch.Record{Key: []byte("k"), Sequence: 1 + 2*i}); err != nil {
@@ -289,7 +289,7 @@ func TestAPowerCutWhileTheStateIsCarried(t *testing.T) {
 		return raw.Finish()
 	}
 	for n := range producers {
-		ask(t, b, "t", last(n), "appended")
+		expectProduce(t, b, "t", last(n), "appended")
 	}
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
@@ -310,8 +310,8 @@ func TestAPowerCutWhileTheStateIsCarried(t *testing.T) {
 		err := produce(b, "t", "v1")
 		_ = b.Close()
 		b = open(t, fs.Crash(faultfs.CrashOptions{Survive: 100}))
-		ask(t, b, "t", last(0), "repeated")
-		ask(t, b, "t", last(producers-1), "repeated")
+		expectProduce(t, b, "t", last(0), "repeated")
+		expectProduce(t, b, "t", last(producers-1), "repeated")
 		_ = b.Close()
 		if err == nil {
 			if step < 6 {
@@ -323,45 +323,45 @@ func TestAPowerCutWhileTheStateIsCarried(t *testing.T) {
 }
 
 // Batches that violate the producer protocol are rejected with specific errors.
-func TestProducersThatAreRefused(t *testing.T) {
+func TestInvalidProducerBatchesAreRejected(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
-	h := batch.Producer{ID: producers.ChosenID([16]byte{9}), Session: 2}
-	ask(t, b, "t", sequences(h, 5, 5), "appended")
+	h := batch.Producer{ID: producers.NamedID([16]byte{9}), Session: 2}
+	expectProduce(t, b, "t", sequences(h, 5, 5), "appended")
 	old := h
 	old.Session = 1
-	ask(t, b, "t", sequences(old, 6, 6), "producer_fenced")
-	ask(t, b, "t", sequences(h, 5, 5, "another key"), "repeated")
+	expectProduce(t, b, "t", sequences(old, 6, 6), "producer_fenced")
+	expectProduce(t, b, "t", sequences(h, 5, 5, "another key"), "repeated")
 	h.Floor, h.Prev = 7, 7
-	ask(t, b, "t", sequences(h, 8, 8), "appended")
+	expectProduce(t, b, "t", sequences(h, 8, 8), "appended")
 	back := h
 	back.Floor, back.Prev = 3, 8
-	ask(t, b, "t", sequences(back, 9, 9), "appended") // a lower floor is ignored
-	ask(t, b, "t", sequences(batch.Producer{ID: h.ID, Session: 2}, 6, 6), "repeated")
-	a := <-begin(b, "t", sequences(batch.Producer{ID: h.ID, Session: 2}, 9, 11))
-	var refusal *leader.Refusal
+	expectProduce(t, b, "t", sequences(back, 9, 9), "appended") // a lower floor is ignored
+	expectProduce(t, b, "t", sequences(batch.Producer{ID: h.ID, Session: 2}, 6, 6), "repeated")
+	a := <-produceAsync(b, "t", sequences(batch.Producer{ID: h.ID, Session: 2}, 9, 11))
+	var refusal *leader.Rejection
 	if !errors.As(a.err, &refusal) || a.String() != "partial_duplicate" || fmt.Sprint(refusal.Appended) != "[9]" {
 		t.Errorf("a batch of which one record is there: %v", a.err)
 	}
-	narrow := batch.Producer{ID: drawn(2), Session: 1, KeyRange: keyspace.KeyRange{First: 1, Last: 1}}
-	ask(t, b, "t", sequences(narrow, 1, 1), "invalid_argument")
+	narrow := batch.Producer{ID: randomProducerID(2), Session: 1, KeyRange: keyspace.KeyRange{First: 1, Last: 1}}
+	expectProduce(t, b, "t", sequences(narrow, 1, 1), "invalid_argument")
 
-	if err := b.CloseProducer("no", drawn(100), 1); status.CodeOf(err) != status.TopicNotFound {
+	if err := b.CloseProducer("no", randomProducerID(100), 1); status.CodeOf(err) != status.TopicNotFound {
 		t.Errorf("a producer of no topic: %v", err)
 	}
 }
 
 // The state of a closed producer does not come back when the log is replayed.
-func TestAClosedProducerStaysForgotten(t *testing.T) {
+func TestClosedProducerStaysClosedAfterRestart(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
 	create(t, b, "t", nil)
-	h := batch.Producer{ID: drawn(1), Session: 1}
-	ask(t, b, "t", sequences(h, 1, 1), "appended")
+	h := batch.Producer{ID: randomProducerID(1), Session: 1}
+	expectProduce(t, b, "t", sequences(h, 1, 1), "appended")
 	if err := b.CloseProducer("t", h.ID, 1); err != nil {
 		t.Fatal(err)
 	}
-	ask(t, b, "t", sequences(h, 1, 1), "appended") // violates the protocol, but shows that the state is gone
+	expectProduce(t, b, "t", sequences(h, 1, 1), "appended") // violates the protocol, but shows that the state is gone
 	if err := b.CloseProducer("t", h.ID, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -369,42 +369,42 @@ func TestAClosedProducerStaysForgotten(t *testing.T) {
 		t.Fatal(err)
 	}
 	b = open(t, fs)
-	ask(t, b, "t", sequences(h, 1, 1), "appended")
+	expectProduce(t, b, "t", sequences(h, 1, 1), "appended")
 }
 
 // The state of an unnamed producer expires two hours after its last use, by the log clock.
-func TestAProducerExpires(t *testing.T) {
+func TestProducerStateExpires(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	clock := func() time.Time { return now }
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.Clock = clock })
 	create(t, b, "t", nil)
-	h := batch.Producer{ID: drawn(1), Session: 1}
-	ask(t, b, "t", sequences(h, 1, 1), "appended")
-	now = now.Add(producers.DrawnLifetime - time.Second)
-	ask(t, b, "t", sequences(h, 1, 1), "repeated")
+	h := batch.Producer{ID: randomProducerID(1), Session: 1}
+	expectProduce(t, b, "t", sequences(h, 1, 1), "appended")
+	now = now.Add(producers.RandomLifetime - time.Second)
+	expectProduce(t, b, "t", sequences(h, 1, 1), "repeated")
 	now = now.Add(time.Second)
-	ask(t, b, "t", sequences(h, 1, 1), "appended")
+	expectProduce(t, b, "t", sequences(h, 1, 1), "appended")
 }
 
 // The broker never splits a batch with sequence numbers. It rejects the batch and returns the range boundaries.
-func TestABatchOfAProducerThatStraddlesIsRefused(t *testing.T) {
+func TestProducerBatchSpanningRangesIsRejected(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
-	h := batch.Producer{ID: drawn(1), Session: 1}
+	h := batch.Producer{ID: randomProducerID(1), Session: 1}
 	keys := []string{"k0", "k1", "k2"}
 	at := func(key string) ident.Position { return keyspace.PositionOf([]byte(key)) }
 	slices.SortFunc(keys, func(x, y string) int { return cmp.Compare(at(x), at(y)) })
 	if err := b.SplitTopic(context.Background(), "t", []byte(keys[1])); err != nil {
 		t.Fatal(err)
 	}
-	a := <-begin(b, "t", sequences(h, 1, 3))
-	var refusal *leader.Refusal
+	a := <-produceAsync(b, "t", sequences(h, 1, 3))
+	var refusal *leader.Rejection
 	if !errors.As(a.err, &refusal) || refusal.Err.Code != status.RangeMoved || fmt.Sprint(refusal.Cuts) != fmt.Sprint([]ident.Position{at(keys[1])}) {
 		t.Fatalf("%v, with %v", a.err, refusal)
 	}
 	// The same applies if the batch's predecessor may be in the other range.
 	h.Prev = 2
-	if a := <-begin(b, "t", sequences(h, 3, 3, keys[2])); !errors.As(a.err, &refusal) || len(refusal.Cuts) != 1 {
+	if a := <-produceAsync(b, "t", sequences(h, 3, 3, keys[2])); !errors.As(a.err, &refusal) || len(refusal.Cuts) != 1 {
 		t.Errorf("%v, want where to cut", a.err)
 	}
 	got, _ := readAll(t, b, "t", stream.Start{}, 0)

@@ -14,8 +14,8 @@ import (
 )
 
 // A broker that has served no reads yet resolves the same end as the others, and accepts their cursors.
-func TestEveryBrokerKnowsTheEnd(t *testing.T) {
-	c := newTrio(t, 3)
+func TestAllBrokersResolveSameEnd(t *testing.T) {
+	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", nil)
 	produceAll(t, c.nodes[0].Broker, "t", numbers(0, 20))
 	end := func(m *member) stream.Start {
@@ -37,9 +37,9 @@ func TestEveryBrokerKnowsTheEnd(t *testing.T) {
 }
 
 // Without a quorum, an append fails instead of hanging. Appends resume automatically when the quorum is back.
-func TestWithoutAQuorumAppendsAreAnswered(t *testing.T) {
+func TestAppendWithoutQuorumFailsInTime(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", nil)
 	produceAll(t, c.nodes[0].Broker, "t", numbers(0, 5))
 	for _, m := range c.nodes[1:] {
@@ -57,9 +57,9 @@ func TestWithoutAQuorumAppendsAreAnswered(t *testing.T) {
 
 // If the only replica of a counter's log is offline, the new leader waits for it instead of opening one segment
 // after another.
-func TestARangeWaitsForTheStoreThatHasItsLog(t *testing.T) {
+func TestRecoveryWaitsForOfflineReplica(t *testing.T) {
 	t.Parallel() // slow test
-	c := newTrio(t, 1)
+	c := newTestCluster(t, 1)
 	createKeyed(t, c.nodes[0].Broker, "n", catalog.Counter)
 	add := leader.KeyWrite{Topic: "n", Key: []byte("k"), Change: leader.KeyAdd, Delta: 1}
 	if _, err := write(c.nodes[0].Broker, add); err != nil {
@@ -99,8 +99,8 @@ func TestARangeWaitsForTheStoreThatHasItsLog(t *testing.T) {
 
 // A broker that has founded its own cluster fails when told to join another. If it kept running, its records
 // would be mistaken for replicated.
-func TestABrokerWithAClusterOfItsOwnDoesNotJoinAnother(t *testing.T) {
-	c, other := newTrio(t, 1), newTrio(t, 1)
+func TestFounderCannotJoinOtherCluster(t *testing.T) {
+	c, other := newTestCluster(t, 1), newTestCluster(t, 1)
 	m := other.nodes[0]
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
@@ -118,9 +118,9 @@ func TestABrokerWithAClusterOfItsOwnDoesNotJoinAnother(t *testing.T) {
 }
 
 // A node that returns with its old disk after being replaced reports node_lost instead of waiting to join.
-func TestANodeThatWasReplacedSaysSo(t *testing.T) {
+func TestReplacedNodeReportsNodeLost(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	disk := c.nodes[2].fs
 	if err := c.nodes[2].Close(); err != nil {
 		t.Fatal(err)
@@ -141,9 +141,9 @@ func TestANodeThatWasReplacedSaysSo(t *testing.T) {
 
 // When only the leader's disk is full, another replica takes over, whichever broker receives the append. Only
 // appends in flight may have an unknown outcome.
-func TestAFullDiskOfOneBrokerStopsNoTopic(t *testing.T) {
+func TestFullLeaderDiskCausesFailover(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 0)
+	c := newTestCluster(t, 0)
 	for i, capacity := range []int64{4 << 20, 0, 0} {
 		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{Capacity: capacity}), peer: "127.0.0.1:0"})
 		c.start(i)
@@ -162,9 +162,9 @@ func TestAFullDiskOfOneBrokerStopsNoTopic(t *testing.T) {
 
 // When a majority of disks is full, appends fail with disk_full and the status names the nodes. Appends resume
 // automatically once space is freed.
-func TestFullDisksOfAMajorityAreSaid(t *testing.T) {
+func TestFullMajorityReportsDiskFull(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 0)
+	c := newTestCluster(t, 0)
 	for i, capacity := range []int64{0, 8 << 20, 8 << 20} {
 		m := &member{fs: faultfs.New(faultfs.Config{Capacity: capacity}), peer: "127.0.0.1:0"}
 		if capacity > 0 {

@@ -11,7 +11,7 @@ import (
 )
 
 // refused waits for broker i to fail to join, closes it, and returns the error.
-func (c *trio) refused(i int) error {
+func (c *testCluster) refused(i int) error {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Second)
 	defer cancel()
@@ -24,9 +24,9 @@ func (c *trio) refused(i int) error {
 
 // An old copy of a data directory lacks promises and writes that the cluster relies on, so it is rejected. An
 // empty directory can replace it, and a directory that was merely moved opens normally.
-func TestAnOlderDirectoryIsRefused(t *testing.T) {
+func TestOutdatedDirectoryIsRejected(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	b, last := c.nodes[0].Broker, c.nodes[2]
 	create(t, b, "t", nil)
 	produceAll(t, b, "t", numbers(0, 20))
@@ -62,9 +62,9 @@ func TestAnOlderDirectoryIsRefused(t *testing.T) {
 }
 
 // A copy of a data directory is rejected while the original is running, and the original is unaffected.
-func TestACopyOfADirectoryInUseIsRefused(t *testing.T) {
+func TestDuplicateDirectoryIsRejected(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	b := c.nodes[0].Broker
 	create(t, b, "t", nil)
 	produceAll(t, b, "t", numbers(0, 20))

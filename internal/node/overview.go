@@ -90,13 +90,13 @@ type TopicHealth struct {
 }
 
 // statusTimeout is how long a status request waits for the control plane and the other nodes.
-const leaderLimit = time.Second
+const statusTimeout = time.Second
 
 // ClusterStatus reports the state of all nodes and topics. It works even if the control plane has no leader.
 func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
-	limited, cancel := context.WithTimeout(ctx, leaderLimit)
+	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	s := ClusterStatus{Vnodes: b.vnodes(limited), Warnings: b.sizes.currentWarnings()}
+	s := ClusterStatus{Vnodes: b.vnodeStatuses(limited), Warnings: b.sizes.currentWarnings()}
 	s.Led = s.Vnodes[catalog.Root].Led
 	nodes := b.Nodes()
 	// Without a leader there is no liveness information, so use this broker's own connections.
@@ -115,11 +115,11 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 		}
 		s.Nodes = append(s.Nodes, NodeStatus{
 			Name: n.Name, Store: n.Store, Listen: n.Listen, HTTP: n.HTTP, Peer: n.Peer,
-			Attributes: n.Described(), Alive: alive(n.Store), Role: b.role(n.Store, s.Led),
+			Attributes: n.UserAttrs(), Alive: alive(n.Store), Role: b.role(n.Store, s.Led),
 			DiskFull: b.members.Full(n.Store), Draining: n.Draining, Written: b.cluster.Written(n.Store),
 		})
 	}
-	s.VotersWanted = reconcile.Electorate(max(len(nodes), 1))
+	s.VotersWanted = reconcile.VoterCount(max(len(nodes), 1))
 	slices.SortFunc(s.Nodes, func(x, y NodeStatus) int { return cmp.Compare(x.Name, y.Name) })
 	all := b.control.Topics() // list topics first, so that the inventory covers all their segments
 	if s.Topics = len(all); b.cluster != nil {
@@ -145,11 +145,11 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 
 // DescribeTopic extends topics.Manager.DescribeTopic with the nodes that hold each segment.
 func (b *Broker) DescribeTopic(ctx context.Context, name string) (topics.TopicDescription, error) {
-	d, err := b.Base.DescribeTopic(ctx, name)
+	d, err := b.Manager.DescribeTopic(ctx, name)
 	if err != nil || b.cluster == nil {
 		return d, err
 	}
-	limited, cancel := context.WithTimeout(ctx, leaderLimit)
+	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	nodes := slices.DeleteFunc(b.Nodes(), func(n *catalog.Node) bool { return n.Lost })
 	slices.SortFunc(nodes, func(x, y *catalog.Node) int { return cmp.Compare(x.Name, y.Name) })
@@ -179,10 +179,10 @@ func (b *Broker) DescribeTopic(ctx context.Context, name string) (topics.TopicDe
 }
 
 // nodeLoads indexes node statuses by store, for accumulating their load.
-type loads map[ident.StoreID]*NodeStatus
+type nodeLoads map[ident.StoreID]*NodeStatus
 
-func loadsOf(nodes []NodeStatus) loads {
-	l := make(loads, len(nodes))
+func loadsOf(nodes []NodeStatus) nodeLoads {
+	l := make(nodeLoads, len(nodes))
 	for i := range nodes {
 		l[nodes[i].Store] = &nodes[i]
 	}
@@ -190,7 +190,7 @@ func loadsOf(nodes []NodeStatus) loads {
 }
 
 // add adds a topic's leaders and replicas to the counts of their nodes.
-func (l loads) add(t *catalog.Topic, has repair.Holds) {
+func (l nodeLoads) add(t *catalog.Topic, has repair.Holds) {
 	for _, r := range t.Ranges {
 		for i := range r.Segments {
 			g := &r.Segments[i]
@@ -253,7 +253,7 @@ func health(t *catalog.Topic, nodes []*catalog.Node, alive, full func(ident.Stor
 				continue // permanently lost, and an operator has accepted the loss
 			}
 			h.Segments++
-			n := copies(g, func(s ident.StoreID) bool { return has(s, g.ID) })
+			n := countReplicas(g, func(s ident.StoreID) bool { return has(s, g.ID) })
 			if h.Copies = min(h.Copies, n); n < h.Wanted {
 				h.UnderReplicatedSegments++
 			}
@@ -262,10 +262,10 @@ func health(t *catalog.Topic, nodes []*catalog.Node, alive, full func(ident.Stor
 			continue
 		}
 		h.Ranges++
-		if copies(r.Open, func(s ident.StoreID) bool { return alive(s) && !full(s) }) <= len(r.Open.Replicas)/2 {
+		if countReplicas(r.Open, func(s ident.StoreID) bool { return alive(s) && !full(s) }) <= len(r.Open.Replicas)/2 {
 			h.Blocked++
 		}
-		n := copies(r.Open, alive)
+		n := countReplicas(r.Open, alive)
 		if h.Copies = min(h.Copies, n); n < h.Wanted {
 			h.UnderReplicated++
 		}
@@ -282,9 +282,9 @@ func health(t *catalog.Topic, nodes []*catalog.Node, alive, full func(ident.Stor
 }
 
 // countReplicas returns the number of a segment's replicas that satisfy match.
-func copies(g *catalog.OpenSegment, so func(ident.StoreID) bool) (n int) {
+func countReplicas(g *catalog.OpenSegment, match func(ident.StoreID) bool) (n int) {
 	for _, s := range g.Replicas {
-		if !s.IsZero() && so(s) {
+		if !s.IsZero() && match(s) {
 			n++
 		}
 	}

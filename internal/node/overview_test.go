@@ -9,8 +9,8 @@ import (
 
 // The status reports under-replicated topics as the cluster grows and loses nodes, even without a control plane
 // leader.
-func TestTheStatusSaysWhatIsMissing(t *testing.T) {
-	c := newTrio(t, 1)
+func TestStatusReportsUnderReplication(t *testing.T) {
+	c := newTestCluster(t, 1)
 	create(t, c.nodes[0].Broker, "t", nil)
 	status := func(i int) node.ClusterStatus {
 		s, err := c.nodes[i].ClusterStatus(t.Context())
@@ -52,7 +52,7 @@ func TestTheStatusSaysWhatIsMissing(t *testing.T) {
 }
 
 // add starts n more brokers.
-func (c *trio) add(n int) {
+func (c *testCluster) add(n int) {
 	c.t.Helper()
 	for range n {
 		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), peer: "127.0.0.1:0"})

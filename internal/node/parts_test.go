@@ -122,7 +122,7 @@ func readParts(t *testing.T, seed uint64) {
 
 // A reader at the end of a parent range sees all live keys of its children, even after a restart and a
 // compaction of their first segments.
-func TestAReaderOfAParentSeesTheCopiesOfTheChildren(t *testing.T) {
+func TestParentReaderSeesChildCopies(t *testing.T) {
 	fs := vfs.NewMem()
 	b := open(t, fs)
 	createSmall(t, b, "c", catalog.Cache)
@@ -177,7 +177,7 @@ func TestAReaderOfAParentSeesTheCopiesOfTheChildren(t *testing.T) {
 }
 
 // A read from the beginning reports no gap for records that retention has already deleted, in any range.
-func TestNothingIsMissingBeforeTheStart(t *testing.T) {
+func TestReadFromBeginningHasNoGap(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"segment-bytes": "65536"})
 	pad := fmt.Sprintf("%01000d", 0)

@@ -20,7 +20,7 @@ func (b *Broker) DrainNode(ctx context.Context, name string, drain bool) error {
 	if b.cluster == nil {
 		return errNoNodes
 	}
-	if err := b.Needs(2, "draining a node"); err != nil {
+	if err := b.RequireFeatureLevel(2, "draining a node"); err != nil {
 		return err
 	}
 	if err := b.control.Root().Barrier(ctx); err != nil {
@@ -47,7 +47,7 @@ func (b *Broker) Rebalance(ctx context.Context, begin bool) error {
 	if b.cluster == nil {
 		return errNoNodes
 	}
-	if err := b.Needs(2, "a rebalance"); err != nil {
+	if err := b.RequireFeatureLevel(2, "a rebalance"); err != nil {
 		return err
 	}
 	if err := b.control.Barrier(ctx); err != nil {
@@ -68,7 +68,7 @@ func noNode(name string) error {
 }
 
 // drainLoop keeps transferring this node's ranges to other nodes while the node is marked as draining.
-func (b *Broker) drain() {
+func (b *Broker) drainLoop() {
 	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
 	defer ticker.Stop()
 	for {
@@ -81,17 +81,17 @@ func (b *Broker) drain() {
 			continue
 		}
 		nodes := b.Nodes()
-		owned := slices.DeleteFunc(b.Owned(), func(r *topics.Range) bool {
-			_, any := b.heir(nodes, r)
+		owned := slices.DeleteFunc(b.OwnedRanges(), func(r *topics.Range) bool {
+			_, any := b.transferTarget(nodes, r)
 			return !any
 		})
 		if len(owned) == 0 {
 			continue
 		}
 		var leading errgroup.Group
-		leading.SetLimit(atATime)
+		leading.SetLimit(maxConcurrentTransfers)
 		for _, r := range owned { // an idle range must be acquired before it can be transferred
-			leading.Go(func() error { return r.Lead(b.Context()) })
+			leading.Go(func() error { return r.EnsureLeader(b.Context()) })
 		}
 		_ = leading.Wait() // a range that has moved in the meantime needs no transfer
 		b.HandOver(b.Context())

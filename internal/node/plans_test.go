@@ -37,9 +37,9 @@ func nodeOf(t *testing.T, b *node.Broker, name string) (n node.NodeStatus, s nod
 
 // A draining node keeps serving while its ranges and replicas move away. It can then be removed without losing
 // data.
-func TestANodeIsDrainedAndRemoved(t *testing.T) {
+func TestNodeIsDrainedAndRemoved(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 4)
+	c := newTestCluster(t, 4)
 	b := c.nodes[0].Broker
 	want := big(40)
 	create(t, c.nodes[3].Broker, "t", map[string]string{"segment-bytes": "64KiB"})
@@ -93,7 +93,7 @@ func TestANodeIsDrainedAndRemoved(t *testing.T) {
 // A rebalance moves a share of the existing segments to a new node.
 func TestOldSegmentsMoveToNewNodes(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	b := c.nodes[0].Broker
 	create(t, b, "t", map[string]string{"segment-bytes": "64KiB"})
 	want := big(60)

@@ -72,7 +72,7 @@ func (b *Broker) RecordsAt(ctx context.Context, topic string, places []keytable.
 func (b *Broker) Fetch(ctx context.Context, req stream.FetchRequest) (stream.Delivery, error) {
 	t, err := b.Lookup(req.Topic)
 	if err != nil {
-		return stream.Delivery{}, req.Start.Outlives(b.Host(), err)
+		return stream.Delivery{}, req.Start.RefineNotFound(b.Host(), err)
 	}
 	return t.Log().Fetch(ctx, req)
 }
@@ -81,7 +81,7 @@ func (b *Broker) Fetch(ctx context.Context, req stream.FetchRequest) (stream.Del
 func (b *Broker) Subscribe(ctx context.Context, req stream.SubscribeRequest) (*stream.Subscription, error) {
 	t, err := b.Lookup(req.Topic)
 	if err != nil {
-		return nil, req.Start.Outlives(b.Host(), err)
+		return nil, req.Start.RefineNotFound(b.Host(), err)
 	}
 	return t.Log().Subscribe(ctx, req)
 }
@@ -90,7 +90,7 @@ func (b *Broker) Subscribe(ctx context.Context, req stream.SubscribeRequest) (*s
 func (b *Broker) Resolve(ctx context.Context, topic string, s stream.Start) (lineage.Cursor, error) {
 	t, err := b.Lookup(topic)
 	if err != nil {
-		return lineage.Cursor{}, s.Outlives(b.Host(), err)
+		return lineage.Cursor{}, s.RefineNotFound(b.Host(), err)
 	}
 	return t.Log().Resolve(ctx, s)
 }
@@ -124,7 +124,7 @@ func (b *Broker) Behind(ctx context.Context, topic ident.TopicID, readers []line
 	if err != nil {
 		return "", nil, err
 	}
-	records, err = t.Log().Behind(ctx, readers)
+	records, err = t.Log().LagRecords(ctx, readers)
 	return info.Name.Short(), records, err
 }
 

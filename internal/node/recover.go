@@ -18,7 +18,7 @@ import (
 )
 
 // RecoveryReport describes the cluster after Recover.
-type Recovered struct {
+type RecoveryReport struct {
 	// Node is the owner of the recovered directory. Left names the other nodes that may rejoin, and Lost the
 	// nodes that were removed.
 	Node       string
@@ -30,7 +30,7 @@ type Recovered struct {
 // Recover restores service after the permanent loss of a majority of nodes (R13). It removes the nodes named in
 // lost from the catalog in dir, which must not be in use by a broker. The cluster continues with the data in
 // dir and on the remaining nodes. Data that only the lost nodes had is lost.
-func Recover(fs vfs.FS, dir string, lost []string) (out Recovered, err error) {
+func Recover(fs vfs.FS, dir string, lost []string) (out RecoveryReport, err error) {
 	store, err := segment.Open(fs, dir, segment.Config{})
 	if err != nil {
 		return out, err
@@ -75,13 +75,13 @@ func Recover(fs vfs.FS, dir string, lost []string) (out Recovered, err error) {
 // mayLose reports whether less than a majority of a segment's replicas survives, so that acknowledged records
 // may be missing from all of them.
 func mayLose(g *catalog.OpenSegment, lost map[ident.StoreID]bool) bool {
-	return copies(g, func(s ident.StoreID) bool { return !lost[s] }) <= len(g.Replicas)/2
+	return countReplicas(g, func(s ident.StoreID) bool { return !lost[s] }) <= len(g.Replicas)/2
 }
 
 // checkLost validates the names of the lost nodes against the store's catalog, without modifying it, and
 // returns their store IDs.
 func checkLost(store *segment.Store, lost []string) (map[ident.StoreID]bool, error) {
-	state, err := control.Look(store)
+	state, err := control.Inspect(store)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func checkLost(store *segment.Store, lost []string) (map[ident.StoreID]bool, err
 			stores[n.Store] = true
 		}
 	}
-	switch least := reconcile.Electorate(len(names))/2 + 1; {
+	switch least := reconcile.VoterCount(len(names))/2 + 1; {
 	case len(names) < 2:
 		return nil, status.New(status.InvalidArgument, "this data directory is not that of a cluster of several nodes")
 	case len(stores) < len(lost):

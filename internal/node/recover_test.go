@@ -15,7 +15,7 @@ import (
 
 // After the permanent loss of a majority, Recover restores service from a surviving node. New nodes can join,
 // and readers get gaps for the lost records.
-func TestAClusterOutlivesTheLossOfMostNodes(t *testing.T) {
+func TestClusterRecoversFromMajorityLoss(t *testing.T) {
 	t.Parallel()
 	for _, vnodes := range []int{1, 8} {
 		t.Run(fmt.Sprint(vnodes, " vnodes"), func(t *testing.T) { loseMostNodes(t, vnodes) })
@@ -24,7 +24,7 @@ func TestAClusterOutlivesTheLossOfMostNodes(t *testing.T) {
 
 func loseMostNodes(t *testing.T, vnodes int) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	b := c.nodes[0].Broker
 	growVnodes(t, b, vnodes)
 	create(t, b, "t", map[string]string{"segment-bytes": "64KiB"})

@@ -17,7 +17,7 @@ func (b *Broker) RemoveNode(ctx context.Context, name string) error {
 
 // ForceRemoveNode is like RemoveNode, but accepts the loss of data. Ranges that lose their majority continue
 // with the remaining replicas (R13).
-func (b *Broker) RemoveNodeAndLose(ctx context.Context, name string) error {
+func (b *Broker) ForceRemoveNode(ctx context.Context, name string) error {
 	return b.removeNode(ctx, name, true)
 }
 
@@ -41,13 +41,13 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 	case !b.members.Alive(nodes[at].Store):
 	case !nodes[at].Draining:
 		return status.New(status.NodeNeeded, "node %s is alive: drain it first, with `quire cluster drain %s`", name, name)
-	case b.holds(nodes[at].Store):
+	case b.hasAssignedSegments(nodes[at].Store):
 		return status.New(status.NodeNeeded, "node %s has not given away yet all that it has: `quire cluster status` says what is left", name)
 	}
-	if err := b.Needs(2, "the removal of a node"); err != nil {
+	if err := b.RequireFeatureLevel(2, "the removal of a node"); err != nil {
 		return err
 	}
-	if topic := b.onlyOn(ctx, nodes, nodes[at].Store); topic != "" && !acceptLoss {
+	if topic := b.topicDependingOn(ctx, nodes, nodes[at].Store); topic != "" && !acceptLoss {
 		return status.New(status.NodeNeeded, "topic %s needs node %s: the live nodes lack some of its records, or a majority of its replicas",
 			topic, name)
 	}
@@ -58,7 +58,7 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 }
 
 // hasAssignedSegments reports whether the catalog assigns any segment replica to the store.
-func (b *Broker) holds(store ident.StoreID) bool {
+func (b *Broker) hasAssignedSegments(store ident.StoreID) bool {
 	return slices.ContainsFunc(b.control.Topics(), func(t *catalog.Topic) bool {
 		return slices.ContainsFunc(t.Ranges, func(r *catalog.Range) bool {
 			return r.Open != nil && r.Open.On(store) || slices.ContainsFunc(r.Segments, func(g catalog.SealedSegment) bool { return g.On(store) })
@@ -69,7 +69,7 @@ func (b *Broker) holds(store ident.StoreID) bool {
 // topicDependingOn returns the name of a topic that could lose records if the dead store were removed, or "".
 // That is the case if no live node has a complete replica of a sealed segment, or if an open segment has no
 // live majority.
-func (b *Broker) onlyOn(ctx context.Context, nodes []*catalog.Node, dead ident.StoreID) (topic string) {
+func (b *Broker) topicDependingOn(ctx context.Context, nodes []*catalog.Node, dead ident.StoreID) (topic string) {
 	alive := b.members.Alive
 	topics := b.control.Topics()
 	has := b.repairer.Inventory(ctx, nodes, alive)
@@ -77,11 +77,11 @@ func (b *Broker) onlyOn(ctx context.Context, nodes []*catalog.Node, dead ident.S
 		for _, r := range t.Ranges {
 			for i := range r.Segments {
 				g := &r.Segments[i]
-				if g.On(dead) && copies(&g.OpenSegment, func(s ident.StoreID) bool { return has(s, g.ID) }) == 0 {
+				if g.On(dead) && countReplicas(&g.OpenSegment, func(s ident.StoreID) bool { return has(s, g.ID) }) == 0 {
 					return t.Name.Short()
 				}
 			}
-			if r.Open != nil && r.Open.On(dead) && copies(r.Open, alive) <= len(r.Open.Replicas)/2 {
+			if r.Open != nil && r.Open.On(dead) && countReplicas(r.Open, alive) <= len(r.Open.Replicas)/2 {
 				return t.Name.Short()
 			}
 		}

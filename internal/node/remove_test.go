@@ -13,9 +13,9 @@ import (
 
 // Removing a dead node re-replicates its segments on the remaining nodes. A node that is alive or has the only
 // replica of a segment cannot be removed.
-func TestADeadNodeIsRemoved(t *testing.T) {
+func TestDeadNodeIsRemoved(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	b := c.nodes[0].Broker
 	create(t, b, "t", map[string]string{"segment-bytes": "64KiB", "replicas": "2"})
 	create(t, c.nodes[2].Broker, "single", map[string]string{"replicas": "1"})

@@ -15,9 +15,9 @@ import (
 
 // Segments that a node missed while offline or lost with its disk are fetched from the others. Once the status
 // is healthy, any one node may fail.
-func TestWhatANodeHasMissedIsCopiedToIt(t *testing.T) {
+func TestRepairFetchesMissedSegments(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", map[string]string{"segment-bytes": "64KiB"})
 	create(t, c.nodes[1].Broker, "idle", nil) // an idle topic whose leader will lose its disk
 	if err := produce(c.nodes[1].Broker, "idle", "v"); err != nil {
@@ -62,9 +62,9 @@ func TestWhatANodeHasMissedIsCopiedToIt(t *testing.T) {
 }
 
 // A flipped bit and a truncated replica on one node are repaired from the others, without affecting readers.
-func TestDamagedCopiesAreMadeGood(t *testing.T) {
+func TestDamagedReplicasAreRepaired(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", map[string]string{"segment-bytes": "64KiB"})
 	var want []string
 	for range 40 {
@@ -116,9 +116,9 @@ func TestDamagedCopiesAreMadeGood(t *testing.T) {
 }
 
 // Raising the replica count also re-replicates existing segments, including those of split ranges.
-func TestMoreReplicasAreMadeOfOldSegments(t *testing.T) {
+func TestRaisedReplicaCountAppliesToOldSegments(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	b := c.nodes[0].Broker
 	create(t, b, "t", map[string]string{"segment-bytes": "64KiB", "replicas": "1"})
 	for i := range 20 {
@@ -142,9 +142,9 @@ func TestMoreReplicasAreMadeOfOldSegments(t *testing.T) {
 }
 
 // A segment transfer that was interrupted by a power failure completes after the restart.
-func TestACopyOutlivesAPowerCut(t *testing.T) {
+func TestSegmentRepairSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	b, last := c.nodes[0].Broker, c.nodes[2]
 	create(t, b, "t", map[string]string{"segment-bytes": "64KiB"})
 	if err := last.Close(); err != nil {

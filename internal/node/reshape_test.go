@@ -88,7 +88,7 @@ func activeRangesOf(t testing.TB, b *node.Broker, topic string) int {
 }
 
 // A cursor stays valid across splits, merges and restarts. Each key's records are read once and in order.
-func TestACursorSurvivesSplitsAndMerges(t *testing.T) {
+func TestCursorSurvivesSplitsAndMerges(t *testing.T) {
 	t.Parallel()
 	fs := vfs.NewMem()
 	b := open(t, fs)
@@ -149,7 +149,7 @@ func TestACursorSurvivesSplitsAndMerges(t *testing.T) {
 }
 
 // Appends that run concurrently with splits and merges all succeed, exactly once and in order per key.
-func TestAppendsAreCarriedOver(t *testing.T) {
+func TestAppendsSurviveSplitsAndMerges(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"segment-bytes": "65536"})
 	ctx := context.Background()
@@ -193,7 +193,7 @@ func TestAppendsAreCarriedOver(t *testing.T) {
 }
 
 // Appends that arrive while a range is frozen are queued and keep their order.
-func TestWhatWaitsForASplitKeepsItsOrder(t *testing.T) {
+func TestQueuedAppendsKeepOrderAcrossSplit(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	b := open(t, fs)
 	create(t, b, "t", nil)
@@ -234,7 +234,7 @@ func TestWhatWaitsForASplitKeepsItsOrder(t *testing.T) {
 }
 
 // A batch with keys from several ranges is split among them.
-func TestABatchMayStraddle(t *testing.T) {
+func TestBatchMaySpanRanges(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	ctx := context.Background()
@@ -293,7 +293,7 @@ func TestKeylessBatchesSpread(t *testing.T) {
 
 // A split without a key divides the recent load, so both children get a substantial share even if one key has
 // half of the writes.
-func TestASplitHalvesTheLoad(t *testing.T) {
+func TestSplitHalvesLoad(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	for i := range 100 {
@@ -324,7 +324,7 @@ func TestASplitHalvesTheLoad(t *testing.T) {
 	}
 }
 
-func TestReshapingThatCannotBeIsRefused(t *testing.T) {
+func TestInvalidSplitsAndMergesAreRejected(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	ctx := context.Background()
@@ -344,7 +344,7 @@ func TestReshapingThatCannotBeIsRefused(t *testing.T) {
 }
 
 // Concurrent splits and merges all terminate and leave the topic usable.
-func TestReshapingAtTheSameTime(t *testing.T) {
+func TestConcurrentSplitsAndMerges(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	var wg sync.WaitGroup
@@ -374,7 +374,7 @@ func TestReshapingAtTheSameTime(t *testing.T) {
 }
 
 // After a power failure at any point of a split or merge, the topic has all its records and accepts appends.
-func TestAPowerCutWhileReshaping(t *testing.T) {
+func TestSplitAndMergeSurvivePowerLoss(t *testing.T) {
 	for seed := range uint64(40) {
 		fs := faultfs.New(faultfs.Config{Seed: seed})
 		b := open(t, fs)
@@ -415,7 +415,7 @@ func TestAPowerCutWhileReshaping(t *testing.T) {
 }
 
 // A restripe opens a new segment in each active range.
-func TestARestripeBeginsNewSegments(t *testing.T) {
+func TestRestripeRollsAllRanges(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	ctx := context.Background()
@@ -450,7 +450,7 @@ func TestARestripeBeginsNewSegments(t *testing.T) {
 }
 
 // A split beyond max-ranges is rejected before any segment is sealed.
-func TestSplitsEndAtTheTopicsLimit(t *testing.T) {
+func TestSplitRespectsMaxRanges(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"max-ranges": "3"})
 	ctx := context.Background()

@@ -16,9 +16,9 @@ import (
 
 // Every broker serves stale reads locally. They catch up with the newest value across rolls and splits, and
 // keep working when the other brokers are down.
-func TestAStaleReadNeedsNobodyElse(t *testing.T) {
+func TestStaleReadIsServedLocally(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	b := c.nodes[0].Broker
 	if _, err := b.CreateTopic(t.Context(), "c", catalog.Cache, map[string]string{"segment-bytes": "65536"}); err != nil {
 		t.Fatal(err)
@@ -78,9 +78,9 @@ func TestAStaleReadNeedsNobodyElse(t *testing.T) {
 }
 
 // Followers maintain a key index, so a new leader does not have to replay the log.
-func TestATakeoverKnowsTheKeys(t *testing.T) {
+func TestNewLeaderReusesFollowerIndex(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	first := c.nodes[0].Broker
 	createKeyed(t, first, "c", catalog.Cache)
 	for i := range 20 {
@@ -129,8 +129,8 @@ func TestATakeoverKnowsTheKeys(t *testing.T) {
 }
 
 // A quorum read on any broker sees all acknowledged writes.
-func TestAReadByAQuorumIsCurrent(t *testing.T) {
-	c := newTrio(t, 3)
+func TestQuorumReadIsLinearizable(t *testing.T) {
+	c := newTestCluster(t, 3)
 	createKeyed(t, c.nodes[0].Broker, "c", catalog.Cache)
 	for i := range 10 {
 		put(t, c.nodes[i%3].Broker, "c", "k", fmt.Sprint(i))

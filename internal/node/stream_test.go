@@ -55,7 +55,7 @@ func next(t *testing.T, s *stream.Subscription, n int) (records []string, gaps [
 }
 
 // Under OverflowBlock, a subscriber without credit falls behind and loses nothing.
-func TestABlockedSubscriberLosesNothing(t *testing.T) {
+func TestBlockedSubscriberLosesNothing(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	s := subscribe(t, b, stream.SubscribeRequest{Topic: "t", QueueRecords: 5})
@@ -69,7 +69,7 @@ func TestABlockedSubscriberLosesNothing(t *testing.T) {
 }
 
 // A subscription delivers no more records than were granted.
-func TestAWindowAdmitsWhatItSays(t *testing.T) {
+func TestSubscriptionRespectsCredit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, vfs.NewMem())
 		create(t, b, "t", nil)
@@ -105,7 +105,7 @@ func shutWindow(t *testing.T, s *stream.Subscription) {
 	}
 }
 
-func TestDropOldestKeepsTheNewestAndCountsTheRest(t *testing.T) {
+func TestDropOldestKeepsNewestRecords(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	s := subscribe(t, b, stream.SubscribeRequest{Topic: "t", Overflow: stream.OverflowDropOldest, QueueRecords: 10})
@@ -120,14 +120,14 @@ func TestDropOldestKeepsTheNewestAndCountsTheRest(t *testing.T) {
 }
 
 // An overflow gap does not count internal records.
-func TestAGapCountsWhatUsersWrote(t *testing.T) {
+func TestOverflowGapCountsUserRecords(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	s := subscribe(t, b, stream.SubscribeRequest{Topic: "t", Overflow: stream.OverflowDropOldest, QueueRecords: 10})
 	shutWindow(t, s)
-	h := batch.Producer{ID: drawn(1), Session: 1}
+	h := batch.Producer{ID: randomProducerID(1), Session: 1}
 	for n := uint64(1); n <= 50; n++ {
-		ask(t, b, "t", sequences(h, n, n), "appended")
+		expectProduce(t, b, "t", sequences(h, n, n), "appended")
 		h.Floor, h.Prev = n, n
 		if n%5 == 0 { // each new segment starts with an internal producer snapshot
 			if err := b.RestripeTopic(context.Background(), "t"); err != nil {
@@ -148,14 +148,14 @@ func TestAGapCountsWhatUsersWrote(t *testing.T) {
 }
 
 // A retention gap counts only user records.
-func TestAGapOfRetentionCountsWhatUsersWrote(t *testing.T) {
+func TestRetentionGapCountsUserRecords(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"segment-bytes": "65536"})
-	h := batch.Producer{ID: drawn(1), Session: 1}
+	h := batch.Producer{ID: randomProducerID(1), Session: 1}
 	key := strings.Repeat("k", 4000)
 	const all = 400
 	for n := uint64(1); n <= all; n++ {
-		ask(t, b, "t", sequences(h, n, n, key), "appended")
+		expectProduce(t, b, "t", sequences(h, n, n, key), "appended")
 		h.Floor, h.Prev = n, n
 	}
 	kept, err := b.Fetch(context.Background(), stream.FetchRequest{Topic: "t", MaxRecords: 30}) // in the second segment
@@ -179,7 +179,7 @@ func TestAGapOfRetentionCountsWhatUsersWrote(t *testing.T) {
 	}
 }
 
-func TestDropNewestKeepsTheQueueAndCountsWhatCameWhileItWasFull(t *testing.T) {
+func TestDropNewestKeepsOldestRecords(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	s := subscribe(t, b, stream.SubscribeRequest{Topic: "t", Overflow: stream.OverflowDropNewest, QueueRecords: 10})
@@ -199,7 +199,7 @@ func TestDropNewestKeepsTheQueueAndCountsWhatCameWhileItWasFull(t *testing.T) {
 	}
 }
 
-func TestDisconnectEndsASlowSubscription(t *testing.T) {
+func TestDisconnectEndsSlowSubscription(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	s := subscribe(t, b, stream.SubscribeRequest{Topic: "t", Overflow: stream.OverflowDisconnect, QueueRecords: 10})
@@ -210,7 +210,7 @@ func TestDisconnectEndsASlowSubscription(t *testing.T) {
 }
 
 // A stalled subscriber does not delay the others.
-func TestASlowSubscriberDoesNotSlowTheOthers(t *testing.T) {
+func TestSlowSubscriberDoesNotDelayOthers(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	for _, o := range []stream.Overflow{stream.OverflowBlock, stream.OverflowDropOldest, stream.OverflowDropNewest} {

@@ -18,11 +18,11 @@ func (b *Broker) CreateTopic(ctx context.Context, name string, typ catalog.Topic
 			return topics.TopicInfo{}, err
 		}
 	}
-	return b.Base.CreateTopic(ctx, name, typ, settings)
+	return b.Manager.CreateTopic(ctx, name, typ, settings)
 }
 
 func (b *Broker) checkTenant(ctx context.Context, tenant string) error {
-	if err := b.Needs(3, "a topic of another tenant or namespace"); err != nil || tenant == catalog.DefaultTenant {
+	if err := b.RequireFeatureLevel(3, "a topic of another tenant or namespace"); err != nil || tenant == catalog.DefaultTenant {
 		return err
 	}
 	if err := b.SyncCatalog(ctx); err != nil {

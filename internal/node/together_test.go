@@ -16,7 +16,7 @@ import (
 )
 
 // Readers of different parts of one range share a single scan of its batches.
-func TestPartsOfARangeAreReadInOnePass(t *testing.T) {
+func TestPartialReadersShareOneScan(t *testing.T) {
 	const readers, records, size = 8, 2000, 1000
 	metrics := prometheus.NewRegistry()
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.Registry = metrics })

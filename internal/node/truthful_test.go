@@ -18,7 +18,7 @@ import (
 
 func TestFollowerAtEndHasAllAcknowledgedRecords(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", nil)
 	for i := range 12 {
 		produceAll(t, c.nodes[0].Broker, "t", numbers(i, i+1))
@@ -44,7 +44,7 @@ func TestFollowerAtEndHasAllAcknowledgedRecords(t *testing.T) {
 
 func TestForwardedKeyReadsSurviveSplitsAndMerges(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	first := c.nodes[0].Broker
 	createKeyed(t, first, "c", catalog.Cache)
 	put(t, first, "c", "k", "v")
@@ -88,13 +88,13 @@ func replicaCommitted(t *testing.T, b *node.Broker, name string) ident.Offset {
 		t.Fatal(err)
 	}
 	topic.Refresh()
-	part := topic.ActiveRanges()[0].Part()
+	part := topic.ActiveRanges()[0].LocalReplica()
 	if part == nil {
 		topic.ActiveRanges()[0].ForgetTrimmed() // takes the range's lock, which attaches the replica
 		return 0
 	}
 	part.Lock()
-	defer part.Leave()
+	defer part.Unlock()
 	end, _ := part.Readable(topic.Info().Ranges[0].Open.ID)
 	return end
 }
@@ -105,7 +105,7 @@ func TestSurvivorServesCommittedRecordsOnly(t *testing.T) {
 		survivor, restart := i%2, i >= 2
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
-			c := newTrio(t, 3)
+			c := newTestCluster(t, 3)
 			first, b := c.nodes[0].Broker, c.nodes[survivor].Broker
 			create(t, first, "t", nil)
 			createKeyed(t, first, "c", catalog.Cache)
@@ -128,7 +128,7 @@ func TestSurvivorServesCommittedRecordsOnly(t *testing.T) {
 				return err == nil && got == "committed" && replicaCommitted(t, b, "t") >= committed
 			})
 
-			c.cutOff(c.nodes[survivor])
+			c.partition(c.nodes[survivor])
 			var writers sync.WaitGroup
 			writers.Go(func() {
 				if produce(b, "t", "uncommitted") == nil {
@@ -141,13 +141,13 @@ func TestSurvivorServesCommittedRecordsOnly(t *testing.T) {
 			writers.Wait()
 
 			if restart {
-				served := len(b.Served())
+				served := len(b.AllTopics())
 				if err := b.Close(); err != nil {
 					t.Fatal(err)
 				}
 				c.begin(survivor)
 				b = c.nodes[survivor].Broker
-				eventually(t, "the replay of the catalog", func() bool { return len(b.Served()) >= served })
+				eventually(t, "the replay of the catalog", func() bool { return len(b.AllTopics()) >= served })
 			}
 
 			var end string

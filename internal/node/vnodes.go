@@ -28,7 +28,7 @@ type VnodeStatus struct {
 }
 
 // vnodeStatuses returns the status of all vnodes, including those without a leader.
-func (b *Broker) vnodes(ctx context.Context) (list []VnodeStatus) {
+func (b *Broker) vnodeStatuses(ctx context.Context) (list []VnodeStatus) {
 	var led [catalog.MaxVnodes]bool
 	for asked := 0; asked != len(b.control.Vnodes()); { // syncing may reveal more vnodes
 		vnodes := b.control.Vnodes()
@@ -93,7 +93,7 @@ func (b *Broker) SplitVnode(ctx context.Context, number int) error {
 
 // addVnodes adds the vnodes returned by choose to the vnode table, and waits until they have been created.
 func (b *Broker) addVnodes(ctx context.Context, choose func(catalog.Table) ([]catalog.Vnode, error)) error {
-	if err := b.mayAddVnodes(ctx); err != nil {
+	if err := b.checkCanAddVnodes(ctx); err != nil {
 		return err
 	}
 	var table catalog.Table
@@ -113,8 +113,8 @@ func (b *Broker) addVnodes(ctx context.Context, choose func(catalog.Table) ([]ca
 }
 
 // checkCanAddVnodes returns an error if the feature level is too low, a disk is full, or a vnode has no leader.
-func (b *Broker) mayAddVnodes(ctx context.Context) error {
-	if err := b.Needs(catalog.VnodeLevel, "a further vnode"); err != nil {
+func (b *Broker) checkCanAddVnodes(ctx context.Context) error {
+	if err := b.RequireFeatureLevel(catalog.VnodeLevel, "a further vnode"); err != nil {
 		return err
 	}
 	if b.store.Full() || slices.ContainsFunc(b.Nodes(), func(n *catalog.Node) bool { return b.members.Alive(n.Store) && b.members.Full(n.Store) }) {
@@ -122,7 +122,7 @@ func (b *Broker) mayAddVnodes(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, membership.CutOffAfter)
 	defer cancel()
-	for _, v := range b.vnodes(ctx) {
+	for _, v := range b.vnodeStatuses(ctx) {
 		if !v.Led {
 			return status.New(status.Unavailable, "no vnode is split while vnode %d has no leader: it needs a majority of %s",
 				v.Number, strings.Join(v.Voters, ", "))

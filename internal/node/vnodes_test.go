@@ -73,7 +73,7 @@ func TestVnodesSplitBySize(t *testing.T) {
 
 // A power failure or full disk is injected at each write of GrowVnodes. No topic is lost or duplicated, and a
 // request that was stored completes on its own.
-func TestAGrowthOfVnodesSurvivesAFaultAtEachStep(t *testing.T) {
+func TestVnodeGrowthSurvivesFaultAtEachStep(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []faultfs.Fault{{Crash: true}, {Err: syscall.ENOSPC}} {
 		resumed := 0
@@ -129,9 +129,9 @@ func growUnder(t *testing.T, fault faultfs.Fault, step int) (vnodes int, done bo
 
 // Joining nodes receive all vnodes and become voters and leaders. A node that leaves is replaced in every
 // vnode.
-func TestVnodesFollowTheNodes(t *testing.T) {
+func TestVnodeVotersFollowMembership(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 1)
+	c := newTestCluster(t, 1)
 	names := someTopics(t, c.nodes[0].Broker, 8)
 	growVnodes(t, c.nodes[0].Broker, 4)
 	join := func() *node.Broker {
@@ -164,13 +164,13 @@ func TestVnodesFollowTheNodes(t *testing.T) {
 	hasTopics(t, last, names)
 }
 
-func TestNoVnodeIsSplitWithoutAMajority(t *testing.T) {
+func TestVnodeSplitRequiresMajority(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 3)
+	c := newTestCluster(t, 3)
 	b := c.nodes[0].Broker
 	eventually(t, "three voters", func() bool { return len(vnodesOf(t, b)[0].Voters) == 3 })
 	growVnodes(t, b, 2)
-	c.cutOff(c.nodes[0])
+	c.partition(c.nodes[0])
 	if err := b.GrowVnodes(t.Context(), 4); status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "a majority of n0, n1, n2") {
 		t.Errorf("a growth without a majority: %v", err)
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // startInZones starts one broker in each of the given zones.
-func (c *trio) in(zones ...string) {
+func (c *testCluster) startInZones(zones ...string) {
 	c.t.Helper()
 	for _, zone := range zones {
 		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), peer: "127.0.0.1:0", zone: zone})
@@ -22,16 +22,16 @@ func (c *trio) in(zones ...string) {
 // A topic that requires three zones cannot be created with only two. If a zone is lost later, the topic
 // continues with the remaining replicas through rolls, splits and merges, and the status reports it. In soft
 // mode, the third replica is placed in another zone until the lost one returns.
-func TestTopicsKeepToTheirZones(t *testing.T) {
+func TestTopicsRespectZoneSpread(t *testing.T) {
 	t.Parallel()
-	c := &trio{t: t}
-	c.in("a", "b")
+	c := &testCluster{t: t}
+	c.startInZones("a", "b")
 	demand := map[string]string{"replicas": "3", "spread-min": "3"}
 	_, err := c.nodes[1].CreateTopic(t.Context(), "hard", catalog.Log, demand)
 	if status.CodeOf(err) != status.TooFewZones {
 		t.Fatalf("three zones of two: %v", err)
 	}
-	c.in("c", "a")
+	c.startInZones("c", "a")
 	b := c.nodes[0].Broker
 	create(t, c.nodes[2].Broker, "hard", demand) // led by the node that will stop
 	create(t, b, "soft", map[string]string{"replicas": "3", "spread-min": "3", "spread-mode": "soft"})

@@ -51,11 +51,11 @@ func (m *Mesh) admit(nc net.Conn) {
 		_ = nc.Close()
 		return
 	}
-	if len(m.strangers) >= m.cfg.MaxStrangers {
-		_ = m.strangers[0].Close()
-		m.strangers = slices.Delete(m.strangers, 0, 1)
+	if len(m.unauthenticated) >= m.cfg.MaxUnauthenticated {
+		_ = m.unauthenticated[0].Close()
+		m.unauthenticated = slices.Delete(m.unauthenticated, 0, 1)
 	}
-	m.strangers = append(m.strangers, nc)
+	m.unauthenticated = append(m.unauthenticated, nc)
 	m.tasks.Go(func() { m.serve(nc) })
 }
 
@@ -64,45 +64,45 @@ func (m *Mesh) serve(nc net.Conn) {
 	stop := context.AfterFunc(m.over, func() { _ = nc.Close() })
 	defer stop()
 	_ = nc.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout)) // a closed connection fails on the next read
-	secured, theirs, accept, err := m.receive(nc)
+	secured, theirs, accept, err := m.acceptorHandshake(nc)
 	m.mu.Lock()
-	m.strangers = slices.DeleteFunc(m.strangers, func(s net.Conn) bool { return s == nc })
+	m.unauthenticated = slices.DeleteFunc(m.unauthenticated, func(s net.Conn) bool { return s == nc })
 	m.mu.Unlock()
 	var c *conn
 	if err == nil {
-		c, err = m.enter(secured, theirs)
+		c, err = m.registerInbound(secured, theirs)
 	}
 	if err != nil {
 		_ = nc.Close()
-		m.refused(nc, err)
+		m.reportRejected(nc, err)
 		return
 	}
 	if err := accept(); err != nil {
-		c.cut(err)
+		c.abort(err)
 	}
 	c.run()
-	m.cfg.Log.Debug("a node is gone", "name", theirs.Name, "error", c.why())
+	m.cfg.Log.Debug("a node is gone", "name", theirs.Name, "error", c.closeCause())
 }
 
 // registerInbound registers the connection of an authenticated node. It first closes the node's previous
 // connection on the same lane and waits for its reader to exit, so that messages cannot be reordered. It fails
 // if a handler blocks that reader for too long, or if the node dials again in the meantime.
-func (m *Mesh) enter(nc net.Conn, theirs *hello) (*conn, error) {
+func (m *Mesh) registerInbound(nc net.Conn, theirs *hello) (*conn, error) {
 	if theirs.Joining {
 		return m.newConn(m.newNode(theirs.Store), nc, theirs.lane, theirs, false), nil
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n, l := m.node(theirs.Store), theirs.lane
-	n.turn[l]++
-	turn := n.turn[l]
+	n.generation[l]++
+	turn := n.generation[l]
 	for n.in[l] != nil {
 		old := n.in[l]
 		m.mu.Unlock()
-		old.cut(errReplaced)
+		old.abort(errReplaced)
 		ended := old.endsWithin(m.cfg.HandshakeTimeout)
 		m.mu.Lock()
-		if !ended || n.turn[l] != turn || m.nodes[n.store] != n {
+		if !ended || n.generation[l] != turn || m.nodes[n.store] != n {
 			return nil, errReplaced
 		}
 	}
@@ -121,7 +121,7 @@ func (c *conn) endsWithin(d time.Duration) bool {
 
 // reportRejected counts and logs a failed inbound handshake. Consecutive failures with the same code are logged
 // at debug level, because a misconfigured node keeps retrying.
-func (m *Mesh) refused(nc net.Conn, err error) {
+func (m *Mesh) reportRejected(nc net.Conn, err error) {
 	if errors.Is(err, ErrSelf) {
 		return // a join list may include the node itself, and the dialing side reports any other case
 	}
@@ -129,10 +129,10 @@ func (m *Mesh) refused(nc net.Conn, err error) {
 	code := string(status.CodeOf(err))
 	m.mu.Lock()
 	log := m.cfg.Log.Warn
-	if m.refusal == code || m.closing {
+	if m.lastRejection == code || m.closing {
 		log = m.cfg.Log.Debug
 	}
-	m.refusal = code
+	m.lastRejection = code
 	m.mu.Unlock()
 	log("a connection to the port for nodes was refused", "from", nc.RemoteAddr().String(), "error", err)
 }

@@ -58,7 +58,7 @@ type outcome struct {
 
 func (c *conn) call(ctx context.Context, msg Message, more [][]byte) (Message, error) {
 	if ctx.Err() != nil {
-		return Message{}, gaveUp(ctx, c.remote.Name)
+		return Message{}, contextError(ctx, c.remote.Name)
 	}
 	got := make(chan outcome, 1)
 	id := c.start(msg, more, func(m Message, err error) { got <- outcome{m, err} })
@@ -71,10 +71,10 @@ func (c *conn) call(ctx context.Context, msg Message, more [][]byte) (Message, e
 		o := <-got
 		return o.Message, o.err
 	}
-	return Message{}, gaveUp(ctx, c.remote.Name)
+	return Message{}, contextError(ctx, c.remote.Name)
 }
 
-func gaveUp(ctx context.Context, name string) error {
+func contextError(ctx context.Context, name string) error {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return status.New(status.Timeout, "node %s did not answer in time", name)
 	}
@@ -143,9 +143,9 @@ func (c *conn) send(f *frame, more [][]byte, k *call) error {
 }
 
 // respond sends the response to request id. If the response cannot be queued, it sends an error instead.
-func (c *conn) answer(id uint64, m Message, err error) {
+func (c *conn) respond(id uint64, m Message, err error) {
 	if err == nil {
-		err = c.send(&frame{kind: answer, id: id, Message: m}, nil, nil)
+		err = c.send(&frame{kind: response, id: id, Message: m}, nil, nil)
 		if err == nil || errors.Is(err, errBroken) {
 			return
 		}
@@ -155,19 +155,19 @@ func (c *conn) answer(id uint64, m Message, err error) {
 	if err != nil {
 		panic("peer: an error does not encode: " + err.Error())
 	}
-	_ = c.send(&frame{kind: refusal, id: id, Message: Message{Body: body}}, nil, nil) // on a broken connection the caller's side fails the call itself
+	_ = c.send(&frame{kind: rejection, id: id, Message: Message{Body: body}}, nil, nil) // on a broken connection the caller's side fails the call itself
 }
 
 // decodeResponse returns the result carried by a response or rejection frame.
-func answered(f *frame) (Message, error) {
-	if f.kind == answer {
+func decodeResponse(f *frame) (Message, error) {
+	if f.kind == response {
 		return f.Message, nil
 	}
-	return Message{}, refused(f.Body)
+	return Message{}, decodeRejection(f.Body)
 }
 
 // decodeRejection decodes the error in the body of a rejection.
-func refused(b []byte) error {
+func decodeRejection(b []byte) error {
 	var e quirev1.Error
 	if err := e.UnmarshalVT(b); err != nil {
 		return status.New(status.ProtocolViolation, "a malformed refusal: %w", err)

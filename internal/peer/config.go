@@ -84,7 +84,7 @@ type Config struct {
 	MaxCalls int
 	// MaxUnauthenticated limits the inbound connections that are still in the handshake. Beyond it, the oldest
 	// is closed. Default 64.
-	MaxStrangers int
+	MaxUnauthenticated int
 	// HandshakeTimeout limits the duration of a handshake. Default 5 s.
 	HandshakeTimeout time.Duration
 	// PingEvery is the idle time after which a ping is sent on the small lane. The bulk lane waits four times
@@ -125,7 +125,7 @@ func (c Config) withDefaults() (Config, error) {
 		bound("SmallBytes", &c.SmallBytes, 8<<20, 64<<10, 1<<30),
 		bound("BulkBytes", &c.BulkBytes, 64<<20, 64<<10, 1<<30),
 		bound("MaxCalls", &c.MaxCalls, 16_384, 1, 1<<20),
-		bound("MaxStrangers", &c.MaxStrangers, 64, 1, 1<<16),
+		bound("MaxStrangers", &c.MaxUnauthenticated, 64, 1, 1<<16),
 		bound("HandshakeTimeout", &c.HandshakeTimeout, 5*time.Second, time.Millisecond, time.Minute),
 		bound("PingEvery", &c.PingEvery, 250*time.Millisecond, time.Millisecond, time.Minute),
 	)

@@ -31,8 +31,8 @@ type conn struct {
 	heard atomic.Int64 // time of the last receive, on Mesh.clock
 	// sentBytes is the outbox's byte count at the last check that saw activity, and sentAt is the time of that
 	// check. Only Mesh.watch uses them.
-	spoken  uint64
-	spokeAt time.Duration
+	sentBytes uint64
+	sentAt    time.Duration
 
 	mu    sync.Mutex
 	cause error            // the first error that closed the connection
@@ -47,9 +47,9 @@ func (m *Mesh) newConn(n *node, nc net.Conn, lane Lane, theirs *hello, dialed bo
 	}
 	c.out.nc, c.out.socket = nc, transport.SocketOf(nc)
 	c.out.limit = uint64([lanes]int{m.cfg.SmallBytes, m.cfg.BulkBytes}[lane])
-	c.out.heard, c.out.count, c.out.broke = &n.heard, &m.metrics.lanes[lane], c.cut
+	c.out.heard, c.out.count, c.out.onError = &n.heard, &m.metrics.lanes[lane], c.abort
 	c.out.idle.L = &c.out.mu
-	c.hear()
+	c.markReceived()
 	return c
 }
 
@@ -57,13 +57,13 @@ func (m *Mesh) newConn(n *node, nc net.Conn, lane Lane, theirs *hello, dialed bo
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.nc.Read(b)
 	if n > 0 {
-		c.hear()
+		c.markReceived()
 		c.out.count.receivedBytes.Add(float64(n))
 	}
 	return n, err
 }
 
-func (c *conn) hear() {
+func (c *conn) markReceived() {
 	now := int64(c.mesh.clock.now())
 	c.heard.Store(now)
 	c.node.heard.Store(now)
@@ -78,14 +78,14 @@ func (c *conn) run() {
 	for {
 		f, err := readFrame(r)
 		if err == nil {
-			err = c.take(&f)
+			err = c.dispatch(&f)
 		}
 		if err != nil {
-			c.cut(err)
+			c.abort(err)
 			break
 		}
 	}
-	written := c.out.settle()
+	written := c.out.waitIdle()
 	c.mu.Lock()
 	left := c.calls
 	c.calls = nil
@@ -97,18 +97,18 @@ func (c *conn) run() {
 }
 
 // abort closes the connection, which stops its reader and writer. Only the first cause is kept.
-func (c *conn) cut(cause error) {
+func (c *conn) abort(cause error) {
 	c.mu.Lock()
 	if c.cause == nil {
 		c.cause = cause
 	}
 	c.mu.Unlock()
 	c.out.kill()
-	_ = transport.Cut(c.nc)
+	_ = transport.Abort(c.nc)
 }
 
 // closeCause returns the first error that closed the connection.
-func (c *conn) why() error {
+func (c *conn) closeCause() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.cause
@@ -118,25 +118,25 @@ func (c *conn) why() error {
 // unknown.
 func (c *conn) lost(sent bool) error {
 	if sent {
-		return status.New(status.Unknown, "the connection to node %s broke before it answered: %v", c.remote.Name, c.why())
+		return status.New(status.Unknown, "the connection to node %s broke before it answered: %v", c.remote.Name, c.closeCause())
 	}
-	return status.New(status.Unavailable, "the connection to node %s broke: %v", c.remote.Name, c.why())
+	return status.New(status.Unavailable, "the connection to node %s broke: %v", c.remote.Name, c.closeCause())
 }
 
-func (c *conn) take(f *frame) error {
+func (c *conn) dispatch(f *frame) error {
 	if f.kind != ping {
 		c.out.count.received.Inc()
 	}
 	switch {
 	case f.kind == ping:
-	case c.dialed && (f.kind == answer || f.kind == refusal):
+	case c.dialed && (f.kind == response || f.kind == rejection):
 		// There is no pending call if the caller has timed out or canceled.
 		if k := c.forget(f.id); k != nil {
-			k.done(answered(f))
+			k.done(decodeResponse(f))
 		}
 	case !c.dialed && f.kind == request:
 		id := f.id
-		c.mesh.cfg.Handler.Request(c.remote, f.Message, func(m Message, err error) { c.answer(id, m, err) })
+		c.mesh.cfg.Handler.Request(c.remote, f.Message, func(m Message, err error) { c.respond(id, m, err) })
 	case !c.dialed && f.kind == message && !c.remote.Joining:
 		c.mesh.cfg.Handler.Message(c.remote, f.Message)
 	default:
@@ -148,7 +148,7 @@ func (c *conn) take(f *frame) error {
 // check closes the connection if it has been silent for too long, and sends a ping if it is idle.
 func (c *conn) check(now time.Duration) {
 	if silent := now - time.Duration(c.heard.Load()); silent >= c.mesh.cfg.MaxSilence {
-		c.cut(status.New(status.Unavailable, "nothing came from node %s for %v", c.remote.Name, silent))
+		c.abort(status.New(status.Unavailable, "nothing came from node %s for %v", c.remote.Name, silent))
 		return
 	}
 	every := c.mesh.cfg.PingEvery
@@ -156,9 +156,9 @@ func (c *conn) check(now time.Duration) {
 		every *= 4
 	}
 	n, waiting := c.out.sent()
-	if n != c.spoken || waiting {
-		c.spoken, c.spokeAt = n, now
-	} else if now-c.spokeAt >= every {
+	if n != c.sentBytes || waiting {
+		c.sentBytes, c.sentAt = n, now
+	} else if now-c.sentAt >= every {
 		_ = c.out.add(&frame{kind: ping}, nil, nil) // a broken connection needs no ping
 	}
 }

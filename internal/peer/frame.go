@@ -52,8 +52,8 @@ const (
 	// A message is one-way. A request is followed by a response or a rejection with the same ID.
 	message
 	request
-	answer
-	refusal
+	response
+	rejection
 )
 
 // frame is the wire form of a Message; see FORMAT.md.
@@ -91,22 +91,22 @@ func readFrame(r *bufio.Reader) (frame, error) {
 	le := binary.LittleEndian
 	f := frame{kind: kind(b[16]), id: le.Uint64(b[8:]), Message: Message{Type: Type(b[17])}}
 	body, payload, sum := le.Uint32(b), le.Uint32(b[4:]), le.Uint32(b[20:])
-	if le.Uint32(b[24:]) != uint32(xxh3.Hash(b[:24])) || f.kind == 0 || f.kind > refusal || b[18] != 0 || b[19] != 0 ||
+	if le.Uint32(b[24:]) != uint32(xxh3.Hash(b[:24])) || f.kind == 0 || f.kind > rejection || b[18] != 0 || b[19] != 0 ||
 		uint64(body)+uint64(payload) > MaxFrame {
 		return frame{}, status.New(status.ProtocolViolation, "%x is no head of a frame between nodes", b)
 	}
 	_, _ = r.Discard(headSize) // cannot fail after Peek
-	if f.Body, err = take(r, body); err != nil {
+	if f.Body, err = readBytes(r, body); err != nil {
 		return frame{}, err
 	}
 	if uint32(xxh3.Hash(f.Body)) != sum {
 		return frame{}, status.New(status.ProtocolViolation, "a message between nodes has another checksum")
 	}
-	f.Payload, err = take(r, payload)
+	f.Payload, err = readBytes(r, payload)
 	return f, err
 }
 
-func take(r io.Reader, n uint32) ([]byte, error) {
+func readBytes(r io.Reader, n uint32) ([]byte, error) {
 	if n == 0 {
 		return nil, nil
 	}

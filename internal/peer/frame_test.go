@@ -23,8 +23,8 @@ func frames() (names []string, all []frame) {
 	add("ping", frame{kind: ping})
 	add("message", frame{kind: message, Message: Message{7, []byte("body"), []byte("payload")}})
 	add("request", frame{kind: request, id: 1 << 40, Message: Message{Type: 255, Body: []byte("question")}})
-	add("answer", frame{kind: answer, id: 1 << 40, Message: Message{Payload: []byte("answer")}})
-	add("refusal", frame{kind: refusal, id: 2, Message: Message{Body: []byte("\x0a\x08internal")}})
+	add("answer", frame{kind: response, id: 1 << 40, Message: Message{Payload: []byte("answer")}})
+	add("refusal", frame{kind: rejection, id: 2, Message: Message{Body: []byte("\x0a\x08internal")}})
 	return names, all
 }
 

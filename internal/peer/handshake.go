@@ -23,17 +23,17 @@ import (
 // With TLS, the whole exchange runs inside the encrypted connection; see secure.go.
 
 const (
-	welcome  = 1
-	unwanted = 0
+	welcome           = 1
+	handshakeRejected = 0
 	// maxRejectionBytes limits the encoded error of a rejected handshake.
-	maxRefusal = 8 << 10
+	maxRejectionBytes = 8 << 10
 )
 
 var errSecret = status.New(status.Unauthorized, "the other node has another cluster secret")
 
 // dialerHandshake performs the dialer's side of the handshake. expected is the store that must be at the other
 // end, or zero for any.
-func (m *Mesh) greet(nc net.Conn, l Lane, expected ident.StoreID) (net.Conn, *hello, error) {
+func (m *Mesh) dialerHandshake(nc net.Conn, l Lane, expected ident.StoreID) (net.Conn, *hello, error) {
 	_ = nc.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout)) // a closed connection fails on the next read
 	nc, binding, theirs, first, err := m.beginDialed(nc)
 	if status.CodeOf(err) == status.VersionMismatch {
@@ -54,29 +54,29 @@ func (m *Mesh) greet(nc net.Conn, l Lane, expected ident.StoreID) (net.Conn, *he
 	if _, err := nc.Write(append(second[:len(second):len(second)], m.proof(byDialer, first, second, binding)...)); err != nil {
 		return nil, nil, err
 	}
-	if err := readVerdict(nc, m.proof(byAcceptor, first, second, binding)); err != nil {
+	if err := readHandshakeResult(nc, m.proof(byAcceptor, first, second, binding)); err != nil {
 		if theirs.Process == m.cfg.Self.Process {
 			err = m.selfError()
 		}
 		return nil, nil, err
 	}
-	if err := m.fits(theirs); err != nil {
+	if err := m.checkRemote(theirs); err != nil {
 		return nil, nil, err
 	}
 	return nc, theirs, nc.SetDeadline(time.Time{})
 }
 
-func readVerdict(r io.Reader, proof []byte) error {
+func readHandshakeResult(r io.Reader, proof []byte) error {
 	b := make([]byte, 1+proofSize)
 	if _, err := io.ReadFull(r, b[:3]); err != nil {
 		return unexpected(err)
 	}
-	if b[0] == unwanted {
-		b = make([]byte, min(binary.LittleEndian.Uint16(b[1:]), maxRefusal))
+	if b[0] == handshakeRejected {
+		b = make([]byte, min(binary.LittleEndian.Uint16(b[1:]), maxRejectionBytes))
 		if _, err := io.ReadFull(r, b); err != nil {
 			return unexpected(err)
 		}
-		return refused(b)
+		return decodeRejection(b)
 	}
 	if _, err := io.ReadFull(r, b[3:]); err != nil {
 		return unexpected(err)
@@ -89,7 +89,7 @@ func readVerdict(r io.Reader, proof []byte) error {
 
 // acceptorHandshake performs the acceptor's side of the handshake, except for the final reply. The caller sends
 // that by calling accept.
-func (m *Mesh) receive(nc net.Conn) (_ net.Conn, theirs *hello, accept func() error, err error) {
+func (m *Mesh) acceptorHandshake(nc net.Conn) (_ net.Conn, theirs *hello, accept func() error, err error) {
 	nc, in, binding, first, err := m.beginAccepted(nc)
 	if err != nil {
 		return nil, nil, nil, err
@@ -114,10 +114,10 @@ func (m *Mesh) receive(nc net.Conn) (_ net.Conn, theirs *hello, accept func() er
 		} else if !theirs.cluster.IsZero() && m.cfg.Vacant() {
 			m.cfg.Sought(nc.RemoteAddr(), true)
 		}
-		err = m.fits(theirs)
+		err = m.checkRemote(theirs)
 	}
 	if err != nil {
-		refuse(nc, err)
+		reject(nc, err)
 		return nil, nil, nil, err
 	}
 	return nc, theirs, func() error {
@@ -130,11 +130,11 @@ func (m *Mesh) receive(nc net.Conn) (_ net.Conn, theirs *hello, accept func() er
 }
 
 // reject sends a dialer the reason why its handshake failed.
-func refuse(nc net.Conn, why error) {
+func reject(nc net.Conn, why error) {
 	text, err := wire.ErrorMessage(why).MarshalVT()
-	if err != nil || len(text) > maxRefusal {
+	if err != nil || len(text) > maxRejectionBytes {
 		return
 	}
-	b := binary.LittleEndian.AppendUint16([]byte{unwanted}, uint16(len(text)))
+	b := binary.LittleEndian.AppendUint16([]byte{handshakeRejected}, uint16(len(text)))
 	_, _ = nc.Write(append(b, text...)) // the connection is closed either way
 }

@@ -145,7 +145,7 @@ func (m *Mesh) proof(side string, acceptor, dialer, binding []byte) []byte {
 
 // checkRemote returns an error if an authenticated node must be rejected anyway: it is this process, has the
 // same store, belongs to another cluster, or fails Config.Admit.
-func (m *Mesh) fits(theirs *hello) error {
+func (m *Mesh) checkRemote(theirs *hello) error {
 	ours, self := m.cfg.Cluster(), m.cfg.Self
 	switch {
 	case theirs.Process == self.Process:

@@ -9,7 +9,7 @@ import (
 // Join sends a single request to the node at addr over a temporary connection, as a non-member that knows the
 // secret. It returns the response and that node's cluster ID. It ignores cfg.Handler and registers no metrics.
 func Join(ctx context.Context, cfg Config, addr string, msg Message) (Message, ident.Incarnation, error) {
-	cfg.Self.Joining, cfg.Handler, cfg.Registerer = true, nobody{}, nil
+	cfg.Self.Joining, cfg.Handler, cfg.Registerer = true, nopHandler{}, nil
 	m, err := New(cfg)
 	if err != nil {
 		return Message{}, ident.Incarnation{}, err
@@ -20,15 +20,15 @@ func Join(ctx context.Context, cfg Config, addr string, msg Message) (Message, i
 		return Message{}, ident.Incarnation{}, err
 	}
 	m.tasks.Go(c.run)
-	defer c.cut(errClosed)
+	defer c.abort(errClosed)
 	answer, err := c.call(ctx, msg, nil)
 	return answer, c.cluster, err
 }
 
 // nopHandler is the Handler for Join, which receives no messages.
-type nobody struct{}
+type nopHandler struct{}
 
-func (nobody) Message(Remote, Message)                       {}
-func (nobody) Request(Remote, Message, func(Message, error)) {}
-func (nobody) Up(Remote)                                     {}
-func (nobody) Down(ident.StoreID)                            {}
+func (nopHandler) Message(Remote, Message)                       {}
+func (nopHandler) Request(Remote, Message, func(Message, error)) {}
+func (nopHandler) Up(Remote)                                     {}
+func (nopHandler) Down(ident.StoreID)                            {}

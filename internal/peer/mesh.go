@@ -30,13 +30,13 @@ type Mesh struct {
 	end   context.CancelFunc
 	tasks sync.WaitGroup
 
-	mu        sync.RWMutex
-	closing   bool
-	nodes     map[ident.StoreID]*node
-	conns     map[*conn]struct{} // running connections
-	listeners map[net.Listener]struct{}
-	strangers []net.Conn // inbound connections still in the handshake, oldest first
-	refusal   string     // error code of the last rejected handshake
+	mu              sync.RWMutex
+	closing         bool
+	nodes           map[ident.StoreID]*node
+	conns           map[*conn]struct{} // running connections
+	listeners       map[net.Listener]struct{}
+	unauthenticated []net.Conn // inbound connections still in the handshake, oldest first
+	lastRejection   string     // error code of the last rejected handshake
 }
 
 // New returns a Mesh with no connections. It fails if cfg is invalid or the metrics are already registered.
@@ -50,10 +50,10 @@ func New(cfg Config) (*Mesh, error) {
 		return nil, err
 	}
 	m := &Mesh{
-		cfg: cfg, metrics: metrics, clock: clock{began: time.Now(), patience: cfg.MaxSilence / 10},
+		cfg: cfg, metrics: metrics, clock: clock{began: time.Now(), maxTickGap: cfg.MaxSilence / 10},
 		nodes: map[ident.StoreID]*node{}, conns: map[*conn]struct{}{}, listeners: map[net.Listener]struct{}{},
 	}
-	if m.tls, err = throwAway(); err != nil {
+	if m.tls, err = ephemeralTLSConfig(); err != nil {
 		return nil, err
 	}
 	m.over, m.end = context.WithCancel(context.Background())
@@ -91,7 +91,7 @@ func (m *Mesh) SetPeers(peers []Peer) {
 		if n.addr != "" && n.addr != wanted[s] {
 			n.stop()
 			n.addr = ""
-		} else if n.forgotten() {
+		} else if n.unused() {
 			delete(m.nodes, s)
 		}
 	}
@@ -116,28 +116,28 @@ func (m *Mesh) node(s ident.StoreID) *node {
 // must be held.
 func (m *Mesh) dial(n *node, addr string) {
 	ctx, cancel := context.WithCancel(m.over)
-	before, kept := n.kept, make(chan struct{})
-	n.addr, n.stop, n.kept = addr, cancel, kept
+	before, kept := n.dialDone, make(chan struct{})
+	n.addr, n.stop, n.dialDone = addr, cancel, kept
 	m.tasks.Go(func() {
 		defer close(kept)
 		defer cancel()
 		if before != nil {
 			<-before
 		}
-		n.keep(ctx, addr)
+		n.dialLoop(ctx, addr)
 	})
 }
 
 // unused reports whether n has no address, inbound connection or dial loop, so that it can be removed.
-func (n *node) forgotten() bool {
+func (n *node) unused() bool {
 	if n.addr != "" || n.in != [lanes]*conn{} {
 		return false
 	}
 	select {
-	case <-n.kept:
+	case <-n.dialDone:
 		return true
 	default:
-		return n.kept == nil
+		return n.dialDone == nil
 	}
 }
 
@@ -158,7 +158,7 @@ func (m *Mesh) unreachable(to ident.StoreID) error {
 	n := m.nodes[to]
 	m.mu.RUnlock()
 	if n != nil {
-		if err := n.trouble.Load(); err != nil {
+		if err := n.lastErr.Load(); err != nil {
 			return status.New(status.Unavailable, "the node with store %v cannot be reached: %v", to, *err)
 		}
 	}

@@ -34,7 +34,7 @@ func TestMessagesArriveInOrder(t *testing.T) {
 	})
 }
 
-func TestAnswersComeInAnyOrder(t *testing.T) {
+func TestResponsesArriveInAnyOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := pair(t, newNetwork(), nil)
 		var waiting []func()
@@ -118,7 +118,7 @@ func TestCallsInFlightAreBounded(t *testing.T) {
 }
 
 // A failed call's error code shows whether the request may have been delivered.
-func TestACallSaysWhetherItWasSent(t *testing.T) {
+func TestCallErrorShowsWhetherRequestWasSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		a, b := pair(t, n, nil)
@@ -145,7 +145,7 @@ func TestACallSaysWhetherItWasSent(t *testing.T) {
 	})
 }
 
-func TestWhatWaitsIsBounded(t *testing.T) {
+func TestSendQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := pair(t, newNetwork(), func(c *Config) { c.BulkBytes = 100 << 10 })
 		b.messages = make(chan Message) // blocks b's handler
@@ -171,7 +171,7 @@ func TestWhatWaitsIsBounded(t *testing.T) {
 }
 
 // A broken connection is redialed at once, and the Handler sees Down and Up.
-func TestABrokenConnectionIsDialedAgain(t *testing.T) {
+func TestBrokenConnectionIsRedialed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		a, b := pair(t, n, nil)
@@ -193,7 +193,7 @@ func TestABrokenConnectionIsDialedAgain(t *testing.T) {
 	})
 }
 
-func TestIdleConnectionsStay(t *testing.T) {
+func TestIdleConnectionsStayOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := pair(t, newNetwork(), nil)
 		for range 100 {
@@ -224,7 +224,7 @@ func (m mute) Write(b []byte) (int, error) {
 	return m.Conn.Write(b)
 }
 
-func TestASilentConnectionIsCut(t *testing.T) {
+func TestSilentConnectionIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, quiet := newNetwork(), new(atomic.Bool)
 		a := join(t, n, config(n, 1))
@@ -252,7 +252,7 @@ func TestASilentConnectionIsCut(t *testing.T) {
 }
 
 // A dead process refuses connections, which is detected without waiting for the silence timeout.
-func TestAProcessThatIsGoneIsSilentSoon(t *testing.T) {
+func TestDeadProcessIsSilentImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		a, b := pair(t, n, nil)
@@ -277,7 +277,7 @@ func TestAProcessThatIsGoneIsSilentSoon(t *testing.T) {
 
 // While a handler blocks, in violation of its contract, the sender cannot reconnect, and its attempts do not
 // accumulate.
-func TestAHandlerThatBlocksKeepsTheOrder(t *testing.T) {
+func TestBlockedHandlerPreservesOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		a, b := pair(t, n, nil)
@@ -291,7 +291,7 @@ func TestAHandlerThatBlocksKeepsTheOrder(t *testing.T) {
 			t.Error("the next connection stands before the last one has ended")
 		}
 		synctest.Wait()
-		if turns := b.nodes[a.self.Store].turn[Small]; turns < 5 || turns > 20 {
+		if turns := b.nodes[a.self.Store].generation[Small]; turns < 5 || turns > 20 {
 			t.Errorf("%d attempts in a minute", turns)
 		}
 		if m := <-b.messages; m.Type != 1 {
@@ -305,7 +305,7 @@ func TestAHandlerThatBlocksKeepsTheOrder(t *testing.T) {
 	})
 }
 
-func TestPeersAreLetGo(t *testing.T) {
+func TestSetPeersDisconnectsRemovedPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		a, b := pair(t, n, nil)
@@ -352,7 +352,7 @@ func TestCloseEndsCalls(t *testing.T) {
 	})
 }
 
-func TestWhoJoinsAsksOneThing(t *testing.T) {
+func TestJoinSendsSingleRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		a := join(t, n, config(n, 1))
@@ -397,7 +397,7 @@ func TestConfigIsChecked(t *testing.T) {
 		"a silence":   func(c *Config) { c.MaxSilence = c.PingEvery },
 	} {
 		cfg := config(newNetwork(), 1)
-		cfg.Handler, cfg.PingEvery = nobody{}, time.Second
+		cfg.Handler, cfg.PingEvery = nopHandler{}, time.Second
 		change(&cfg)
 		if _, err := New(cfg); status.CodeOf(err) != status.InvalidArgument {
 			t.Errorf("%s: %v", name, err)

@@ -37,15 +37,15 @@ type node struct {
 	// out holds the outbound connections, by lane.
 	out [lanes]atomic.Pointer[conn]
 	// lastErr is the reason why the node is unreachable, or nil.
-	trouble atomic.Pointer[error]
+	lastErr atomic.Pointer[error]
 
 	// Mesh.mu guards the remaining fields. in holds the inbound connections by lane. generation counts the
 	// attempts to register one, so that only the newest succeeds.
-	in   [lanes]*conn
-	turn [lanes]uint64
-	addr string             // dial address; empty if the node is not dialed
-	stop context.CancelFunc // stops dialLoop
-	kept chan struct{}      // closed when dialLoop has returned
+	in         [lanes]*conn
+	generation [lanes]uint64
+	addr       string             // dial address; empty if the node is not dialed
+	stop       context.CancelFunc // stops dialLoop
+	dialDone   chan struct{}      // closed when dialLoop has returned
 }
 
 func (m *Mesh) newNode(s ident.StoreID) *node {
@@ -66,7 +66,7 @@ func (n *node) silence() time.Duration {
 
 // dialLoop keeps the node connected until ctx is done. It retries with backoff, but redials immediately after a
 // session that lasted at least maxPause.
-func (n *node) keep(ctx context.Context, addr string) {
+func (n *node) dialLoop(ctx context.Context, addr string) {
 	var pause time.Duration
 	for {
 		began := n.mesh.clock.now()
@@ -74,7 +74,7 @@ func (n *node) keep(ctx context.Context, addr string) {
 		if ctx.Err() != nil {
 			return
 		}
-		n.complain(addr, err)
+		n.reportFailure(addr, err)
 		if n.mesh.clock.now()-began >= maxPause {
 			pause = 0
 			continue
@@ -90,10 +90,10 @@ func (n *node) keep(ctx context.Context, addr string) {
 
 // reportFailure records and logs a connection failure. Consecutive failures with the same code are logged at
 // debug level.
-func (n *node) complain(addr string, err error) {
+func (n *node) reportFailure(addr string, err error) {
 	n.mesh.cfg.Refused(err)
 	log := n.mesh.cfg.Log.Warn
-	if last := n.trouble.Swap(&err); last != nil && status.CodeOf(*last) == status.CodeOf(err) {
+	if last := n.lastErr.Swap(&err); last != nil && status.CodeOf(*last) == status.CodeOf(err) {
 		log = n.mesh.cfg.Log.Debug
 	}
 	log("no connection to a node", "address", addr, "store", n.store.String(), "error", err)
@@ -118,24 +118,24 @@ func (n *node) session(ctx context.Context, addr string) error {
 	var readers sync.WaitGroup
 	for l, c := range both {
 		n.out[l].Store(c)
-		end := context.AfterFunc(ctx, func() { c.cut(errClosed) })
+		end := context.AfterFunc(ctx, func() { c.abort(errClosed) })
 		defer end()
 	}
-	n.trouble.Store(nil)
+	n.lastErr.Store(nil)
 	m.cfg.Log.Info("connected to a node", "address", addr, "name", small.remote.Name, "store", n.store.String())
 	m.cfg.Handler.Up(small.remote)
 	readers.Go(func() {
 		bulk.run()
-		small.cut(bulk.why())
+		small.abort(bulk.closeCause())
 	})
 	small.run()
-	bulk.cut(small.why())
+	bulk.abort(small.closeCause())
 	readers.Wait()
 	for l := range both {
 		n.out[l].Store(nil)
 	}
 	m.cfg.Handler.Down(n.store)
-	return small.why()
+	return small.closeCause()
 }
 
 // connect dials the node and performs the handshake. The caller must run the returned connection.
@@ -153,19 +153,19 @@ func (n *node) connect(ctx context.Context, addr string, l Lane) (*conn, error) 
 	}
 	// A net.Conn has no context, so cancel the handshake by closing the connection.
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
-	secured, theirs, err := n.mesh.greet(nc, l, n.store)
+	secured, theirs, err := n.mesh.dialerHandshake(nc, l, n.store)
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}
 	if err != nil {
 		_ = nc.Close()
-		return nil, broken(addr, err)
+		return nil, handshakeError(addr, err)
 	}
 	return n.mesh.newConn(n, secured, l, theirs, true), nil
 }
 
 // handshakeError returns err if it has a status code, and otherwise wraps it as ErrNoResponse.
-func broken(addr string, err error) error {
+func handshakeError(addr string, err error) error {
 	var e *status.Error
 	if errors.As(err, &e) {
 		return e

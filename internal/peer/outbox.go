@@ -35,31 +35,31 @@ var (
 // nothing to coalesce. The fast path is therefore used at most once per receive from the other node, and not
 // after a write that coalesced several frames.
 type outbox struct {
-	nc     net.Conn
-	socket *transport.Socket
-	limit  uint64
-	heard  *atomic.Int64 // time of the last receive from the node
-	count  *laneMetrics
-	broke  func(error)
+	nc      net.Conn
+	socket  *transport.Socket
+	limit   uint64
+	heard   *atomic.Int64 // time of the last receive from the node
+	count   *laneMetrics
+	onError func(error)
 
 	mu    sync.Mutex
-	idle  sync.Cond // signaled when writing becomes false
-	queue []load    // new frames go into the last batch
-	spare load
+	idle  sync.Cond    // signaled when writing becomes false
+	queue []frameBatch // new frames go into the last batch
+	spare frameBatch
 	// added and written are the total bytes queued and written on this connection.
 	added, written uint64
 	writing, dead  bool
-	gathered       bool  // the last batch had several frames
-	spoke          int64 // value of heard at the last fast-path write
+	coalesced      bool  // the last batch had several frames
+	inlineAt       int64 // value of heard at the last fast-path write
 }
 
 // frameBatch is a sequence of frames that are written together.
-type load struct {
-	wire.Parcel
+type frameBatch struct {
+	wire.WriteBuffer
 	frames int
 }
 
-func (l *load) add(f *frame, payload int, more [][]byte) {
+func (l *frameBatch) add(f *frame, payload int, more [][]byte) {
 	l.Buf = f.appendHead(l.Buf, payload)
 	l.payload(f.Payload)
 	for _, b := range more {
@@ -68,7 +68,7 @@ func (l *load) add(f *frame, payload int, more [][]byte) {
 	l.frames++
 }
 
-func (l *load) payload(b []byte) {
+func (l *frameBatch) payload(b []byte) {
 	if len(b) < copyBelow {
 		l.Buf = append(l.Buf, b...)
 	} else {
@@ -90,7 +90,7 @@ func (o *outbox) add(f *frame, more [][]byte, c *call) error {
 	case o.dead:
 		o.mu.Unlock()
 		return errBroken
-	case waiting > 0 && waiting+size > o.limit && f.kind != refusal:
+	case waiting > 0 && waiting+size > o.limit && f.kind != rejection:
 		o.mu.Unlock()
 		return errFull
 	}
@@ -105,39 +105,39 @@ func (o *outbox) add(f *frame, more [][]byte, c *call) error {
 	}
 	o.writing = true
 	heard := o.heard.Load()
-	if o.socket == nil || !o.queue[0].Plain() || heard == o.spoke || o.gathered {
+	if o.socket == nil || !o.queue[0].Plain() || heard == o.inlineAt || o.coalesced {
 		o.mu.Unlock()
 		go o.write()
 		return nil
 	}
-	o.spoke = heard
+	o.inlineAt = heard
 	l := o.pop()
 	o.mu.Unlock()
-	if o.leftOver(l, o.socket.TryWrite(l.Buf)) {
+	if o.finishInlineWrite(l, o.socket.TryWrite(l.Buf)) {
 		go o.write()
 	}
 	return nil
 }
 
 // filling returns the batch to which the next frame is added, starting a new one if necessary.
-func (o *outbox) filling() *load {
+func (o *outbox) filling() *frameBatch {
 	if n := len(o.queue); n == 0 || o.queue[n-1].Size() >= maxWrite {
 		o.queue = append(o.queue, o.spare)
-		o.spare = load{}
+		o.spare = frameBatch{}
 	}
 	return &o.queue[len(o.queue)-1]
 }
 
-func (o *outbox) pop() load {
+func (o *outbox) pop() frameBatch {
 	l := o.queue[0]
 	o.queue = slices.Delete(o.queue, 0, 1)
-	o.gathered = l.frames > 1
+	o.coalesced = l.frames > 1
 	return l
 }
 
 // finishInlineWrite handles a fast-path write of the first n bytes of l, and requeues the rest. It reports
 // whether the caller must start the writer goroutine.
-func (o *outbox) leftOver(l load, n int) bool {
+func (o *outbox) finishInlineWrite(l frameBatch, n int) bool {
 	o.count.sentBytes.Add(float64(n))
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -146,13 +146,13 @@ func (o *outbox) leftOver(l load, n int) bool {
 		l.Drop(n)
 		o.queue = slices.Insert(o.queue, 0, l)
 	} else {
-		o.keep(l)
+		o.recycle(l)
 	}
-	return !o.rest()
+	return !o.stopIfIdle()
 }
 
 // recycle keeps the buffer of a written batch for reuse.
-func (o *outbox) keep(l load) {
+func (o *outbox) recycle(l frameBatch) {
 	l.Reset(keptBuffer)
 	l.frames = 0
 	o.spare = l
@@ -160,7 +160,7 @@ func (o *outbox) keep(l load) {
 
 // stopIfIdle clears the writing flag if the queue is empty or the outbox is dead, and reports whether it did.
 // o.mu must be held.
-func (o *outbox) rest() bool {
+func (o *outbox) stopIfIdle() bool {
 	if !o.dead && len(o.queue) > 0 {
 		return false
 	}
@@ -174,7 +174,7 @@ func (o *outbox) write() {
 	var list net.Buffers
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for !o.rest() {
+	for !o.stopIfIdle() {
 		l := o.pop()
 		o.mu.Unlock()
 		list, _ = l.Next(list[:0], l.Size())
@@ -182,11 +182,11 @@ func (o *outbox) write() {
 		n, err := transport.Write(o.nc, &work)
 		o.count.sentBytes.Add(float64(n))
 		if err != nil {
-			o.broke(err)
+			o.onError(err)
 		}
 		o.mu.Lock()
 		o.written += uint64(n)
-		o.keep(l)
+		o.recycle(l)
 	}
 }
 
@@ -206,7 +206,7 @@ func (o *outbox) kill() {
 
 // waitIdle waits for the write in progress to finish and returns the number of bytes that the other side may
 // have received. Call it after kill and after closing the connection.
-func (o *outbox) settle() uint64 {
+func (o *outbox) waitIdle() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for o.writing {

@@ -43,7 +43,7 @@ var (
 
 // ephemeralTLSConfig returns a TLS configuration with a new self-signed certificate, for both dialing and
 // accepting.
-func throwAway() (*tls.Config, error) {
+func ephemeralTLSConfig() (*tls.Config, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func throwAway() (*tls.Config, error) {
 }
 
 // completeTLS completes the TLS handshake and returns the channel binding.
-func encrypted(c *tls.Conn) (binding []byte, err error) {
+func completeTLS(c *tls.Conn) (binding []byte, err error) {
 	if err := c.Handshake(); err != nil { // bounded by the connection's deadline
 		return nil, status.New(status.Unavailable, "TLS between nodes: %w", err)
 	}
@@ -84,7 +84,7 @@ func (m *Mesh) beginDialed(nc net.Conn) (_ net.Conn, binding []byte, theirs *hel
 		}
 	}
 	c := transport.Client(nc, m.tls)
-	if binding, err = encrypted(c); err != nil {
+	if binding, err = completeTLS(c); err != nil {
 		return c, nil, nil, nil, err
 	}
 	theirs, first, err = readHello(c)
@@ -124,7 +124,7 @@ func (m *Mesh) beginAccepted(nc net.Conn) (_ net.Conn, in io.Reader, binding, fi
 		return nc, in, nil, first, nil
 	}
 	c := transport.Server(nc, begun, m.tls)
-	if binding, err = encrypted(c); err != nil {
+	if binding, err = completeTLS(c); err != nil {
 		return nil, nil, nil, nil, err
 	}
 	first = m.hello(takesTLS).encode()

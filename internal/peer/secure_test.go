@@ -17,7 +17,7 @@ func secure(c *Config) { c.Secure = true }
 
 // Nodes with and without Secure can connect in both directions, so that a cluster can migrate to TLS one node
 // at a time.
-func TestNodesWithAndWithoutTLSUnderstandEachOther(t *testing.T) {
+func TestTLSAndPlainNodesInteroperate(t *testing.T) {
 	a, b, plain := joinTCP(t, 1, secure), joinTCP(t, 2, secure), joinTCP(t, 3, nil)
 	know(a, b, plain)
 	large := bytes.Repeat([]byte("large"), 100_000)
@@ -31,7 +31,7 @@ func TestNodesWithAndWithoutTLSUnderstandEachOther(t *testing.T) {
 				if err != nil || !bytes.Equal(got.Payload, large) {
 					t.Errorf("%s to %s: %d bytes, %v", from.self.Name, to.self.Name, len(got.Payload), err)
 				}
-				if encrypted := transport.PatientOf(from.conn(to.self.Store, l).nc) != nil; !encrypted {
+				if encrypted := transport.StallConnOf(from.conn(to.self.Store, l).nc) != nil; !encrypted {
 					t.Errorf("%s to %s is not encrypted", from.self.Name, to.self.Name)
 				}
 			}
@@ -42,7 +42,7 @@ func TestNodesWithAndWithoutTLSUnderstandEachOther(t *testing.T) {
 // between is a man in the middle that terminates TLS on both sides and relays everything.
 func between(t *testing.T, l net.Listener, to string) {
 	t.Helper()
-	cfg, err := throwAway()
+	cfg, err := ephemeralTLSConfig()
 	if err != nil {
 		t.Error(err)
 		return
@@ -75,7 +75,7 @@ func between(t *testing.T, l net.Listener, to string) {
 	}
 }
 
-func TestNobodyBetweenCanHandOnTheProof(t *testing.T) {
+func TestProofCannotBeRelayed(t *testing.T) {
 	refused := make(chan error, 100)
 	a := joinTCP(t, 1, func(c *Config) {
 		c.Secure, c.Refused = true, func(err error) {
@@ -104,7 +104,7 @@ func TestNobodyBetweenCanHandOnTheProof(t *testing.T) {
 }
 
 // A node that requires TLS rejects plaintext peers, both as dialer and as acceptor.
-func TestNobodyTalksANodeOutOfTLS(t *testing.T) {
+func TestTLSCannotBeDowngraded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		cfg := config(n, 1)

@@ -17,7 +17,7 @@ import (
 )
 
 // When two nodes are incompatible, both report the reason.
-func TestNodesThatDoNotFitSayWhy(t *testing.T) {
+func TestIncompatibleNodesReportReason(t *testing.T) {
 	other := ident.Incarnation{0xc2}
 	for name, tc := range map[string]struct {
 		change func(*Config)
@@ -40,7 +40,7 @@ func TestNodesThatDoNotFitSayWhy(t *testing.T) {
 				cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
 				a := join(t, n, cfg)
 				cfg = config(n, 2)
-				cfg.Handler = nobody{}
+				cfg.Handler = nopHandler{}
 				tc.change(&cfg)
 				b, err := New(cfg)
 				if err != nil {
@@ -64,7 +64,7 @@ func TestNodesThatDoNotFitSayWhy(t *testing.T) {
 }
 
 // A version mismatch is reported to the other node, whichever side is newer.
-func TestAnotherVersionIsToldSo(t *testing.T) {
+func TestVersionMismatchIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		var log bytes.Buffer
@@ -109,7 +109,7 @@ func TestAnotherVersionIsToldSo(t *testing.T) {
 }
 
 // A connection that is not from a node is closed within a bounded time.
-func TestStrangersAreCut(t *testing.T) {
+func TestUnauthenticatedConnectionsAreClosed(t *testing.T) {
 	hello := config(newNetwork(), 2).helloFor()
 	for name, said := range map[string][]byte{
 		"nothing":         nil,
@@ -147,7 +147,7 @@ func TestStrangersAreCut(t *testing.T) {
 					t.Errorf("%d bytes and %v after %v", len(got), err, d)
 				}
 				synctest.Wait()
-				if len(a.strangers) > 0 || len(a.ups) > 0 {
+				if len(a.unauthenticated) > 0 || len(a.ups) > 0 {
 					t.Error("it is still there")
 				}
 				_ = nc.Close()
@@ -160,11 +160,11 @@ func TestStrangersAreCut(t *testing.T) {
 func (c Config) helloFor() []byte { return (&hello{Remote: c.Self}).encode() }
 
 // Idle unauthenticated connections are evicted by newer ones.
-func TestStrangersDoNotKeepNodesOut(t *testing.T) {
+func TestUnauthenticatedConnectionsDoNotBlockNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		cfg := config(n, 1)
-		cfg.MaxStrangers = 4
+		cfg.MaxUnauthenticated = 4
 		a := join(t, n, cfg)
 		var idle []net.Conn
 		for range 10 {
@@ -179,8 +179,8 @@ func TestStrangersDoNotKeepNodesOut(t *testing.T) {
 		if _, err := io.ReadAll(idle[5]); err != nil {
 			t.Error(err)
 		}
-		if len(a.strangers) != 4 {
-			t.Errorf("%d strangers are left", len(a.strangers))
+		if len(a.unauthenticated) != 4 {
+			t.Errorf("%d strangers are left", len(a.unauthenticated))
 		}
 		before := time.Now()
 		know(a, join(t, n, config(n, 2)))
@@ -217,7 +217,7 @@ func FuzzHandshake(f *testing.F) {
 	f.Add(append(introduction(secureVersion, nil), 0x16, 3, 3, 0, 1, 0))
 	f.Add([]byte{0x16, 3, 3, 0, 1, 0})
 	cfg := config(newNetwork(), 1)
-	cfg.Handler = nobody{}
+	cfg.Handler = nopHandler{}
 	m, err := New(cfg)
 	if err != nil {
 		f.Fatal(err)
@@ -229,15 +229,15 @@ func FuzzHandshake(f *testing.F) {
 			if err == nil || !errors.As(err, &e) && !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Errorf("%s ended with %v", side, err)
 			}
-			if n := len(said) - r.Len(); n > maxHello+prefaceSize+3+maxRefusal+recordSize {
+			if n := len(said) - r.Len(); n > maxHello+prefaceSize+3+maxRejectionBytes+recordSize {
 				t.Errorf("%s read %d bytes", side, n)
 			}
 		}
 		r := bytes.NewReader(said)
-		_, _, _, err := m.receive(played{said: r})
+		_, _, _, err := m.acceptorHandshake(played{said: r})
 		check("who was dialed", r, err)
 		r = bytes.NewReader(said)
-		_, _, err = m.greet(played{said: r}, Small, ident.StoreID{})
+		_, _, err = m.dialerHandshake(played{said: r}, Small, ident.StoreID{})
 		check("the dialer", r, err)
 		if h, b, err := readHello(bytes.NewReader(said)); err == nil && !bytes.Equal(h.encode(), b) {
 			t.Errorf("%x is read as %+v", b, h)

@@ -88,7 +88,7 @@ func TestOrderHoldsWhileConnectionsBreak(t *testing.T) {
 		last = n
 		if i%5000 == 4999 {
 			if c := a.conn(b.self.Store, Small); c != nil {
-				c.cut(errClosed)
+				c.abort(errClosed)
 			}
 		}
 	}
@@ -108,7 +108,7 @@ func TestOrderHoldsWhileConnectionsBreak(t *testing.T) {
 	}
 }
 
-func TestMetricsCountWhatHappens(t *testing.T) {
+func TestMetricsCountTraffic(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	quiet := func(c *Config) { c.PingEvery = time.Minute }
 	a := joinTCP(t, 1, func(c *Config) {
@@ -148,7 +148,7 @@ func TestMetricsCountWhatHappens(t *testing.T) {
 		"received_bytes_total bulk":     2 * headSize,
 		"refused_total":                 0,
 	})
-	if _, err := New(Config{Self: a.self, Secret: []byte("x"), Handler: nobody{}, Registerer: reg}); err == nil {
+	if _, err := New(Config{Self: a.self, Secret: []byte("x"), Handler: nopHandler{}, Registerer: reg}); err == nil {
 		t.Error("a second Mesh registered the same metrics")
 	}
 }

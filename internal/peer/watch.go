@@ -33,15 +33,15 @@ func (m *Mesh) watch() {
 // clock measures the time during which this process was running. It stops if tick is not called in time. This
 // keeps a local pause from making other nodes look dead while their messages are still unread.
 type clock struct {
-	began    time.Time
-	patience time.Duration // how far the clock may advance past the last tick
+	began      time.Time
+	maxTickGap time.Duration // how far the clock may advance past the last tick
 	// ticked is the clock's value at the last tick, and lost is the total paused time until then.
 	ticked, lost atomic.Int64
 }
 
 func (c *clock) now() time.Duration {
 	ran := time.Since(c.began) - time.Duration(c.lost.Load())
-	return min(ran, time.Duration(c.ticked.Load())+c.patience)
+	return min(ran, time.Duration(c.ticked.Load())+c.maxTickGap)
 }
 
 // tick keeps the clock running and returns its value. Only one goroutine may call it.

@@ -7,9 +7,9 @@ import (
 )
 
 // A process that was paused must not consider all other nodes dead.
-func TestTheClockStandsStillWhileTheProcessDoes(t *testing.T) {
+func TestClockStopsWhileProcessIsPaused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := clock{began: time.Now(), patience: 300 * time.Millisecond}
+		c := clock{began: time.Now(), maxTickGap: 300 * time.Millisecond}
 		expect := func(want time.Duration) {
 			t.Helper()
 			if got := c.now(); got != want {

@@ -17,13 +17,13 @@ import (
 // cacheTopic and counterTopic are the topics of a keyWorkload. requestInterval is the time between one client's
 // requests.
 const (
-	cacheTopic   = "cache"
-	counterTopic = "counter"
-	askEvery     = 4 * time.Millisecond
+	cacheTopic      = "cache"
+	counterTopic    = "counter"
+	requestInterval = 4 * time.Millisecond
 )
 
 // keyWorkload runs clients that read and write a few keys of a cache and a counter, and records their history.
-type askers struct {
+type keyWorkload struct {
 	t       testing.TB
 	began   time.Time
 	stopped context.CancelFunc
@@ -37,7 +37,7 @@ type askers struct {
 }
 
 // startKeyWorkload creates both topics, led by primary, and starts one client per topic on each node.
-func (c *cluster) ask(primary *machine) *askers {
+func (c *cluster) startKeyWorkload(primary *machine) *keyWorkload {
 	c.t.Helper()
 	cl := c.dial(primary)
 	for _, typ := range []string{cacheTopic, counterTopic} {
@@ -48,14 +48,14 @@ func (c *cluster) ask(primary *machine) *askers {
 		}
 	}
 	ctx, stop := context.WithCancel(c.t.Context())
-	a := &askers{
+	a := &keyWorkload{
 		t: c.t, began: time.Now(), stopped: stop, history: map[string][]porcupine.Operation{}, writes: map[string]int{},
 		failures: map[status.Code]int{}, more: make(chan struct{}),
 	}
 	for i, m := range c.nodes {
 		for _, topic := range []string{cacheTopic, counterTopic} {
-			k := &asker{
-				askers: a, name: fmt.Sprint(m.name, "-"), topic: topic, versions: map[string]string{},
+			k := &keyClient{
+				keyWorkload: a, name: fmt.Sprint(m.name, "-"), topic: topic, versions: map[string]string{},
 				rand: rand.New(rand.NewPCG(uint64(i), uint64(len(topic)))),
 			}
 			own := c.dial(m)
@@ -71,8 +71,8 @@ func (c *cluster) ask(primary *machine) *askers {
 }
 
 // keyClient sends sequential requests to one of the topics.
-type asker struct {
-	*askers
+type keyClient struct {
+	*keyWorkload
 	name, topic string
 	cache       *client.Cache
 	counter     *client.Counter
@@ -81,8 +81,8 @@ type asker struct {
 	versions    map[string]string // last version read, by key
 }
 
-func (k *asker) run(ctx context.Context) {
-	tick := time.NewTicker(askEvery)
+func (k *keyClient) run(ctx context.Context) {
+	tick := time.NewTicker(requestInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -90,9 +90,9 @@ func (k *asker) run(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		q := k.question()
+		q := k.nextRequest()
 		from := time.Since(k.began)
-		ask, cancel := context.WithTimeout(k.t.Context(), patience)
+		ask, cancel := context.WithTimeout(k.t.Context(), waitTimeout)
 		a, err := k.send(ask, &q)
 		cancel()
 		k.note(&q, from, &a, err)
@@ -100,9 +100,9 @@ func (k *asker) run(ctx context.Context) {
 }
 
 // nextRequest generates a random request.
-func (k *asker) question() question {
+func (k *keyClient) nextRequest() keyRequest {
 	k.asked++
-	q := question{key: fmt.Sprint("k", k.rand.IntN(3))}
+	q := keyRequest{key: fmt.Sprint("k", k.rand.IntN(3))}
 	draw := k.rand.IntN(10)
 	if k.topic == counterTopic {
 		if q.verb = sum; draw < 5 {
@@ -125,7 +125,7 @@ func (k *asker) question() question {
 	return q
 }
 
-func (k *asker) send(ctx context.Context, q *question) (a reply, err error) {
+func (k *keyClient) send(ctx context.Context, q *keyRequest) (a reply, err error) {
 	var opts []client.PutOption
 	if q.absent {
 		opts = append(opts, client.IfAbsent())
@@ -151,7 +151,7 @@ func (k *asker) send(ctx context.Context, q *question) (a reply, err error) {
 }
 
 // note adds an operation to the history, unless it failed in a way that reveals nothing about the key.
-func (k *asker) note(q *question, from time.Duration, a *reply, err error) {
+func (k *keyClient) note(q *keyRequest, from time.Duration, a *reply, err error) {
 	to := time.Since(k.began)
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -174,7 +174,7 @@ func (k *asker) note(q *question, from time.Duration, a *reply, err error) {
 			return
 		}
 	}
-	k.history[k.topic] = append(k.history[k.topic], asked(*q, from, *a, to))
+	k.history[k.topic] = append(k.history[k.topic], newOperation(*q, from, *a, to))
 	if !reads && a.outcome == yes {
 		k.writes[k.topic]++
 		close(k.more)
@@ -183,10 +183,10 @@ func (k *asker) note(q *question, from time.Duration, a *reply, err error) {
 }
 
 // awaitProgress waits for 60 more successful writes to each topic.
-func (a *askers) goOn() {
+func (a *keyWorkload) awaitProgress() {
 	a.t.Helper()
 	const some = 60
-	timeout := time.After(patience)
+	timeout := time.After(waitTimeout)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	cache, counter := a.writes[cacheTopic]+some, a.writes[counterTopic]+some
@@ -204,7 +204,7 @@ func (a *askers) goOn() {
 }
 
 // end stops the clients and checks that the history is linearizable.
-func (a *askers) end() {
+func (a *keyWorkload) end() {
 	a.t.Helper()
 	a.stopped()
 	a.over.Wait()

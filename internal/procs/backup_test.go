@@ -21,7 +21,7 @@ import (
 // This test backs up a cluster during writes, reads and splits. In the restored cluster, a reader, a group and
 // a queue must resume from their positions at the start of the backup without missing a record. Caches must
 // keep their versions and counters their sums.
-func TestABackupUnderLoadGoesOnElsewhere(t *testing.T) {
+func TestBackupUnderLoadRestores(t *testing.T) {
 	old := threeNodes(t)
 	cl := old.dial()
 	small := client.TopicConfig{Settings: map[string]string{"segment-bytes": "65536"}}
@@ -30,19 +30,19 @@ func TestABackupUnderLoadGoesOnElsewhere(t *testing.T) {
 	}
 	versions, sums := old.fillKeys()
 	l := write(t, cl, "t", "k")
-	l.goesOn()
-	takers := []*taker{takeAsGroup(t, cl), takeAsQueue(t, cl)}
+	l.awaitProgress()
+	takers := []*sharedReader{newGroupReader(t, cl), newQueueReader(t, cl)}
 	for _, g := range takers {
 		g.run()
-		g.goesOn()
+		g.awaitProgress()
 	}
-	read, cursor := readOn(t, cl, client.Start())
+	read, cursor := readToEnd(t, cl, client.Start())
 
 	var before []map[string]bool
 	for _, g := range takers {
-		before = append(before, g.sofar())
+		before = append(before, g.completed())
 	}
-	dir, data := backup.In(vfs.Default, t.TempDir()), filepath.Join(t.TempDir(), "data")
+	dir, data := backup.NewDir(vfs.Default, t.TempDir()), filepath.Join(t.TempDir(), "data")
 	for range 2 { // the second backup is incremental
 		if err := cl.SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
@@ -50,7 +50,7 @@ func TestABackupUnderLoadGoesOnElsewhere(t *testing.T) {
 		if _, err := dir.Create(t.Context(), cl, backup.Config{Keep: 1}); err != nil {
 			t.Fatal(err)
 		}
-		l.goesOn()
+		l.awaitProgress()
 	}
 	l.end()
 	for _, g := range takers {
@@ -65,11 +65,11 @@ func TestABackupUnderLoadGoesOnElsewhere(t *testing.T) {
 	c.prepare("m1").data = data
 	c.start(c.nodes...)
 	c.add(2)
-	c.status("three nodes", whole(3))
+	c.status("three nodes", allAlive(3))
 	cl = c.dial()
 
-	all, _ := readOn(t, cl, client.Start())
-	rest, _ := readOn(t, cl, client.Cursor(cursor))
+	all, _ := readToEnd(t, cl, client.Start())
+	rest, _ := readToEnd(t, cl, client.Cursor(cursor))
 	for r := range all {
 		if !read[r] && !rest[r] {
 			t.Errorf("the reader lacks %s", r)
@@ -85,11 +85,11 @@ func TestABackupUnderLoadGoesOnElsewhere(t *testing.T) {
 			t.Errorf("%s was read before the backup, and is not in it", r)
 		}
 	}
-	for i, g := range []*taker{takeAsGroup(t, cl), takeAsQueue(t, cl)} {
+	for i, g := range []*sharedReader{newGroupReader(t, cl), newQueueReader(t, cl)} {
 		g.run()
 		eventually(t, g.name+" reads everything", func() bool { return g.ready(t.Context()) })
 		g.end()
-		now, then := g.sofar(), takers[i]
+		now, then := g.completed(), takers[i]
 		for r := range all {
 			if !now[r] && !g.maybe[r] && !then.done[r] && !then.maybe[r] {
 				t.Errorf("the %s lacks %s", g.name, r)
@@ -104,7 +104,7 @@ func TestABackupUnderLoadGoesOnElsewhere(t *testing.T) {
 	// The nodes that joined after the restore must get replicas of everything.
 	c.status("nothing is missing", func(s *client.ClusterStatus) bool { return s.UnhealthyTopics == 0 })
 	c.nodes[0].Kill()
-	left, _ := readOn(t, c.dial(c.nodes[1:]...), client.Start())
+	left, _ := readToEnd(t, c.dial(c.nodes[1:]...), client.Start())
 	if !maps.Equal(left, all) {
 		t.Errorf("without the first node there are %d records of %d", len(left), len(all))
 	}
@@ -147,9 +147,9 @@ func (c *cluster) fillKeys() (versions map[string]string, sums map[string]int64)
 }
 
 // readToEnd reads all available records starting at from, and returns them with the final cursor.
-func readOn(t *testing.T, cl *client.Client, from client.From) (map[string]bool, string) {
+func readToEnd(t *testing.T, cl *client.Client, from client.From) (map[string]bool, string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	reading, err := cl.Read(ctx, "t", from)
 	if err != nil {
@@ -168,7 +168,7 @@ func readOn(t *testing.T, cl *client.Client, from client.From) (map[string]bool,
 func nameOf(r *record.Record) string { return fmt.Sprintf("%s/%s", r.Key, r.Value) }
 
 // sharedReader consumes a topic as a group member or queue worker, and tracks the records that it completed.
-type taker struct {
+type sharedReader struct {
 	t    *testing.T
 	name string
 	// take fetches some records and commits or acknowledges them. ready reports whether no records are left.
@@ -184,13 +184,13 @@ type taker struct {
 	maybe map[string]bool
 }
 
-func takeAsGroup(t *testing.T, cl *client.Client) *taker {
+func newGroupReader(t *testing.T, cl *client.Client) *sharedReader {
 	t.Helper()
 	m, err := cl.Join(t.Context(), "t", "g", client.PollWait(50*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &taker{
+	return &sharedReader{
 		t: t, name: "group", done: map[string]bool{}, maybe: map[string]bool{},
 		take: func(ctx context.Context) ([]record.Record, error) {
 			recs, err := m.PollMax(ctx, 100)
@@ -206,10 +206,10 @@ func takeAsGroup(t *testing.T, cl *client.Client) *taker {
 	}
 }
 
-func takeAsQueue(t *testing.T, cl *client.Client) *taker {
+func newQueueReader(t *testing.T, cl *client.Client) *sharedReader {
 	t.Helper()
 	queue := cl.Queue("t", "q")
-	return &taker{
+	return &sharedReader{
 		t: t, name: "queue", done: map[string]bool{}, maybe: map[string]bool{},
 		take: func(ctx context.Context) (recs []record.Record, err error) {
 			jobs, err := queue.Claim(ctx, 100, client.Lease(2*time.Second), client.WaitFor(50*time.Millisecond))
@@ -230,7 +230,7 @@ func takeAsQueue(t *testing.T, cl *client.Client) *taker {
 }
 
 // run consumes records in the background until end is called.
-func (g *taker) run() {
+func (g *sharedReader) run() {
 	ctx, stop := context.WithCancel(g.t.Context())
 	g.stop = stop
 	g.over.Go(func() {
@@ -253,28 +253,28 @@ func (g *taker) run() {
 	})
 }
 
-func (g *taker) end() {
+func (g *sharedReader) end() {
 	g.stop()
 	g.over.Wait()
 }
 
 // completed returns a copy of the set of completed records.
-func (g *taker) sofar() map[string]bool {
+func (g *sharedReader) completed() map[string]bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return maps.Clone(g.done)
 }
 
 // awaitProgress waits until 300 more records are completed.
-func (g *taker) goesOn() {
+func (g *sharedReader) awaitProgress() {
 	g.t.Helper()
-	want := len(g.sofar()) + 300
-	eventually(g.t, "the "+g.name+" goes on", func() bool { return len(g.sofar()) >= want })
+	want := len(g.completed()) + 300
+	eventually(g.t, "the "+g.name+" goes on", func() bool { return len(g.completed()) >= want })
 }
 
 // This test kills the broker that serves a backup while the backup is running. The backup must continue through
 // another broker and contain every acknowledged record.
-func TestABackupGoesOnAtAnotherBroker(t *testing.T) {
+func TestBackupFailsOver(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
 	want := map[string]bool{}
@@ -288,7 +288,7 @@ func TestABackupGoesOnAtAnotherBroker(t *testing.T) {
 			c.reassign("t") // rolls the segments
 		}
 	}
-	dir, data := backup.In(vfs.Default, t.TempDir()), filepath.Join(t.TempDir(), "data")
+	dir, data := backup.NewDir(vfs.Default, t.TempDir()), filepath.Join(t.TempDir(), "data")
 	killed := false
 	kill := func(_, _ uint64) {
 		if !killed {
@@ -305,7 +305,7 @@ func TestABackupGoesOnAtAnotherBroker(t *testing.T) {
 	there := &cluster{t: t, dir: t.TempDir()}
 	there.prepare("m1").data = data
 	there.start(there.nodes...)
-	if got, _ := readOn(t, there.dial(), client.Start()); !maps.Equal(got, want) {
+	if got, _ := readToEnd(t, there.dial(), client.Start()); !maps.Equal(got, want) {
 		t.Errorf("%d records are restored of %d", len(got), len(want))
 	}
 }

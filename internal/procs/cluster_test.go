@@ -19,7 +19,7 @@ import (
 )
 
 // waitTimeout limits each wait in a test. It is generous because the machine may stall.
-const patience = time.Minute
+const waitTimeout = time.Minute
 
 // asNode is the environment variable that makes the test binary run as a broker.
 const asNode = "QUIRE_FAULTNODE"
@@ -57,7 +57,7 @@ func threeNodes(t *testing.T) *cluster {
 	t.Helper()
 	t.Parallel()
 	c := newCluster(t, 3)
-	c.status("three nodes", whole(3))
+	c.status("three nodes", allAlive(3))
 	return c
 }
 
@@ -65,7 +65,7 @@ func threeNodes(t *testing.T) *cluster {
 func (c *cluster) restart(nodes ...*machine) {
 	c.t.Helper()
 	c.start(nodes...)
-	c.status("three nodes again", whole(3))
+	c.status("three nodes again", allAlive(3))
 }
 
 // newCluster starts a cluster of n nodes.
@@ -128,7 +128,7 @@ func (m *machine) launch() {
 	m.t.Cleanup(func() {
 		p.Kill()
 		if m.t.Failed() {
-			m.t.Logf("the last words of %s, process %d:\n%s", m.name, p.PID(), strings.ReplaceAll(p.LastWords(100), " | ", "\n"))
+			m.t.Logf("the last words of %s, process %d:\n%s", m.name, p.PID(), strings.ReplaceAll(p.LogTail(100), " | ", "\n"))
 		}
 	})
 }
@@ -139,11 +139,11 @@ func (c *cluster) start(nodes ...*machine) {
 	for _, m := range nodes {
 		m.launch()
 	}
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
 	for _, m := range nodes {
 		if _, err := m.Ready(ctx); err != nil {
-			c.t.Fatalf("%s is not ready: %v; %s", m.name, err, m.LastWords(3))
+			c.t.Fatalf("%s is not ready: %v; %s", m.name, err, m.LogTail(3))
 		}
 	}
 }
@@ -193,7 +193,7 @@ func (c *cluster) dial(nodes ...*machine) *client.Client {
 	for _, m := range nodes {
 		addrs = append(addrs, m.listen)
 	}
-	cl, err := client.Dial(c.t.Context(), strings.Join(addrs, ","), client.WithReconnectTimeout(patience))
+	cl, err := client.Dial(c.t.Context(), strings.Join(addrs, ","), client.WithReconnectTimeout(waitTimeout))
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -212,13 +212,13 @@ func (c *cluster) create(topic string, primary *machine) {
 // eventually polls f until it returns true, and fails the test after waitTimeout.
 func eventually(t testing.TB, what string, f func() bool) {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(waitTimeout)
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for !f() {
 		select {
 		case <-deadline:
-			t.Fatalf("%s: not within %s", what, patience)
+			t.Fatalf("%s: not within %s", what, waitTimeout)
 		case <-tick.C:
 		}
 	}
@@ -236,7 +236,7 @@ func (c *cluster) status(what string, f func(*client.ClusterStatus) bool) {
 
 // allAlive returns a predicate that holds when the cluster has a leader, exactly the given number of nodes, all
 // alive, and the desired number of voters.
-func whole(nodes int) func(*client.ClusterStatus) bool {
+func allAlive(nodes int) func(*client.ClusterStatus) bool {
 	return func(s *client.ClusterStatus) bool {
 		alive, voters := 0, 0
 		for _, n := range s.Nodes {

@@ -23,7 +23,7 @@ const (
 
 // delivery is one delivery of a record to a consumer, and the consumer's response to it. Times are relative to
 // the start of the workload.
-type loan struct {
+type delivery struct {
 	// term uniquely identifies the coordinator's tenure.
 	term    string
 	attempt int
@@ -31,9 +31,9 @@ type loan struct {
 	from, to, lease time.Duration
 	// verdict is the ack or nack, if any, and outcome is whether the broker accepted it. sentAt and repliedAt
 	// are the start and end of that request.
-	verdict     verdict
-	outcome     outcome
-	said, heard time.Duration
+	verdict           verdict
+	outcome           outcome
+	sentAt, repliedAt time.Duration
 }
 
 type verdict uint8
@@ -52,14 +52,14 @@ type consumers struct {
 	stopped context.CancelFunc
 	over    sync.WaitGroup
 	// ackAll makes the workers acknowledge every record.
-	diligent atomic.Bool
+	ackAll atomic.Bool
 
-	loans map[string][]*loan       // by record
-	terms map[string]time.Duration // when each term was first seen
+	deliveries map[string][]*delivery   // by record
+	terms      map[string]time.Duration // when each term was first seen
 }
 
 // startSharedTopic creates sharedTopic, led by primary, and starts a producer at each node.
-func (c *cluster) share(primary *machine) (loads []*load) {
+func (c *cluster) startSharedTopic(primary *machine) (loads []*load) {
 	c.t.Helper()
 	cfg := client.TopicConfig{Settings: map[string]string{"segment-bytes": "65536"}}
 	if _, err := c.dial(primary).CreateTopic(c.t.Context(), sharedTopic, cfg); err != nil {
@@ -74,7 +74,7 @@ func (c *cluster) share(primary *machine) (loads []*load) {
 // consume starts two workers per node on a queue with the given coordinator. order is "key" or "none".
 func (c *cluster) consume(coordinator *machine, order string) *consumers {
 	c.t.Helper()
-	w := &consumers{progress: c.progress(coordinator), order: order, loans: map[string][]*loan{}, terms: map[string]time.Duration{}}
+	w := &consumers{progress: c.progress(coordinator), order: order, deliveries: map[string][]*delivery{}, terms: map[string]time.Duration{}}
 	// Redeliver records without limit instead of dead-lettering them.
 	forever := map[string]string{"max-attempts": "0", "order": order}
 	if _, err := c.dial(coordinator).Queue(sharedTopic, "q").Set(c.t.Context(), forever); err != nil {
@@ -105,15 +105,15 @@ type consumer struct {
 
 func (w *consumer) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		l := loan{from: time.Since(w.began), lease: time.Second + time.Duration(w.rand.IntN(1000))*time.Millisecond}
-		ask, cancel := context.WithTimeout(w.t.Context(), patience)
+		l := delivery{from: time.Since(w.began), lease: time.Second + time.Duration(w.rand.IntN(1000))*time.Millisecond}
+		ask, cancel := context.WithTimeout(w.t.Context(), waitTimeout)
 		jobs, err := w.queue.Claim(ask, w.most, client.Lease(l.lease), client.WaitFor(100*time.Millisecond))
 		l.to = time.Since(w.began)
 		w.failed("claim", err)
-		says := map[verdict]map[string]*loan{silent: {}, acked: {}, nacked: {}}
+		says := map[verdict]map[string]*delivery{silent: {}, acked: {}, nacked: {}}
 		for i := range jobs {
 			v := acked
-			if draw := w.rand.IntN(60); draw < 6 && !w.diligent.Load() {
+			if draw := w.rand.IntN(60); draw < 6 && !w.ackAll.Load() {
 				v = []verdict{silent, nacked}[min(draw, 1)]
 			}
 			says[v][jobs[i].Receipt] = w.note(&jobs[i], l)
@@ -125,7 +125,7 @@ func (w *consumer) run(ctx context.Context) {
 }
 
 // note records the delivery of a claimed record.
-func (w *consumers) note(j *client.Job, l loan) *loan {
+func (w *consumers) note(j *client.Job, l delivery) *delivery {
 	seal, err := base64.RawURLEncoding.DecodeString(j.Receipt[1:])
 	if err != nil || len(seal) < 8 {
 		w.t.Errorf("receipt %q: %v", j.Receipt, err)
@@ -138,12 +138,12 @@ func (w *consumers) note(j *client.Job, l loan) *loan {
 		w.terms[l.term] = l.to
 	}
 	record := fmt.Sprintf("%s/%s", j.Key, j.Value)
-	w.loans[record] = append(w.loans[record], &l)
+	w.deliveries[record] = append(w.deliveries[record], &l)
 	return &l
 }
 
 // settle acks or nacks the given deliveries and records the outcome.
-func (w *consumer) settle(ctx context.Context, v verdict, loans map[string]*loan) {
+func (w *consumer) settle(ctx context.Context, v verdict, loans map[string]*delivery) {
 	if len(loans) == 0 {
 		return
 	}
@@ -152,7 +152,7 @@ func (w *consumer) settle(ctx context.Context, v verdict, loans map[string]*loan
 	w.mu.Lock()
 	for receipt, l := range loans {
 		receipts = append(receipts, receipt)
-		l.verdict, l.outcome, l.said = v, unknown, said
+		l.verdict, l.outcome, l.sentAt = v, unknown, said
 	}
 	w.mu.Unlock()
 	err := error(nil)
@@ -171,7 +171,7 @@ func (w *consumer) settle(ctx context.Context, v verdict, loans map[string]*loan
 	defer w.mu.Unlock()
 	settled := 0
 	for receipt, l := range loans {
-		if l.heard = heard; refused != nil && slices.Contains(refused.Receipts, receipt) {
+		if l.repliedAt = heard; refused != nil && slices.Contains(refused.Receipts, receipt) {
 			l.outcome = no
 			continue
 		}
@@ -187,7 +187,7 @@ func (w *consumers) during(fault func()) {
 	w.t.Helper()
 	began := time.Since(w.began)
 	fault()
-	w.goOn()
+	w.awaitProgress()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, at := range w.terms {
@@ -203,13 +203,13 @@ func (w *consumers) end(cl *client.Client) {
 	for _, l := range w.loads {
 		l.end()
 	}
-	w.diligent.Store(true)
+	w.ackAll.Store(true)
 	var info client.QueueInfo
 	began := time.Now()
 	eventually(w.t, "an empty queue", func() (done bool) {
 		var err error
 		info, err = cl.Queue(sharedTopic, "q").Describe(w.t.Context())
-		if time.Since(began) > patience/2 {
+		if time.Since(began) > waitTimeout/2 {
 			w.t.Fatalf("the queue does not become empty: %+v, %v", info, err)
 		}
 		return err == nil && info.Depth == 0
@@ -219,10 +219,10 @@ func (w *consumers) end(cl *client.Client) {
 	w.t.Logf("%d records settled under %d coordinators, failed: %v", w.done, len(w.terms), w.failures)
 	for _, l := range w.loads {
 		for key, sent := range l.sent {
-			var before []*loan
+			var before []*delivery
 			for n, o := range sent {
 				record := fmt.Sprintf("%s/%d", key, n)
-				loans := w.loans[record]
+				loans := w.deliveries[record]
 				if loans == nil {
 					if o == yes {
 						w.t.Errorf("%s was never handed out", record)
@@ -237,8 +237,8 @@ func (w *consumers) end(cl *client.Client) {
 		}
 	}
 	wrong := 0
-	for record, loans := range w.loans {
-		if err := w.judge(loans); err != nil {
+	for record, loans := range w.deliveries {
+		if err := w.checkDeliveries(loans); err != nil {
 			if wrong++; wrong > 5 {
 				w.t.Fatal("and more")
 			}
@@ -249,16 +249,16 @@ func (w *consumers) end(cl *client.Client) {
 
 // follows reports whether every delivery of a record happened after an ack was sent for the previous record. A
 // rejected ack counts too, because a coordinator may have applied it and died before responding.
-func follows(before, loans []*loan) bool {
+func follows(before, loans []*delivery) bool {
 	for _, b := range loans {
-		if !slices.ContainsFunc(before, func(a *loan) bool { return a.verdict == acked && a.said < b.to }) {
+		if !slices.ContainsFunc(before, func(a *delivery) bool { return a.verdict == acked && a.sentAt < b.to }) {
 			return false
 		}
 	}
 	return true
 }
 
-func history(loans []*loan) (text string) {
+func history(loans []*delivery) (text string) {
 	for _, l := range loans {
 		text += fmt.Sprintf("\n%+v", *l)
 	}
@@ -267,7 +267,7 @@ func history(loans []*loan) (text string) {
 
 // checkDeliveries returns an error if a record was redelivered after its ack or during a lease, or if its
 // attempt numbers did not increase.
-func (w *consumers) judge(loans []*loan) error {
+func (w *consumers) checkDeliveries(loans []*delivery) error {
 	for _, a := range loans {
 		for _, b := range loans {
 			if a == b {
@@ -275,13 +275,13 @@ func (w *consumers) judge(loans []*loan) error {
 			}
 			same := a.term == b.term
 			settled := a.outcome == yes
-			later := settled && b.from > a.heard
+			later := settled && b.from > a.repliedAt
 			switch {
 			case a.verdict == acked && settled && (later || same && b.attempt > a.attempt):
 				return fmt.Errorf("attempt %d was handed out after attempt %d was settled", b.attempt, a.attempt)
 			case later && b.attempt <= a.attempt, same && b.from > a.to && b.attempt <= a.attempt, same && b.attempt == a.attempt:
 				return fmt.Errorf("attempt %d came after attempt %d", b.attempt, a.attempt)
-			case same && b.attempt > a.attempt && b.to < a.from+a.lease && (a.verdict != nacked || b.to < a.said):
+			case same && b.attempt > a.attempt && b.to < a.from+a.lease && (a.verdict != nacked || b.to < a.sentAt):
 				return fmt.Errorf("attempt %d was handed out while somebody had attempt %d", b.attempt, a.attempt)
 			}
 		}

@@ -19,16 +19,16 @@ import (
 const session = 2 * time.Second
 
 // groupWorkload runs the members of a consumer group and tracks what they received and committed.
-type crew struct {
+type groupWorkload struct {
 	*progress
 	c    *cluster
 	over sync.WaitGroup
 
 	// here holds the expected members by name.
-	here  map[string]*hand
+	here  map[string]*groupMember
 	names int
 	// given holds the first delivery of each record, by key and sequence number.
-	given map[string]map[int]gift
+	given map[string]map[int]firstDelivery
 	// skipped lists records that had not been delivered when a later record of their key was.
 	skipped   []string
 	committed map[string]time.Duration // time of the commit response, by record
@@ -36,14 +36,14 @@ type crew struct {
 }
 
 // firstDelivery records which member first received a record, and when.
-type gift struct {
+type firstDelivery struct {
 	member string
 	at     time.Duration
 }
 
 // groupMember is one member of a groupWorkload.
-type hand struct {
-	*crew
+type groupMember struct {
+	*groupWorkload
 	name   string
 	client *client.Client
 	member *client.Member
@@ -56,10 +56,10 @@ type hand struct {
 }
 
 // startGroup creates the shared topic and its producers, and starts group members on every node.
-func (c *cluster) crew(coordinator *machine) *crew {
+func (c *cluster) startGroup(coordinator *machine) *groupWorkload {
 	c.t.Helper()
-	g := &crew{
-		progress: c.progress(coordinator), c: c, here: map[string]*hand{}, given: map[string]map[int]gift{},
+	g := &groupWorkload{
+		progress: c.progress(coordinator), c: c, here: map[string]*groupMember{}, given: map[string]map[int]firstDelivery{},
 		committed: map[string]time.Duration{},
 	}
 	for range 2 {
@@ -72,11 +72,11 @@ func (c *cluster) crew(coordinator *machine) *crew {
 }
 
 // join adds a member that connects through m.
-func (g *crew) join(m *machine) *hand {
+func (g *groupWorkload) join(m *machine) *groupMember {
 	g.t.Helper()
 	g.names++
-	h := &hand{crew: g, name: fmt.Sprint(m.name, "-", g.names), client: g.c.dial(m), rand: rand.New(rand.NewPCG(0, uint64(g.names))), ended: make(chan struct{})}
-	ctx, cancel := context.WithTimeout(g.t.Context(), patience)
+	h := &groupMember{groupWorkload: g, name: fmt.Sprint(m.name, "-", g.names), client: g.c.dial(m), rand: rand.New(rand.NewPCG(0, uint64(g.names))), ended: make(chan struct{})}
+	ctx, cancel := context.WithTimeout(g.t.Context(), waitTimeout)
 	defer cancel()
 	var err error
 	h.member, err = h.client.Join(ctx, sharedTopic, "g", client.MemberName(h.name), client.Session(session), client.PollWait(100*time.Millisecond))
@@ -97,7 +97,7 @@ func (g *crew) join(m *machine) *hand {
 	return h
 }
 
-func (h *hand) run(ctx context.Context) {
+func (h *groupMember) run(ctx context.Context) {
 	defer close(h.ended)
 	var polled []record.Record // not yet committed
 	for ctx.Err() == nil {
@@ -131,7 +131,7 @@ func (h *hand) run(ctx context.Context) {
 
 // take records the result of a poll that started at from. It fails the test if a record was committed before
 // then.
-func (h *hand) take(recs []record.Record, from time.Duration) {
+func (h *groupMember) take(recs []record.Record, from time.Duration) {
 	now := time.Since(h.began)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -146,7 +146,7 @@ func (h *hand) take(recs []record.Record, from time.Duration) {
 			h.t.Errorf("%s was given %s/%s at %v by a poll of %v, which was committed at %v; %+v had it first", h.name, key, value, now, from, at, h.given[key][n])
 		}
 		if h.given[key] == nil {
-			h.given[key] = map[int]gift{}
+			h.given[key] = map[int]firstDelivery{}
 		}
 		if _, again := h.given[key][n]; again {
 			h.again++
@@ -158,11 +158,11 @@ func (h *hand) take(recs []record.Record, from time.Duration) {
 			}
 			h.skipped = append(h.skipped, fmt.Sprintf("%s/%d", key, before))
 		}
-		h.given[key][n] = gift{h.name, now}
+		h.given[key][n] = firstDelivery{h.name, now}
 	}
 }
 
-func (h *hand) commit(recs []record.Record) {
+func (h *groupMember) commit(recs []record.Record) {
 	now := time.Since(h.began)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -177,29 +177,29 @@ func (h *hand) commit(recs []record.Record) {
 }
 
 // failed records an error, unless the member has been stopped.
-func (h *hand) failed(ctx context.Context, what string, err error) {
+func (h *groupMember) failed(ctx context.Context, what string, err error) {
 	if ctx.Err() == nil {
 		h.progress.failed(what+" of "+h.name, err)
 	}
 }
 
 // leaveGracefully makes h leave the group and waits until it has stopped.
-func (g *crew) activeRanges(h *hand) {
+func (g *groupWorkload) leaveGracefully(h *groupMember) {
 	h.leave()
 	g.gone(h)
 }
 
-func (g *crew) vanishes(h *hand) {
+func (g *groupWorkload) vanishes(h *groupMember) {
 	h.vanish()
 	g.gone(h)
 	_ = h.client.Close()
 }
 
-func (g *crew) gone(h *hand) {
+func (g *groupWorkload) gone(h *groupMember) {
 	g.t.Helper()
 	select {
 	case <-h.ended:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		g.t.Fatalf("%s does not end", h.name)
 	}
 	g.mu.Lock()
@@ -209,7 +209,7 @@ func (g *crew) gone(h *hand) {
 
 // end waits until the group has no lag and every member has an assignment. It then checks that every
 // acknowledged record was delivered in key order.
-func (g *crew) end(cl *client.Client) {
+func (g *groupWorkload) end(cl *client.Client) {
 	g.t.Helper()
 	for _, l := range g.loads {
 		l.end()
@@ -219,10 +219,10 @@ func (g *crew) end(cl *client.Client) {
 	eventually(g.t, "everything is read", func() bool {
 		var err error
 		info, err = cl.DescribeGroup(g.t.Context(), sharedTopic, "g")
-		if time.Since(began) > patience/2 {
+		if time.Since(began) > waitTimeout/2 {
 			g.t.Fatalf("not everything is read by all: %+v, %v", info, err)
 		}
-		return err == nil && info.Lag.Records == 0 && g.shared(info.Members)
+		return err == nil && info.Lag.Records == 0 && g.allAssigned(info.Members)
 	})
 	g.t.Logf("%d records committed by %d members, given again: %d, failed: %v", g.done, g.names, g.again, g.failures)
 	g.mu.Lock()
@@ -242,7 +242,7 @@ func (g *crew) end(cl *client.Client) {
 }
 
 // allAssigned reports whether the group has exactly the expected members, each with an assignment.
-func (g *crew) shared(members []client.MemberInfo) bool {
+func (g *groupWorkload) allAssigned(members []client.MemberInfo) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, m := range members {

@@ -9,7 +9,7 @@ import (
 
 // A busy queue must shard itself across all three nodes automatically. Each node is killed and must get a shard
 // again after its restart. No record may be leased twice at once or lost, and each key must stay in order.
-func TestABusyQueueIsServedByAllNodes(t *testing.T) {
+func TestBusyQueueShardsAcrossNodes(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, dir: t.TempDir()}
 	names := []string{"n1", "n2", "n3"}
@@ -23,11 +23,11 @@ func TestABusyQueueIsServedByAllNodes(t *testing.T) {
 			info, err := cl.Queue(sharedTopic, "q").Describe(t.Context())
 			return err == nil && slices.Equal(slices.Sorted(slices.Values(info.Brokers)), names)
 		})
-		w.goOn()
+		w.awaitProgress()
 	}
-	w.diligent.Store(true) // an expired lease would block its key and reduce the load
+	w.ackAll.Store(true) // an expired lease would block its key and reduce the load
 	spread()
-	w.diligent.Store(false)
+	w.ackAll.Store(false)
 	for _, m := range c.nodes {
 		w.during(m.Kill)
 		c.restart(m)

@@ -16,7 +16,7 @@ import (
 
 // Writers on all nodes append conditionally to one key while leaders are killed. Each record contains the
 // version that its writer expected, which must be the version of the preceding record.
-func TestWhatIsAppendedFollowsAmongKills(t *testing.T) {
+func TestConditionalAppendsSurviveKills(t *testing.T) {
 	c := threeNodes(t)
 	const topic = "accounts"
 	key := []byte("ada")

@@ -27,7 +27,7 @@ func BenchmarkFailover(b *testing.B) {
 
 func failoverAfterAdds(b *testing.B, adds int) time.Duration {
 	c := newCluster(b, 3)
-	c.status("three nodes", whole(3))
+	c.status("three nodes", allAlive(3))
 	first, other := c.dial(c.nodes[0]), c.dial(c.nodes[1])
 	if _, err := first.CreateTopic(b.Context(), "n", client.TopicConfig{Type: "counter", Settings: map[string]string{"max-ranges": "1"}}); err != nil {
 		b.Fatal(err)

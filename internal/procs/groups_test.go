@@ -19,103 +19,103 @@ import (
 // again.
 func TestGroupsAmongKills(t *testing.T) {
 	c := threeNodes(t)
-	g := c.crew(c.nodes[0])
+	g := c.startGroup(c.nodes[0])
 	for _, m := range c.nodes {
-		g.goOn()
+		g.awaitProgress()
 		m.Kill()
-		g.goOn()
+		g.awaitProgress()
 		c.restart(m)
 	}
-	g.goOn()
+	g.awaitProgress()
 	g.end(c.dial())
 }
 
 // This test repeatedly kills all nodes at once and restarts them.
 func TestGroupsAfterAPowerCut(t *testing.T) {
 	c := threeNodes(t)
-	g := c.crew(c.nodes[0])
+	g := c.startGroup(c.nodes[0])
 	for range 3 {
-		g.goOn()
+		g.awaitProgress()
 		c.killAll()
 		c.start(c.nodes...)
 	}
-	g.goOn()
+	g.awaitProgress()
 	g.end(c.dial())
 }
 
 // Members join, leave and crash while nodes are killed.
 func TestGroupsWhoseMembersComeAndGo(t *testing.T) {
 	c := threeNodes(t)
-	g := c.crew(c.nodes[0])
+	g := c.startGroup(c.nodes[0])
 	for _, m := range c.nodes[:2] {
 		h, v := g.join(c.nodes[2]), g.join(c.nodes[2])
-		g.goOn()
-		g.activeRanges(h)
+		g.awaitProgress()
+		g.leaveGracefully(h)
 		m.Kill()
-		g.goOn()
+		g.awaitProgress()
 		g.vanishes(v)
 		c.restart(m)
 		g.join(m)
-		g.goOn()
+		g.awaitProgress()
 	}
 	g.end(c.dial())
 }
 
 // The coordinator is paused and later resumes.
-func TestGroupsWhenACoordinatorWakesUp(t *testing.T) {
+func TestGroupsSurviveCoordinatorPause(t *testing.T) {
 	c := threeNodes(t)
-	g := c.crew(c.nodes[0])
+	g := c.startGroup(c.nodes[0])
 	for _, m := range c.nodes[:2] {
-		g.goOn()
+		g.awaitProgress()
 		m.pause()
-		g.goOn()
+		g.awaitProgress()
 		m.resume()
-		g.goOn()
-		c.status("three nodes again", whole(3))
+		g.awaitProgress()
+		c.status("three nodes again", allAlive(3))
 	}
 	g.end(c.dial())
 }
 
 // The coordinator is partitioned from the other nodes, but members can still reach it.
-func TestGroupsWhenACoordinatorIsCutOff(t *testing.T) {
+func TestGroupsSurviveCoordinatorPartition(t *testing.T) {
 	c := threeNodes(t)
-	g := c.crew(c.nodes[0])
-	g.goOn()
+	g := c.startGroup(c.nodes[0])
+	g.awaitProgress()
 	for _, m := range c.nodes[1:] {
 		c.cut(c.nodes[0], m)
 		c.cut(m, c.nodes[0])
 	}
-	g.goOn()
-	g.goOn()
+	g.awaitProgress()
+	g.awaitProgress()
 	c.heal()
-	c.status("three nodes again", whole(3))
-	g.goOn()
+	c.status("three nodes again", allAlive(3))
+	g.awaitProgress()
 	g.end(c.dial())
 }
 
 // The group's topic is split and merged while nodes are killed.
 func TestGroupsAmongSplits(t *testing.T) {
 	c := threeNodes(t)
-	g := c.crew(c.nodes[0])
+	g := c.startGroup(c.nodes[0])
 	cl := c.dial()
 	for _, m := range c.nodes[:2] {
-		g.goOn()
+		g.awaitProgress()
 		c.reshape(cl.SplitTopic)
 		c.reshape(cl.SplitTopic)
-		g.goOn()
+		g.awaitProgress()
 		m.Kill()
 		c.reshape(func(ctx context.Context, topic string, _ []byte) error { return cl.MergeTopic(ctx, topic) })
-		g.goOn()
+		g.awaitProgress()
 		c.restart(m)
 	}
-	g.goOn()
+	g.awaitProgress()
 	g.end(cl)
 }
 
 // A partitioned member must not receive records that other members have consumed since, even though its node
 // stores them. The member can dial only that node; otherwise its client would fail over and it would stay in
 // the group.
-func TestAMemberIsCutOffFromItsGroup(t *testing.T) {
+func TestPartitionedMemberGetsNoCommittedRecords(t *testing.T) {
 	c := threeNodes(t)
 	c.create(sharedTopic, c.nodes[0])
 	const records = 20
@@ -178,10 +178,10 @@ func TestAMemberIsCutOffFromItsGroup(t *testing.T) {
 // Members continually join and leave while ranges are split and merged.
 func TestGroupsAmongChanges(t *testing.T) {
 	c := threeNodes(t)
-	g := c.crew(c.nodes[0])
+	g := c.startGroup(c.nodes[0])
 	cl := c.dial()
 	draw := rand.New(rand.NewPCG(0, 1))
-	var more []*hand
+	var more []*groupMember
 	for i := range 24 {
 		switch draw.IntN(6) {
 		case 0, 1:
@@ -195,13 +195,13 @@ func TestGroupsAmongChanges(t *testing.T) {
 				continue
 			}
 			if h := more[0]; draw.IntN(3) > 0 {
-				g.activeRanges(h)
+				g.leaveGracefully(h)
 			} else {
 				g.vanishes(h)
 			}
 			more = more[1:]
 		}
-		g.goOn()
+		g.awaitProgress()
 	}
 	g.end(cl)
 }

@@ -29,7 +29,7 @@ const (
 func (v verb) String() string { return [...]string{"get", "put", "remove", "add", "sum"}[v] }
 
 // keyRequest is the input of a key operation.
-type question struct {
+type keyRequest struct {
 	key  string
 	verb verb
 	// value is the unique value of a put. absent and version are the write's conditions.
@@ -55,7 +55,7 @@ type content struct {
 }
 
 // next reports whether a is a valid response to q in state c, and returns the resulting state.
-func (c content) next(q *question, a *reply) (bool, content) {
+func (c content) next(q *keyRequest, a *reply) (bool, content) {
 	switch q.verb {
 	case get:
 		if c.value != "" && c.version == "" {
@@ -79,7 +79,7 @@ func (c content) next(q *question, a *reply) (bool, content) {
 }
 
 // newOperation builds a history entry. An operation with an unknown outcome never ends.
-func asked(q question, from time.Duration, a reply, to time.Duration) porcupine.Operation {
+func newOperation(q keyRequest, from time.Duration, a reply, to time.Duration) porcupine.Operation {
 	if a.outcome == unknown {
 		to = math.MaxInt64
 	}
@@ -90,7 +90,7 @@ var keyModel = porcupine.Model{
 	Partition: func(all []porcupine.Operation) (parts [][]porcupine.Operation) {
 		at := map[string]int{}
 		for _, op := range all {
-			key := op.Input.(*question).key
+			key := op.Input.(*keyRequest).key
 			i, ok := at[key]
 			if !ok {
 				i = len(parts)
@@ -101,7 +101,7 @@ var keyModel = porcupine.Model{
 		return parts
 	},
 	Init: func() any { return content{} },
-	Step: func(state, q, a any) (bool, any) { return state.(content).next(q.(*question), a.(*reply)) },
+	Step: func(state, q, a any) (bool, any) { return state.(content).next(q.(*keyRequest), a.(*reply)) },
 }
 
 // linearizable returns an error if the history is not linearizable or the check times out.
@@ -126,27 +126,27 @@ func stuck(part []porcupine.Operation, info *porcupine.LinearizationInfo) string
 	slices.SortFunc(part, func(a, b porcupine.Operation) int { return int(a.Return/1000 - b.Return/1000) })
 	text := ""
 	for _, op := range part[max(0, longest-20):min(len(part), longest+10)] {
-		q, a := op.Input.(*question), op.Output.(*reply)
+		q, a := op.Input.(*keyRequest), op.Output.(*reply)
 		text += fmt.Sprintf("%v to %v: %v %+v: %+v\n", time.Duration(op.Call), time.Duration(op.Return), q.verb, *q, *a)
 	}
 	return text
 }
 
-func TestHistoriesAreJudged(t *testing.T) {
+func TestHistoriesAreCheckedForLinearizability(t *testing.T) {
 	t.Parallel()
 	wrote := func(from, to int, value, version string) porcupine.Operation {
-		return asked(question{verb: put, value: value}, time.Duration(from), reply{outcome: yes, version: version}, time.Duration(to))
+		return newOperation(keyRequest{verb: put, value: value}, time.Duration(from), reply{outcome: yes, version: version}, time.Duration(to))
 	}
 	read := func(from, to int, value, version string) porcupine.Operation {
-		return asked(question{verb: get}, time.Duration(from), reply{outcome: yes, value: value, version: version}, time.Duration(to))
+		return newOperation(keyRequest{verb: get}, time.Duration(from), reply{outcome: yes, value: value, version: version}, time.Duration(to))
 	}
-	lost := asked(question{verb: put, value: "lost"}, 1, reply{outcome: unknown}, 2)
-	conditional := func(o outcome, q question) porcupine.Operation {
+	lost := newOperation(keyRequest{verb: put, value: "lost"}, 1, reply{outcome: unknown}, 2)
+	conditional := func(o outcome, q keyRequest) porcupine.Operation {
 		q.verb, q.value = put, "c"
-		return asked(q, 5, reply{outcome: o, version: "9"}, 6)
+		return newOperation(q, 5, reply{outcome: o, version: "9"}, 6)
 	}
 	added := func(from, to int, o outcome, sum int64) porcupine.Operation {
-		return asked(question{verb: add, delta: 1}, time.Duration(from), reply{outcome: o, sum: sum}, time.Duration(to))
+		return newOperation(keyRequest{verb: add, delta: 1}, time.Duration(from), reply{outcome: o, sum: sum}, time.Duration(to))
 	}
 	for name, c := range map[string]struct {
 		all  []porcupine.Operation
@@ -159,11 +159,11 @@ func TestHistoriesAreJudged(t *testing.T) {
 		"a lost put comes late":                {[]porcupine.Operation{lost, read(3, 4, "", ""), read(5, 6, "lost", "1")}, true},
 		"a lost put never comes":               {[]porcupine.Operation{lost, read(3, 4, "", "")}, true},
 		"a lost put comes and goes":            {[]porcupine.Operation{lost, read(3, 4, "lost", "1"), read(5, 6, "", "")}, false},
-		"a condition holds":                    {[]porcupine.Operation{wrote(1, 2, "a", "1"), conditional(yes, question{version: "1"})}, true},
-		"a condition held that does not":       {[]porcupine.Operation{wrote(1, 2, "a", "1"), conditional(yes, question{absent: true})}, false},
-		"a condition held of an old version":   {[]porcupine.Operation{wrote(1, 2, "a", "1"), wrote(3, 4, "b", "2"), conditional(yes, question{version: "1"})}, false},
-		"a condition failed that holds":        {[]porcupine.Operation{wrote(1, 2, "a", "1"), conditional(no, question{version: "1"})}, false},
-		"a condition failed by a put in doubt": {[]porcupine.Operation{lost, conditional(no, question{absent: true})}, true},
+		"a condition holds":                    {[]porcupine.Operation{wrote(1, 2, "a", "1"), conditional(yes, keyRequest{version: "1"})}, true},
+		"a condition held that does not":       {[]porcupine.Operation{wrote(1, 2, "a", "1"), conditional(yes, keyRequest{absent: true})}, false},
+		"a condition held of an old version":   {[]porcupine.Operation{wrote(1, 2, "a", "1"), wrote(3, 4, "b", "2"), conditional(yes, keyRequest{version: "1"})}, false},
+		"a condition failed that holds":        {[]porcupine.Operation{wrote(1, 2, "a", "1"), conditional(no, keyRequest{version: "1"})}, false},
+		"a condition failed by a put in doubt": {[]porcupine.Operation{lost, conditional(no, keyRequest{absent: true})}, true},
 		"sums":                                 {[]porcupine.Operation{added(1, 2, yes, 1), added(3, 4, yes, 2)}, true},
 		"a sum is answered twice":              {[]porcupine.Operation{added(1, 2, yes, 1), added(1, 4, yes, 1)}, false},
 		"an add in doubt is in the sum":        {[]porcupine.Operation{added(1, 2, unknown, 0), added(3, 4, yes, 2)}, true},

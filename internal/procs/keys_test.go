@@ -19,75 +19,75 @@ func TestKeysAreLinearizableAmongKills(t *testing.T) {
 	c := newCluster(t, 3)
 	c.nodes[0].fault("clock 1h")
 	c.nodes[2].fault("clock -1h")
-	c.status("three nodes", whole(3))
-	a := c.ask(c.nodes[0])
+	c.status("three nodes", allAlive(3))
+	a := c.startKeyWorkload(c.nodes[0])
 	for _, m := range c.nodes[:2] {
-		a.goOn()
+		a.awaitProgress()
 		m.Kill()
-		a.goOn()
+		a.awaitProgress()
 		c.restart(m)
 	}
-	a.goOn()
+	a.awaitProgress()
 	a.end()
 }
 
 // A leader that resumes after a pause must neither serve stale values nor acknowledge writes that its successor
 // lacks.
-func TestKeysAreLinearizableWhenAPrimaryWakesUp(t *testing.T) {
+func TestKeysAreLinearizableAfterLeaderPause(t *testing.T) {
 	c := threeNodes(t)
-	a := c.ask(c.nodes[0])
+	a := c.startKeyWorkload(c.nodes[0])
 	for _, m := range c.nodes[:2] {
-		a.goOn()
+		a.awaitProgress()
 		m.pause()
-		a.goOn()
+		a.awaitProgress()
 		m.resume()
-		a.goOn()
-		c.status("three nodes again", whole(3))
+		a.awaitProgress()
+		c.status("three nodes again", allAlive(3))
 	}
-	a.goOn()
+	a.awaitProgress()
 	a.end()
 }
 
 // The leader is partitioned from the other nodes, but clients can still reach it.
-func TestKeysAreLinearizableWhenAPrimaryIsCutOff(t *testing.T) {
+func TestKeysAreLinearizableDuringPartition(t *testing.T) {
 	c := threeNodes(t)
-	a := c.ask(c.nodes[0])
-	a.goOn()
+	a := c.startKeyWorkload(c.nodes[0])
+	a.awaitProgress()
 	for _, m := range c.nodes[1:] {
 		c.cut(c.nodes[0], m)
 		c.cut(m, c.nodes[0])
 	}
-	a.goOn()
-	a.goOn()
+	a.awaitProgress()
+	a.awaitProgress()
 	c.heal()
-	c.status("three nodes again", whole(3))
-	a.goOn()
+	c.status("three nodes again", allAlive(3))
+	a.awaitProgress()
 	a.end()
 }
 
 // Ranges are split and merged while nodes are killed. A watch must receive every change.
 func TestKeysAreLinearizableAmongSplits(t *testing.T) {
 	c := threeNodes(t)
-	a := c.ask(c.nodes[0])
-	a.goOn()
+	a := c.startKeyWorkload(c.nodes[0])
+	a.awaitProgress()
 	cl := c.dial()
 	w := a.watch(c.dial())
 	since := int64(time.Since(a.began))
 	for _, m := range c.nodes[:2] {
 		a.reshape(cl.SplitTopic)
-		a.goOn()
+		a.awaitProgress()
 		m.Kill()
 		a.reshape(func(ctx context.Context, topic string, _ []byte) error { return cl.MergeTopic(ctx, topic) })
-		a.goOn()
+		a.awaitProgress()
 		c.restart(m)
 	}
-	a.goOn()
+	a.awaitProgress()
 	a.end()
 	w.end(since)
 }
 
 // reshape applies a split or merge to both topics. It retries, because a kill may interrupt the change.
-func (a *askers) reshape(change func(context.Context, string, []byte) error) {
+func (a *keyWorkload) reshape(change func(context.Context, string, []byte) error) {
 	a.t.Helper()
 	for _, topic := range []string{cacheTopic, counterTopic} {
 		eventually(a.t, "a split or merge", func() bool {
@@ -98,7 +98,7 @@ func (a *askers) reshape(change func(context.Context, string, []byte) error) {
 }
 
 // A value that was observed as expired must not reappear, even if the next leader's clock is an hour behind.
-func TestWhatHasExpiredStaysSo(t *testing.T) {
+func TestExpiredValuesStayExpired(t *testing.T) {
 	c := threeNodes(t)
 	if _, err := c.dial(c.nodes[0]).CreateTopic(t.Context(), "c", client.TopicConfig{Type: "cache"}); err != nil {
 		t.Fatal(err)
@@ -146,8 +146,8 @@ func TestWhatHasExpiredStaysSo(t *testing.T) {
 // little reclaimable data.
 func TestKeysAreLinearizableAmongCompactions(t *testing.T) {
 	c := threeNodes(t)
-	a := c.ask(c.nodes[0])
-	a.goOn()
+	a := c.startKeyWorkload(c.nodes[0])
+	a.awaitProgress()
 	cl := c.dial()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -167,9 +167,9 @@ func TestKeysAreLinearizableAmongCompactions(t *testing.T) {
 		}
 	}()
 	for i, m := range c.nodes[:2] {
-		a.goOn()
+		a.awaitProgress()
 		m.Kill()
-		a.goOn()
+		a.awaitProgress()
 		if i == 0 {
 			a.reshape(cl.SplitTopic)
 		} else {
@@ -177,7 +177,7 @@ func TestKeysAreLinearizableAmongCompactions(t *testing.T) {
 		}
 		c.restart(m)
 	}
-	a.goOn()
+	a.awaitProgress()
 	a.end()
 	cancel()
 	<-ended

@@ -116,9 +116,9 @@ func (l *load) settle(key string, n int, err error) {
 }
 
 // awaitProgress waits until a few hundred more records are acknowledged.
-func (l *load) goesOn() {
+func (l *load) awaitProgress() {
 	l.t.Helper()
-	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(l.t.Context(), waitTimeout)
 	defer cancel()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -149,7 +149,7 @@ func (l *load) finish() {
 	l.t.Helper()
 	l.stopped()
 	<-l.over
-	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(l.t.Context(), waitTimeout)
 	defer cancel()
 	if err := l.producer.Close(ctx); err != nil {
 		l.t.Logf("the producer ended with %v", err)
@@ -168,7 +168,7 @@ func (l *load) check(clients ...*client.Client) {
 }
 
 func (l *load) compare(cl *client.Client) error {
-	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(l.t.Context(), waitTimeout)
 	defer cancel()
 	reading, err := cl.Read(ctx, l.topic, client.Start())
 	if err != nil {

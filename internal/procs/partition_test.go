@@ -23,13 +23,13 @@ func (c *cluster) heal() {
 
 // The leader is partitioned from the other nodes: first in both directions, then outbound only, then inbound
 // only. Clients can still reach all nodes.
-func TestAPrimaryIsCutOff(t *testing.T) {
+func TestPartitionedLeaderLosesNoWrites(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
 	l := write(t, c.dial(), "t", "k")
 	p, others := c.nodes[0], c.nodes[1:]
 	for _, ways := range [][2]bool{{true, true}, {true, false}, {false, true}} {
-		l.goesOn()
+		l.awaitProgress()
 		for _, m := range others {
 			if ways[0] {
 				c.cut(p, m)
@@ -38,15 +38,15 @@ func TestAPrimaryIsCutOff(t *testing.T) {
 				c.cut(m, p)
 			}
 		}
-		l.goesOn()
+		l.awaitProgress()
 		c.heal()
-		c.status("three nodes again", whole(3))
+		c.status("three nodes again", allAlive(3))
 		// Make p the leader again if it lost leadership.
 		if err := c.dial(p).ReassignTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	l.goesOn()
+	l.awaitProgress()
 	l.end()
 	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 }
@@ -57,13 +57,13 @@ func TestClocksAnHourApart(t *testing.T) {
 	c := newCluster(t, 3)
 	c.nodes[0].fault("clock 1h")
 	c.nodes[2].fault("clock -1h")
-	c.status("three nodes", whole(3))
+	c.status("three nodes", allAlive(3))
 	c.create("t", c.nodes[0])
 	l := write(t, c.dial(), "t", "k")
 	for _, m := range c.nodes {
-		l.goesOn()
+		l.awaitProgress()
 		m.Kill()
-		l.goesOn()
+		l.awaitProgress()
 		c.restart(m)
 	}
 	l.end()

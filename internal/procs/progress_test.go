@@ -25,7 +25,7 @@ type progress struct {
 // progress creates the shared topic, starts its producers and returns a new tracker.
 func (c *cluster) progress(primary *machine) *progress {
 	c.t.Helper()
-	return &progress{t: c.t, loads: c.share(primary), began: time.Now(), more: make(chan struct{}), failures: map[status.Code]int{}}
+	return &progress{t: c.t, loads: c.startSharedTopic(primary), began: time.Now(), more: make(chan struct{}), failures: map[status.Code]int{}}
 }
 
 // count adds n completed records. The caller must hold p.mu.
@@ -51,10 +51,10 @@ func (p *progress) failed(what string, err error) {
 }
 
 // awaitProgress waits until 300 more records are completed.
-func (p *progress) goOn() {
+func (p *progress) awaitProgress() {
 	p.t.Helper()
 	const some = 300
-	timeout := time.After(patience)
+	timeout := time.After(waitTimeout)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for want := p.done + some; p.done < want; {

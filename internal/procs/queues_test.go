@@ -24,14 +24,14 @@ func TestQueuesAmongKills(t *testing.T) {
 	c := newCluster(t, 3)
 	c.nodes[0].fault("clock 1h")
 	c.nodes[2].fault("clock -1h")
-	c.status("three nodes", whole(3))
+	c.status("three nodes", allAlive(3))
 	w := c.consume(c.nodes[0], "none")
 	for _, m := range c.nodes {
-		w.goOn()
+		w.awaitProgress()
 		w.during(m.Kill)
 		c.restart(m)
 	}
-	w.goOn()
+	w.awaitProgress()
 	w.end(c.dial())
 }
 
@@ -40,35 +40,35 @@ func TestQueuesAfterAPowerCut(t *testing.T) {
 	c := threeNodes(t)
 	w := c.consume(c.nodes[0], "key")
 	for range 3 {
-		w.goOn()
+		w.awaitProgress()
 		c.killAll()
 		c.start(c.nodes...)
 	}
-	w.goOn()
+	w.awaitProgress()
 	w.end(c.dial())
 }
 
 // A coordinator that resumes after a pause must neither deliver records that are now leased elsewhere nor
 // accept acks that its successor does not see.
-func TestQueuesWhenACoordinatorWakesUp(t *testing.T) {
+func TestQueuesSurviveCoordinatorPause(t *testing.T) {
 	c := threeNodes(t)
 	w := c.consume(c.nodes[0], "none")
 	for _, m := range c.nodes {
-		w.goOn()
+		w.awaitProgress()
 		w.during(m.pause)
 		m.resume()
-		w.goOn()
-		c.status("three nodes again", whole(3))
+		w.awaitProgress()
+		c.status("three nodes again", allAlive(3))
 	}
-	w.goOn()
+	w.awaitProgress()
 	w.end(c.dial())
 }
 
 // The coordinator is partitioned from the other nodes, but consumers can still reach it.
-func TestQueuesWhenACoordinatorIsCutOff(t *testing.T) {
+func TestQueuesSurviveCoordinatorPartition(t *testing.T) {
 	c := threeNodes(t)
 	w := c.consume(c.nodes[0], "none")
-	w.goOn()
+	w.awaitProgress()
 	w.during(func() {
 		for _, m := range c.nodes[1:] {
 			c.cut(c.nodes[0], m)
@@ -76,8 +76,8 @@ func TestQueuesWhenACoordinatorIsCutOff(t *testing.T) {
 		}
 	})
 	c.heal()
-	c.status("three nodes again", whole(3))
-	w.goOn()
+	c.status("three nodes again", allAlive(3))
+	w.awaitProgress()
 	w.end(c.dial())
 }
 
@@ -88,16 +88,16 @@ func TestQueuesAmongSplits(t *testing.T) {
 	w := c.consume(c.nodes[0], "key")
 	cl := c.dial()
 	for _, m := range c.nodes {
-		w.goOn()
+		w.awaitProgress()
 		c.reshape(cl.SplitTopic)
 		c.reshape(cl.SplitTopic)
-		w.goOn()
+		w.awaitProgress()
 		w.during(m.Kill)
 		c.reshape(func(ctx context.Context, topic string, _ []byte) error { return cl.MergeTopic(ctx, topic) })
-		w.goOn()
+		w.awaitProgress()
 		c.restart(m)
 	}
-	w.goOn()
+	w.awaitProgress()
 	w.end(cl)
 }
 
@@ -169,7 +169,7 @@ func TestDeadLettersAmongKills(t *testing.T) {
 		killed.Wait()
 		c.restart(m)
 		next := c.nodes[round+1] // the current coordinator
-		c.letters(queue, want, next)
+		c.checkRedrive(queue, want, next)
 		if round == 0 {
 			if err := cl.SplitTopic(t.Context(), sharedTopic, nil); err != nil {
 				t.Fatal(err)
@@ -180,7 +180,7 @@ func TestDeadLettersAmongKills(t *testing.T) {
 }
 
 // checkRedrive verifies the queue's dead letters, and redrives them while a node is killed.
-func (c *cluster) letters(queue *client.Queue, want map[string]int, kill *machine) {
+func (c *cluster) checkRedrive(queue *client.Queue, want map[string]int, kill *machine) {
 	t := c.t
 	t.Helper()
 	got := map[string]int{}
@@ -224,11 +224,11 @@ func (c *cluster) letters(queue *client.Queue, want map[string]int, kill *machin
 
 // A record nacked with a short delay must be redelivered soon, even if the next coordinator's clock is an hour
 // behind.
-func TestADelayIsOneForAllClocks(t *testing.T) {
+func TestNackDelayToleratesClockSkew(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.nodes[1].fault("clock -1h")
-	c.status("three nodes", whole(3))
+	c.status("three nodes", allAlive(3))
 	c.create(sharedTopic, c.nodes[0])
 	queue := c.dial().Queue(sharedTopic, "q")
 	if _, err := queue.Set(t.Context(), map[string]string{"max-attempts": "0"}); err != nil {
@@ -260,7 +260,7 @@ func TestADelayIsOneForAllClocks(t *testing.T) {
 
 // A claim on an empty queue may wait longer than the timeout between nodes. On any node, it must return no
 // records and no error.
-func TestConsumersWaitAtAnEmptyQueue(t *testing.T) {
+func TestLongClaimOnEmptyQueueSucceeds(t *testing.T) {
 	c := threeNodes(t)
 	c.create(sharedTopic, c.nodes[0])
 	var waiting sync.WaitGroup
@@ -279,7 +279,7 @@ func TestConsumersWaitAtAnEmptyQueue(t *testing.T) {
 
 // A consumer that cancelled its claim or disconnected must not be assigned records. The next record goes to an
 // active consumer as its first attempt.
-func TestConsumersWhoHaveGoneAreGivenNothing(t *testing.T) {
+func TestCancelledClaimsReceiveNoRecords(t *testing.T) {
 	c := threeNodes(t)
 	c.create(sharedTopic, c.nodes[0])
 	for i, m := range c.nodes {
@@ -311,7 +311,7 @@ func TestConsumersWhoHaveGoneAreGivenNothing(t *testing.T) {
 
 // A discarded dead letter must not reappear after a failover, even if the new coordinator has to finish writing
 // the other dead letters.
-func TestDeadLettersThatWereDiscardedStayAway(t *testing.T) {
+func TestDiscardedDeadLettersStayDeleted(t *testing.T) {
 	c := threeNodes(t)
 	c.create(sharedTopic, c.nodes[0])
 	const records = 300
@@ -371,7 +371,7 @@ func TestDeadLettersThatWereDiscardedStayAway(t *testing.T) {
 
 // An ack of a scheduled record fails for lack of a quorum and is retried. The retry must complete the record
 // durably, so that the next coordinator does not redeliver it.
-func TestAScheduledRecordIsAckedAgain(t *testing.T) {
+func TestScheduledRecordAckCanBeRetried(t *testing.T) {
 	c := threeNodes(t)
 	c.create(sharedTopic, c.nodes[0])
 	queue := c.dial().Queue(sharedTopic, "q")

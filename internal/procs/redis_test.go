@@ -51,7 +51,7 @@ func (r *redisClient) do(args ...string) ([]string, error) {
 	for _, a := range args {
 		fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(a), a)
 	}
-	err := r.conn.SetDeadline(time.Now().Add(patience))
+	err := r.conn.SetDeadline(time.Now().Add(waitTimeout))
 	if err == nil {
 		_, err = r.conn.Write([]byte(b.String()))
 	}
@@ -99,7 +99,7 @@ func (r *redisClient) answer(items []string) ([]string, error) {
 
 // write sends SET, INCR and XADD in a loop until ctx is done.
 func (r *redisClient) write(ctx context.Context) {
-	tick := time.NewTicker(askEvery)
+	tick := time.NewTicker(requestInterval)
 	defer tick.Stop()
 	for i := 0; ; i++ {
 		select {
@@ -149,7 +149,7 @@ func TestRedisClientsLoseNothingAmongKills(t *testing.T) {
 	}
 	c.start(c.nodes...)
 	// The first node may have created the topics before the others joined.
-	healthy := func(s *client.ClusterStatus) bool { return whole(3)(s) && s.UnhealthyTopics == 0 }
+	healthy := func(s *client.ClusterStatus) bool { return allAlive(3)(s) && s.UnhealthyTopics == 0 }
 	c.status("three nodes with copies of all", healthy)
 	for _, r := range clients {
 		over.Go(func() { r.write(ctx) })

@@ -15,18 +15,18 @@ func TestKilledNodesLoseNothing(t *testing.T) {
 	c.create("t", c.nodes[0])
 	l := write(t, c.dial(), "t", "k")
 	for _, m := range c.nodes {
-		l.goesOn()
+		l.awaitProgress()
 		m.Kill()
-		l.goesOn()
+		l.awaitProgress()
 		c.restart(m)
 	}
-	l.goesOn()
+	l.awaitProgress()
 	l.end()
 	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 }
 
 // A client that does not retry must see no errors when a follower is killed, is paused or has a hung disk.
-func TestAFollowerThatFailsIsNotNoticed(t *testing.T) {
+func TestFollowerFailureIsTransparent(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
 	cl := c.dial(c.nodes[0])
@@ -42,11 +42,11 @@ func TestAFollowerThatFailsIsNotNoticed(t *testing.T) {
 	c.nodes[1].Kill()
 	some()
 	c.start(c.nodes[1])
-	c.status("three nodes again", whole(3))
+	c.status("three nodes again", allAlive(3))
 	c.nodes[2].pause()
 	some()
 	c.nodes[2].resume()
-	c.status("three nodes again", whole(3))
+	c.status("three nodes again", allAlive(3))
 	c.nodes[1].fault("sync hang")
 	some()
 	c.nodes[1].fault("sync ok")
@@ -54,21 +54,21 @@ func TestAFollowerThatFailsIsNotNoticed(t *testing.T) {
 }
 
 // A paused leader is replaced. Any write that it acknowledges after resuming must be in the new leader's log.
-func TestAPausedPrimaryWakesUp(t *testing.T) {
+func TestPausedLeaderLosesNoWrites(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
 	l := write(t, c.dial(c.nodes[1], c.nodes[2]), "t", "k")
 	own := write(t, c.dial(c.nodes[0]), "t", "own") // some of these writes wait in the paused node's sockets
 	for _, m := range []*machine{c.nodes[0], c.nodes[1]} {
-		l.goesOn()
-		own.goesOn()
+		l.awaitProgress()
+		own.awaitProgress()
 		m.pause()
-		l.goesOn()
+		l.awaitProgress()
 		m.resume()
-		c.status("three nodes again", whole(3))
+		c.status("three nodes again", allAlive(3))
 	}
 	for _, l := range []*load{l, own} {
-		l.goesOn()
+		l.awaitProgress()
 		l.end()
 	}
 	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
@@ -76,40 +76,40 @@ func TestAPausedPrimaryWakesUp(t *testing.T) {
 }
 
 // This test repeatedly kills all nodes at once and restarts them.
-func TestAPowerCutOfAllNodesLosesNothing(t *testing.T) {
+func TestKillingAllNodesLosesNothing(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[1])
 	l := write(t, c.dial(), "t", "k")
 	for range 3 {
-		l.goesOn()
+		l.awaitProgress()
 		c.killAll()
 		c.start(c.nodes...)
 	}
-	l.goesOn()
+	l.awaitProgress()
 	l.end()
 	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 }
 
 // With one of three nodes running, writes must fail promptly. They must resume automatically when a second node
 // returns.
-func TestAQuorumIsLostAndRegained(t *testing.T) {
+func TestWritesResumeWhenQuorumReturns(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
 	l := write(t, c.dial(), "t", "k")
-	l.goesOn()
+	l.awaitProgress()
 	c.nodes[1].Kill()
 	c.nodes[2].Kill()
-	c.refused("t", status.NoQuorum)
+	c.expectWriteFails("t", status.NoQuorum)
 	c.start(c.nodes[2])
-	l.goesOn()
+	l.awaitProgress()
 	c.start(c.nodes[1])
-	l.goesOn()
+	l.awaitProgress()
 	l.end()
 }
 
 // Without a control plane majority, topics cannot be created and segments cannot roll. A range that still has
 // its own quorum, here a single replica, must keep accepting writes. Its segment grows until it can roll again.
-func TestTopicsGoOnWithoutAControlPlane(t *testing.T) {
+func TestTopicsAcceptWritesWithoutControlPlane(t *testing.T) {
 	c := threeNodes(t)
 	cl := c.dial(c.nodes[0])
 	settings := map[string]string{"replicas": "1", "segment-bytes": "65536"}
@@ -117,7 +117,7 @@ func TestTopicsGoOnWithoutAControlPlane(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := write(t, cl, "t", "k")
-	l.goesOn()
+	l.awaitProgress()
 	c.nodes[1].Kill()
 	c.nodes[2].Kill()
 	size := func() (segments int, bytes uint64) {
@@ -133,11 +133,11 @@ func TestTopicsGoOnWithoutAControlPlane(t *testing.T) {
 		if now != before {
 			t.Fatalf("%d segments after %d, without a majority", now, before)
 		}
-		l.goesOn()
+		l.awaitProgress()
 	}
 	c.start(c.nodes[1:]...)
 	eventually(t, "a roll", func() bool {
-		l.goesOn()
+		l.awaitProgress()
 		now, _ := size()
 		return now > before
 	})
@@ -146,30 +146,30 @@ func TestTopicsGoOnWithoutAControlPlane(t *testing.T) {
 }
 
 // A single node grows to three under write load. The whole topic, including old data, must become replicated.
-func TestAClusterGrowsFromOneNodeToThree(t *testing.T) {
+func TestClusterGrowsFromOneNodeToThree(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	c.create("t", c.nodes[0])
 	l := write(t, c.dial(), "t", "k")
-	l.goesOn()
+	l.awaitProgress()
 	c.add(2)
 	c.status("a topic that is not redundant yet", func(s *client.ClusterStatus) bool {
-		return whole(3)(s) && s.UnhealthyTopics == 1 && s.Unhealthy[0].UnderReplicated == 1 && s.Unhealthy[0].CopiesWanted == 3
+		return allAlive(3)(s) && s.UnhealthyTopics == 1 && s.Unhealthy[0].UnderReplicated == 1 && s.Unhealthy[0].CopiesWanted == 3
 	})
 	cl := c.dial()
 	if err := cl.ReassignTopic(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
 	c.status("a topic that is redundant, with what was written before", func(s *client.ClusterStatus) bool {
-		return whole(3)(s) && s.UnhealthyTopics == 0
+		return allAlive(3)(s) && s.UnhealthyTopics == 0
 	})
 	c.create("new", c.nodes[0])
 	second := write(t, cl, "new", "k")
-	second.goesOn()
-	l.goesOn()
+	second.awaitProgress()
+	l.awaitProgress()
 	c.nodes[0].Kill()
-	l.goesOn()
-	second.goesOn()
+	l.awaitProgress()
+	second.awaitProgress()
 	second.end()
 	second.check(c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 	l.end()
@@ -193,12 +193,12 @@ func TestSplitsAndMergesAmongKills(t *testing.T) {
 	split := func() error { return cl.SplitTopic(t.Context(), "t", nil) }
 	merge := func() error { return cl.MergeTopic(t.Context(), "t") }
 	for _, m := range c.nodes {
-		l.goesOn()
+		l.awaitProgress()
 		change(split)
 		change(split)
 		m.Kill()
 		change(merge)
-		l.goesOn()
+		l.awaitProgress()
 		c.restart(m)
 	}
 	l.end()
@@ -207,25 +207,25 @@ func TestSplitsAndMergesAmongKills(t *testing.T) {
 
 // A hung disk must not count toward the quorum. Writes succeed with one of three disks hung, even the leader's.
 // With two hung, they stall until one recovers.
-func TestADiskThatHangsDoesNotCount(t *testing.T) {
+func TestHungDiskIsExcludedFromQuorum(t *testing.T) {
 	c := threeNodes(t)
 	c.create("t", c.nodes[0])
 	l := write(t, c.dial(), "t", "k")
-	l.goesOn()
+	l.awaitProgress()
 	c.nodes[0].fault("sync hang")
-	l.goesOn()
+	l.awaitProgress()
 	c.nodes[1].fault("sync hang")
-	c.refused("t", status.NoQuorum, status.Unknown)
+	c.expectWriteFails("t", status.NoQuorum, status.Unknown)
 	c.nodes[0].fault("sync ok")
-	l.goesOn()
+	l.awaitProgress()
 	c.nodes[1].fault("sync ok")
-	l.goesOn()
+	l.awaitProgress()
 	l.end()
 	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 }
 
 // expectWriteFails writes one record without retries and expects one of the given error codes.
-func (c *cluster) refused(topic string, codes ...status.Code) {
+func (c *cluster) expectWriteFails(topic string, codes ...status.Code) {
 	c.t.Helper()
 	_, err := c.dial(c.nodes[0]).Produce(c.t.Context(), topic, record.Record{Key: []byte("refused"), Value: []byte("v")})
 	if !slices.Contains(codes, status.CodeOf(err)) {

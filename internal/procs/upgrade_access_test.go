@@ -124,14 +124,14 @@ func TestUpgradedClusterKeepsStreamsTenantsAndIdempotency(t *testing.T) {
 		m.released, m.extra = released, []string{"--secret-file", file}
 		c.start(m)
 	}
-	c.status("three released nodes", whole(3))
+	c.status("three released nodes", allAlive(3))
 	cl, ctx, data := c.dial(), t.Context(), &releasedData{c: c}
 	level := releasedLevel(t, cl)
 	if level >= 3 {
 		data.prepare(cl)
 	}
 	for i, m := range c.nodes {
-		if err := m.Stop(patience); err != nil {
+		if err := m.Stop(waitTimeout); err != nil {
 			t.Fatal(err)
 		}
 		m.released, m.extra = "", []string{"--secret", secret, "--redis", m.redis}

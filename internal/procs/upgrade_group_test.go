@@ -12,7 +12,7 @@ import (
 
 // A group must keep consuming during a rolling upgrade from a released build, while its topic is split and
 // merged. No state that the old nodes cannot read may be committed until they are gone.
-func TestAGroupOutlivesAnUpgrade(t *testing.T) {
+func TestGroupSurvivesUpgrade(t *testing.T) {
 	released := os.Getenv("QUIRE_RELEASED")
 	if released == "" {
 		t.Fatal("QUIRE_RELEASED does not name the program of a released build")
@@ -28,23 +28,23 @@ func TestAGroupOutlivesAnUpgrade(t *testing.T) {
 		m.released, m.extra = released, []string{"--secret-file", file}
 		c.start(m)
 	}
-	c.status("three released nodes", whole(3))
-	g, cl := c.crew(c.nodes[0]), c.dial()
+	c.status("three released nodes", allAlive(3))
+	g, cl := c.startGroup(c.nodes[0]), c.dial()
 	merge := func(ctx context.Context, topic string, _ []byte) error { return cl.MergeTopic(ctx, topic) }
 	for _, m := range c.nodes {
-		g.goOn()
-		if err := m.Stop(patience); err != nil {
+		g.awaitProgress()
+		if err := m.Stop(waitTimeout); err != nil {
 			t.Fatal(err)
 		}
 		m.released, m.extra = "", []string{"--secret", secret}
 		c.restart(m)
 		c.reshape(cl.SplitTopic)
-		g.goOn()
+		g.awaitProgress()
 		c.reshape(merge)
 	}
 	for range 3 { // may leave a single range that all members share
 		c.reshape(merge)
 	}
-	g.goOn()
+	g.awaitProgress()
 	g.end(cl)
 }

@@ -16,7 +16,7 @@ import (
 
 // This test performs a rolling upgrade under load from the binary in QUIRE_RELEASED to the current build, and
 // then enables TLS between the nodes. New features must be rejected until the last old node is gone.
-func TestAReleasedClusterIsUpgradedUnderLoad(t *testing.T) {
+func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 	released := os.Getenv("QUIRE_RELEASED")
 	if released == "" {
 		t.Fatal("QUIRE_RELEASED does not name the program of a released build")
@@ -32,7 +32,7 @@ func TestAReleasedClusterIsUpgradedUnderLoad(t *testing.T) {
 		m.released, m.extra = released, []string{"--secret-file", file}
 		c.start(m)
 	}
-	c.status("three released nodes", whole(3))
+	c.status("three released nodes", allAlive(3))
 	cl, ctx := c.dial(), t.Context()
 	level := releasedLevel(t, cl)
 	c.create("t", c.nodes[0])
@@ -53,7 +53,7 @@ func TestAReleasedClusterIsUpgradedUnderLoad(t *testing.T) {
 	everybody := func() {
 		t.Helper()
 		rounds++
-		l.goesOn()
+		l.awaitProgress()
 		for _, m := range c.nodes {
 			one := c.dial(m)
 			_, err := one.Cache("values").Put(ctx, []byte("key"), fmt.Append(nil, rounds))
@@ -82,7 +82,7 @@ func TestAReleasedClusterIsUpgradedUnderLoad(t *testing.T) {
 	message := record.Record{Key: []byte("key"), Headers: []record.Header{record.MessageID("m")}}
 	everybody()
 	for i, m := range c.nodes {
-		if err := m.Stop(patience); err != nil {
+		if err := m.Stop(waitTimeout); err != nil {
 			t.Fatal(err)
 		}
 		m.released, m.extra = "", []string{"--secret", secret}
@@ -109,7 +109,7 @@ func TestAReleasedClusterIsUpgradedUnderLoad(t *testing.T) {
 	everybody()
 	// Enable TLS between the nodes with another rolling restart.
 	for _, m := range c.nodes {
-		if err := m.Stop(patience); err != nil {
+		if err := m.Stop(waitTimeout); err != nil {
 			t.Fatal(err)
 		}
 		m.extra = append(m.extra, "--secure-peers")

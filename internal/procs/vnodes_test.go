@@ -26,13 +26,13 @@ func TestVnodesGrowThroughKillsOfAllNodes(t *testing.T) {
 		}
 		var growing sync.WaitGroup
 		growing.Go(func() { _ = cl.GrowVnodes(ctx, to) }) // the result is checked below
-		for began, deadline := false, time.Now().Add(patience); !began && time.Now().Before(deadline); {
+		for began, deadline := false, time.Now().Add(waitTimeout); !began && time.Now().Before(deadline); {
 			s, _ := cl.ClusterStatus(ctx)
 			began = len(s.Vnodes) > to/2
 		}
 		c.killAll()
 		c.start(c.nodes...)
-		l.goesOn()
+		l.awaitProgress()
 		growing.Wait()
 		eventually(t, "all vnodes", func() bool {
 			s, _ := cl.ClusterStatus(ctx)

@@ -11,7 +11,7 @@ import (
 
 // watcher watches the cache of a keyWorkload, starting with its existing values.
 type watcher struct {
-	a    *askers
+	a    *keyWorkload
 	cl   *client.Client
 	stop context.CancelFunc
 	over sync.WaitGroup
@@ -24,7 +24,7 @@ type watcher struct {
 }
 
 // watch starts a watcher and waits until it has received the initial values.
-func (a *askers) watch(cl *client.Client) *watcher {
+func (a *keyWorkload) watch(cl *client.Client) *watcher {
 	a.t.Helper()
 	ctx, stop := context.WithCancel(a.t.Context())
 	w := &watcher{a: a, cl: cl, stop: stop, changes: map[string][]client.Change{}, last: map[string]keytable.Version{}, more: make(chan struct{})}
@@ -73,7 +73,7 @@ func (w *watcher) take(c *client.Change) {
 // until waits until f returns true. It calls f with w.mu held, after each change.
 func (w *watcher) until(what string, f func() bool) {
 	w.a.t.Helper()
-	ctx, cancel := context.WithTimeout(w.a.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(w.a.t.Context(), waitTimeout)
 	defer cancel()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -97,7 +97,7 @@ func (w *watcher) end(since int64) {
 	t.Helper()
 	keys := map[string]bool{}
 	for _, op := range w.a.history[cacheTopic] {
-		keys[op.Input.(*question).key] = true
+		keys[op.Input.(*keyRequest).key] = true
 	}
 	for key := range keys {
 		version, err := w.cl.Cache(cacheTopic).Put(t.Context(), []byte(key), []byte("the end"))
@@ -121,7 +121,7 @@ func (w *watcher) end(since int64) {
 		}
 	}
 	for _, op := range w.a.history[cacheTopic] {
-		q, a := op.Input.(*question), op.Output.(*reply)
+		q, a := op.Input.(*keyRequest), op.Output.(*reply)
 		if op.Call < since || a.outcome != yes {
 			continue
 		}

@@ -22,12 +22,12 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 	}
 	place := Place{Range: s.id, Epoch: epoch, Offset: base, AppendTime: now}
 	if p.continuedBy(h, records) {
-		p.entries[0].raise(h.Floor)
-		p.entries[0].take(records, place)
-		p.last, s.soonest = p.usedAt(now), min(s.soonest, crowdedExpiry(h.ID, now))
+		p.entries[0].raiseFloor(h.Floor)
+		p.entries[0].addRecords(records, place)
+		p.last, s.nextEviction = p.usedAt(now), min(s.nextEviction, crowdedExpiry(h.ID, now))
 		return nil
 	}
-	j := judgement{entries: s.session(p, h.Session)}
+	j := evaluator{entries: s.session(p, h.Session)}
 	switch known := j.lookUp(records); {
 	case known == 0:
 	case now >= crowdedExpiry(h.ID, p.last), p.isUpload():
@@ -37,7 +37,7 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 	}
 	entries := s.next(p, h)
 	for i := range entries {
-		entries[i].take(records, place)
+		entries[i].addRecords(records, place)
 	}
 	if p == nil {
 		s.evict(now)
@@ -52,7 +52,7 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 func (s *State) put(id batch.ProducerID, p *producer) {
 	s.remove(id)
 	s.producers[id] = p
-	s.soonest = min(s.soonest, crowdedExpiry(id, p.last))
+	s.nextEviction = min(s.nextEviction, crowdedExpiry(id, p.last))
 	if p.isUpload() {
 		s.uploads++
 	}
@@ -66,7 +66,7 @@ func (s *State) remove(id batch.ProducerID) {
 }
 
 // addRecords adds the records that lie in e's key range, from a batch that starts at place.
-func (e *entry) take(records []Record, place Place) {
+func (e *entry) addRecords(records []Record, place Place) {
 	if runs := runsIn(make([]run, 0, 1), e.keyRange, records, place); len(runs) > 0 {
 		e.add(runs)
 	}
@@ -109,7 +109,7 @@ func (s *State) Discard(from ident.Offset) {
 				}
 				kept = append(kept, r)
 			}
-			e.put(kept)
+			e.setRuns(kept)
 			entries[i] = e
 		}
 		p.entries = entries

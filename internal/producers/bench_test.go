@@ -19,7 +19,7 @@ func BenchmarkBatch(b *testing.B) {
 		b.Run(c.name, func(b *testing.B) {
 			const records, inFlight = 1000, 4
 			s := New(1, keyspace.Full())
-			h := batch.Producer{ID: DrawnID([16]byte{1}), Session: 1, KeyRange: keyspace.Full()}
+			h := batch.Producer{ID: RandomID([16]byte{1}), Session: 1, KeyRange: keyspace.Full()}
 			sent := make([]Record, records)
 			sequence := uint64(1)
 			last := make([]uint64, inFlight)
@@ -32,7 +32,7 @@ func BenchmarkBatch(b *testing.B) {
 				h.Floor, h.Prev = last[n%inFlight], last[(n+inFlight-1)%inFlight]
 				last[n%inFlight] = sent[records-1].Sequence
 				now := ident.Timestamp(n)
-				if v := s.Judge(&h, sent, now); v.Decision != Append {
+				if v := s.Evaluate(&h, sent, now); v.Decision != Append {
 					b.Fatal(v.Err)
 				}
 				if err := s.Accept(&h, sent, 1, ident.Offset(n*records), now); err != nil {

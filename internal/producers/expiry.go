@@ -11,9 +11,9 @@ import (
 // no retry arrives after the normal lifetimes.
 const (
 	// NamedLifetime applies to producers that the user named.
-	ChosenLifetime = 7 * 24 * time.Hour
+	NamedLifetime = 7 * 24 * time.Hour
 	// RandomLifetime applies to producers with a random ID, which is used for a single run.
-	DrawnLifetime = 2 * time.Hour
+	RandomLifetime = 2 * time.Hour
 	// CrowdedLifetime replaces RandomLifetime in a range with more than ManyProducers. A producer that retries
 	// an unacknowledged batch after this long may write it twice. The alternative is worse: a range that
 	// rejects new producers for hours because thousands exited without closing.
@@ -21,20 +21,20 @@ const (
 )
 
 // randomIDBit distinguishes random IDs from named ones. It is part of the ID because a replay has only the log.
-const drawnBit = 0x80
+const randomIDBit = 0x80
 
 // IsRandomID reports whether id was generated randomly and not derived from a name.
-func Drawn(id batch.ProducerID) bool { return id[0]&drawnBit != 0 }
+func IsRandomID(id batch.ProducerID) bool { return id[0]&randomIDBit != 0 }
 
 // RandomID returns the ID of an unnamed producer, made from random bytes.
-func DrawnID(random [16]byte) batch.ProducerID {
-	random[0] |= drawnBit
+func RandomID(random [16]byte) batch.ProducerID {
+	random[0] |= randomIDBit
 	return random
 }
 
 // NamedID returns the ID of a named producer, made from the digest of its name.
-func ChosenID(digest [16]byte) batch.ProducerID {
-	digest[0] &^= drawnBit
+func NamedID(digest [16]byte) batch.ProducerID {
+	digest[0] &^= randomIDBit
 	return digest
 }
 
@@ -42,7 +42,7 @@ const forever = ident.Timestamp(1<<63 - 1)
 
 // expiry returns when a producer that was last used at last expires.
 func expiry(id batch.ProducerID, last ident.Timestamp) ident.Timestamp {
-	return expiryOf(id, last, DrawnLifetime)
+	return expiryOf(id, last, RandomLifetime)
 }
 
 // crowdedExpiry returns when a producer may be evicted from a range that has too many.
@@ -51,8 +51,8 @@ func crowdedExpiry(id batch.ProducerID, last ident.Timestamp) ident.Timestamp {
 }
 
 func expiryOf(id batch.ProducerID, last ident.Timestamp, drawn time.Duration) ident.Timestamp {
-	lifetime := ident.Timestamp(ChosenLifetime.Microseconds())
-	if Drawn(id) {
+	lifetime := ident.Timestamp(NamedLifetime.Microseconds())
+	if IsRandomID(id) {
 		lifetime = ident.Timestamp(drawn.Microseconds())
 	}
 	if last > forever-lifetime {
@@ -70,24 +70,24 @@ func (s *State) expiryOf(id batch.ProducerID, p *producer) ident.Timestamp {
 }
 
 // evictableAt returns when a crowded range may evict a producer.
-func (s *State) gone(id batch.ProducerID, p *producer) ident.Timestamp {
-	if s.Patient || p.isUpload() {
+func (s *State) evictableAt(id batch.ProducerID, p *producer) ident.Timestamp {
+	if s.NoEarlyEviction || p.isUpload() {
 		return s.expiryOf(id, p)
 	}
 	return crowdedExpiry(id, p.last)
 }
 
 // hasCapacity reports whether the range can track one more producer.
-func (s *State) room(now ident.Timestamp) bool {
+func (s *State) hasCapacity(now ident.Timestamp) bool {
 	if len(s.producers)-s.uploads < MaxProducers {
 		return true
 	}
-	if now < s.soonest {
+	if now < s.nextEviction {
 		return false
 	}
 	live := 0
 	for id, p := range s.producers {
-		if now < s.gone(id, p) && !p.isUpload() {
+		if now < s.evictableAt(id, p) && !p.isUpload() {
 			live++
 		}
 	}
@@ -96,15 +96,15 @@ func (s *State) room(now ident.Timestamp) bool {
 
 // evict removes idle producers if the range has at least ManyProducers.
 func (s *State) evict(now ident.Timestamp) {
-	if len(s.producers)-s.uploads < ManyProducers || now < s.soonest {
+	if len(s.producers)-s.uploads < ManyProducers || now < s.nextEviction {
 		return
 	}
-	s.soonest = forever
+	s.nextEviction = forever
 	for id, p := range s.producers {
-		if at := s.gone(id, p); now >= at {
+		if at := s.evictableAt(id, p); now >= at {
 			s.remove(id)
 		} else if !p.isUpload() {
-			s.soonest = min(s.soonest, at)
+			s.nextEviction = min(s.nextEviction, at)
 		}
 	}
 }

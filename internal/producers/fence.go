@@ -29,7 +29,7 @@ func (s *State) checkSession(p *producer, session uint64, now ident.Timestamp) *
 		return status.New(status.InvalidArgument, "producer session %d is reserved", session)
 	case p != nil && session < p.session:
 		return status.New(status.ProducerFenced, "the producer was fenced by a later session or epoch of the same name")
-	case p == nil && session != UploadSession && !s.room(now):
+	case p == nil && session != UploadSession && !s.hasCapacity(now):
 		return status.New(status.LimitReached,
 			"the range has %d producers, which is the maximum; give a single write a message ID instead of a producer of its own", MaxProducers)
 	}

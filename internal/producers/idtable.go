@@ -34,7 +34,7 @@ type idTable struct {
 	index []uint32
 	// uncommitted is how many of the newest entries may still be truncated from this range's log. Entries from
 	// a snapshot or a parent range are committed.
-	own int
+	uncommitted int
 	// droppedUntil is the time of the newest entry that was evicted because the table was full.
 	droppedUntil ident.Timestamp
 }
@@ -115,7 +115,7 @@ func (t *idTable) push(e *idEntry, limit int) {
 func (t *idTable) add(e *idEntry, since ident.Timestamp, limit int) {
 	t.expire(since)
 	t.push(e, limit)
-	t.own++
+	t.uncommitted++
 }
 
 // resize moves the entries into the smallest ring that holds n of them.
@@ -152,7 +152,7 @@ func (t *idTable) unindex(p int) {
 func (t *idTable) popOldest() {
 	t.unindex(t.head)
 	t.head, t.count = t.position(1), t.count-1
-	t.own = min(t.own, t.count)
+	t.uncommitted = min(t.uncommitted, t.count)
 }
 
 // expire removes the entries up to since, and releases memory once three quarters of it are unused.
@@ -170,10 +170,10 @@ func (t *idTable) expire(since ident.Timestamp) {
 
 // discard removes the entries that the range's own log held at or after an offset.
 func (t *idTable) discard(from ident.Offset) {
-	for t.own > 0 && t.nth(t.count-1).offset >= from {
+	for t.uncommitted > 0 && t.nth(t.count-1).offset >= from {
 		t.unindex(t.position(t.count - 1))
 		t.count--
-		t.own--
+		t.uncommitted--
 	}
 }
 

@@ -16,7 +16,7 @@ type Decision uint8
 // The decisions.
 const (
 	// Reject means that the batch fails with Evaluation.Err.
-	Refuse Decision = iota
+	Reject Decision = iota
 	// Append means that the leader appends the batch and then calls Accept.
 	Append
 	// Duplicate means that the whole batch was appended before. The leader responds with Evaluation.Results.
@@ -24,26 +24,26 @@ const (
 )
 
 // RecordStatus is what a range knows about one sequence number.
-type Known uint8
+type RecordStatus uint8
 
 // The record statuses.
 const (
 	// NotKnown means that the range has no record with this sequence number.
-	NotKnown Known = iota
+	NotKnown RecordStatus = iota
 	// Appended means that the record is in the log at Result.Place.
 	Appended
 	// BelowFloor means that the client has finished with the record, so the range no longer keeps its result.
-	Settled
+	BelowFloor
 )
 
 // Result is the status of one record of a batch.
 type Result struct {
-	Known Known
-	Place Place // valid if Status is Appended
+	Status RecordStatus
+	Place  Place // valid if Status is Appended
 }
 
 // Evaluation is the result of State.Evaluate.
-type Verdict struct {
+type Evaluation struct {
 	Decision Decision
 	// Results has one element per record, for duplicates and partial duplicates.
 	Results []Result
@@ -51,8 +51,8 @@ type Verdict struct {
 	Err *status.Error
 }
 
-func refuse(code status.Code, format string, args ...any) Verdict {
-	return Verdict{Err: status.New(code, format, args...)}
+func reject(code status.Code, format string, args ...any) Evaluation {
+	return Evaluation{Err: status.New(code, format, args...)}
 }
 
 // Evaluate decides whether a batch with producer fields h should be appended at log time now. It does not
@@ -65,39 +65,39 @@ func refuse(code status.Code, format string, args ...any) Verdict {
 //     (MaxWindow), or too many distinct key ranges (MaxEntries)
 //   - out_of_order: an earlier record that may still arrive is not in the log
 //   - limit_reached: the range has too many other producers (MaxProducers)
-func (s *State) Judge(h *batch.Producer, records []Record, now ident.Timestamp) Verdict {
+func (s *State) Evaluate(h *batch.Producer, records []Record, now ident.Timestamp) Evaluation {
 	s.mustBeComplete()
 	if err := s.check(h, records); err != nil {
-		return refuse(status.InvalidArgument, "%w", err)
+		return reject(status.InvalidArgument, "%w", err)
 	}
 	p := s.live(h.ID, now)
 	if err := s.checkSession(p, h.Session, now); err != nil {
-		return Verdict{Err: err}
+		return Evaluation{Err: err}
 	}
 	if p.continuedBy(h, records) {
-		return Verdict{Decision: Append}
+		return Evaluation{Decision: Append}
 	}
-	j := judgement{entries: s.session(p, h.Session)}
+	j := evaluator{entries: s.session(p, h.Session)}
 	switch known := j.lookUp(records); {
 	case known == len(records):
-		return Verdict{Decision: Duplicate, Results: j.results}
+		return Evaluation{Decision: Duplicate, Results: j.results}
 	case known > 0:
-		v := refuse(status.PartialDuplicate, "%d of %d records were appended before", known, len(records))
+		v := reject(status.PartialDuplicate, "%d of %d records were appended before", known, len(records))
 		v.Results = j.results
 		return v
 	}
 	before := len(j.entries)
-	j = judgement{entries: s.next(p, h)}
+	j = evaluator{entries: s.next(p, h)}
 	if n := len(j.entries); n > before && n > MaxEntries {
-		return refuse(status.WindowFull, "the producer would have %d key ranges with a floor of their own, at most %d", n, MaxEntries)
+		return reject(status.WindowFull, "the producer would have %d key ranges with a floor of their own, at most %d", n, MaxEntries)
 	}
 	if size := j.window(records); size > MaxWindow {
-		return refuse(status.WindowFull, "the sequences above %d would take %d bytes, at most %d", h.Floor, size, MaxWindow)
+		return reject(status.WindowFull, "the sequences above %d would take %d bytes, at most %d", h.Floor, size, MaxWindow)
 	}
 	if !j.continues(h) {
-		return refuse(status.OutOfOrder, "sequence %d comes before %d, and is not in the log", h.Prev, h.First)
+		return reject(status.OutOfOrder, "sequence %d comes before %d, and is not in the log", h.Prev, h.First)
 	}
-	return Verdict{Decision: Append}
+	return Evaluation{Decision: Append}
 }
 
 // continuedBy is the fast path. It reports whether the producer has a single entry, the batch follows
@@ -113,14 +113,14 @@ func (p *producer) continuedBy(h *batch.Producer, records []Record) bool {
 }
 
 // evaluator checks a batch against a producer's entries, which it decodes on demand.
-type judgement struct {
+type evaluator struct {
 	entries []entry
 	decoded [][]run // per entry; nil until needed
 	results []Result
 }
 
 // runs returns the decoded runs of entry i.
-func (j *judgement) runs(i int) []run {
+func (j *evaluator) runs(i int) []run {
 	if j.decoded == nil {
 		j.decoded = make([][]run, len(j.entries))
 	}
@@ -132,7 +132,7 @@ func (j *judgement) runs(i int) []run {
 
 // lookUp fills j.results and returns the number of records that were seen before. Each record is looked up in
 // the entry that covers its position.
-func (j *judgement) lookUp(records []Record) (known int) {
+func (j *evaluator) lookUp(records []Record) (known int) {
 	if !slices.ContainsFunc(j.entries, func(e entry) bool { return records[0].Sequence <= e.top }) {
 		return 0 // every record is above the highest known sequence number
 	}
@@ -140,7 +140,7 @@ func (j *judgement) lookUp(records []Record) (known int) {
 	for i, r := range records {
 		e := find(j.entries, r.Position)
 		if r.Sequence <= j.entries[e].floor {
-			j.results[i].Known = Settled
+			j.results[i].Status = BelowFloor
 			known++
 		} else if place, ok := search(j.runs(e), r.Sequence); ok {
 			j.results[i] = Result{Appended, place}
@@ -154,7 +154,7 @@ func (j *judgement) lookUp(records []Record) (known int) {
 // batch's key range, so every entry in that key range must contain it or have a floor at or above it. One entry
 // is not enough: before a merge, Prev may have arrived first in its own range while an earlier record is
 // missing from another. The batch's own floor counts too, and equals Prev when nothing earlier is outstanding.
-func (j *judgement) continues(h *batch.Producer) bool {
+func (j *evaluator) continues(h *batch.Producer) bool {
 	for i := range j.entries {
 		if e := &j.entries[i]; e.inside(h) && h.Prev > e.floor && h.Prev != e.top {
 			if _, ok := search(j.runs(i), h.Prev); !ok {
@@ -166,11 +166,11 @@ func (j *judgement) continues(h *batch.Producer) bool {
 }
 
 // worstCasePlace differs greatly from any real Place in every field, so it has the longest delta encoding.
-var farAway = Place{Range: 1 << 62, Epoch: 1 << 62, Offset: 1 << 62, AppendTime: -1 << 62, Sum: 1 << 62}
+var worstCasePlace = Place{Range: 1 << 62, Epoch: 1 << 62, Offset: 1 << 62, AppendTime: -1 << 62, Sum: 1 << 62}
 
 // window returns an upper bound on the encoded size of the largest set after the records are appended, at any
 // location.
-func (j *judgement) window(records []Record) (size int) {
+func (j *evaluator) window(records []Record) (size int) {
 	for i := range j.entries {
 		e := &j.entries[i]
 		// Most batches are far below the limit, so a rough bound is enough.
@@ -178,7 +178,7 @@ func (j *judgement) window(records []Record) (size int) {
 			size = max(size, most)
 			continue
 		}
-		if runs := runsIn(nil, e.keyRange, records, farAway); len(runs) > 0 {
+		if runs := runsIn(nil, e.keyRange, records, worstCasePlace); len(runs) > 0 {
 			size = max(size, len(appendRuns(nil, e.floor, Place{}, union(j.runs(i), runs))))
 		}
 	}

@@ -83,7 +83,7 @@ type Message struct {
 	// two are equal if the record has no key.
 	ID, Unscoped MessageID
 	// duplicate is set if an earlier record of the batch has the same ID.
-	again bool
+	duplicate bool
 }
 
 // NewMessage returns the Message for the record at an index of its batch.
@@ -96,13 +96,13 @@ func NewMessage(index int, key []byte, unscoped MessageID) Message {
 }
 
 // MarkDuplicates marks the messages whose ID occurs earlier in the same batch.
-func MarkRepeated(list []Message) {
+func MarkDuplicates(list []Message) {
 	if len(list) < 2 {
 		return
 	}
 	met := make(map[MessageID]struct{}, len(list))
 	for i := range list {
-		_, list[i].again = met[list[i].ID]
+		_, list[i].duplicate = met[list[i].ID]
 		met[list[i].ID] = struct{}{}
 	}
 }

@@ -48,7 +48,7 @@ func (s *State) placeOf(e *idEntry) Place {
 
 // Duplicates returns the indices of the messages that repeat an append within the window or an earlier record
 // of their batch, and the location of the last such original in the log.
-func (s *State) Repeated(list []Message, now ident.Timestamp) (repeated []int, last Place) {
+func (s *State) Duplicates(list []Message, now ident.Timestamp) (repeated []int, last Place) {
 	since := windowStart(now, s.Policy.Window)
 	for i := range list {
 		m := &list[i]
@@ -59,7 +59,7 @@ func (s *State) Repeated(list []Message, now ident.Timestamp) (repeated []int, l
 		switch {
 		case e != nil:
 			last = s.placeOf(e)
-		case !m.again:
+		case !m.duplicate:
 			continue
 		}
 		repeated = append(repeated, m.Index)
@@ -94,7 +94,7 @@ func KeyWriteFields(id MessageID) batch.Producer {
 }
 
 // FindKeyWrite returns the result of the key write with this ID, if there was one within the window.
-func (s *State) RepeatedKeyWrite(id MessageID, now ident.Timestamp) (Place, bool) {
+func (s *State) FindKeyWrite(id MessageID, now ident.Timestamp) (Place, bool) {
 	e := s.messages.keyWrites.find(id, windowStart(now, s.Policy.keyWriteWindow()))
 	if e == nil {
 		return Place{}, false

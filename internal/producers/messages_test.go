@@ -34,12 +34,12 @@ func messagesNo(numbers ...int) (list []Message) {
 		}
 		list = append(list, NewMessage(i, key, digest(fmt.Append(nil, n))))
 	}
-	MarkRepeated(list)
+	MarkDuplicates(list)
 	return list
 }
 
 func repeated(s *State, now ident.Timestamp, numbers ...int) []int {
-	found, _ := s.Repeated(messagesNo(numbers...), now)
+	found, _ := s.Duplicates(messagesNo(numbers...), now)
 	return found
 }
 
@@ -73,19 +73,19 @@ func reload(t rapid.TB, s *State, now ident.Timestamp) *State {
 		if err := next.Replay(b); err != nil {
 			t.Fatal(err)
 		}
-		if Begins(b) != (i == 0) || next.Complete() != (i == len(batches)-1) {
-			t.Fatalf("batch %d of %d: begins %v, complete %v", i, len(batches), Begins(b), next.Complete())
+		if StartsSnapshot(b) != (i == 0) || next.Complete() != (i == len(batches)-1) {
+			t.Fatalf("batch %d of %d: begins %v, complete %v", i, len(batches), StartsSnapshot(b), next.Complete())
 		}
 	}
 	return next
 }
 
-func TestAMessageIsRecognizedWithinTheWindow(t *testing.T) {
+func TestMessageIsDeduplicatedWithinWindow(t *testing.T) {
 	s := newWindowed()
 	wantRepeated(t, "in one batch", repeated(s, t0, 1, 2, 1), 2)
 	s.Remember(messagesNo(1, 2), 3, 10, t0)
 	wantRepeated(t, "at once", repeated(s, t0, 2, 3), 0)
-	if _, at := s.Repeated(messagesNo(2), t0); at != (Place{Range: 1, Epoch: 3, Offset: 11, AppendTime: t0}) {
+	if _, at := s.Duplicates(messagesNo(2), t0); at != (Place{Range: 1, Epoch: 3, Offset: 11, AppendTime: t0}) {
 		t.Errorf("it stands at %+v", at)
 	}
 	end := after(window)
@@ -101,7 +101,7 @@ func TestAMessageIsRecognizedWithinTheWindow(t *testing.T) {
 func TestMessageIDIsScopedToKey(t *testing.T) {
 	s, id := newWindowed(), digest([]byte("order-17"))
 	s.Remember([]Message{NewMessage(0, []byte("a"), id)}, 1, 0, t0)
-	got, _ := s.Repeated([]Message{
+	got, _ := s.Duplicates([]Message{
 		NewMessage(0, []byte("b"), id), NewMessage(1, nil, id), NewMessage(2, []byte{}, id), NewMessage(3, []byte("a"), id),
 	}, t0)
 	wantRepeated(t, "one ID with four keys", got, 3)
@@ -129,10 +129,10 @@ func TestKeyWriteIDLastsTwoHoursOrWindow(t *testing.T) {
 		s.RememberKeyWrite(id, first)
 		s.Expire(after(want) - 1)
 		s = reload(t, s, after(want)-1)
-		if got, ok := s.RepeatedKeyWrite(id, after(want)-1); !ok || got != first {
+		if got, ok := s.FindKeyWrite(id, after(want)-1); !ok || got != first {
 			t.Errorf("window %v: just before %v the result is %+v, %v", setting, want, got, ok)
 		}
-		if _, ok := s.RepeatedKeyWrite(id, after(want)); ok {
+		if _, ok := s.FindKeyWrite(id, after(want)); ok {
 			t.Errorf("window %v: still a duplicate after %v", setting, want)
 		}
 	}
@@ -159,13 +159,13 @@ func TestFullTableFitsBudgetAndReportsEviction(t *testing.T) {
 	}
 	add(million, MaxMessages)
 	now := after(time.Minute)
-	if _, ok := s.RepeatedKeyWrite(idOf(0), now); !ok || s.ShortKeyWriteWindow(now) != 0 {
+	if _, ok := s.FindKeyWrite(idOf(0), now); !ok || s.ShortKeyWriteWindow(now) != 0 {
 		t.Fatal("an ID was dropped before the table was full")
 	}
 	add(MaxMessages, MaxMessages+5)
 	s = reload(t, s, now)
 	for _, n := range []int{0, 4, 5, million, MaxMessages + 4} {
-		if got, ok := s.RepeatedKeyWrite(idOf(n), now); ok != (n >= 5) || ok && got.Sum != int64(n) {
+		if got, ok := s.FindKeyWrite(idOf(n), now); ok != (n >= 5) || ok && got.Sum != int64(n) {
 			t.Errorf("ID %d: %+v, %v", n, got, ok)
 		}
 	}
@@ -206,7 +206,7 @@ func TestSplitDividesIDsAndMergeRejoinsThem(t *testing.T) {
 
 // A client of the first release does not know about message IDs and routes keyless records by sequence number.
 // A record that it copies with a message ID header must keep that position.
-func TestAnOldClientSaysWhereItsMessagesBelong(t *testing.T) {
+func TestOldClientRoutesMessagesBySequence(t *testing.T) {
 	id, _ := MessageIn([]record.Header{record.MessageID("m")})
 	for sequence := uint64(1); sequence < 100_000; sequence += keylessRun {
 		h := batch.Producer{ID: chosen, Session: 1, Prev: sequence - 1, Floor: sequence - 1, KeyRange: keyspace.Full()}
@@ -236,7 +236,7 @@ func TestAnOldClientSaysWhereItsMessagesBelong(t *testing.T) {
 }
 
 // The state is compared with a map across snapshots, splits, merges, truncations and an upgrade.
-func TestWhatIsKnownOfMessagesGoesOn(t *testing.T) {
+func TestMessageIDsSurviveStateChanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, now, end := newWindowed(), ident.Timestamp(t0), ident.Offset(0)
 		s.Policy.Unscoped = rapid.Bool().Draw(t, "old cluster")
@@ -273,7 +273,7 @@ func TestWhatIsKnownOfMessagesGoesOn(t *testing.T) {
 				if want.AppendTime <= windowStart(now, window) {
 					want = Place{}
 				}
-				if _, got := s.Repeated(messagesNo(n), now); got != want {
+				if _, got := s.Duplicates(messagesNo(n), now); got != want {
 					t.Fatalf("message %d is at %+v, want %+v", n, got, want)
 				}
 			}

@@ -62,12 +62,12 @@ type State struct {
 	keyRange  keyspace.KeyRange
 	producers map[batch.ProducerID]*producer
 	// nextEviction is a lower bound on the time at which any producer becomes evictable.
-	soonest ident.Timestamp
+	nextEviction ident.Timestamp
 	// pending is the snapshot that is partly replayed, or nil.
 	pending *snapshotParts
 	// NoEarlyEviction disables CrowdedLifetime. Set it while brokers at feature level 1, which never evict
 	// early, may replay the log.
-	Patient bool
+	NoEarlyEviction bool
 	// Policy must be kept current by the caller, and set before a replay.
 	Policy Policy
 	// messages has the message IDs. loading is not nil while a replay is reading their parts.
@@ -97,14 +97,14 @@ type entry struct {
 }
 
 // cloneFor returns a deep copy of e for another key range.
-func (e entry) in(keyRange keyspace.KeyRange) entry {
+func (e entry) cloneFor(keyRange keyspace.KeyRange) entry {
 	e.keyRange, e.set = keyRange, slices.Clone(e.set)
 	return e
 }
 
 // New returns an empty State.
 func New(id ident.RangeID, keyRange keyspace.KeyRange) *State {
-	return &State{id: id, keyRange: keyRange, producers: map[batch.ProducerID]*producer{}, soonest: forever}
+	return &State{id: id, keyRange: keyRange, producers: map[batch.ProducerID]*producer{}, nextEviction: forever}
 }
 
 // Len returns the number of producers in memory; some may have expired.
@@ -133,15 +133,15 @@ func (s *State) ids() []batch.ProducerID {
 // Close removes a producer with a random ID immediately. The log must contain its CloseRecord. It does nothing
 // for an older session, a named producer or an unknown one.
 func (s *State) Close(id batch.ProducerID, session uint64) {
-	if s.Closes(id, session) {
+	if s.CanClose(id, session) {
 		s.remove(id)
 	}
 }
 
 // CanClose reports whether Close would remove the producer.
-func (s *State) Closes(id batch.ProducerID, session uint64) bool {
+func (s *State) CanClose(id batch.ProducerID, session uint64) bool {
 	p := s.producers[id]
-	return p != nil && Drawn(id) && session >= p.session
+	return p != nil && IsRandomID(id) && session >= p.session
 }
 
 // session returns the entries that apply to a session of p. A new session, like a new producer, starts with one
@@ -169,7 +169,7 @@ func find(entries []entry, at ident.Position) int {
 // the floors and order of those ranges. Splitting an entry is safe for the same reason as splitting a range.
 // Without it, a set could contain a sequence number whose predecessors in the entry's key range are missing,
 // and evaluator.continues would be wrong.
-func cut(entries []entry, h *batch.Producer) []entry {
+func splitEntries(entries []entry, h *batch.Producer) []entry {
 	pieces := make([]entry, 0, len(entries))
 	for _, e := range entries {
 		part, some := e.keyRange.Intersect(h.KeyRange)
@@ -178,13 +178,13 @@ func cut(entries []entry, h *batch.Producer) []entry {
 			continue
 		}
 		if part == e.keyRange {
-			pieces = append(pieces, e.in(part))
+			pieces = append(pieces, e.cloneFor(part))
 			continue
 		}
 		keyRanges := append(e.keyRange.Without(part), part)
 		slices.SortFunc(keyRanges, func(a, b keyspace.KeyRange) int { return cmp.Compare(a.First, b.First) })
 		for _, b := range keyRanges {
-			pieces = append(pieces, e.in(b))
+			pieces = append(pieces, e.cloneFor(b))
 		}
 	}
 	return pieces
@@ -202,11 +202,11 @@ func (e *entry) floorAfter(h *batch.Producer) uint64 {
 }
 
 // raiseFloor raises e's floor and removes the sequence numbers up to it from the set.
-func (e *entry) raise(floor uint64) {
+func (e *entry) raiseFloor(floor uint64) {
 	switch {
 	case floor >= e.top:
 		e.floor = floor
-		e.put(nil)
+		e.setRuns(nil)
 	case floor > e.floor:
 		e.set = e.set.above(e.floor, floor)
 		e.floor = floor
@@ -214,19 +214,19 @@ func (e *entry) raise(floor uint64) {
 }
 
 // maxReusedSetBytes is the largest set buffer that setRuns reuses.
-const keptSet = 64
+const maxReusedSetBytes = 64
 
 // setRuns replaces the set with runs, which must be above the floor.
-func (e *entry) put(runs []run) {
-	if cap(e.set) > keptSet {
+func (e *entry) setRuns(runs []run) {
+	if cap(e.set) > maxReusedSetBytes {
 		e.set = nil
 	}
 	e.set, e.top, e.next = appendRuns(e.set[:0], e.floor, Place{}, runs), e.floor, Place{}
-	e.mark(runs)
+	e.updateTop(runs)
 }
 
 // updateTop sets top and next from the last of runs.
-func (e *entry) mark(runs []run) {
+func (e *entry) updateTop(runs []run) {
 	if n := len(runs); n > 0 {
 		e.top = runs[n-1].end()
 		e.next = runs[n-1].at(e.top + 1)
@@ -236,11 +236,11 @@ func (e *entry) mark(runs []run) {
 // add inserts runs into the set.
 func (e *entry) add(runs []run) {
 	if first := &runs[0]; first.first <= e.top || first.first == e.top+1 && first.place == e.next {
-		e.put(union(e.runs(), runs))
+		e.setRuns(union(e.runs(), runs))
 		return
 	}
 	e.set = appendRuns(e.set, e.top, e.next, runs)
-	e.mark(runs)
+	e.updateTop(runs)
 }
 
 func (e *entry) runs() []run { return e.set.decode(e.floor) }
@@ -249,7 +249,7 @@ func (e *entry) runs() []run { return e.set.decode(e.floor) }
 // after a merge: a client that has switched to the merged key range has nothing outstanding, so its floor
 // empties both sets. Entries with different sets stay separate even if their floors match, because one set
 // implies nothing about earlier records in the other's key range.
-func join(entries []entry, h *batch.Producer) []entry {
+func joinEntries(entries []entry, h *batch.Producer) []entry {
 	joined := entries[:0]
 	for _, e := range entries {
 		if n := len(joined); n > 0 && e.inside(h) && joined[n-1].inside(h) &&
@@ -265,11 +265,11 @@ func join(entries []entry, h *batch.Producer) []entry {
 // next returns the entries to which a batch with fields h is added: split at its key range, raised to its floor
 // and joined again.
 func (s *State) next(p *producer, h *batch.Producer) []entry {
-	entries := cut(s.session(p, h.Session), h)
+	entries := splitEntries(s.session(p, h.Session), h)
 	for i := range entries {
-		entries[i].raise(entries[i].floorAfter(h))
+		entries[i].raiseFloor(entries[i].floorAfter(h))
 	}
-	return join(entries, h)
+	return joinEntries(entries, h)
 }
 
 // check returns an error if a batch's producer fields and records are inconsistent.

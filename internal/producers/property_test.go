@@ -96,7 +96,7 @@ func (w *world) discard(t *rapid.T) {
 	if i < 0 {
 		t.Skip("nothing is uncommitted")
 	}
-	w.cut(l, rapid.IntRange(i, len(l.bases)-1).Draw(t, "batch"))
+	w.truncate(l, rapid.IntRange(i, len(l.bases)-1).Draw(t, "batch"))
 }
 
 func (w *world) split(t *rapid.T) {
@@ -171,7 +171,7 @@ func (w *world) newSession(t *rapid.T) { w.anyClient().renew(rapid.Bool().Draw(t
 // close closes the producer with a random ID in every range. It drops that client's packets in flight and
 // starts a new session for it.
 func (w *world) close(t *rapid.T) {
-	i := slices.IndexFunc(w.clients, func(c *client) bool { return Drawn(c.id) })
+	i := slices.IndexFunc(w.clients, func(c *client) bool { return IsRandomID(c.id) })
 	c := w.clients[i]
 	w.packets = slices.DeleteFunc(w.packets, func(p packet) bool { return p.h.ID == c.id })
 	b := batch.NewBuilder(batch.Options{Kind: batch.Control})
@@ -221,7 +221,7 @@ func (w *world) check(t *rapid.T) {
 					t.Fatalf("the entries of %x do not follow each other", id[:1])
 				}
 				for _, r := range e.runs() {
-					if w.fact(id, p.session, r.first) == nil || w.fact(id, p.session, r.end()) == nil {
+					if w.findLogged(id, p.session, r.first) == nil || w.findLogged(id, p.session, r.end()) == nil {
 						t.Fatalf("sequence %d to %d of %x is in the set and not in the log", r.first, r.end(), id[:1])
 					}
 				}
@@ -252,7 +252,7 @@ func (w *world) quiesce() {
 			if !s.settled() {
 				w.t.Fatalf("sequence %d of session %d of %x is refused for ever", s.Sequence, c.session, c.id[:1])
 			}
-			if s.acked && w.fact(c.id, c.session, s.Sequence) == nil {
+			if s.acked && w.findLogged(c.id, c.session, s.Sequence) == nil {
 				w.t.Fatalf("sequence %d was acknowledged and is not in the log", s.Sequence)
 			}
 		}
@@ -264,7 +264,7 @@ func (w *world) deliverSurely(p packet) {
 	w.deliver(p)
 	l := w.activeRangeOf(p.records[0].Position)
 	for _, r := range p.records {
-		if w.fact(p.h.ID, p.h.Session, r.Sequence) != nil {
+		if w.findLogged(p.h.ID, p.h.Session, r.Sequence) != nil {
 			w.client(p.h.ID).acked(p.h.Session, []Record{r})
 		}
 	}

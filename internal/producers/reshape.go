@@ -35,7 +35,7 @@ func (s *State) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*State, err
 		var entries []entry
 		for _, e := range p.entries {
 			if both, some := e.keyRange.Intersect(keyRange); some {
-				entries = append(entries, e.in(both))
+				entries = append(entries, e.cloneFor(both))
 			}
 		}
 		c.put(producerID, &producer{p.session, p.last, entries})
@@ -81,7 +81,7 @@ func (s *State) merge(id batch.ProducerID, lower, upper *State, now ident.Timest
 		return
 	}
 	for _, e := range slices.Concat(lower.session(l, p.session), upper.session(u, p.session)) {
-		p.entries = append(p.entries, e.in(e.keyRange))
+		p.entries = append(p.entries, e.cloneFor(e.keyRange))
 	}
 	s.put(id, &p)
 }

@@ -25,7 +25,7 @@ func merged(lower, upper *log) *log {
 	return newLog(lower.t, m)
 }
 
-func TestChildrenKnowWhatTheirParentHas(t *testing.T) {
+func TestChildrenInheritProducers(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(1, 0, 0), append(lows(1), highs(2)...))
 	a, b := l.split()
@@ -36,7 +36,7 @@ func TestChildrenKnowWhatTheirParentHas(t *testing.T) {
 	l.want("out_of_order", header(5, 0, 4), lows(5))
 }
 
-func TestMergeJudgesASequenceByItsPosition(t *testing.T) {
+func TestMergeEvaluatesSequenceByPosition(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(1, 0, 0), lows(1))
 	a, b := l.split()
@@ -51,7 +51,7 @@ func TestMergeJudgesASequenceByItsPosition(t *testing.T) {
 
 // Sequence 2 reached the upper key range while 1, for the lower one, is still in flight. A late batch from
 // before the split has Prev 2, and must not overtake 1.
-func TestPrevOfOneBandSaysNothingOfAnother(t *testing.T) {
+func TestPrevMustHoldInEveryKeyRange(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	a, b := l.split()
 	b.want("append", in(high, header(2, 0, 0)), highs(2))
@@ -61,7 +61,7 @@ func TestPrevOfOneBandSaysNothingOfAnother(t *testing.T) {
 	m.want("append", in(low, header(3, 0, 1)), lows(3))
 }
 
-func TestFloorOfTheMergedBandEndsItsEntries(t *testing.T) {
+func TestFloorOfMergedRangeJoinsEntries(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	a, b := l.split()
 	a.want("append", in(low, header(1, 0, 0)), lows(1))
@@ -78,7 +78,7 @@ func TestFloorOfTheMergedBandEndsItsEntries(t *testing.T) {
 }
 
 // A batch from before the split covers both key ranges, but its floor is too low to empty their sets.
-func TestSetsThatDifferStayApart(t *testing.T) {
+func TestDifferentSetsAreNotJoined(t *testing.T) {
 	a, b := newLog(t, New(1, keyspace.Full())).split()
 	a.want("append", in(low, header(1, 0, 0)), lows(1))
 	b.want("append", in(high, header(2, 0, 0)), highs(2))
@@ -91,7 +91,7 @@ func TestSetsThatDifferStayApart(t *testing.T) {
 
 // After a merge, a client may skip abandoned records by raising the floor of an old key range, even if the
 // merged range has never seen the producer.
-func TestClientThatKeepsToTheFormerBandsGoesOn(t *testing.T) {
+func TestClientWithPreMergeKeyRangesMakesProgress(t *testing.T) {
 	m := merged(newLog(t, New(1, keyspace.Full())).split())
 	m.want("append", in(low, header(4, 3, 3)), lows(4))
 	m.want("append", in(high, header(3, 2, 2)), highs(3))
@@ -99,7 +99,7 @@ func TestClientThatKeepsToTheFormerBandsGoesOn(t *testing.T) {
 	m.want("append", header(8, 7, 7), lows(8))
 }
 
-func TestOfTwoSessionsTheHigherStays(t *testing.T) {
+func TestMergeKeepsHigherSession(t *testing.T) {
 	a, b := newLog(t, New(1, keyspace.Full())).split()
 	a.want("append", in(low, header(1, 0, 0)), lows(1))
 	second := in(high, header(1, 0, 0))
@@ -113,7 +113,7 @@ func TestOfTwoSessionsTheHigherStays(t *testing.T) {
 	m.want("append", there, lows(2))
 }
 
-func TestOtherBandsThanTheRangesAreCutWithinALimit(t *testing.T) {
+func TestEntrySplitsAreLimited(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	refused := 0
 	for i := range ident.Position(2 * MaxEntries) {
@@ -136,7 +136,7 @@ func TestOtherBandsThanTheRangesAreCutWithinALimit(t *testing.T) {
 	}
 }
 
-func TestReshapingElsewhereIsAnError(t *testing.T) {
+func TestInvalidSplitAndMergeFail(t *testing.T) {
 	a, b := newLog(t, New(1, keyspace.Full())).split()
 	for _, at := range []ident.Position{0, middle, ^ident.Position(0)} {
 		if _, _, err := a.Split(at, 8, 9); err == nil {
@@ -148,14 +148,14 @@ func TestReshapingElsewhereIsAnError(t *testing.T) {
 	}
 }
 
-func TestAFloorInOnePartLeavesTheSetOfAnother(t *testing.T) {
+func TestFloorAffectsOnlyItsKeyRange(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(1, 0, 0), append(lows(1), highs(2)...))
 	l.want("append", in(low, header(3, 2, 2)), lows(3))
 	l.want("duplicate [r1/1]", in(high, header(2, 0, 0)), highs(2))
 }
 
-func TestAMergedStateSharesNothingWithItsParents(t *testing.T) {
+func TestMergedStateDoesNotAliasParents(t *testing.T) {
 	a, b := newLog(t, New(1, keyspace.Full())).split()
 	a.want("append", in(low, header(1, 0, 0)), lows(1))
 	m := merged(a, b)

@@ -52,11 +52,11 @@ type set []byte
 
 // The flags of a run, stored in the low bits of its count.
 const (
-	newHome   = 1 << iota // range and epoch follow
-	newOffset             // the offset follows; it does not continue the previous run
-	newTime               // the append time follows
-	newSum                // the sum follows
-	runBits   = iota
+	newRangeEpoch = 1 << iota // range and epoch follow
+	newOffset                 // the offset follows; it does not continue the previous run
+	newTime                   // the append time follows
+	newSum                    // the sum follows
+	runBits       = iota
 	// runBitsV1 is the number of flag bits in version 1, which had no sums.
 	runBitsV1 = runBits - 1
 )
@@ -68,7 +68,7 @@ func appendRuns(b []byte, floor uint64, expect Place, runs []run) set {
 		r := &runs[i]
 		var flags uint64
 		if r.place.Range != expect.Range || r.place.Epoch != expect.Epoch {
-			flags |= newHome
+			flags |= newRangeEpoch
 		}
 		if r.place.Offset != expect.Offset {
 			flags |= newOffset
@@ -81,7 +81,7 @@ func appendRuns(b []byte, floor uint64, expect Place, runs []run) set {
 		}
 		b = binary.AppendUvarint(b, r.first-floor-1)
 		b = binary.AppendUvarint(b, (r.count-1)<<runBits|flags)
-		if flags&newHome != 0 {
+		if flags&newRangeEpoch != 0 {
 			b = varint.AppendDifference(b, uint64(r.place.Range), uint64(expect.Range))
 			b = varint.AppendDifference(b, uint64(r.place.Epoch), uint64(expect.Epoch))
 		}
@@ -112,7 +112,7 @@ func (b set) decode(floor uint64) []run {
 // appendRuns writes.
 func (b set) parse(floor uint64, bits uint) ([]run, bool) {
 	runs := make([]run, 0, len(b)/2) // a run takes at least two bytes
-	for w := (walk{in: varint.Scanner{Rest: b}, bits: bits, floor: floor}); ; {
+	for w := (runScanner{in: varint.Scanner{Rest: b}, bits: bits, floor: floor}); ; {
 		more, ok := w.next()
 		if !ok || !more {
 			return runs, ok
@@ -124,7 +124,7 @@ func (b set) parse(floor uint64, bits uint) ([]run, bool) {
 // above removes the sequence numbers up to higher, in place. higher must be below the last one. Only the first
 // remaining run is re-encoded.
 func (b set) above(floor, higher uint64) set {
-	for w := (walk{in: varint.Scanner{Rest: b}, bits: runBits, floor: floor}); ; {
+	for w := (runScanner{in: varint.Scanner{Rest: b}, bits: runBits, floor: floor}); ; {
 		if more, ok := w.next(); !ok || !more {
 			panic("producers: a set in memory is malformed")
 		}
@@ -140,51 +140,51 @@ func (b set) above(floor, higher uint64) set {
 }
 
 // runScanner iterates over the runs of an encoded set.
-type walk struct {
+type runScanner struct {
 	in     varint.Scanner
 	bits   uint   // number of flag bits in a count
 	floor  uint64 // the sequence number that the next run is relative to
-	behind Place
+	expect Place
 	some   bool
 	run    run
 }
 
 // next decodes one run. ok is false if the encoding is malformed or not canonical.
-func (w *walk) next() (more, ok bool) {
+func (w *runScanner) next() (more, ok bool) {
 	if len(w.in.Rest) == 0 {
 		return false, true
 	}
 	s := &w.in
 	gap := s.Uvarint()
 	head := s.Uvarint()
-	r := run{w.floor + gap + 1, head>>w.bits + 1, w.behind}
+	r := run{w.floor + gap + 1, head>>w.bits + 1, w.expect}
 	head &= 1<<w.bits - 1
-	if head&newHome != 0 {
-		r.place.Range = ident.RangeID(s.Difference(uint64(w.behind.Range)))
-		r.place.Epoch = ident.Epoch(s.Difference(uint64(w.behind.Epoch)))
+	if head&newRangeEpoch != 0 {
+		r.place.Range = ident.RangeID(s.Difference(uint64(w.expect.Range)))
+		r.place.Epoch = ident.Epoch(s.Difference(uint64(w.expect.Epoch)))
 	}
 	if head&newOffset != 0 {
-		r.place.Offset = ident.Offset(s.Difference(uint64(w.behind.Offset)))
+		r.place.Offset = ident.Offset(s.Difference(uint64(w.expect.Offset)))
 	}
 	if head&newTime != 0 {
-		r.place.AppendTime = ident.Timestamp(s.Difference(uint64(w.behind.AppendTime)))
+		r.place.AppendTime = ident.Timestamp(s.Difference(uint64(w.expect.AppendTime)))
 	}
 	if head&newSum != 0 {
-		r.place.Sum = int64(s.Difference(uint64(w.behind.Sum)))
+		r.place.Sum = int64(s.Difference(uint64(w.expect.Sum)))
 	}
-	if s.Bad || !r.canonical(head, w.behind) || r.first <= w.floor || r.end() < r.first || r.end() == ^uint64(0) ||
+	if s.Bad || !r.canonical(head, w.expect) || r.first <= w.floor || r.end() < r.first || r.end() == ^uint64(0) ||
 		w.some && r.follows(&w.run) {
 		return false, false
 	}
 	w.run, w.some = r, true
-	w.floor, w.behind = r.end(), r.at(r.end()+1)
+	w.floor, w.expect = r.end(), r.at(r.end()+1)
 	return true, true
 }
 
 // canonical reports whether flags marks exactly the fields that differ from expect.
 func (r *run) canonical(flags uint64, expect Place) bool {
 	home := r.place.Range != expect.Range || r.place.Epoch != expect.Epoch
-	return home == (flags&newHome != 0) &&
+	return home == (flags&newRangeEpoch != 0) &&
 		(r.place.Offset != expect.Offset) == (flags&newOffset != 0) &&
 		(r.place.AppendTime != expect.AppendTime) == (flags&newTime != 0) &&
 		(r.place.Sum != expect.Sum) == (flags&newSum != 0)

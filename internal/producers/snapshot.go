@@ -59,7 +59,7 @@ func (s *State) Snapshot(now ident.Timestamp) iter.Seq[batch.Record] {
 
 // StartsSnapshot reports whether a stored batch contains the first part of a snapshot. A replay that starts
 // there needs no earlier batch.
-func Begins(stored []byte) bool {
+func StartsSnapshot(stored []byte) bool {
 	var r batch.Reader
 	if r.Reset(stored) != nil || r.Header().Kind != batch.Control || !r.Next() {
 		return false
@@ -211,7 +211,7 @@ func (c *snapshotParts) item(in *varint.Scanner) error {
 	}
 	runs, ok := coded.parse(e.floor, bits)
 	if ok {
-		e.put(runs)
+		e.setRuns(runs)
 	}
 	if in.Bad || !ok || !e.keyRange.Valid() || c.left > 0 && e.keyRange.Last >= c.state.keyRange.Last {
 		return fmt.Errorf("%w: an entry of producer %x", ErrCorrupt, c.id)

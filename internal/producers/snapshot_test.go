@@ -109,12 +109,12 @@ func checkGolden(t *testing.T, value []byte, sum int64) {
 	l.want("duplicate [r1/1 r1/2 r3/0 r3/1]", in(high, header(2, 0, 1)), highs(2, 5, 7, 8))
 	h := header(300, 299, 299)
 	h.ID, h.Session = issued, 9
-	if v := l.Judge(h, lows(300), l.now); v.Decision != Duplicate || v.Results[0].Place.Sum != sum {
+	if v := l.Evaluate(h, lows(300), l.now); v.Decision != Duplicate || v.Results[0].Place.Sum != sum {
 		t.Errorf("%+v, want a sum of %d", v, sum)
 	}
 }
 
-func TestEveryFlippedBitOfTheGoldenFileIsSeenOrMeansSomethingElse(t *testing.T) {
+func TestMutatedSnapshotIsRejectedOrCanonical(t *testing.T) {
 	want, err := os.ReadFile(goldenFile)
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +151,7 @@ func FuzzPart(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) { roundTrip(t, b) })
 }
 
-func TestLargeStateIsCarriedInParts(t *testing.T) {
+func TestLargeSnapshotIsSplitIntoParts(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	var q []uint64
 	for i := range uint64(batch.MaxRecords) {
@@ -190,7 +190,7 @@ func TestLargeStateIsCarriedInParts(t *testing.T) {
 	}
 }
 
-func TestRecordsBehindAnIncompleteStateAreAnError(t *testing.T) {
+func TestRecordsAfterIncompleteSnapshotFail(t *testing.T) {
 	s := New(1, keyspace.Full())
 	if err := replayValues(s, []byte{version, 0, 0}); err != nil {
 		t.Fatal(err)
@@ -204,13 +204,13 @@ func TestRecordsBehindAnIncompleteStateAreAnError(t *testing.T) {
 	}
 }
 
-func TestOtherVersionsAreRefused(t *testing.T) {
+func TestUnknownSnapshotVersionIsRejected(t *testing.T) {
 	if err := replayValues(New(1, keyspace.Full()), []byte{version + 1, lastPart, 0}); !errors.Is(err, ErrCorrupt) {
 		t.Fatal(err)
 	}
 }
 
-func TestExpiredProducersAreNotCarried(t *testing.T) {
+func TestSnapshotOmitsExpiredProducers(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	for _, id := range []batch.ProducerID{chosen, issued} {
 		h := header(1, 0, 0)
@@ -218,7 +218,7 @@ func TestExpiredProducersAreNotCarried(t *testing.T) {
 		l.want("append", h, lows(1))
 	}
 	s := New(1, keyspace.Full())
-	if err := replayValues(s, parts(l.State, t0+ident.Timestamp(DrawnLifetime.Microseconds()))...); err != nil {
+	if err := replayValues(s, parts(l.State, t0+ident.Timestamp(RandomLifetime.Microseconds()))...); err != nil {
 		t.Fatal(err)
 	}
 	if s.Len() != 1 || s.producers[chosen] == nil {

@@ -25,7 +25,7 @@ const (
 )
 
 // UploadID returns the producer ID of the upload with an idempotency key.
-func UploadID(key string) batch.ProducerID { return DrawnID(digest([]byte("upload\x00" + key))) }
+func UploadID(key string) batch.ProducerID { return RandomID(digest([]byte("upload\x00" + key))) }
 
 // LineID returns the message ID that a line of an upload gets below Level.
 func LineID(key string, line uint64) string { return key + "/" + strconv.FormatUint(line, 10) }

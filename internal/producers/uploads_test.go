@@ -14,7 +14,7 @@ import (
 func sendLine(t *testing.T, s *State, key string, line uint64, now ident.Timestamp) Decision {
 	h := &batch.Producer{ID: UploadID(key), Session: UploadSession, First: line, Floor: line - 1, Prev: line - 1, KeyRange: keyspace.Full()}
 	records := []Record{{Sequence: line}}
-	v := s.Judge(h, records, now)
+	v := s.Evaluate(h, records, now)
 	if v.Decision == Append {
 		if err := s.Accept(h, records, 1, ident.Offset(line), now); err != nil {
 			t.Fatal(err)

@@ -19,8 +19,8 @@ const (
 )
 
 var (
-	chosen = ChosenID([16]byte{1})
-	issued = DrawnID([16]byte{2})
+	chosen = NamedID([16]byte{1})
+	issued = RandomID([16]byte{2})
 	low    = keyspace.KeyRange{First: 0, Last: middle - 1}
 	high   = keyspace.KeyRange{First: middle, Last: ^ident.Position(0)}
 )
@@ -64,7 +64,7 @@ func newLog(t *testing.T, s *State) *log {
 // produce evaluates a batch, appends it if it is approved, and returns the decision as text.
 func (l *log) produce(h *batch.Producer, records []Record) string {
 	l.t.Helper()
-	v := l.Judge(h, records, l.now)
+	v := l.Evaluate(h, records, l.now)
 	if v.Decision == Append {
 		if err := l.Accept(h, records, l.epoch, l.end, l.now); err != nil {
 			l.t.Fatal(err)
@@ -74,13 +74,13 @@ func (l *log) produce(h *batch.Producer, records []Record) string {
 	return v.word()
 }
 
-func (v *Verdict) word() string {
+func (v *Evaluation) word() string {
 	switch {
 	case v.Decision == Append:
 		return "append"
-	case v.Decision == Refuse && v.Results == nil:
+	case v.Decision == Reject && v.Results == nil:
 		return string(v.Err.Code)
-	case v.Decision == Refuse:
+	case v.Decision == Reject:
 		return string(v.Err.Code) + " " + places(v.Results)
 	}
 	return "duplicate " + places(v.Results)
@@ -90,7 +90,7 @@ func (v *Verdict) word() string {
 func places(results []Result) string {
 	var words []string
 	for _, r := range results {
-		words = append(words, []string{"-", fmt.Sprintf("%v/%d", r.Place.Range, r.Place.Offset), "settled"}[r.Known])
+		words = append(words, []string{"-", fmt.Sprintf("%v/%d", r.Place.Range, r.Place.Offset), "settled"}[r.Status])
 	}
 	return fmt.Sprint(words)
 }
@@ -102,7 +102,7 @@ func (l *log) want(want string, h *batch.Producer, records []Record) {
 	}
 }
 
-func TestVerdicts(t *testing.T) {
+func TestEvaluateDecisions(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(1, 0, 0), lows(1, 2, 3))
 	l.want("duplicate [r1/0 r1/1 r1/2]", header(1, 0, 0), lows(1, 2, 3))
@@ -115,21 +115,21 @@ func TestVerdicts(t *testing.T) {
 	l.want("partial_duplicate [settled r1/4 -]", header(1, 0, 0), lows(1, 5, 6))
 }
 
-func TestResultsHaveTheWholePlace(t *testing.T) {
+func TestDuplicateReturnsOriginalPlace(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.epoch, l.end = 7, 40
 	two := lows(1, 2)
 	two[1].Sum = -17
 	l.want("append", header(1, 0, 0), two)
 	l.now += 1000
-	v := l.Judge(header(2, 0, 1), lows(2), l.now)
+	v := l.Evaluate(header(2, 0, 1), lows(2), l.now)
 	want := Result{Appended, Place{Range: 1, Epoch: 7, Offset: 41, AppendTime: t0, Sum: -17}}
 	if v.Decision != Duplicate || v.Results[0] != want {
 		t.Fatalf("%+v, want %+v", v, want)
 	}
 }
 
-func TestNewerSessionFencesTheOlder(t *testing.T) {
+func TestNewerSessionFencesOlder(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(1, 0, 0), lows(1))
 	second := header(1, 0, 0)
@@ -140,7 +140,7 @@ func TestNewerSessionFencesTheOlder(t *testing.T) {
 	l.want("producer_fenced", header(1, 0, 0), lows(1))
 }
 
-func TestNewerSessionBeginsAtItsFloor(t *testing.T) {
+func TestNewerSessionStartsAtFloor(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(1, 0, 0), lows(1, 2, 3, 4))
 	second := header(12, 10, 10)
@@ -152,7 +152,7 @@ func TestNewerSessionBeginsAtItsFloor(t *testing.T) {
 }
 
 // An abandoned record never arrives. The batch whose floor passes it must itself be accepted.
-func TestPrevAtTheFloorContinues(t *testing.T) {
+func TestPrevAtFloorIsInOrder(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(1, 0, 0), lows(1))
 	l.want("out_of_order", header(3, 1, 2), lows(3))
@@ -160,7 +160,7 @@ func TestPrevAtTheFloorContinues(t *testing.T) {
 	l.want("duplicate [settled]", header(2, 1, 1), lows(2))
 }
 
-func TestFloorThatGoesBackIsPassedOver(t *testing.T) {
+func TestLowerFloorIsIgnored(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(1, 0, 0), lows(1, 2, 3))
 	l.want("append", header(4, 3, 3), lows(4))
@@ -170,7 +170,7 @@ func TestFloorThatGoesBackIsPassedOver(t *testing.T) {
 
 // Sequence 3 is abandoned while 2 is unacknowledged. If the client left 3 out of Prev, then 4 would be appended
 // and a late 3 could follow it, out of order.
-func TestAbandonedAboveTheFloorNeedsPrev(t *testing.T) {
+func TestAbandonedSequenceStaysInPrev(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(2, 1, 1), lows(2))
 	l.want("out_of_order", header(4, 1, 3), lows(4))
@@ -178,7 +178,7 @@ func TestAbandonedAboveTheFloorNeedsPrev(t *testing.T) {
 	l.want("duplicate [settled]", header(3, 1, 2), lows(3))
 }
 
-func TestDiscardedAppendsLeaveTheSet(t *testing.T) {
+func TestDiscardRemovesSequences(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(1, 0, 0), lows(1, 2))
 	l.want("append", header(3, 0, 2), lows(3, 4, 5))
@@ -190,7 +190,7 @@ func TestDiscardedAppendsLeaveTheSet(t *testing.T) {
 	l.want("duplicate [r1/2 r1/3 r1/4]", header(3, 0, 2), lows(3, 4, 5))
 }
 
-func TestChildrenDiscardOnlyTheirOwn(t *testing.T) {
+func TestDiscardKeepsParentRecords(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", header(1, 0, 0), lows(1, 2))
 	lower, _, err := l.Split(middle, 2, 3)
@@ -205,7 +205,7 @@ func TestChildrenDiscardOnlyTheirOwn(t *testing.T) {
 	c.want("append", header(3, 0, 2), lows(3))
 }
 
-func TestMalformedIsRefused(t *testing.T) {
+func TestMalformedBatchIsRejected(t *testing.T) {
 	l := newLog(t, New(1, low))
 	for _, c := range []struct {
 		h       *batch.Producer
@@ -226,7 +226,7 @@ func TestMalformedIsRefused(t *testing.T) {
 	}
 }
 
-func TestAcceptRefusesWhatWasNotJudged(t *testing.T) {
+func TestAcceptRejectsUnevaluatedBatch(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	h := header(1, 0, 0)
 	h.Session = 2
@@ -243,7 +243,7 @@ func TestAcceptRefusesWhatWasNotJudged(t *testing.T) {
 	l.want("append", again, lows(3))
 }
 
-func TestFullWindowIsRefused(t *testing.T) {
+func TestFullWindowRejectsBatch(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	last, got := uint64(0), "append"
 	for n := 0; n < 100 && got == "append"; n++ {
@@ -264,7 +264,7 @@ func TestFullWindowIsRefused(t *testing.T) {
 	}
 }
 
-func TestLargestBatchFitsAnEmptyWindow(t *testing.T) {
+func TestLargestBatchFitsEmptyWindow(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	var q []uint64
 	for i := range uint64(batch.MaxRecords) {
@@ -292,7 +292,7 @@ func TestProducersExpireByLogTime(t *testing.T) {
 	}
 }
 
-func TestCloseForgetsDrawnIDsAtOnce(t *testing.T) {
+func TestCloseRemovesOnlyRandomIDs(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	for _, id := range []batch.ProducerID{chosen, issued} {
 		h := header(1, 0, 0)
@@ -312,15 +312,15 @@ func TestCloseForgetsDrawnIDsAtOnce(t *testing.T) {
 
 func numbered(i int, issue bool) *batch.Producer {
 	h := header(1, 0, 0)
-	h.ID = ChosenID([16]byte{3, byte(i), byte(i >> 8)})
+	h.ID = NamedID([16]byte{3, byte(i), byte(i >> 8)})
 	if issue {
-		h.ID = DrawnID(h.ID)
+		h.ID = RandomID(h.ID)
 	}
 	return h
 }
 
 // Producers that exit without closing must not lock out new ones.
-func TestACrowdedRangeForgetsWhoIsSilentAndNobodyNamed(t *testing.T) {
+func TestCrowdedRangeEvictsSilentUnnamedProducers(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	for i := range ManyProducers {
 		l.want("append", numbered(i, i >= 10), lows(1))
@@ -338,7 +338,7 @@ func TestACrowdedRangeForgetsWhoIsSilentAndNobodyNamed(t *testing.T) {
 
 // A leader that had evicted a producer appended its batch a second time. A replay that has not evicted the
 // producer must accept that log.
-func TestABatchAfterItsProducerWasForgottenIsFolded(t *testing.T) {
+func TestReplayAcceptsBatchOfEvictedProducer(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	l.want("append", numbered(1, true), lows(1))
 	l.now += ident.Timestamp(CrowdedLifetime.Microseconds())
@@ -350,7 +350,7 @@ func TestABatchAfterItsProducerWasForgottenIsFolded(t *testing.T) {
 	}
 }
 
-func TestOverTheLimitNewProducersAreRefused(t *testing.T) {
+func TestProducerLimitRejectsNewProducers(t *testing.T) {
 	l := newLog(t, New(1, keyspace.Full()))
 	for i := range MaxProducers {
 		l.want("append", numbered(i, i < 10), lows(1))
@@ -386,7 +386,7 @@ func TestKeylessPositionIsStable(t *testing.T) {
 	}
 }
 
-func TestRefusalsHaveCodesOfTheTable(t *testing.T) {
+func TestRejectionCodesAreRegistered(t *testing.T) {
 	for _, c := range []status.Code{
 		status.ProducerFenced, status.PartialDuplicate, status.OutOfOrder, status.WindowFull, status.LimitReached,
 	} {

@@ -21,7 +21,7 @@ type world struct {
 	activeRanges []*activeRange // sorted by key range
 	next         ident.RangeID
 	now          ident.Timestamp
-	facts        []fact
+	logged       []loggedRecord
 	clients      []*client
 	packets      []packet
 	// waited is the maximum age of a packet in flight.
@@ -29,7 +29,7 @@ type world struct {
 }
 
 // loggedRecord is a record in the log.
-type fact struct {
+type loggedRecord struct {
 	id       batch.ProducerID
 	session  uint64
 	sequence uint64
@@ -68,7 +68,7 @@ type packet struct {
 func newWorld(t *rapid.T) *world {
 	w := &world{t: t, now: t0, next: 1}
 	w.add(New(w.next, keyspace.Full()))
-	for _, id := range []batch.ProducerID{ChosenID([16]byte{1}), ChosenID([16]byte{2}), DrawnID([16]byte{3})} {
+	for _, id := range []batch.ProducerID{NamedID([16]byte{1}), NamedID([16]byte{2}), RandomID([16]byte{3})} {
 		w.clients = append(w.clients, &client{id: id, session: 1, view: w.keyRanges()})
 	}
 	return w
@@ -155,20 +155,20 @@ func (w *world) commitTo(l *activeRange, at ident.Offset) {
 }
 
 // truncate removes the uncommitted batches from index at on.
-func (w *world) cut(l *activeRange, at int) {
+func (w *world) truncate(l *activeRange, at int) {
 	from := l.bases[at]
 	w.t.Logf("%v loses what is at %d and behind", l.id, from)
 	l.state.Discard(from)
 	l.log, l.bases, l.end = l.log[:at], l.bases[:at], from
 	l.waiting = slices.DeleteFunc(l.waiting, func(a answer) bool { return a.at > from })
-	w.facts = slices.DeleteFunc(w.facts, func(f fact) bool { return f.place.Range == l.id && f.place.Offset >= from })
+	w.logged = slices.DeleteFunc(w.logged, func(f loggedRecord) bool { return f.place.Range == l.id && f.place.Offset >= from })
 }
 
 // settleTail simulates a seal: it may truncate some uncommitted batches, and commits the rest.
 func (w *world) settleTail(l *activeRange) {
 	for i, base := range l.bases {
 		if base >= l.commit && rapid.Bool().Draw(w.t, "lost") {
-			w.cut(l, i)
+			w.truncate(l, i)
 			break
 		}
 	}
@@ -190,7 +190,7 @@ func (w *world) deliver(p packet) {
 			return
 		}
 	}
-	v := l.state.Judge(&p.h, p.records, w.now)
+	v := l.state.Evaluate(&p.h, p.records, w.now)
 	w.t.Logf("%x/%d to %v: %v, floor %d, prev %d, key range %v: %s",
 		p.h.ID[:1], p.h.Session, l.id, p.records, p.h.Floor, p.h.Prev, p.h.KeyRange, v.word())
 	w.checkResults(&p, &v)
@@ -215,7 +215,7 @@ func (w *world) deliver(p packet) {
 	}
 }
 
-func errorOf(v *Verdict) error {
+func errorOf(v *Evaluation) error {
 	if v.Err == nil {
 		return nil
 	}
@@ -226,7 +226,7 @@ func errorOf(v *Verdict) error {
 func (w *world) acknowledge(l *activeRange, p *packet, results []Result) {
 	var known []Record
 	for i, r := range results {
-		if r.Known == Appended {
+		if r.Status == Appended {
 			known = append(known, p.records[i])
 		}
 	}
@@ -235,9 +235,9 @@ func (w *world) acknowledge(l *activeRange, p *packet, results []Result) {
 }
 
 // findLogged returns a record from the list of appended records, or nil.
-func (w *world) fact(id batch.ProducerID, session, sequence uint64) *fact {
-	for i := range w.facts {
-		if f := &w.facts[i]; f.id == id && f.session == session && f.sequence == sequence {
+func (w *world) findLogged(id batch.ProducerID, session, sequence uint64) *loggedRecord {
+	for i := range w.logged {
+		if f := &w.logged[i]; f.id == id && f.session == session && f.sequence == sequence {
 			return f
 		}
 	}
@@ -245,16 +245,16 @@ func (w *world) fact(id batch.ProducerID, session, sequence uint64) *fact {
 }
 
 // checkResults checks an evaluation's results against the list of appended records.
-func (w *world) checkResults(p *packet, v *Verdict) {
+func (w *world) checkResults(p *packet, v *Evaluation) {
 	for i, r := range v.Results {
 		q := p.records[i].Sequence
-		f := w.fact(p.h.ID, p.h.Session, q)
+		f := w.findLogged(p.h.ID, p.h.Session, q)
 		switch {
-		case r.Known == Appended && (f == nil || f.place != r.Place):
+		case r.Status == Appended && (f == nil || f.place != r.Place):
 			w.t.Fatalf("sequence %d is said to be at %+v, and is at %+v", q, r.Place, f)
-		case r.Known == NotKnown && f != nil:
+		case r.Status == NotKnown && f != nil:
 			w.t.Fatalf("sequence %d is not known, and is at %+v", q, f.place)
-		case r.Known == Settled && !w.client(p.h.ID).hasSettled(p.h.Session, q):
+		case r.Status == BelowFloor && !w.client(p.h.ID).hasSettled(p.h.Session, q):
 			w.t.Fatalf("sequence %d is said to be settled", q)
 		}
 	}
@@ -263,7 +263,7 @@ func (w *world) checkResults(p *packet, v *Verdict) {
 // append appends a packet, checking that each sequence number is new and is the highest so far at its position.
 func (w *world) append(l *activeRange, p *packet) {
 	for i, r := range p.records {
-		for _, f := range w.facts {
+		for _, f := range w.logged {
 			if f.id != p.h.ID || f.session != p.h.Session {
 				continue
 			}
@@ -274,7 +274,7 @@ func (w *world) append(l *activeRange, p *packet) {
 				w.t.Fatalf("sequence %d is appended behind %d", r.Sequence, f.sequence)
 			}
 		}
-		w.facts = append(w.facts, fact{
+		w.logged = append(w.logged, loggedRecord{
 			p.h.ID, p.h.Session, r.Sequence, r.Position,
 			Place{l.id, ident.Epoch(l.id), l.end + ident.Offset(i), w.now, r.Sum},
 		})

@@ -87,12 +87,12 @@ func (c *keyCache) refresh(ctx context.Context) (*keySet, error) {
 	}
 }
 
-var errTooOften = errors.New("the identity provider was asked a moment ago")
+var errRateLimited = errors.New("the identity provider was asked a moment ago")
 
 // update replaces the cached keys, or marks expired ones as stale if the fetch fails.
 func (c *keyCache) update() (any, error) {
 	if !c.limit.AllowN(c.clock(), 1) {
-		return nil, errTooOften
+		return nil, errRateLimited
 	}
 	set, err := c.fetch()
 	if err == nil {
@@ -108,7 +108,7 @@ func (c *keyCache) update() (any, error) {
 }
 
 func (c *keyCache) fetch() (_ *keySet, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), answerTime)
+	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
 	if c.keysURL == "" {
 		if c.keysURL, err = c.client.discover(ctx); err != nil {

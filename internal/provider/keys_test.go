@@ -108,7 +108,7 @@ func TestExpiredKeysStayInUseDuringOutage(t *testing.T) {
 			t.Errorf("login waited %v for a provider that is known to be down", waited)
 		}
 
-		time.Sleep(answerTime + retryInterval)
+		time.Sleep(fetchTimeout + retryInterval)
 		hangs.Store(false)
 		p.rotate()
 		_, _, _ = v.Verify(t.Context(), token) // starts the background refresh

@@ -39,11 +39,11 @@ type Config struct {
 
 const (
 	// fetchTimeout limits one fetch of the keys, including discovery.
-	answerTime = 5 * time.Second
+	fetchTimeout = 5 * time.Second
 	// maxClockSkew is the tolerated difference between the provider's clock and this host's.
-	skew = time.Minute
+	maxClockSkew = time.Minute
 	// maxTokenBytes is the maximum size of a token.
-	maxToken = 16 << 10
+	maxTokenBytes = 16 << 10
 )
 
 // Provider verifies tokens.
@@ -80,8 +80,8 @@ func IsToken(login string) bool {
 
 // Verify validates a token and returns its holder's name and its expiry, extended by the tolerated clock skew.
 func (p *Provider) Verify(ctx context.Context, token string) (name string, ends time.Time, err error) {
-	if len(token) > maxToken {
-		return "", ends, status.New(status.LoginNeeded, "a token of %d bytes, at most %d", len(token), maxToken)
+	if len(token) > maxTokenBytes {
+		return "", ends, status.New(status.LoginNeeded, "a token of %d bytes, at most %d", len(token), maxTokenBytes)
 	}
 	keys, err := p.keys.current(ctx)
 	if err != nil {
@@ -89,7 +89,7 @@ func (p *Provider) Verify(ctx context.Context, token string) (name string, ends 
 	}
 	check := &signatureCheck{cache: p.keys, keys: keys}
 	id, err := oidc.NewVerifier(p.cfg.Issuer, check, &oidc.Config{
-		ClientID: p.cfg.Audience, Now: func() time.Time { return p.cfg.Clock().Add(-skew) },
+		ClientID: p.cfg.Audience, Now: func() time.Time { return p.cfg.Clock().Add(-maxClockSkew) },
 		SupportedSigningAlgs: algorithms[string](),
 	}).Verify(ctx, token)
 	// The token may be valid, and a client does not retry after login_needed.
@@ -112,7 +112,7 @@ func (p *Provider) Verify(ctx context.Context, token string) (name string, ends 
 			return "", ends, err
 		}
 	}
-	return name, id.Expiry.Add(skew), nil
+	return name, id.Expiry.Add(maxClockSkew), nil
 }
 
 // checkEmailVerified validates the claim email_verified, which some providers send as text and others omit.

@@ -99,7 +99,7 @@ func sign(t testing.TB, alg jose.SignatureAlgorithm, key crypto.PrivateKey, id, 
 	return text
 }
 
-func TestATokenOfTheProviderSaysWhoSomebodyIs(t *testing.T) {
+func TestProviderTokenAuthenticatesHolder(t *testing.T) {
 	p, other, now := newIDP(t), newIDP(t), time.Now()
 	v, err := New(Config{Issuer: p.URL, Audience: "quire", Clock: func() time.Time { return now }})
 	if err != nil {
@@ -120,7 +120,7 @@ func TestATokenOfTheProviderSaysWhoSomebodyIs(t *testing.T) {
 		"without a name":            {p.token(now, map[string]any{"sub": ""}), status.LoginNeeded},
 		"cut short":                 {p.token(now, nil)[:100], status.LoginNeeded},
 		"signed with a password":    {sign(t, jose.HS256, []byte(strings.Repeat("x", 32)), "1", p.URL, now, nil), status.LoginNeeded},
-		"too long":                  {strings.Repeat("x", maxToken+1), status.LoginNeeded},
+		"too long":                  {strings.Repeat("x", maxTokenBytes+1), status.LoginNeeded},
 	} {
 		who, ends, err := v.Verify(t.Context(), tt.token)
 		if status.CodeOf(err) != tt.want || err == nil && (who != "shop" || ends.Before(now)) {
@@ -129,7 +129,7 @@ func TestATokenOfTheProviderSaysWhoSomebodyIs(t *testing.T) {
 	}
 }
 
-func TestNewKeysAndOutagesOfTheProvider(t *testing.T) {
+func TestKeyRotationAndProviderOutage(t *testing.T) {
 	p, now := newIDP(t), time.Now()
 	v, err := New(Config{Issuer: p.URL, Audience: "quire", Clock: func() time.Time { return now }})
 	if err != nil {
@@ -179,7 +179,7 @@ func TestNewKeysAndOutagesOfTheProvider(t *testing.T) {
 	}
 }
 
-func TestAProviderNeedsItsSettings(t *testing.T) {
+func TestNewRejectsInvalidConfig(t *testing.T) {
 	for _, cfg := range []Config{{}, {Issuer: "https://id.example.com"}, {Issuer: "http://id.example.com", Audience: "quire"}} {
 		if _, err := New(cfg); status.CodeOf(err) != status.UsageError {
 			t.Errorf("%+v: %v", cfg, err)
@@ -195,7 +195,7 @@ func (silent) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, r.Context().Err()
 }
 
-func TestLoginsDoNotQueueBehindASlowProvider(t *testing.T) {
+func TestLoginsDoNotQueueBehindSlowProvider(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v, err := New(Config{Issuer: "https://id.example.com", Audience: "quire", Clock: time.Now, Transport: silent{}})
 		if err != nil {
@@ -205,7 +205,7 @@ func TestLoginsDoNotQueueBehindASlowProvider(t *testing.T) {
 		var logins sync.WaitGroup
 		for range 100 {
 			logins.Go(func() {
-				if _, _, err := v.Verify(t.Context(), "ey.x.y"); status.CodeOf(err) != status.Unavailable || time.Since(began) > answerTime {
+				if _, _, err := v.Verify(t.Context(), "ey.x.y"); status.CodeOf(err) != status.Unavailable || time.Since(began) > fetchTimeout {
 					t.Errorf("after %v: %v", time.Since(began), err)
 				}
 			})
@@ -214,7 +214,7 @@ func TestLoginsDoNotQueueBehindASlowProvider(t *testing.T) {
 	})
 }
 
-func TestANameIsNoTokenOfAProvider(t *testing.T) {
+func TestCredentialIsNotMistakenForProviderToken(t *testing.T) {
 	if IsToken("eyal@example.com.quire_abc") {
 		t.Error("somebody whose name begins like one cannot log in")
 	}

@@ -11,7 +11,7 @@ import (
 
 // maxMarks is the number of batch boundaries that a replica remembers. A retransmission of an older batch is
 // acknowledged without comparing its chain.
-const markLimit = 256
+const maxMarks = 256
 
 // replica is the local replica of a segment that this store has not sealed yet.
 type replica struct {
@@ -34,8 +34,8 @@ type replica struct {
 	marks []mark
 	// lastRequest is the request to acknowledge with the durable tail. needsAck is set while an acknowledgement
 	// is due.
-	asker Message
-	owed  bool
+	lastRequest Message
+	needsAck    bool
 }
 
 type mark struct {
@@ -44,21 +44,21 @@ type mark struct {
 }
 
 func (c *replica) mark(t Tail) {
-	if len(c.marks) == markLimit {
-		c.marks = slices.Delete(c.marks, 0, markLimit/2)
+	if len(c.marks) == maxMarks {
+		c.marks = slices.Delete(c.marks, 0, maxMarks/2)
 	}
 	c.marks = append(c.marks, mark{t.End, t.Chain})
 }
 
 // chainMatches reports whether the replica's chain digest at a past batch boundary equals chain. It returns
 // true for a boundary that is not remembered.
-func (c *replica) knows(at ident.Offset, chain uint64) bool {
+func (c *replica) chainMatches(at ident.Offset, chain uint64) bool {
 	i, ok := slices.BinarySearchFunc(c.marks, at, func(m mark, at ident.Offset) int { return cmp.Compare(m.end, at) })
 	return !ok || c.marks[i].chain == chain
 }
 
 // rollBack resets the written tail to the durable tail after a failed write.
-func (c *replica) back() {
+func (c *replica) rollBack() {
 	c.written = c.durable
 	for n := len(c.marks); n > 0 && c.marks[n-1].end > c.written.End; n-- {
 		c.marks = c.marks[:n-1]
@@ -67,7 +67,7 @@ func (c *replica) back() {
 
 // StoredReplica describes a locally unsealed segment that the driver found on disk at startup. The driver must
 // first sync any data that was only in the page cache, because a store may report only durable data (I19).
-type Copy struct {
+type StoredReplica struct {
 	// Segment may lack Writer and Replicas, which are not stored on disk. The first request for the segment
 	// fills them in.
 	Segment Segment
@@ -78,8 +78,8 @@ type Copy struct {
 
 // replicaFor returns the replica that m refers to, creating it if necessary. It returns nil if it has rejected
 // or dropped m.
-func (r *Range) copyOf(m *Message) *replica {
-	if c := r.copies[m.Segment.ID]; c != nil {
+func (r *Range) replicaFor(m *Message) *replica {
+	if c := r.replicas[m.Segment.ID]; c != nil {
 		if c.seg.Writer.IsZero() {
 			c.seg = m.Segment // restored from disk without writer and replicas
 		}
@@ -89,19 +89,19 @@ func (r *Range) copyOf(m *Message) *replica {
 	if m.Kind == Fence {
 		kind = Fenced
 	}
-	a := m.answer(kind)
+	a := m.response(kind)
 	a.Promise = r.promise
 	switch {
 	case r.isClosed(m.Segment.ID):
-		a.Refusal = Closed
+		a.Rejection = Closed
 	case len(m.Segment.Replicas) > catalog.MaxSlots || !m.Segment.On(r.cfg.Self.Store):
 		return nil // this store is not a replica of the segment
-	case len(r.copies) >= r.cfg.MaxCopies && !r.giveWay(m.Segment.ID):
-		a.Refusal = Full
+	case len(r.replicas) >= r.cfg.MaxOpenReplicas && !r.evictOldest(m.Segment.ID):
+		a.Rejection = Full
 	default:
 		c := &replica{seg: m.Segment, written: m.Segment.start(), durable: m.Segment.start()}
 		c.mark(c.written)
-		r.addCopy(c)
+		r.addReplica(c)
 		r.write(Write{Kind: WriteCreate, Segment: c.seg, Tail: c.written, Promise: r.promise}, c)
 		return c
 	}
@@ -116,42 +116,42 @@ func (r *Range) copyOf(m *Message) *replica {
 // leader appends to it or recovers it any more. It is unsealed here only because the leader that would have
 // sent the rest is gone. Without eviction, a store that missed the ends of many segments could never follow the
 // range again.
-func (r *Range) giveWay(later ident.SegmentID) bool {
+func (r *Range) evictOldest(later ident.SegmentID) bool {
 	oldest := r.order[0]
 	if oldest >= later {
 		return false
 	}
-	r.dropCopy(oldest)
+	r.dropReplica(oldest)
 	r.closedThrough = max(r.closedThrough, oldest)
 	r.next.Incomplete = append(r.next.Incomplete, oldest)
 	return true
 }
 
-func (r *Range) addCopy(c *replica) {
-	r.copies[c.seg.ID] = c
+func (r *Range) addReplica(c *replica) {
+	r.replicas[c.seg.ID] = c
 	i, _ := slices.BinarySearch(r.order, c.seg.ID)
 	r.order = slices.Insert(r.order, i, c.seg.ID)
 }
 
-func (r *Range) dropCopy(id ident.SegmentID) {
-	delete(r.copies, id)
+func (r *Range) dropReplica(id ident.SegmentID) {
+	delete(r.replicas, id)
 	if i, ok := slices.BinarySearch(r.order, id); ok {
 		r.order = slices.Delete(r.order, i, i+1)
 	}
 }
 
 // handleAppend processes an Append from a leader, or from a candidate that is repairing the segment.
-func (r *Range) accept(m *Message) {
+func (r *Range) handleAppend(m *Message) {
 	if m.Epoch < r.promise && !r.cfg.breaks(rulePromise) {
-		r.refuseBelow(m, Appended)
+		r.rejectStaleEpoch(m, Appended)
 		return
 	}
-	c := r.copyOf(m)
+	c := r.replicaFor(m)
 	if c == nil {
 		return
 	}
 	r.promiseTo(m.Epoch)
-	a := m.answer(Appended)
+	a := m.response(Appended)
 	a.Promise = r.promise
 	foreign := m.Epoch < c.seg.Epoch || m.Epoch == c.seg.Epoch && m.Owner != c.seg.Writer
 	if r.cfg.breaks(ruleIncarnation) {
@@ -159,22 +159,22 @@ func (r *Range) accept(m *Message) {
 	}
 	switch {
 	case c.damaged:
-		a.Refusal = CannotVouch
-	case c.seal != nil && !r.repairs(c, m):
-		a.Refusal = Closed
+		a.Rejection = Corrupt
+	case c.seal != nil && !r.fitsSeal(c, m):
+		a.Rejection = Closed
 	case foreign:
-		a.Refusal = Diverged
+		a.Rejection = Diverged
 	default:
-		if c.asker = *m; c.seal == nil {
+		if c.lastRequest = *m; c.seal == nil {
 			c.commit = max(c.commit, m.Commit)
 		}
-		c.asker.Batches = nil
+		c.lastRequest.Batches = nil
 		had := c.written.End
-		if a.Refusal = r.take(c, m); a.Refusal == OK {
+		if a.Rejection = r.writeBatches(c, m); a.Rejection == OK {
 			if c.written.End == had && len(m.Batches) > 0 && r.cfg.breaks(ruleRepetition) {
 				return
 			}
-			c.owed = true // sendAcks responds with the tail that is durable by then
+			c.needsAck = true // sendAcks responds with the tail that is durable by then
 			return
 		}
 	}
@@ -184,7 +184,7 @@ func (r *Range) accept(m *Message) {
 
 // fitsSeal reports whether an Append to a segment with a known seal stays within the sealed end, and the
 // replica is not being sealed already.
-func (r *Range) repairs(c *replica, m *Message) bool {
+func (r *Range) fitsSeal(c *replica, m *Message) bool {
 	if r.cfg.breaks(ruleSealed) {
 		return true
 	}
@@ -197,7 +197,7 @@ func (r *Range) repairs(c *replica, m *Message) bool {
 
 // writeBatches writes the batches of m that continue the replica's tail and skips those that it already has. It
 // rejects a batch that leaves a gap or does not continue the chain (R2).
-func (r *Range) take(c *replica, m *Message) Refusal {
+func (r *Range) writeBatches(c *replica, m *Message) Rejection {
 	switch {
 	case c.full || r.writing > r.cfg.MaxWriteBytes:
 		if len(m.Batches) == 0 {
@@ -206,7 +206,7 @@ func (r *Range) take(c *replica, m *Message) Refusal {
 		return Full
 	case m.At > c.written.End && !(r.cfg.breaks(ruleTail) && len(m.Batches) > 0):
 		return Gap
-	case m.At <= c.written.End && !c.knows(m.At, m.Chain) && !r.cfg.breaks(ruleChain):
+	case m.At <= c.written.End && !c.chainMatches(m.At, m.Chain) && !r.cfg.breaks(ruleChain):
 		return Diverged
 	}
 	for _, b := range m.Batches {
@@ -215,7 +215,7 @@ func (r *Range) take(c *replica, m *Message) Refusal {
 		case err != nil || int(h.Size) != len(b):
 			return Gap // unreachable if the driver validates frames
 		case h.End() <= c.written.End:
-			if !c.knows(h.End(), batch.NextChain(b)) && !r.cfg.breaks(ruleChain) {
+			if !c.chainMatches(h.End(), batch.NextChain(b)) && !r.cfg.breaks(ruleChain) {
 				return Diverged
 			}
 			continue
@@ -234,15 +234,15 @@ func (r *Range) take(c *replica, m *Message) Refusal {
 }
 
 // sendAcks sends the durable tail of every replica for which an acknowledgement is due.
-func (r *Range) answerDurable() {
+func (r *Range) sendAcks() {
 	for _, id := range r.order {
-		c := r.copies[id]
-		if !c.owed || c.asker.Kind != Append || !c.created && !r.cfg.breaks(ruleDurableAck) {
+		c := r.replicas[id]
+		if !c.needsAck || c.lastRequest.Kind != Append || !c.created && !r.cfg.breaks(ruleDurableAck) {
 			continue
 		}
-		c.owed = false
-		a := c.asker.answer(Appended)
-		a.Promise, a.Tail, a.Next, a.Commit, a.Confirm = r.promise, c.durable, c.written.End, c.commit, c.asker.Confirm
+		c.needsAck = false
+		a := c.lastRequest.response(Appended)
+		a.Promise, a.Tail, a.Next, a.Commit, a.Confirm = r.promise, c.durable, c.written.End, c.commit, c.lastRequest.Confirm
 		if r.cfg.breaks(ruleDurableAck) {
 			a.Tail = c.written
 		}
@@ -253,7 +253,7 @@ func (r *Range) answerDurable() {
 // Readable returns the offset up to which this store may serve reads of an open segment: the records must be
 // both locally durable and known to be committed (R8). It returns false if the replica is missing or damaged.
 func (r *Range) Readable(id ident.SegmentID) (ident.Offset, bool) {
-	c := r.copies[id]
+	c := r.replicas[id]
 	if c == nil || c.damaged {
 		return 0, false
 	}
@@ -266,7 +266,7 @@ func (r *Range) Readable(id ident.SegmentID) (ident.Offset, bool) {
 	}
 	if r.cfg.breaks(ruleNamedCommit) {
 		for _, id := range r.order {
-			commit = max(commit, r.copies[id].commit)
+			commit = max(commit, r.replicas[id].commit)
 		}
 	}
 	return max(c.seg.Base, min(c.durable.End, commit)), true

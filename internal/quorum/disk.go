@@ -10,10 +10,10 @@ import (
 
 // pendingWrite is a disk write in flight.
 type pendingWrite struct {
-	kind  WriteKind
-	copy  *replica // nil for a promise
-	tail  Tail
-	bytes int
+	kind    WriteKind
+	replica *replica // nil for a promise
+	tail    Tail
+	bytes   int
 }
 
 // write assigns w the next serial number and queues it for the driver, after all earlier writes.
@@ -29,8 +29,8 @@ func (r *Range) write(w Write, c *replica) {
 }
 
 // Stored reports the outcome of a Write. The driver must report writes in serial order.
-func (r *Range) Stored(now Instant, serial uint64, done Done) {
-	r.pass(now)
+func (r *Range) Stored(now Instant, serial uint64, done WriteOutcome) {
+	r.advanceClock(now)
 	if r.state == Stopped || serial != r.stored+1 || r.pending.empty() {
 		return
 	}
@@ -38,7 +38,7 @@ func (r *Range) Stored(now Instant, serial uint64, done Done) {
 	r.stored = serial
 	r.writing -= w.bytes
 	if done == Failed {
-		r.die()
+		r.stopOnFailure()
 		return
 	}
 	if w.kind == WritePromise {
@@ -46,60 +46,60 @@ func (r *Range) Stored(now Instant, serial uint64, done Done) {
 			r.promising = 0 // the next request for this epoch writes it again
 			r.dropFences(serial)
 		}
-		r.answerFences()
+		r.respondToFences()
 		return
 	}
-	c := w.copy
+	c := w.replica
 	c.pending--
 	switch {
-	case r.copies[c.seg.ID] != c: // the replica was dropped in the meantime
-	case done == NoRoom:
-		r.noRoom(c, w, serial)
+	case r.replicas[c.seg.ID] != c: // the replica was dropped in the meantime
+	case done == DiskFull:
+		r.handleDiskFull(c, w, serial)
 	case done == Damaged:
 		c.damaged = true
 		r.next.Faults = append(r.next.Faults, c.seg.ID)
 	default:
-		r.durable(c, w)
+		r.applyDurable(c, w)
 	}
-	if c.pending == 0 && r.copies[c.seg.ID] == c {
+	if c.pending == 0 && r.replicas[c.seg.ID] == c {
 		c.full = false
-		r.closeCopy(c)
+		r.sealReplica(c)
 	}
-	r.answerFences()
+	r.respondToFences()
 }
 
-func (r *Range) durable(c *replica, w pendingWrite) {
+func (r *Range) applyDurable(c *replica, w pendingWrite) {
 	switch w.kind {
 	case WriteCreate:
-		c.created, c.owed = true, true
+		c.created, c.needsAck = true, true
 	case WriteAppend:
-		c.durable, c.owed = w.tail, true
-	case WriteCut:
+		c.durable, c.needsAck = w.tail, true
+	case WriteTruncate:
 		c.durable = w.tail
 	case WriteSeal:
-		r.sealedHere(c)
+		r.completeSeal(c)
 	}
 }
 
 // handleDiskFull rolls back a write that the disk rejected. If the write belongs to the segment that this
 // process leads and there are other replicas, the leader steps down: they may have the rejected batches, so
 // those offsets must not be reused (I2).
-func (r *Range) noRoom(c *replica, w pendingWrite, serial uint64) {
+func (r *Range) handleDiskFull(c *replica, w pendingWrite, serial uint64) {
 	switch w.kind {
 	case WriteCreate:
-		r.dropCopy(c.seg.ID)
+		r.dropReplica(c.seg.ID)
 		r.dropFences(serial)
 	case WriteAppend:
 		c.full = true
-		c.back()
-	case WriteCut, WriteSeal:
+		c.rollBack()
+	case WriteTruncate, WriteSeal:
 		c.sealing = false // retried when the seal arrives again
 		c.written = c.durable
 	}
-	if w.kind <= WriteAppend && r.takeBack(c) {
+	if w.kind <= WriteAppend && r.rejectUnwritten(c) {
 		return
 	}
-	if s := r.out; s != nil && s.seg.ID == c.seg.ID && (r.state == Serving || r.state == Frozen) && w.kind <= WriteAppend &&
+	if s := r.active; s != nil && s.seg.ID == c.seg.ID && (r.state == Serving || r.state == Frozen) && w.kind <= WriteAppend &&
 		!r.cfg.breaks(ruleLocalFailure) {
 		r.stepDown(NoSpace)
 	}
@@ -107,42 +107,42 @@ func (r *Range) noRoom(c *replica, w pendingWrite, serial uint64) {
 
 // isSoleReplica reports whether this process leads c's segment and c is its only replica. A batch that the
 // local disk rejects then exists nowhere else.
-func (r *Range) lone(c *replica) bool {
-	return r.out != nil && r.out.seg.ID == c.seg.ID && len(r.out.seg.Replicas) == 1 && (r.state == Serving || r.state == Frozen)
+func (r *Range) isSoleReplica(c *replica) bool {
+	return r.active != nil && r.active.seg.ID == c.seg.ID && len(r.active.seg.Replicas) == 1 && (r.state == Serving || r.state == Frozen)
 }
 
 // soleReplicaFull reports whether the open segment's only replica has rejected an append and later writes are
 // still in flight.
-func (r *Range) refusing() bool {
-	c := r.copies[r.out.seg.ID]
-	return c != nil && c.full && r.lone(c)
+func (r *Range) soleReplicaFull() bool {
+	c := r.replicas[r.active.seg.ID]
+	return c != nil && c.full && r.isSoleReplica(c)
 }
 
 // rejectUnwritten fails all appends after the durable tail of a sole replica and rewinds the stream, as if they
 // had never been made. It returns false if c is not a sole replica.
-func (r *Range) takeBack(c *replica) bool {
-	if !r.lone(c) {
+func (r *Range) rejectUnwritten(c *replica) bool {
+	if !r.isSoleReplica(c) {
 		return false
 	}
-	s := r.out
+	s := r.active
 	first := s.find(c.durable.End)
 	for i := first; i < s.entries.len(); i++ {
-		r.answer(s.entries.at(i), Refused, s.before(i).End)
+		r.emitResult(s.entries.at(i), Rejected, s.before(i).End)
 	}
 	s.tail = s.before(first)
-	s.entries.cut(first)
-	s.answered = min(s.answered, first)
+	s.entries.truncate(first)
+	s.completed = min(s.completed, first)
 	p := &s.peers[0]
 	p.next, p.sent, p.probing = s.tail.End, s.tail.Bytes, false
 	return true
 }
 
 // stopOnFailure stops the range for good after the store has failed. From then on it ignores all messages (D5).
-func (r *Range) die() {
-	r.stepDown(WhyNot)
-	r.lose()
-	r.become(storeDied, WhyNot)
-	clear(r.copies)
+func (r *Range) stopOnFailure() {
+	r.stepDown(NoReason)
+	r.abandonOrphans()
+	r.changeState(storeDied, NoReason)
+	clear(r.replicas)
 	r.order, r.fences = nil, nil
 }
 
@@ -150,22 +150,22 @@ func (r *Range) die() {
 // replica that extends past the seal is truncated, and one that falls short waits for the missing batches.
 // After that the replica is immutable.
 func (r *Range) learnSeal(id ident.SegmentID, seal catalog.Seal) {
-	if r.state == Serving && r.out.seg.ID == id {
+	if r.state == Serving && r.active.seg.ID == id {
 		r.stepDown(Deposed)
 	}
-	c := r.copies[id]
+	c := r.replicas[id]
 	if c == nil {
 		return
 	}
 	if c.seal == nil {
 		c.seal = &seal
 	}
-	r.closeCopy(c)
+	r.sealReplica(c)
 }
 
 // sealReplica truncates and seals a replica that has reached its sealed end. It does nothing while writes are
 // in flight, because it could not yet tell whether truncation is needed.
-func (r *Range) closeCopy(c *replica) {
+func (r *Range) sealReplica(c *replica) {
 	if c.seal == nil || c.sealing || c.damaged || c.pending > 0 || !c.created || c.durable.End < c.seal.End {
 		return
 	}
@@ -173,7 +173,7 @@ func (r *Range) closeCopy(c *replica) {
 	c.sealing = true
 	if c.durable.End > end.End && !r.cfg.breaks(ruleCut) {
 		c.written = end
-		r.write(Write{Kind: WriteCut, Segment: c.seg, Tail: end}, c)
+		r.write(Write{Kind: WriteTruncate, Segment: c.seg, Tail: end}, c)
 	} else if c.durable.End == end.End && c.durable.Chain != end.Chain {
 		c.damaged = true
 		r.next.Faults = append(r.next.Faults, c.seg.ID)
@@ -183,10 +183,10 @@ func (r *Range) closeCopy(c *replica) {
 }
 
 // completeSeal releases a replica whose seal is durable, and acknowledges the Seal request if there was one.
-func (r *Range) sealedHere(c *replica) {
-	r.forget(c.seg.ID)
-	if c.asker.Kind == Seal {
-		a := c.asker.answer(Sealed)
+func (r *Range) completeSeal(c *replica) {
+	r.markClosed(c.seg.ID)
+	if c.lastRequest.Kind == Seal {
+		a := c.lastRequest.response(Sealed)
 		a.Tail = c.seg.sealedTail(*c.seal)
 		r.send(a)
 	}
@@ -201,8 +201,8 @@ func (r *Range) isClosed(id ident.SegmentID) bool {
 	return ok || id <= r.closedThrough
 }
 
-func (r *Range) forget(id ident.SegmentID) {
-	r.dropCopy(id)
+func (r *Range) markClosed(id ident.SegmentID) {
+	r.dropReplica(id)
 	if i, ok := slices.BinarySearch(r.closed, id); !ok {
 		r.closed = slices.Insert(r.closed, i, id)
 	}
@@ -216,10 +216,10 @@ func (r *Range) forget(id ident.SegmentID) {
 // recreate it here. This store also stops replicating it, because a peer that has deleted it and restarted
 // since would recreate it.
 func (r *Range) Forget(id ident.SegmentID) {
-	if r.state == Serving && r.out.seg.ID == id {
+	if r.state == Serving && r.active.seg.ID == id {
 		r.stepDown(Deposed) // another process replaced the segment while it was empty
 	}
-	r.forget(id)
+	r.markClosed(id)
 	r.finishing = slices.DeleteFunc(r.finishing, func(s *stream) bool { return s.seg.ID == id })
 }
 
@@ -231,32 +231,32 @@ func (r *Range) Trimmed(start ident.Offset) {
 
 // Observe reports how the catalog sealed one of this store's segments.
 func (r *Range) Observe(now Instant, id ident.SegmentID, seal catalog.Seal) {
-	r.pass(now)
+	r.advanceClock(now)
 	r.learnSeal(id, seal)
 }
 
 // handleSeal processes a Seal message.
-func (r *Range) closing(m *Message) {
+func (r *Range) handleSeal(m *Message) {
 	if _, done := slices.BinarySearch(r.closed, m.Segment.ID); done {
-		a := m.answer(Sealed)
+		a := m.response(Sealed)
 		a.Tail = m.Segment.sealedTail(m.Seal)
 		r.send(a)
 		return
 	}
-	c := r.copyOf(m) // this store may have missed the whole segment
+	c := r.replicaFor(m) // this store may have missed the whole segment
 	if c == nil {
 		return
 	}
 	r.learnSeal(m.Segment.ID, m.Seal)
-	a := m.answer(Appended)
+	a := m.response(Appended)
 	a.Promise, a.Tail, a.Next = r.promise, c.durable, c.written.End
 	switch {
 	case c.damaged:
-		a.Refusal = CannotVouch
+		a.Rejection = Corrupt
 	case c.durable.End < c.seal.End && !c.sealing:
-		a.Refusal = Gap
+		a.Rejection = Gap
 	default:
-		c.asker, c.owed = *m, false // completeSeal sends the response
+		c.lastRequest, c.needsAck = *m, false // completeSeal sends the response
 		return
 	}
 	r.send(a)
@@ -282,38 +282,38 @@ type pendingLoad struct {
 	from    ident.Offset
 	// request is the Fetch that the read serves. For a local stream it is zero, and to is the store that will
 	// receive the batches.
-	ask Message
-	to  ident.StoreID
+	request Message
+	to      ident.StoreID
 }
 
 // Loaded completes a Load with the whole batches that were read, or with none if the read failed. The batches
 // may extend past the durable tail.
 func (r *Range) Loaded(now Instant, id uint64, batches [][]byte) {
-	r.pass(now)
+	r.advanceClock(now)
 	i := slices.IndexFunc(r.loads, func(l pendingLoad) bool { return l.id == id })
 	if i < 0 {
 		return
 	}
 	l := r.loads[i]
 	r.loads = slices.Delete(r.loads, i, i+1)
-	if l.ask.Kind != Fetch {
-		r.passOn(l.segment, l.to, l.from, batches)
+	if l.request.Kind != Fetch {
+		r.sendLoaded(l.segment, l.to, l.from, batches)
 		return
 	}
-	if c := r.copies[l.segment]; c != nil {
+	if c := r.replicas[l.segment]; c != nil {
 		batches = slices.DeleteFunc(slices.Clone(batches), func(b []byte) bool {
 			h, err := batch.ParseHeader(b)
 			return err != nil || h.End() > c.durable.End
 		})
 	}
-	a := l.ask.answer(Fetched)
+	a := l.request.response(Fetched)
 	a.At, a.Batches = l.from, batches
 	r.send(a)
 }
 
 // handleFetch reads local batches for a leader that needs them to repair other replicas.
-func (r *Range) fetch(m *Message) {
+func (r *Range) handleFetch(m *Message) {
 	if m.Epoch >= r.promise {
-		r.load(pendingLoad{segment: m.Segment.ID, from: m.At, ask: *m})
+		r.load(pendingLoad{segment: m.Segment.ID, from: m.At, request: *m})
 	}
 }

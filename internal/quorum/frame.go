@@ -37,7 +37,7 @@ func (m *Message) parts() (p parts) {
 		len(s.Replicas) > 0 || s.NotBefore != 0)
 	add(partChain, m.Chain != 0)
 	add(partBatches, len(m.Batches) > 0)
-	add(partAnswer, m.Refusal != OK || m.Promise != 0 || !m.By.IsZero() || m.Next != 0)
+	add(partAnswer, m.Rejection != OK || m.Promise != 0 || !m.By.IsZero() || m.Next != 0)
 	add(partTail, m.Tail != Tail{})
 	add(partHolder, !m.Holder.IsZero())
 	add(partSeal, m.Seal != catalog.Seal{})
@@ -69,7 +69,7 @@ func AppendMessage(b []byte, m *Message) []byte {
 		}
 	}
 	if p&partAnswer != 0 {
-		w.b = append(w.b, byte(m.Refusal))
+		w.b = append(w.b, byte(m.Rejection))
 		w.numbers(uint64(m.Promise))
 		w.identity(m.By)
 		w.offset(m.Next)

@@ -45,7 +45,7 @@ func frameMessages() (names []string, all []Message) {
 	appended.Commit, appended.Confirm = 5_000_000_090, 12
 	add("appended", appended)
 	gap := answer(Appended, b)
-	gap.Refusal = Gap
+	gap.Rejection = Gap
 	add("gap", gap)
 	add("fence", Message{Kind: Fence, From: b, To: c, Owner: next, Segment: seg, Holder: writer})
 	add("fenced", answer(Fenced, c))
@@ -61,7 +61,7 @@ func frameMessages() (names []string, all []Message) {
 	full := answer(Sealed, c)
 	full.Segment, full.At, full.Chain, full.Commit, full.Confirm = seg, 5_000_000_001, 1, 2, 3
 	full.Segment.Replicas = []ident.StoreID{a, {}, c, b}
-	full.Batches, full.Holder, full.Seal, full.Refusal = [][]byte{{0}}, next, seal, Full
+	full.Batches, full.Holder, full.Seal, full.Rejection = [][]byte{{0}}, next, seal, Full
 	add("everything", full)
 	return names, all
 }
@@ -96,7 +96,7 @@ func TestGoldenMessages(t *testing.T) {
 }
 
 // The last golden message must set every field, so that a new field cannot be left out of the encoding.
-func TestNoFieldOfAMessageIsLeftOut(t *testing.T) {
+func TestGoldenMessagesCoverAllFields(t *testing.T) {
 	_, all := frameMessages()
 	var check func(name string, v reflect.Value)
 	check = func(name string, v reflect.Value) {
@@ -111,7 +111,7 @@ func TestNoFieldOfAMessageIsLeftOut(t *testing.T) {
 	check("Message", reflect.ValueOf(all[len(all)-1]))
 }
 
-func TestAnAppendIsSmall(t *testing.T) {
+func TestAppendHeaderIsSmall(t *testing.T) {
 	names, all := frameMessages()
 	for i, m := range all[:3] {
 		n := len(AppendMessage(nil, &m))
@@ -122,7 +122,7 @@ func TestAnAppendIsSmall(t *testing.T) {
 	}
 }
 
-func TestOtherMessagesAreRefused(t *testing.T) {
+func TestMalformedMessagesAreRejected(t *testing.T) {
 	_, all := frameMessages()
 	body, payload := AppendMessage(nil, &all[0]), bytes.Join(all[0].Batches, nil)
 	for at := range body {

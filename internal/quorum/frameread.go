@@ -24,7 +24,7 @@ func DecodeMessage(body, payload []byte) (Message, error) {
 	r := frameReader{Scanner: varint.Scanner{Rest: body[3:]}}
 	m := Message{Kind: Kind(body[1])}
 	r.message(&m, parts(body[2]), payload)
-	if r.Bad || len(r.Rest) > 0 || m.parts() != parts(body[2]) || m.Kind == 0 || m.Kind > Sealed || m.Refusal > Closed {
+	if r.Bad || len(r.Rest) > 0 || m.parts() != parts(body[2]) || m.Kind == 0 || m.Kind > Sealed || m.Rejection > Closed {
 		return Message{}, status.New(status.ProtocolViolation, "a malformed message between replicas")
 	}
 	return m, nil
@@ -58,7 +58,7 @@ func (r *frameReader) message(m *Message, p parts, payload []byte) {
 	}
 	r.Bad = r.Bad || len(payload) > 0
 	if p&partAnswer != 0 {
-		m.Refusal = Refusal(r.byte())
+		m.Rejection = Rejection(r.byte())
 		m.Promise = ident.Epoch(r.Uvarint())
 		m.By = r.identity()
 		m.Next = r.offset()

@@ -44,11 +44,11 @@ var guards = []guard{
 const searchVariable = "QUIRE_QUORUM_SEARCH"
 
 // maxSearchSeeds is the number of seeds to try for each disabled rule.
-const searched = 1000
+const maxSearchSeeds = 1000
 
 // The test disables one rule at a time. A change to the simulation may require new seeds; the failure message
 // explains how to find them.
-func TestTheSimulationNoticesEachRuleThatIsNotKept(t *testing.T) {
+func TestSimulationDetectsEachDisabledRule(t *testing.T) {
 	evidence, err := os.ReadFile("../../docs/rules.md")
 	if err != nil {
 		t.Fatal(err)
@@ -78,12 +78,12 @@ type guard struct {
 }
 
 func (g *guard) search(t *testing.T) {
-	for seed := uint64(1); seed <= searched; seed++ {
+	for seed := uint64(1); seed <= maxSearchSeeds; seed++ {
 		if _, err := run(seed, g.rule, false); err != nil {
 			what, _, _ := strings.Cut(err.Error(), "\n")
 			t.Logf("| %s | %d | %.90s", g.name, seed, what)
 			return
 		}
 	}
-	t.Errorf("| %s | none of %d seeds", g.name, searched)
+	t.Errorf("| %s | none of %d seeds", g.name, maxSearchSeeds)
 }

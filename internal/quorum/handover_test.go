@@ -7,32 +7,32 @@ import (
 )
 
 // The old leader stops before the new one starts, so a transfer needs no fence and no lease has to expire.
-func TestAHandOverNeedsNoFence(t *testing.T) {
+func TestLeadershipTransferNeedsNoFence(t *testing.T) {
 	tr := newTrio(t, nil)
 	tr.serve()
 	tr.must(tr.append(1))
-	tr.must(tr.ranges[0].HandOver(tr.now, tr.owner(1)))
+	tr.must(tr.ranges[0].TransferLeadership(tr.now, tr.owner(1)))
 	tr.settle()
 	p := tr.ranges[0].proposal.Proposal
-	if p.Kind != ProposeTake || p.To != tr.owner(1) || p.Seal.End != 1 {
+	if p.Kind != ProposeGrant || p.To != tr.owner(1) || p.Seal.End != 1 {
 		t.Fatalf("proposed %+v", p)
 	}
 	if err := tr.append(2); !errors.Is(err, ErrFrozen) {
 		t.Errorf("an append while the range is handed over: %v", err)
 	}
 	view := tr.applied(p, tr.owner(1))
-	tr.ranges[0].Outcome(tr.now, Outcome{p.Serial, Yes, view})
+	tr.ranges[0].Outcome(tr.now, Outcome{p.Serial, ProposalApplied, view})
 	tr.settle()
 	if s := tr.ranges[0].State(); s != Idle {
 		t.Errorf("who has handed over is %v", s)
 	}
-	tr.must(tr.ranges[1].Claim(tr.now, view))
+	tr.must(tr.ranges[1].AcquireLeadership(tr.now, view))
 	if s := tr.ranges[1].State(); s != Serving {
 		t.Fatalf("the next leader is %v", s)
 	}
 	tr.must(tr.ranges[1].Append(tr.now, 1, 3, oneRecord(t, 100)))
 	tr.settle()
-	if got := tr.fates(Committed); !slices.Equal(got, []uint64{1, 3}) {
+	if got := tr.tokensWith(Committed); !slices.Equal(got, []uint64{1, 3}) {
 		t.Errorf("committed %v", got)
 	}
 }

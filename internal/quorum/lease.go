@@ -54,7 +54,7 @@ type Leases struct {
 
 	mu      sync.Mutex // guards the fields below
 	granted map[catalog.Owner]*grant
-	held    map[ident.StoreID]*holding
+	held    map[ident.StoreID]*heldLease
 	// serving maps each range that this process leads to its epoch.
 	serving map[ident.RangeID]ident.Epoch
 }
@@ -72,7 +72,7 @@ type fencedRange struct {
 }
 
 // heldLease is a lease that a store has granted to this process.
-type holding struct {
+type heldLease struct {
 	by     ident.Incarnation // the granting process
 	until  Instant
 	sent   Instant // send time of the newest granted renewal
@@ -115,7 +115,7 @@ func NewLeases(now Instant, cfg LeaseConfig) (*Leases, error) {
 		return nil, fmt.Errorf("quorum: a lease of %v with a margin of %v", cfg.Duration, cfg.Margin)
 	}
 	return &Leases{
-		cfg: cfg, started: now, granted: map[catalog.Owner]*grant{}, held: map[ident.StoreID]*holding{},
+		cfg: cfg, started: now, granted: map[catalog.Owner]*grant{}, held: map[ident.StoreID]*heldLease{},
 		serving: map[ident.RangeID]ident.Epoch{},
 	}, nil
 }
@@ -185,7 +185,7 @@ func (l *Leases) Granted(now Instant, g LeaseGrant) {
 	defer l.mu.Unlock()
 	h := l.held[g.Grantor.Store]
 	if h == nil {
-		h = &holding{}
+		h = &heldLease{}
 		l.held[g.Grantor.Store] = h
 	}
 	if g.Sent < h.sent {
@@ -201,7 +201,7 @@ func (l *Leases) Granted(now Instant, g LeaseGrant) {
 	h.by, h.sent, h.until, h.except = g.Grantor.Process, g.Sent, from.Add(l.cfg.Duration-margin), g.Except
 }
 
-func (l *Leases) serve(rng ident.RangeID, e ident.Epoch) {
+func (l *Leases) startServing(rng ident.RangeID, e ident.Epoch) {
 	if l != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -209,7 +209,7 @@ func (l *Leases) serve(rng ident.RangeID, e ident.Epoch) {
 	}
 }
 
-func (l *Leases) leave(rng ident.RangeID) {
+func (l *Leases) stopServing(rng ident.RangeID) {
 	if l != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -269,7 +269,7 @@ func (l *Leases) holds(now Instant, rng ident.RangeID, epoch ident.Epoch, s *str
 		case p.store.IsZero():
 		case p.store == l.cfg.Self.Store:
 			n++
-		case h != nil && now < h.until && (h.by == p.by || l.cfg.broken == ruleLeaseProcess) &&
+		case h != nil && now < h.until && (h.by == p.followerProcess || l.cfg.broken == ruleLeaseProcess) &&
 			!slices.ContainsFunc(h.except, func(e Exception) bool { return e.Range == rng && e.Epoch > epoch }):
 			n++
 		}

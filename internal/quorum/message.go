@@ -35,14 +35,14 @@ func (k Kind) String() string {
 }
 
 // Rejection is the reason why a store rejected a request.
-type Refusal uint8
+type Rejection uint8
 
 // The rejection reasons.
 const (
 	// OK means that the request was accepted.
-	OK Refusal = iota
+	OK Rejection = iota
 	// StaleEpoch means that the store has promised a higher epoch.
-	Below
+	StaleEpoch
 	// Gap means that the batches do not start at the replica's tail, which is at Message.Next.
 	Gap
 	// Diverged means that the batches do not continue the chain, or that the segment has a different writer. It
@@ -51,12 +51,12 @@ const (
 	// Full means that the disk is full or the store has reached a memory limit.
 	Full
 	// Corrupt means that the store's replica is damaged (I14).
-	CannotVouch
+	Corrupt
 	// Closed means that the store has sealed the segment.
 	Closed
 )
 
-func (r Refusal) String() string {
+func (r Rejection) String() string {
 	return [...]string{"ok", "below", "gap", "diverged", "full", "cannot-vouch", "closed"}[r]
 }
 
@@ -92,8 +92,8 @@ type Message struct {
 
 	// Rejection and the fields below it are for responses. Promise is the highest epoch that the store has
 	// promised.
-	Refusal Refusal
-	Promise ident.Epoch
+	Rejection Rejection
+	Promise   ident.Epoch
 	// By is the sending process.
 	By ident.Incarnation
 	// Tail is the replica's durable tail. Next is the offset at which it expects the next batch.
@@ -102,7 +102,7 @@ type Message struct {
 }
 
 // response returns a message of kind k addressed to the sender of m.
-func (m *Message) answer(k Kind) Message {
+func (m *Message) response(k Kind) Message {
 	return Message{
 		Kind: k, From: m.To, To: m.From, Range: m.Range, Epoch: m.Epoch, Owner: m.Owner, Seq: m.Seq,
 		Segment: Segment{OpenSegment: catalog.OpenSegment{ID: m.Segment.ID}},

@@ -199,8 +199,8 @@ func (o *oracle) sealOf(id ident.SegmentID) (catalog.Seal, bool) {
 }
 
 // checkNode checks a node's committed and readable offsets after each step.
-func (o *oracle) look(n *node, r *Range) {
-	if s := r.out; s != nil && (r.state == Serving || r.state == Frozen && s.seg.Writer == r.cfg.Self && s.commit.End > s.seg.Base) && s.seg.Writer == r.cfg.Self {
+func (o *oracle) checkNode(n *node, r *Range) {
+	if s := r.active; s != nil && (r.state == Serving || r.state == Frozen && s.seg.Writer == r.cfg.Self && s.commit.End > s.seg.Base) && s.seg.Writer == r.cfg.Self {
 		who := name{rng: r.cfg.Range, epoch: r.epoch}
 		if was, ok := o.writers[who]; ok && was != r.cfg.Self && s.commit.End > s.seg.Base {
 			o.fail(n, "epoch %d has two primaries", r.epoch)
@@ -216,7 +216,7 @@ func (o *oracle) look(n *node, r *Range) {
 		}
 	}
 	for _, id := range r.order {
-		c := r.copies[id]
+		c := r.replicas[id]
 		end, ok := r.Readable(id)
 		if !ok || end <= c.seg.Base {
 			continue

@@ -9,7 +9,7 @@ import (
 )
 
 // maxRetryInterval caps the backoff between retries to an unresponsive store.
-const maxPatience = 2 * time.Second
+const maxRetryInterval = 2 * time.Second
 
 // peer is the replication progress of one store in a stream, like Progress in etcd's raft.
 type peer struct {
@@ -22,9 +22,9 @@ type peer struct {
 	sent uint64
 	// probing limits the peer to one message in flight until it responds. sendNow sends the next probe without
 	// waiting for the retry interval.
-	probing, again bool
+	probing, sendNow bool
 	// excluded is set when the store has rejected the stream permanently. It no longer counts towards a quorum.
-	out bool
+	excluded bool
 	// sealed is set when the store has the whole segment and has sealed it.
 	sealed bool
 	// loading is set while the next batches for the store are being read or fetched.
@@ -32,31 +32,31 @@ type peer struct {
 	commit  ident.Offset // the commit offset that the store has acknowledged
 	// seq is the sequence number of the last message sent. rewound is its value at the last rewind; responses
 	// to messages up to it cannot rewind next again.
-	seq, rewound    uint64
-	sentAt, heardAt Instant
+	seq, rewound        uint64
+	sentAt, respondedAt Instant
 	// confirmSent is the number of the latest quorum read sent to the store, and confirm is the latest that it
 	// has confirmed.
-	told, confirm uint64
+	confirmSent, confirm uint64
 	// followerProcess is the store's process that last accepted an Append in this epoch. tailProcess is the one
 	// that reported durable.
-	by, said ident.Incarnation
+	followerProcess, tailProcess ident.Incarnation
 }
 
 // replicate sends each store of a stream the messages that are due.
-func (r *Range) pump(s *stream) {
+func (r *Range) replicate(s *stream) {
 	for i := range s.peers {
 		p := &s.peers[i]
-		if p.store.IsZero() || p.out || p.sealed {
+		if p.store.IsZero() || p.excluded || p.sealed {
 			continue
 		}
-		r.pumpPeer(s, p)
+		r.replicateTo(s, p)
 	}
 }
 
-func (r *Range) pumpPeer(s *stream, p *peer) {
+func (r *Range) replicateTo(s *stream, p *peer) {
 	// Send the seal once the store has all of the segment's batches.
 	if s.sealed != nil && p.known && p.durable.End >= s.tail.End {
-		if r.due(p) {
+		if r.retryDue(p) {
 			m := r.message(Seal, s, p)
 			m.Seal = *s.sealed
 			r.send(m)
@@ -66,12 +66,12 @@ func (r *Range) pumpPeer(s *stream, p *peer) {
 	if p.loading && r.now >= p.sentAt.Add(5*r.cfg.Retry) {
 		p.loading = false
 	}
-	quiet := r.now >= max(p.sentAt, p.heardAt).Add(r.cfg.Retry)
+	quiet := r.now >= max(p.sentAt, p.respondedAt).Add(r.cfg.Retry)
 	if p.known && !p.probing && p.next > p.durable.End && quiet {
 		p.rewind(p.durable.End)
 	}
 	if !p.known || p.probing {
-		if !r.due(p) {
+		if !r.retryDue(p) {
 			return
 		}
 		if !p.known || !r.sendFrom(s, p) {
@@ -85,24 +85,24 @@ func (r *Range) pumpPeer(s *stream, p *peer) {
 		}
 	}
 	wait := r.cfg.Heartbeat
-	if p.heardAt < p.sentAt {
-		wait = r.patience(p)
+	if p.respondedAt < p.sentAt {
+		wait = r.retryInterval(p)
 	}
-	behind := p.commit < s.commit.End || p.confirm < r.confirm && s == r.out
-	if p.seq == 0 || behind && r.now >= p.sentAt.Add(wait) || p.told < r.confirm && s == r.out {
+	behind := p.commit < s.commit.End || p.confirm < r.confirm && s == r.active
+	if p.seq == 0 || behind && r.now >= p.sentAt.Add(wait) || p.confirmSent < r.confirm && s == r.active {
 		r.sendEmpty(s, p)
 	}
 }
 
 // retryDue reports whether it is time to send the store another probe or seal.
-func (r *Range) due(p *peer) bool {
-	return p.again || p.seq == 0 || r.now >= p.sentAt.Add(r.patience(p))
+func (r *Range) retryDue(p *peer) bool {
+	return p.sendNow || p.seq == 0 || r.now >= p.sentAt.Add(r.retryInterval(p))
 }
 
 // retryInterval returns how long to wait for a response. It grows with the time for which the store has been
 // silent.
-func (r *Range) patience(p *peer) time.Duration {
-	return min(max(r.cfg.Retry, time.Duration(r.now-p.heardAt)/4), maxPatience)
+func (r *Range) retryInterval(p *peer) time.Duration {
+	return min(max(r.cfg.Retry, time.Duration(r.now-p.respondedAt)/4), maxRetryInterval)
 }
 
 // rewind resets the next offset to send and enters probing mode.
@@ -113,7 +113,7 @@ func (p *peer) rewind(to ident.Offset) {
 // message returns a new request to p with the common fields set, and records it as sent.
 func (r *Range) message(k Kind, s *stream, p *peer) Message {
 	p.seq++
-	p.sentAt, p.again, p.told = r.now, false, r.confirm
+	p.sentAt, p.sendNow, p.confirmSent = r.now, false, r.confirm
 	return Message{
 		Kind: k, From: r.cfg.Self.Store, To: p.store, Range: r.cfg.Range, Epoch: r.epoch, Owner: r.cfg.Self,
 		Segment: s.seg, Seq: p.seq, Commit: s.commit.End, Confirm: r.confirm,
@@ -138,15 +138,15 @@ func (r *Range) sendFrom(s *stream, p *peer) bool {
 		return p.loading
 	}
 	if p.next < s.start.End {
-		return r.sendOld(s, p)
+		return r.loadForPeer(s, p)
 	}
 	i := s.find(p.next)
 	if i == s.entries.len() {
-		return r.sendOld(s, p) // the seal is past the batches in memory
+		return r.loadForPeer(s, p) // the seal is past the batches in memory
 	}
 	from := s.before(i)
 	if from.End != p.next {
-		p.out = true // the store's tail is not at a batch boundary
+		p.excluded = true // the store's tail is not at a batch boundary
 		return false
 	}
 	n, size := 0, 0
@@ -171,8 +171,8 @@ func (r *Range) sendFrom(s *stream, p *peer) bool {
 
 // loadForPeer reads batches that are not in memory from the local disk or fetches them from another store.
 // sendLoaded forwards them, one message at a time. It reports whether the read was started.
-func (r *Range) sendOld(s *stream, p *peer) bool {
-	source := s.holder(r.cfg.Self.Store, p)
+func (r *Range) loadForPeer(s *stream, p *peer) bool {
+	source := s.pickSource(r.cfg.Self.Store, p)
 	if source == r.cfg.Self.Store {
 		p.loading = r.load(pendingLoad{segment: s.seg.ID, from: p.next, to: p.store})
 	} else {
@@ -197,15 +197,15 @@ func slotOf(s *stream, id ident.StoreID) int {
 }
 
 // handleFetched forwards batches fetched from another store to the peer that needs them.
-func (r *Range) fetched(m *Message) {
+func (r *Range) handleFetched(m *Message) {
 	s := r.streamOf(m.Segment.ID)
 	if s != nil && m.Owner == r.cfg.Self && m.Epoch == r.epoch && m.Seq < uint64(len(s.peers)) {
-		r.passOn(s.seg.ID, s.peers[m.Seq].store, m.At, m.Batches)
+		r.sendLoaded(s.seg.ID, s.peers[m.Seq].store, m.At, m.Batches)
 	}
 }
 
 // sendLoaded validates batches that were loaded for a store and sends them to it.
-func (r *Range) passOn(id ident.SegmentID, to ident.StoreID, at ident.Offset, batches [][]byte) {
+func (r *Range) sendLoaded(id ident.SegmentID, to ident.StoreID, at ident.Offset, batches [][]byte) {
 	s := r.streamOf(id)
 	if s == nil {
 		return
@@ -237,7 +237,7 @@ func (r *Range) passOn(id ident.SegmentID, to ident.StoreID, at ident.Offset, ba
 
 // streamOf returns the stream of a segment, or nil.
 func (r *Range) streamOf(id ident.SegmentID) *stream {
-	if s := r.out; s != nil && s.seg.ID == id {
+	if s := r.active; s != nil && s.seg.ID == id {
 		return s
 	}
 	for _, s := range r.finishing {
@@ -249,7 +249,7 @@ func (r *Range) streamOf(id ident.SegmentID) *stream {
 }
 
 // handleAppended updates a peer's progress from its response to an Append.
-func (r *Range) appended(m *Message) {
+func (r *Range) handleAppended(m *Message) {
 	s := r.streamOf(m.Segment.ID)
 	if s == nil || m.Owner != r.cfg.Self || m.Epoch != r.epoch {
 		return
@@ -258,60 +258,60 @@ func (r *Range) appended(m *Message) {
 	if p == nil {
 		return
 	}
-	p.heardAt = r.now
-	switch m.Refusal {
-	case Below:
-		r.challenged(s, p, m.Promise)
+	p.respondedAt = r.now
+	switch m.Rejection {
+	case StaleEpoch:
+		r.handleHigherPromise(s, p, m.Promise)
 		return
-	case Diverged, CannotVouch:
-		p.out = true
-		if p.store == r.cfg.Self.Store && s == r.out {
+	case Diverged, Corrupt:
+		p.excluded = true
+		if p.store == r.cfg.Self.Store && s == r.active {
 			r.stepDown(Deposed)
 		} else {
-			r.hopeless(s)
+			r.stepDownIfNoQuorum(s)
 		}
 		return
 	case Closed:
 		if m.Tail == (Tail{}) {
-			p.out = true // the store no longer has the segment
-			r.hopeless(s)
+			p.excluded = true // the store no longer has the segment
+			r.stepDownIfNoQuorum(s)
 			return
 		}
 	case Full:
 		p.probing = true
 	}
-	if m.By != p.said {
+	if m.By != p.tailProcess {
 		// The store may have restarted. In a topic that does not sync each write, it may have lost data that it
 		// acknowledged. Trust its new tail and resend the rest; the commit offset does not move back.
-		p.said, p.known = m.By, false
+		p.tailProcess, p.known = m.By, false
 	}
-	if !r.noteTail(s, p, m.Tail) {
-		p.out = true
-		r.hopeless(s)
+	if !r.updatePeerTail(s, p, m.Tail) {
+		p.excluded = true
+		r.stepDownIfNoQuorum(s)
 		return
 	}
 	p.commit = max(p.commit, m.Commit)
-	if m.Refusal == OK {
-		p.by = m.By
+	if m.Rejection == OK {
+		p.followerProcess = m.By
 		p.confirm = max(p.confirm, m.Confirm)
 	}
 	switch {
-	case m.Refusal == Gap && m.Seq > p.rewound && m.Next < p.next:
+	case m.Rejection == Gap && m.Seq > p.rewound && m.Next < p.next:
 		p.rewind(max(m.Next, p.durable.End))
-		p.again = true
-	case m.Refusal == OK && m.Seq > p.rewound:
+		p.sendNow = true
+	case m.Rejection == OK && m.Seq > p.rewound:
 		p.probing = false
 	}
-	r.progress(s)
+	r.onPeerProgress(s)
 }
 
 // updatePeerTail records a store's durable tail, or returns false if it conflicts with the leader's chain. A
 // tail before the batches in memory cannot be compared, but that part of the log is already decided.
-func (r *Range) noteTail(s *stream, p *peer, t Tail) bool {
+func (r *Range) updatePeerTail(s *stream, p *peer, t Tail) bool {
 	if mine, ok := s.tailAt(t.End); ok && mine.Chain != t.Chain || t.End < s.seg.Base {
 		return false
 	}
-	if t.End > s.tail.End && s == r.out && r.state == Serving {
+	if t.End > s.tail.End && s == r.active && r.state == Serving {
 		return false // the store has batches that this leader never sent
 	}
 	if !p.known || t.End > p.durable.End {
@@ -325,18 +325,18 @@ func (r *Range) noteTail(s *stream, p *peer, t Tail) bool {
 }
 
 // handleSealed records that a store has sealed its replica.
-func (r *Range) sealedAt(m *Message) {
+func (r *Range) handleSealed(m *Message) {
 	s := r.streamOf(m.Segment.ID)
 	if s == nil || s.sealed == nil || m.Owner != r.cfg.Self || m.Tail.End != s.tail.End || m.Tail.Chain != s.tail.Chain {
 		return
 	}
 	if p := s.peer(m.From); p != nil {
-		p.heardAt, p.sealed, p.known, p.durable = r.now, true, true, m.Tail
+		p.respondedAt, p.sealed, p.known, p.durable = r.now, true, true, m.Tail
 	}
 }
 
 // startFinishing keeps replicating a sealed segment in the background until all of its stores have it.
-func (r *Range) finish(s *stream, seal catalog.Seal) {
+func (r *Range) startFinishing(s *stream, seal catalog.Seal) {
 	if seal.End == s.seg.Base {
 		return // an empty segment is deleted
 	}
@@ -349,13 +349,13 @@ func (r *Range) finish(s *stream, seal catalog.Seal) {
 	}
 	r.finishing = append(r.finishing, s)
 	if len(r.finishing) > r.cfg.MaxFinishing {
-		r.giveUp(r.finishing[0])
+		r.reportIncomplete(r.finishing[0])
 		r.finishing = r.finishing[1:]
 	}
 }
 
 // reportIncomplete reports a sealed segment for background repair, unless every slot has sealed it.
-func (r *Range) giveUp(s *stream) {
+func (r *Range) reportIncomplete(s *stream) {
 	if !s.finished(true) {
 		r.next.Incomplete = append(r.next.Incomplete, s.seg.ID)
 	}
@@ -365,7 +365,7 @@ func (r *Range) giveUp(s *stream) {
 // stores are ignored.
 func (s *stream) finished(whole bool) bool {
 	for i := range s.peers {
-		if p := &s.peers[i]; !p.sealed && (whole || !p.store.IsZero() && !p.out) {
+		if p := &s.peers[i]; !p.sealed && (whole || !p.store.IsZero() && !p.excluded) {
 			return false
 		}
 	}

@@ -10,8 +10,8 @@ import (
 const maxFences = 16
 
 // pendingFence is a Fence request whose response is not due yet.
-type waitingFence struct {
-	ask Message
+type pendingFence struct {
+	request Message
 	// after is the serial of the last write that must be durable before the response. until is when the
 	// previous leader's lease has certainly expired.
 	after uint64
@@ -29,60 +29,60 @@ func (r *Range) promiseTo(e ident.Epoch) {
 }
 
 // rejectStaleEpoch rejects a request from an epoch below the promised one.
-func (r *Range) refuseBelow(m *Message, kind Kind) {
-	a := m.answer(kind)
-	a.Refusal, a.Promise = Below, r.promise
+func (r *Range) rejectStaleEpoch(m *Message, kind Kind) {
+	a := m.response(kind)
+	a.Rejection, a.Promise = StaleEpoch, r.promise
 	r.send(a)
 }
 
 // handleFence promises the candidate's epoch and queues the response. Writes complete in order, so once the
 // promise is durable, all batches accepted before it are too, and the reported tail includes them (R6).
-func (r *Range) fence(m *Message) {
+func (r *Range) handleFence(m *Message) {
 	if m.Epoch < r.promise {
-		r.refuseBelow(m, Fenced)
+		r.rejectStaleEpoch(m, Fenced)
 		return
 	}
-	c := r.copyOf(m)
+	c := r.replicaFor(m)
 	if c == nil {
 		return
 	}
 	until := r.cfg.Leases.fence(r.now, Exception{r.cfg.Range, m.Epoch}, m.Owner, m.Holder)
 	r.promiseTo(m.Epoch)
-	w := waitingFence{ask: *m, after: r.serial, until: until, tail: c.durable}
-	i := slices.IndexFunc(r.fences, func(f waitingFence) bool { return f.ask.From == m.From })
+	w := pendingFence{request: *m, after: r.serial, until: until, tail: c.durable}
+	i := slices.IndexFunc(r.fences, func(f pendingFence) bool { return f.request.From == m.From })
 	switch {
-	case i >= 0 && r.fences[i].ask.Epoch == m.Epoch && r.fences[i].ask.Segment.ID == m.Segment.ID && r.fences[i].ask.Owner == m.Owner:
+	case i >= 0 && r.fences[i].request.Epoch == m.Epoch && r.fences[i].request.Segment.ID == m.Segment.ID && r.fences[i].request.Owner == m.Owner:
 		return // a retry; the first request gets the response
 	case i >= 0:
 		r.fences[i] = w
 	case len(r.fences) < maxFences:
 		r.fences = append(r.fences, w)
 	}
-	r.answerFences()
+	r.respondToFences()
 }
 
 // respondToFences responds to the pending fences whose writes are durable and whose lease wait is over.
-func (r *Range) answerFences() {
-	r.fences = slices.DeleteFunc(r.fences, func(f waitingFence) bool {
+func (r *Range) respondToFences() {
+	r.fences = slices.DeleteFunc(r.fences, func(f pendingFence) bool {
 		if f.after > r.stored || r.now < f.until {
 			return false
 		}
-		r.answerFence(&f)
+		r.respondToFence(&f)
 		return true
 	})
 }
 
-func (r *Range) answerFence(f *waitingFence) {
-	m := &f.ask
-	a := m.answer(Fenced)
+func (r *Range) respondToFence(f *pendingFence) {
+	m := &f.request
+	a := m.response(Fenced)
 	a.Promise = r.promise
-	switch c := r.copies[m.Segment.ID]; {
+	switch c := r.replicas[m.Segment.ID]; {
 	case m.Epoch < r.promise:
-		a.Refusal = Below
+		a.Rejection = StaleEpoch
 	case c == nil || c.seal != nil:
-		a.Refusal = Closed
+		a.Rejection = Closed
 	case c.damaged && !r.cfg.breaks(ruleDamaged):
-		a.Refusal = CannotVouch
+		a.Rejection = Corrupt
 	case !c.created:
 		return // the replica could not be created; the candidate retries
 	default:
@@ -96,5 +96,5 @@ func (r *Range) answerFence(f *waitingFence) {
 
 // dropFences drops the pending fences that depend on a failed write. Their candidates retry.
 func (r *Range) dropFences(serial uint64) {
-	r.fences = slices.DeleteFunc(r.fences, func(f waitingFence) bool { return f.after >= serial })
+	r.fences = slices.DeleteFunc(r.fences, func(f pendingFence) bool { return f.after >= serial })
 }

@@ -99,7 +99,7 @@ type Config struct {
 	MaxWriteBytes int
 	// MaxOpenReplicas limits the locally unsealed segments. Beyond it, the oldest is left to background repair.
 	// Default 64.
-	MaxCopies int
+	MaxOpenReplicas int
 	// MaxFinishing limits the sealed segments that the leader keeps replicating to slow stores. Beyond it, the
 	// oldest is left to background repair. Default 4.
 	MaxFinishing int
@@ -112,7 +112,7 @@ type Config struct {
 	broken rule
 }
 
-func (c *Config) fill() error {
+func (c *Config) applyDefaults() error {
 	for _, d := range []struct {
 		name  string
 		value *int
@@ -123,7 +123,7 @@ func (c *Config) fill() error {
 		{"retained bytes", &c.MaxRetainedBytes, 8 << 20},
 		{"message bytes", &c.MaxMessageBytes, 1 << 20},
 		{"write bytes", &c.MaxWriteBytes, 32 << 20},
-		{"copies", &c.MaxCopies, 64},
+		{"copies", &c.MaxOpenReplicas, 64},
 		{"finishing segments", &c.MaxFinishing, 4},
 		{"loads", &c.MaxLoads, 16},
 		{"reads", &c.MaxReads, 1024},

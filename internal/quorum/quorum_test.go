@@ -43,7 +43,7 @@ func run(seed uint64, broken rule, tracing bool) (c counts, err error) {
 	return s.counts, err
 }
 
-func TestARangeKeepsItsPromisesUnderFaults(t *testing.T) {
+func TestRangeKeepsInvariantsUnderFaults(t *testing.T) {
 	first, last := uint64(1), uint64(seeds)
 	env := os.Getenv(seedVariable)
 	if many := os.Getenv(countVariable); many != "" {

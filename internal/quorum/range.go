@@ -16,11 +16,11 @@ type Range struct {
 	// replicas holds the locally unsealed segments, and order their IDs in ascending order. The segments in
 	// closed, and all up to closedThrough, are sealed locally.
 	promise, promising ident.Epoch
-	copies             map[ident.SegmentID]*replica
+	replicas           map[ident.SegmentID]*replica
 	order              []ident.SegmentID
 	closed             []ident.SegmentID
 	closedThrough      ident.SegmentID
-	fences             []waitingFence
+	fences             []pendingFence
 
 	// Disk state. serial is the last write issued, and stored the last completed. pending holds the writes in
 	// between, and writing is their size in bytes.
@@ -32,23 +32,23 @@ type Range struct {
 
 	// Leader state. epoch is the epoch of this leader or candidate, view is the catalog state that it is based
 	// on, and servedEpoch is the last epoch in which this process served.
-	state     State
-	epoch     ident.Epoch
-	taken     ident.Epoch
-	view      View
-	claim     claim
-	out       *stream // the open segment, or the segment under repair
-	proposal  freeze
-	proposals uint64
+	state       State
+	epoch       ident.Epoch
+	servedEpoch ident.Epoch
+	view        View
+	election    election
+	active      *stream // the open segment, or the segment under repair
+	proposal    pendingProposal
+	proposals   uint64
 	// finishing holds the sealed segments that some stores still lack.
-	finishing []*stream
-	orphans   orphans
-	regrant   bool          // the next roll starts a new epoch
-	heir      catalog.Owner // the next leader; see TransferLeadership
-	quorumAt  Instant
-	cutOffAt  Instant // when QuorumLost was last reported
-	reads     []waitingRead
-	confirm   uint64 // number of the latest quorum read
+	finishing      []*stream
+	orphans        orphans
+	regrant        bool          // the next roll starts a new epoch
+	transferTarget catalog.Owner // the next leader; see TransferLeadership
+	quorumAt       Instant
+	quorumLostAt   Instant // when QuorumLost was last reported
+	reads          []pendingRead
+	confirm        uint64 // number of the latest quorum read
 
 	local    fifo[Message] // messages addressed to this store
 	dirty    bool
@@ -58,30 +58,30 @@ type Range struct {
 
 // Disk is the persistent state of a range that a store loads at startup.
 type Disk struct {
-	Promise ident.Epoch
-	Copies  []Copy
+	Promise  ident.Epoch
+	Replicas []StoredReplica
 	// Closed lists the locally sealed segments.
 	Closed []ident.SegmentID
 }
 
 // New returns an idle Range restored from d.
 func New(now Instant, cfg Config, d Disk) (*Range, error) {
-	if err := cfg.fill(); err != nil {
+	if err := cfg.applyDefaults(); err != nil {
 		return nil, err
 	}
 	r := &Range{
-		cfg: cfg, now: now, promise: d.Promise, promising: d.Promise, copies: map[ident.SegmentID]*replica{},
+		cfg: cfg, now: now, promise: d.Promise, promising: d.Promise, replicas: map[ident.SegmentID]*replica{},
 	}
-	for _, c := range d.Copies {
+	for _, c := range d.Replicas {
 		k := &replica{seg: c.Segment, written: c.Tail, durable: c.Tail, created: true, damaged: c.Damaged, commit: c.Segment.Base}
 		k.mark(c.Tail)
-		r.addCopy(k)
+		r.addReplica(k)
 		if c.Damaged {
 			r.next.Faults = append(r.next.Faults, c.Segment.ID)
 		}
 	}
 	for _, id := range slices.Sorted(slices.Values(d.Closed)) {
-		r.forget(id)
+		r.markClosed(id)
 	}
 	return r, nil
 }
@@ -92,7 +92,7 @@ func (r *Range) State() State { return r.state }
 // Epoch returns the epoch in which this process leads, or last tried to lead.
 func (r *Range) Epoch() ident.Epoch { return r.epoch }
 
-func (r *Range) pass(now Instant) {
+func (r *Range) advanceClock(now Instant) {
 	r.now = max(r.now, now)
 	r.dirty = true
 }
@@ -100,13 +100,13 @@ func (r *Range) pass(now Instant) {
 // Tick advances the clock and handles timeouts. The driver must call it at least once per heartbeat interval
 // unless the range is Quiescent.
 func (r *Range) Tick(now Instant) {
-	r.pass(now)
+	r.advanceClock(now)
 	if r.state == Stopped {
 		return
 	}
-	r.answerFences()
-	r.again()
-	r.checkCutOff()
+	r.respondToFences()
+	r.retryPending()
+	r.checkQuorumLoss()
 	r.expireReads()
 	r.expireOrphans()
 	r.dropFinished()
@@ -114,7 +114,7 @@ func (r *Range) Tick(now Instant) {
 
 // Quiescent reports whether the range needs no Tick: nothing is pending, and all stores have every batch and
 // know that it is committed. An idle range therefore costs no timer.
-func (r *Range) Resting() bool {
+func (r *Range) Quiescent() bool {
 	if r.state != Idle && r.state != Serving && r.state != Ended && r.state != Stopped {
 		return false
 	}
@@ -124,8 +124,8 @@ func (r *Range) Resting() bool {
 	if r.state != Serving {
 		return true
 	}
-	return !slices.ContainsFunc(r.out.peers, func(p peer) bool {
-		return !p.store.IsZero() && !p.out && (p.commit < r.out.tail.End || !p.known)
+	return !slices.ContainsFunc(r.active.peers, func(p peer) bool {
+		return !p.store.IsZero() && !p.excluded && (p.commit < r.active.tail.End || !p.known)
 	})
 }
 
@@ -137,17 +137,17 @@ func (r *Range) Shrink() {
 	}
 	r.pending.shrink()
 	r.local.shrink()
-	if r.out != nil {
-		r.out.entries.shrink()
+	if r.active != nil {
+		r.active.entries.shrink()
 	}
 }
 
 // Connected reports that a store is reachable again, and makes the leader probe it. The store may have
 // restarted and lost its commit offset, and without new appends it would not otherwise learn it again.
 func (r *Range) Connected(now Instant, store ident.StoreID) {
-	r.pass(now)
-	if r.out != nil {
-		r.out.reconnect(r.now, store)
+	r.advanceClock(now)
+	if r.active != nil {
+		r.active.reconnect(r.now, store)
 	}
 	for _, s := range r.finishing {
 		s.reconnect(r.now, store)
@@ -157,7 +157,7 @@ func (r *Range) Connected(now Instant, store ident.StoreID) {
 // Step processes a message from another store. A message for a different range or store is dropped, which the
 // protocol tolerates like any message loss.
 func (r *Range) Step(now Instant, m *Message) {
-	r.pass(now)
+	r.advanceClock(now)
 	if r.state == Stopped || m.Range != r.cfg.Range || m.To != r.cfg.Self.Store {
 		return
 	}
@@ -167,21 +167,21 @@ func (r *Range) Step(now Instant, m *Message) {
 func (r *Range) step(m *Message) {
 	switch m.Kind {
 	case Append:
-		r.accept(m)
+		r.handleAppend(m)
 	case Appended:
-		r.appended(m)
+		r.handleAppended(m)
 	case Fence:
-		r.fence(m)
+		r.handleFence(m)
 	case Fenced:
-		r.fenced(m)
+		r.handleFenced(m)
 	case Fetch:
-		r.fetch(m)
+		r.handleFetch(m)
 	case Fetched:
-		r.fetched(m)
+		r.handleFetched(m)
 	case Seal:
-		r.closing(m)
+		r.handleSeal(m)
 	case Sealed:
-		r.sealedAt(m)
+		r.handleSealed(m)
 	}
 }
 
@@ -198,13 +198,13 @@ func (r *Range) send(m Message) {
 func (r *Range) Ready() Ready {
 	for r.dirty && r.state != Stopped {
 		r.dirty = false
-		if r.out != nil && r.state != Fencing {
-			r.pump(r.out)
+		if r.active != nil && r.state != Fencing {
+			r.replicate(r.active)
 		}
 		for _, s := range r.finishing {
-			r.pump(s)
+			r.replicate(s)
 		}
-		r.answerDurable()
+		r.sendAcks()
 		for !r.local.empty() {
 			m := r.local.pop()
 			r.step(&m)

@@ -3,7 +3,7 @@ package quorum
 import "github.com/quirelog/quire/internal/ident"
 
 // pendingRead is a read waiting for a quorum to confirm that this process is still the leader.
-type waitingRead struct {
+type pendingRead struct {
 	id, confirm uint64
 	commit      ident.Offset
 	until       Instant
@@ -13,26 +13,26 @@ type waitingRead struct {
 // its lookup first and call Leased afterwards. In the opposite order, the lease could expire and another leader
 // could append before the lookup (R9).
 func (r *Range) Commit() (ident.Offset, bool) {
-	if r.state != Serving && !(r.state == Frozen && r.cfg.breaks(ruleLeaseFrozen)) || r.out == nil {
+	if r.state != Serving && !(r.state == Frozen && r.cfg.breaks(ruleLeaseFrozen)) || r.active == nil {
 		return 0, false
 	}
-	return r.out.commit.End, true
+	return r.active.commit.End, true
 }
 
 // Leased reports whether this process holds a valid lease, which makes a lookup done before the call
 // linearizable. It returns false while the range is frozen, because another process may already be leading it.
 func (r *Range) Leased(now Instant) bool {
-	r.pass(now)
+	r.advanceClock(now)
 	if _, ok := r.Commit(); !ok || r.cfg.Leases == nil || r.promise > r.epoch {
 		return false
 	}
-	return r.cfg.Leases.holds(r.now, r.cfg.Range, r.epoch, r.out)
+	return r.cfg.Leases.holds(r.now, r.cfg.Range, r.epoch, r.active)
 }
 
 // ReadQuorum asks a quorum to confirm that this process is still the leader, like Raft's ReadIndex. The result
 // arrives in Ready.Reads under id. Unlike Leased, it makes no assumption about clocks.
 func (r *Range) ReadQuorum(now Instant, id uint64) error {
-	r.pass(now)
+	r.advanceClock(now)
 	switch {
 	case r.state == Frozen:
 		return ErrFrozen
@@ -42,11 +42,11 @@ func (r *Range) ReadQuorum(now Instant, id uint64) error {
 		return ErrOverloaded
 	}
 	if r.cfg.breaks(ruleConfirm) {
-		r.next.Reads = append(r.next.Reads, Read{id, true, r.out.commit.End})
+		r.next.Reads = append(r.next.Reads, Read{id, true, r.active.commit.End})
 		return nil
 	}
 	r.confirm++
-	r.reads = append(r.reads, waitingRead{id, r.confirm, r.out.commit.End, r.now.Add(10 * r.cfg.Retry)})
+	r.reads = append(r.reads, pendingRead{id, r.confirm, r.active.commit.End, r.now.Add(10 * r.cfg.Retry)})
 	return nil
 }
 
@@ -56,7 +56,7 @@ func (r *Range) checkReads(s *stream, quorum int) {
 		w := r.reads[0]
 		n := 0
 		for i := range s.peers {
-			if p := &s.peers[i]; !p.store.IsZero() && !p.out && p.confirm >= w.confirm {
+			if p := &s.peers[i]; !p.store.IsZero() && !p.excluded && p.confirm >= w.confirm {
 				n++
 			}
 		}

@@ -17,7 +17,7 @@ var (
 	// ErrOverloaded means that there are too many uncommitted bytes or pending reads.
 	ErrOverloaded = errors.New("too many bytes are not committed yet")
 	// ErrDiskFull means that the only replica of the open segment is out of disk space.
-	ErrNoRoom = errors.New("the disk has no room")
+	ErrDiskFull = errors.New("the disk has no room")
 	// ErrFailed means that the store has failed permanently.
 	ErrFailed = errors.New("the store has failed")
 )
@@ -33,17 +33,17 @@ type Ready struct {
 	// Proposal is a command to submit to the catalog, if its Serial is not zero.
 	Proposal Proposal
 	// ReadCatalog asks for a linearizable read of the range's catalog entry.
-	Look bool
+	ReadCatalog bool
 	// Changed is set if the leadership state has changed. State and Reason are then valid.
 	Changed bool
 	State   State
-	Why     Why
+	Reason  StepDownReason
 	// Challenged is set if a store has promised a higher epoch. If that epoch was never granted, Regrant wins
 	// the store back.
 	Challenged bool
 	// QuorumLost is set if no quorum has responded to this leader for five seconds. If the control plane can
 	// reach one, the driver should give up leadership (R1).
-	CutOff bool
+	QuorumLost bool
 	// Incomplete lists sealed segments that some of their stores lack and that this range has stopped
 	// replicating. They need background repair.
 	Incomplete []ident.SegmentID
@@ -54,7 +54,7 @@ type Ready struct {
 // Empty reports whether there is no work.
 func (r *Ready) Empty() bool {
 	return len(r.Writes)+len(r.Messages)+len(r.Loads)+len(r.Results)+len(r.Reads)+len(r.Incomplete)+len(r.Faults) == 0 &&
-		r.Proposal.Serial == 0 && !r.Look && !r.Changed && !r.Challenged && !r.CutOff
+		r.Proposal.Serial == 0 && !r.ReadCatalog && !r.Changed && !r.Challenged && !r.QuorumLost
 }
 
 // WriteKind is the type of a Write.
@@ -67,7 +67,7 @@ const (
 	// WriteAppend appends a batch.
 	WriteAppend
 	// WriteTruncate discards the records at and after Tail.End.
-	WriteCut
+	WriteTruncate
 	// WriteSeal makes a segment immutable.
 	WriteSeal
 	// WritePromise persists the promised epoch.
@@ -90,15 +90,15 @@ type Write struct {
 }
 
 // WriteOutcome is the result of a Write.
-type Done uint8
+type WriteOutcome uint8
 
 // The outcomes of a write.
 const (
 	// Durable means that the write is on stable storage.
-	Durable Done = iota
+	Durable WriteOutcome = iota
 	// DiskFull means that nothing was written. Later appends to the same segment that were issued before this
 	// outcome is reported must fail too.
-	NoRoom
+	DiskFull
 	// Failed means that the outcome is unknown and the store has stopped (D5).
 	Failed
 	// Damaged means that the chain digest after a truncation does not match the seal.
@@ -115,12 +115,12 @@ type Load struct {
 }
 
 // AppendOutcome is the final state of an append.
-type Fate uint8
+type AppendOutcome uint8
 
 // The outcomes of an append.
 const (
 	// Committed means that the batch is in the log at Result.Base.
-	Committed Fate = iota
+	Committed AppendOutcome = iota
 	// Returned means that the segment was sealed before the batch, which is not in the log and never will be.
 	// The driver validates it again and appends a copy of its bytes.
 	Returned
@@ -131,13 +131,13 @@ const (
 	Lost
 	// Rejected means that the only replica's disk is full. Neither the batch nor any appended after it is in
 	// the log, or ever will be.
-	Refused
+	Rejected
 )
 
 // Result is the outcome of one Append. Results are delivered in append order.
 type Result struct {
-	Token uint64
-	Fate  Fate
+	Token   uint64
+	Outcome AppendOutcome
 	// Base is the offset that the batch was assigned. It is meaningless for Returned and Dropped.
 	Base ident.Offset
 }
@@ -156,7 +156,7 @@ type ProposalKind uint8
 // The kinds of proposals.
 const (
 	// ProposeGrant is a catalog.Grant to this process, or to Proposal.To if that is set.
-	ProposeTake ProposalKind = iota
+	ProposeGrant ProposalKind = iota
 	// ProposeRoll is a catalog.Roll.
 	ProposeRoll
 	// ProposeEnd is a catalog.Ending for the driver's split or merge.
@@ -179,22 +179,22 @@ type Proposal struct {
 }
 
 // ProposalStatus is what the driver knows about a submitted Proposal.
-type Verdict uint8
+type ProposalStatus uint8
 
 // The statuses of a proposal.
 const (
 	// Unknown means that no response arrived, for example after a timeout or a broken connection.
-	Unknown Verdict = iota
+	Unknown ProposalStatus = iota
 	// ProposalApplied means that the catalog applied the command.
-	Yes
+	ProposalApplied
 	// ProposalRejected means that the catalog rejected the command.
-	No
+	ProposalRejected
 )
 
 // Outcome is the result of a Proposal. View must be read after the catalog's response, and is ignored if Status
 // is Unknown.
 type Outcome struct {
-	Serial  uint64
-	Verdict Verdict
-	View    View
+	Serial uint64
+	Status ProposalStatus
+	View   View
 }

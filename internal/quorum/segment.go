@@ -87,7 +87,7 @@ func (v *View) sealed(id ident.SegmentID) (catalog.Seal, bool) {
 }
 
 // appendOutcome returns the outcome of an append at [base, end) in a segment that is no longer open.
-func (v *View) fate(id ident.SegmentID, base, end ident.Offset) Fate {
+func (v *View) appendOutcome(id ident.SegmentID, base, end ident.Offset) AppendOutcome {
 	seal, ok := v.sealed(id)
 	switch {
 	case ok && end <= seal.End:

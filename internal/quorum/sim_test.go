@@ -45,20 +45,20 @@ type counts struct {
 }
 
 // simEvent is an action scheduled for a simulated time.
-type occasion struct {
+type simEvent struct {
 	at     Instant
 	number uint64
 	do     func()
 }
 
-type events []occasion
+type events []simEvent
 
 func (e events) Len() int { return len(e) }
 func (e events) Less(i, j int) bool {
 	return e[i].at < e[j].at || e[i].at == e[j].at && e[i].number < e[j].number
 }
 func (e events) Swap(i, j int) { e[i], e[j] = e[j], e[i] }
-func (e *events) Push(x any)   { *e = append(*e, x.(occasion)) }
+func (e *events) Push(x any)   { *e = append(*e, x.(simEvent)) }
 func (e *events) Pop() any {
 	last := len(*e) - 1
 	x := (*e)[last]
@@ -69,7 +69,7 @@ func (e *events) Pop() any {
 // after schedules do to run after d.
 func (s *sim) after(d time.Duration, do func()) {
 	s.number++
-	heap.Push(&s.queue, occasion{s.now.Add(d), s.number, do})
+	heap.Push(&s.queue, simEvent{s.now.Add(d), s.number, do})
 }
 
 // every runs do repeatedly, at random intervals between least and most.
@@ -124,7 +124,7 @@ func newSim(seed uint64, broken rule) *sim {
 // run processes events up to the given time.
 func (s *sim) run(until Instant) {
 	for len(s.queue) > 0 && s.queue[0].at <= until {
-		e := heap.Pop(&s.queue).(occasion)
+		e := heap.Pop(&s.queue).(simEvent)
 		s.now = e.at
 		e.do()
 	}
@@ -368,8 +368,8 @@ func (s *sim) describe() string {
 		fmt.Fprintf(&b, "; n%d up=%v lost=%v", n.number, n.up, n.lost)
 		if r := n.current(); n.up && r != nil {
 			fmt.Fprintf(&b, " %v epoch %d promise %d", r.state, r.epoch, r.promise)
-			if r.out != nil {
-				fmt.Fprintf(&b, " tail %d commit %d", r.out.tail.End, r.out.commit.End)
+			if r.active != nil {
+				fmt.Fprintf(&b, " tail %d commit %d", r.active.tail.End, r.active.commit.End)
 			}
 		}
 	}

@@ -134,7 +134,7 @@ func (c *simCatalog) apply(owner catalog.Owner, id ident.RangeID, p Proposal) bo
 	before, _ := c.topic().Range(id)
 	var cmd catalog.Command
 	switch p.Kind {
-	case ProposeTake:
+	case ProposeGrant:
 		if !p.To.Process.IsZero() {
 			owner = p.To
 		}
@@ -172,7 +172,7 @@ func (c *simCatalog) apply(owner catalog.Owner, id ident.RangeID, p Proposal) bo
 	switch p.Kind {
 	case ProposeEnd:
 		c.sim.counts.Ends++
-	case ProposeTake:
+	case ProposeGrant:
 		c.sim.counts.Takes++
 	case ProposeRoll:
 		c.sim.counts.Rolls++

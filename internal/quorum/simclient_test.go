@@ -112,7 +112,7 @@ func (n *node) flush() (any bool) {
 	if len(n.redo)+len(n.held) == 0 || r != nil && r.state == Frozen || n.between(r) {
 		return false
 	}
-	if r == nil || r.state == Idle && n.sim.cat.activeRange().Owner == n.owner() && r.taken < n.sim.cat.activeRange().Epoch {
+	if r == nil || r.state == Idle && n.sim.cat.activeRange().Owner == n.owner() && r.servedEpoch < n.sim.cat.activeRange().Epoch {
 		n.claim() // start leading the child of the range that ended
 		return false
 	}
@@ -133,7 +133,7 @@ func (n *node) flush() (any bool) {
 // returned appends must go first.
 func (n *node) between(r *Range) bool {
 	for _, id := range n.sim.cat.lineage() {
-		if before := n.ranges[id]; before != nil && before != r && before.state == Frozen && before.epoch == before.taken {
+		if before := n.ranges[id]; before != nil && before != r && before.state == Frozen && before.epoch == before.servedEpoch {
 			return true
 		}
 	}
@@ -147,8 +147,8 @@ func (n *node) result(r *Range, res Result) {
 		s.oracle.fail(n, "a result of no append: %+v", res)
 	}
 	delete(n.pending, res.Token)
-	s.logf("n%d: request %d has fate %d at %d", n.number, q.id, res.Fate, res.Base)
-	switch res.Fate {
+	s.logf("n%d: request %d has fate %d at %d", n.number, q.id, res.Outcome, res.Base)
+	switch res.Outcome {
 	case Committed:
 		s.counts.Committed++
 		s.oracle.acknowledged(n, r, q, res)

@@ -88,7 +88,7 @@ func (d *disk) finish() {
 	}
 }
 
-func (d *disk) perform(w diskWrite) Done {
+func (d *disk) perform(w diskWrite) WriteOutcome {
 	g := d.segments[w.Segment.ID]
 	o := &d.node.sim.oracle
 	switch w.Kind {
@@ -97,7 +97,7 @@ func (d *disk) perform(w diskWrite) Done {
 	case WriteCreate:
 		if d.full {
 			d.node.sim.counts.NoRoom++
-			return NoRoom
+			return DiskFull
 		}
 		if g != nil {
 			o.fail(d.node, "segment %v is created twice", w.Segment.ID)
@@ -110,17 +110,17 @@ func (d *disk) perform(w diskWrite) Done {
 		}
 		if g == nil || w.order <= d.refused[w.Segment.ID] {
 			d.node.sim.counts.NoRoom++
-			return NoRoom
+			return DiskFull
 		}
 		h, err := batch.ParseHeader(w.Batch)
 		d.node.sim.must(err)
 		if d.refused[w.Segment.ID] > 0 && h.Base > g.tail.End {
-			return NoRoom // submitted before the process learned of the first rejection
+			return DiskFull // submitted before the process learned of the first rejection
 		}
 		o.written(d.node, g, w.Batch)
 		g.batches = append(g.batches, w.Batch)
 		g.tail = g.tail.after(&h, w.Batch)
-	case WriteCut:
+	case WriteTruncate:
 		if g == nil {
 			return Durable
 		}
@@ -177,7 +177,7 @@ func (d *disk) of(rng ident.RangeID) Disk {
 		default:
 			seg := g.seg // without the fields that are not stored on disk
 			seg.Writer, seg.Replicas = catalog.Owner{}, nil
-			out.Copies = append(out.Copies, Copy{Segment: seg, Tail: g.tail, Damaged: g.damaged})
+			out.Replicas = append(out.Replicas, StoredReplica{Segment: seg, Tail: g.tail, Damaged: g.damaged})
 		}
 	}
 	return out

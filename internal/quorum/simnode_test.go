@@ -301,7 +301,7 @@ func (n *node) claim() {
 			if r.state == Idle && v.Range.Open != nil {
 				s.counts.Claims++
 				s.logf("n%d: claims %v after epoch %d, %v", n.number, v.Range.ID, v.Range.Epoch, v.Range.Open.ID)
-				s.must(r.Claim(n.clock(), v))
+				s.must(r.AcquireLeadership(n.clock(), v))
 			}
 		})
 	})
@@ -318,7 +318,7 @@ func (n *node) process() {
 				again = true
 				n.do(r, id, &ready)
 			}
-			n.sim.oracle.look(n, r)
+			n.sim.oracle.checkNode(n, r)
 		}
 		again = n.flush() || again
 	}
@@ -327,10 +327,10 @@ func (n *node) process() {
 func (n *node) do(r *Range, id ident.RangeID, ready *Ready) {
 	s := n.sim
 	if ready.Changed {
-		s.logf("n%d: %v is %v, epoch %d, why %d", n.number, id, ready.State, r.epoch, ready.Why)
+		s.logf("n%d: %v is %v, epoch %d, why %d", n.number, id, ready.State, r.epoch, ready.Reason)
 		n.cutOff = false
 	}
-	if ready.Changed && ready.State == Ended && ready.Why == Deposed {
+	if ready.Changed && ready.State == Ended && ready.Reason == Deposed {
 		for _, q := range n.held { // other leaders have appended since
 			s.oracle.refused(q)
 		}
@@ -341,7 +341,7 @@ func (n *node) do(r *Range, id ident.RangeID, ready *Ready) {
 		n.disk.submit(id, w)
 	}
 	for _, m := range ready.Messages {
-		s.trouble(n, &m)
+		s.checkMessage(n, &m)
 		s.send(n, s.nodeOf(m.To), "message", func() {
 			to := s.nodeOf(m.To)
 			s.logf("n%d: gets %s", to.number, describe(&m))
@@ -367,13 +367,13 @@ func (n *node) do(r *Range, id ident.RangeID, ready *Ready) {
 	if p := ready.Proposal; p.Serial != 0 {
 		n.propose(id, p)
 	}
-	if ready.Look {
+	if ready.ReadCatalog {
 		n.look(id)
 	}
 	if ready.Challenged && r.state == Serving {
 		s.must(r.Regrant(n.clock()))
 	}
-	if ready.CutOff {
+	if ready.QuorumLost {
 		if n.cutOff = true; s.chance(2) || s.calm {
 			r.Resign(n.clock())
 		}
@@ -387,7 +387,7 @@ func describe(m *Message) string {
 	case Append:
 		d += fmt.Sprintf(" at %d, %d batches, commit %d", m.At, len(m.Batches), m.Commit)
 	case Appended, Fenced:
-		d += fmt.Sprintf(" %v tail %d next %d promise %d", m.Refusal, m.Tail.End, m.Next, m.Promise)
+		d += fmt.Sprintf(" %v tail %d next %d promise %d", m.Rejection, m.Tail.End, m.Next, m.Promise)
 	case Seal:
 		d += fmt.Sprintf(" end %d", m.Seal.End)
 	}
@@ -395,12 +395,12 @@ func describe(m *Message) string {
 }
 
 // checkMessage checks the batches of an outgoing message, and sometimes crashes the sender.
-func (s *sim) trouble(n *node, m *Message) {
+func (s *sim) checkMessage(n *node, m *Message) {
 	for _, b := range m.Batches {
 		s.oracle.offeredBatch(n, m.Segment.ID, b)
 	}
 	// Crash just after a promise, to check that the promise was durable.
-	if m.Kind == Fenced && m.Refusal == OK && !s.calm && (s.chance(12) || s.now < s.client.until && s.chance(3)) {
+	if m.Kind == Fenced && m.Rejection == OK && !s.calm && (s.chance(12) || s.now < s.client.until && s.chance(3)) {
 		n.later(s.between(0, 3*time.Millisecond), func() { n.crash("after a promise") })
 	}
 }
@@ -412,7 +412,7 @@ func (n *node) propose(id ident.RangeID, p Proposal) {
 	s.logf("n%d: proposes %v of %v: epoch %d version %d end %d", n.number, p.Kind, p.Open, p.Epoch, p.Version, p.Seal.End)
 	outcome := func(o Outcome) {
 		n.input("outcome", func() {
-			if o.Verdict == Unknown {
+			if o.Status == Unknown {
 				s.counts.UnknownOutcomes++
 			}
 			n.ranges[id].Outcome(n.clock(), o)
@@ -433,9 +433,9 @@ func (n *node) propose(id ident.RangeID, p Proposal) {
 				return
 			}
 			answered = true
-			verdict := No
+			verdict := ProposalRejected
 			if ok {
-				verdict = Yes
+				verdict = ProposalApplied
 			}
 			outcome(Outcome{p.Serial, verdict, v})
 		})
@@ -463,7 +463,7 @@ func (n *node) look(id ident.RangeID) {
 		}
 		v := s.cat.view(id)
 		n.later(s.between(time.Millisecond, 8*time.Millisecond), func() {
-			n.input("looked", func() { n.ranges[id].Looked(n.clock(), v) })
+			n.input("looked", func() { n.ranges[id].OnCatalogRead(n.clock(), v) })
 		})
 	})
 }

@@ -29,12 +29,12 @@ func (s State) String() string {
 }
 
 // StepDownReason is the reason why a Range became idle, or was ended by another process.
-type Why uint8
+type StepDownReason uint8
 
 // The reasons.
 const (
 	// NoReason accompanies all other state changes.
-	WhyNot Why = iota
+	NoReason StepDownReason = iota
 	// Deposed means that the catalog has another leader, or that too many stores reject this one.
 	Deposed
 	// Stale means that an election was based on an outdated view, or that its repair stalled.
@@ -44,7 +44,7 @@ const (
 	// NoSpace means that the leader's own store is full (R1).
 	NoSpace
 	// Transferred means that TransferLeadership succeeded.
-	HandedOver
+	Transferred
 )
 
 // event triggers a transition between leadership states.
@@ -90,11 +90,11 @@ func (s State) transition(e event) State {
 }
 
 // changeState applies an event and reports any state change in the next Ready.
-func (r *Range) become(e event, why Why) {
+func (r *Range) changeState(e event, why StepDownReason) {
 	next := r.state.transition(e)
 	if next == r.state {
 		return
 	}
 	r.state = next
-	r.next.Changed, r.next.State, r.next.Why = true, next, why
+	r.next.Changed, r.next.State, r.next.Reason = true, next, why
 }

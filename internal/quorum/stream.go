@@ -20,8 +20,8 @@ type stream struct {
 	entries fifo[entry]
 	start   Tail
 	// completed is the number of leading entries whose Result has been emitted.
-	answered int
-	peers    []peer
+	completed int
+	peers     []peer
 	// source is a store that has the batches that are not in memory.
 	source ident.StoreID
 	// sealed is the segment's seal in the catalog, or nil.
@@ -41,14 +41,14 @@ type entry struct {
 func newStream(now Instant, seg Segment, tail Tail, source ident.StoreID) *stream {
 	s := &stream{seg: seg, tail: tail, commit: seg.start(), start: tail, source: source}
 	for _, id := range seg.Replicas {
-		s.peers = append(s.peers, peer{store: id, next: seg.Base, durable: seg.start(), heardAt: now})
+		s.peers = append(s.peers, peer{store: id, next: seg.Base, durable: seg.start(), respondedAt: now})
 	}
 	return s
 }
 
 // markPeersEmpty records that no store has any data of a newly opened segment, so that the first batches can be
 // sent without probing.
-func (s *stream) fresh() {
+func (s *stream) markPeersEmpty() {
 	for i := range s.peers {
 		s.peers[i].known = !s.peers[i].store.IsZero()
 	}
@@ -64,7 +64,7 @@ func (s *stream) peer(id ident.StoreID) *peer {
 // reconnect schedules an immediate probe of a store.
 func (s *stream) reconnect(now Instant, id ident.StoreID) {
 	if p := s.peer(id); p != nil {
-		p.commit, p.heardAt, p.probing, p.again = 0, now, true, true
+		p.commit, p.respondedAt, p.probing, p.sendNow = 0, now, true, true
 	}
 }
 
@@ -122,7 +122,7 @@ func (s *stream) push(h *batch.Header, b []byte, token uint64) {
 func (s *stream) holders(at ident.Offset) int {
 	n := 0
 	for i := range s.peers {
-		if p := &s.peers[i]; p.known && !p.out && p.durable.End >= at {
+		if p := &s.peers[i]; p.known && !p.excluded && p.durable.End >= at {
 			n++
 		}
 	}
@@ -134,7 +134,7 @@ func (s *stream) quorumEnd(quorum int) ident.Offset {
 	var ends [catalog.MaxSlots]ident.Offset
 	n := 0
 	for i := range s.peers {
-		if p := &s.peers[i]; p.known && !p.out {
+		if p := &s.peers[i]; p.known && !p.excluded {
 			ends[n] = p.durable.End
 			n++
 		}
@@ -148,17 +148,17 @@ func (s *stream) quorumEnd(quorum int) ident.Offset {
 
 // pickSource returns a store from which to read batches that are not in memory. It prefers the local store, and
 // otherwise rotates among the stores that have the whole tail.
-func (s *stream) holder(self ident.StoreID, p *peer) ident.StoreID {
+func (s *stream) pickSource(self ident.StoreID, p *peer) ident.StoreID {
 	if s.source == self {
 		return self
 	}
-	if me := s.peer(self); me != nil && me.known && !me.out && me.durable.End >= s.tail.End {
+	if me := s.peer(self); me != nil && me.known && !me.excluded && me.durable.End >= s.tail.End {
 		s.source = self
 		return self
 	}
 	for i := range s.peers {
 		q := &s.peers[(int(p.seq)+i)%len(s.peers)]
-		if q.known && !q.out && q.durable.End >= s.tail.End && q != p {
+		if q.known && !q.excluded && q.durable.End >= s.tail.End && q != p {
 			return q.store
 		}
 	}
@@ -170,17 +170,17 @@ func (s *stream) holder(self ident.StoreID, p *peer) ident.StoreID {
 func (s *stream) shrink(limit int) {
 	all := s.tail.End
 	for i := range s.peers {
-		if p := &s.peers[i]; !p.store.IsZero() && !p.out {
+		if p := &s.peers[i]; !p.store.IsZero() && !p.excluded {
 			all = min(all, p.durable.End)
 		}
 	}
-	for s.answered > 0 {
+	for s.completed > 0 {
 		t := s.entries.at(0).tail
 		if t.End > all && int(s.commit.Bytes-s.start.Bytes) <= limit {
 			return
 		}
 		s.entries.pop()
 		s.start = t
-		s.answered--
+		s.completed--
 	}
 }

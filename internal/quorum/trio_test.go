@@ -12,19 +12,19 @@ import (
 // trio is a test fixture with three stores of one range. By default, writes complete and messages arrive
 // immediately.
 type trio struct {
-	t       testing.TB
-	now     Instant
-	ranges  [3]*Range
-	view    View
-	cut     [3]bool // drop the store's messages in both directions
-	slow    [3]bool // hold the store's writes until catchUp
-	writes  [3][]Write
-	disk    [3][][]byte // the batches of all segments
-	seals   [3][]ident.Offset
-	results []Result
-	reads   []Read
-	last    [3]Ready // each store's most recent Ready
-	sent    int
+	t           testing.TB
+	now         Instant
+	ranges      [3]*Range
+	view        View
+	partitioned [3]bool // drop the store's messages in both directions
+	slow        [3]bool // hold the store's writes until catchUp
+	writes      [3][]Write
+	disk        [3][][]byte // the batches of all segments
+	seals       [3][]ident.Offset
+	results     []Result
+	reads       []Read
+	last        [3]Ready // each store's most recent Ready
+	sent        int
 }
 
 func (t *trio) owner(i int) catalog.Owner {
@@ -84,7 +84,7 @@ func (t *trio) settle() {
 			for j := range ready.Messages {
 				m := &ready.Messages[j]
 				t.sent++
-				if to := int(m.To[0]) - 1; !t.cut[i] && !t.cut[to] {
+				if to := int(m.To[0]) - 1; !t.partitioned[i] && !t.partitioned[to] {
 					t.ranges[to].Step(t.now, m)
 				}
 			}
@@ -111,7 +111,7 @@ func (t *trio) load(i int, l Load) {
 }
 
 // catchUp completes store i's held writes with the given outcome.
-func (t *trio) catchUp(i int, done Done) {
+func (t *trio) catchUp(i int, done WriteOutcome) {
 	t.slow[i] = false
 	for _, w := range t.writes[i] {
 		t.ranges[i].Stored(t.now, w.Serial, done)
@@ -127,7 +127,7 @@ func (t *trio) applied(p Proposal, owner catalog.Owner) View {
 	if p.Seal.End > open.Base {
 		next.Segments = append(next.Segments, catalog.SealedSegment{OpenSegment: open, Seal: p.Seal})
 	}
-	if p.Kind == ProposeTake {
+	if p.Kind == ProposeGrant {
 		next.Epoch++
 	}
 	next.Version++
@@ -143,7 +143,7 @@ func (t *trio) applied(p Proposal, owner catalog.Owner) View {
 }
 
 // advance moves the clock forward by d, ticking all stores.
-func (t *trio) pass(d time.Duration) {
+func (t *trio) advance(d time.Duration) {
 	for end := t.now.Add(d); t.now < end; {
 		t.now = t.now.Add(10 * time.Millisecond)
 		for _, r := range t.ranges {
@@ -154,7 +154,7 @@ func (t *trio) pass(d time.Duration) {
 }
 
 func (t *trio) serve() {
-	t.must(t.ranges[0].Claim(t.now, t.view))
+	t.must(t.ranges[0].AcquireLeadership(t.now, t.view))
 	t.settle()
 }
 
@@ -165,9 +165,9 @@ func (t *trio) append(token uint64) error {
 }
 
 // tokensWith returns the tokens of the appends with outcome f, in result order.
-func (t *trio) fates(f Fate) (tokens []uint64) {
+func (t *trio) tokensWith(f AppendOutcome) (tokens []uint64) {
 	for _, r := range t.results {
-		if r.Fate == f {
+		if r.Outcome == f {
 			tokens = append(tokens, r.Token)
 		}
 	}

@@ -47,7 +47,7 @@ func NewAccount(cfg Config) *Account {
 	return a
 }
 
-func (a *Account) refuse(limit access.Limit, retryAfter time.Duration, advice string) error {
+func (a *Account) reject(limit access.Limit, retryAfter time.Duration, advice string) error {
 	a.cfg.Hit(limit, true)
 	err := status.New(status.Quota, "%s has reached its quota %s=%d: %s", a.cfg.Owner, limit, a.cfg.Quota[limit], advice)
 	err.RetryAfter = retryAfter

@@ -61,7 +61,7 @@ func (m Meter) admit(ctx context.Context, use Use) error {
 	var err error
 	if debt > MaxDelay {
 		wait := debt.Round(time.Millisecond)
-		err = a.refuse(limit, wait, "try again in "+wait.String())
+		err = a.reject(limit, wait, "try again in "+wait.String())
 	} else if use == Write {
 		err = m.CheckStorage(ctx)
 	}
@@ -91,7 +91,7 @@ func (m Meter) Wait(ctx context.Context, use Use) {
 }
 
 // InDebt reports whether a request would have to wait.
-func (m Meter) Behind(use Use) bool {
+func (m Meter) InDebt(use Use) bool {
 	debt, _, _ := m.debt(use)
 	return debt > 0
 }
@@ -141,7 +141,7 @@ func (m Meter) Connect() error {
 	for i, a := range m {
 		if n, most := a.connections.Add(1), a.cfg.Quota[access.Connections]; most > 0 && uint64(n) > most {
 			m[:i+1].Disconnect()
-			return a.refuse(access.Connections, time.Second, "close a connection")
+			return a.reject(access.Connections, time.Second, "close a connection")
 		}
 	}
 	return nil
@@ -171,7 +171,7 @@ func (m Meter) CreateTopic(ctx context.Context, create func() error) error {
 			return err
 		}
 		if uint64(n) >= most {
-			return a.refuse(access.Topics, 0, "delete a topic")
+			return a.reject(access.Topics, 0, "delete a topic")
 		}
 	}
 	return create()

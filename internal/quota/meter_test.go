@@ -18,7 +18,7 @@ func account(q access.Quota, stored *atomic.Uint64) *Account {
 	})
 }
 
-func TestClientsAreSlowedToTheLowestRate(t *testing.T) {
+func TestClientsAreThrottledToLowestRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tenant, began := account(access.Quota{access.WriteRecords: 100}, nil), time.Now()
 		var clients sync.WaitGroup
@@ -40,25 +40,25 @@ func TestClientsAreSlowedToTheLowestRate(t *testing.T) {
 	})
 }
 
-func TestAClientFarAheadIsToldWhenToTryAgain(t *testing.T) {
+func TestLargeDebtIsRejectedWithRetryAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := Meter{account(access.Quota{access.WriteBytes: 1000, access.ReadBytes: 1000}, nil)}
 		for range 2 { // a large write must not enlarge the burst permanently
 			time.Sleep(time.Hour)
 			m.CountWrite(1, 6000)
 			err := m.Admit(t.Context(), Write)
-			if status.CodeOf(err) != status.Quota || status.RetryAfterOf(err) != 5*time.Second || m.Behind(Read) {
+			if status.CodeOf(err) != status.Quota || status.RetryAfterOf(err) != 5*time.Second || m.InDebt(Read) {
 				t.Fatal(err)
 			}
 			time.Sleep(status.RetryAfterOf(err))
-			if m.Behind(Write) {
+			if m.InDebt(Write) {
 				t.Error("the time that was told is too short")
 			}
 		}
 	})
 }
 
-func TestStorageFollowsWritesHereAndElsewhere(t *testing.T) {
+func TestStorageCountsLocalAndRemoteWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var stored atomic.Uint64
 		m := Meter{account(access.Quota{access.Storage: 1000}, &stored)}
@@ -73,7 +73,7 @@ func TestStorageFollowsWritesHereAndElsewhere(t *testing.T) {
 		want("filled here", Write, status.Quota)
 		want("a read", Read, "")
 		want("a delete", Free, "")
-		time.Sleep(measureEvery)
+		time.Sleep(measureInterval)
 		want("deleted", Write, "")
 		stored.Store(1000)
 		time.Sleep(time.Minute)
@@ -81,7 +81,7 @@ func TestStorageFollowsWritesHereAndElsewhere(t *testing.T) {
 	})
 }
 
-func TestARefusedConnectionTakesNoPlace(t *testing.T) {
+func TestRejectedConnectionIsNotCounted(t *testing.T) {
 	own, tenant := account(access.Quota{access.Connections: 1}, nil), account(access.Quota{access.Connections: 1}, nil)
 	m, other := Meter{own, tenant}, Meter{tenant}
 	if first, second := other.Connect(), m.Connect(); first != nil || status.CodeOf(second) != status.Quota {

@@ -11,10 +11,10 @@ import (
 
 const (
 	// measureInterval is the minimum time between measurements of an account's storage.
-	measureEvery = time.Second
+	measureInterval = time.Second
 	// measureCostFactor limits the cost of measuring a large account: the next measurement waits at least this
 	// many times as long as the last one took.
-	measureShare = 10
+	measureCostFactor = 10
 )
 
 // storage estimates an account's stored bytes as the last measurement plus the bytes written through this
@@ -48,7 +48,7 @@ func (a *Account) checkStorage(ctx context.Context) error {
 	if s.estimate() < most {
 		return nil
 	}
-	return a.refuse(access.Storage, 0, "delete a topic, lower its retention, or delete keys and compact it")
+	return a.reject(access.Storage, 0, "delete a topic, lower its retention, or delete keys and compact it")
 }
 
 func (s *storage) estimate() uint64 {
@@ -66,7 +66,7 @@ func (s *storage) refresh(measure func(done func(uint64))) (done <-chan struct{}
 	if begin {
 		s.measuring = make(chan struct{})
 	}
-	done, stale = s.measuring, began.Sub(s.due) > measureEvery
+	done, stale = s.measuring, began.Sub(s.due) > measureInterval
 	s.mu.Unlock()
 	if begin {
 		before := s.written.Load()
@@ -74,7 +74,7 @@ func (s *storage) refresh(measure func(done func(uint64))) (done <-chan struct{}
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.measured, s.before = bytes, before
-			s.due = time.Now().Add(max(measureEvery, measureShare*time.Since(began)))
+			s.due = time.Now().Add(max(measureInterval, measureCostFactor*time.Since(began)))
 			close(s.measuring)
 			s.measuring = nil
 		})

@@ -14,7 +14,7 @@ type Sealed struct {
 	Have []ident.StoreID
 	// Rebalance moves the segment to the stores that placement would choose today. Otherwise existing replicas
 	// stay where they can.
-	Anew bool
+	Rebalance bool
 }
 
 // Assign returns the next replica set for a sealed segment. It first adds stores, to replace lost or draining
@@ -31,9 +31,9 @@ func Assign(
 		if has && !n.Lost {
 			present = append(present, n.Store)
 		}
-		if stays(n) && (has || live(n.Store)) {
+		if inService(n) && (has || live(n.Store)) {
 			able = append(able, n)
-			if has && !g.Anew {
+			if has && !g.Rebalance {
 				stay = append(stay, n.Store)
 			}
 		}

@@ -41,14 +41,14 @@ func TestLostReplicasAreReplaced(t *testing.T) {
 
 // While a segment is drained or rebalanced, and whichever nodes fail, its complete replicas never drop below
 // the smaller of their initial number and the replication factor.
-func TestSegmentsMoveWithoutLosingACopy(t *testing.T) {
+func TestSegmentsMoveWithoutLosingReplicas(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := anywhere(rapid.IntRange(1, 8).Draw(t, "nodes"))
 		for _, n := range nodes {
 			n.Draining = rapid.IntRange(0, 3).Draw(t, "drained") == 0
 		}
 		l := over(Replicas(0, max(Remaining(nodes), 1)), 0)
-		g := Sealed{ID: ident.SegmentID(rapid.Uint64Range(1, 1000).Draw(t, "segment")), Anew: rapid.Bool().Draw(t, "anew")}
+		g := Sealed{ID: ident.SegmentID(rapid.Uint64Range(1, 1000).Draw(t, "segment")), Rebalance: rapid.Bool().Draw(t, "anew")}
 		whole := map[ident.StoreID]bool{}
 		for _, n := range nodes[:rapid.IntRange(1, min(3, len(nodes))).Draw(t, "copies")] {
 			g.Have, whole[n.Store] = append(g.Have, n.Store), true
@@ -88,7 +88,7 @@ func TestSegmentsMoveWithoutLosingACopy(t *testing.T) {
 				t.Fatalf("the drained node %v has it still", n.Store)
 			}
 		}
-		if g.Anew && Remaining(nodes) > 0 {
+		if g.Rebalance && Remaining(nodes) > 0 {
 			if want := fill(nodes, everybody, l, uint64(g.ID), nil); !slices.Equal(sorted(g.Have), sorted(want)) {
 				t.Fatalf("it is on %v, and belongs on %v", g.Have, want)
 			}
@@ -97,18 +97,18 @@ func TestSegmentsMoveWithoutLosingACopy(t *testing.T) {
 }
 
 // Leadership moves to a replica of the open segment whenever one is alive.
-func TestAnHeirHasTheSegment(t *testing.T) {
+func TestTransferTargetPrefersReplicas(t *testing.T) {
 	nodes := anywhere(4)
 	cr := &catalog.Range{ID: 3, Owner: catalog.Owner{Store: store(1)}, Open: &catalog.OpenSegment{Replicas: on(1, 2, 3)}}
 	for dead, want := range map[int][]ident.StoreID{3: on(2), 2: on(3)} {
-		if heir, ok := Heir(nodes, but(dead), cr); !ok || !slices.Contains(want, heir.Store) {
+		if heir, ok := TransferTarget(nodes, but(dead), cr); !ok || !slices.Contains(want, heir.Store) {
 			t.Errorf("without node %d the heir is %v, %v", dead, heir.Store, ok)
 		}
 	}
-	if heir, ok := Heir(nodes, but(2, 3), cr); !ok || heir.Store != store(4) {
+	if heir, ok := TransferTarget(nodes, but(2, 3), cr); !ok || heir.Store != store(4) {
 		t.Errorf("without both the heir is %v, %v", heir.Store, ok)
 	}
-	if heir, ok := Heir(nodes, but(2, 3, 4), cr); ok {
+	if heir, ok := TransferTarget(nodes, but(2, 3, 4), cr); ok {
 		t.Errorf("alone, it has the heir %v", heir.Store)
 	}
 }

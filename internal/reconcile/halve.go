@@ -8,7 +8,7 @@ import (
 )
 
 // minSplitPercent is the minimum share of the load, in percent, that each side of a split must receive.
-const leastShare = 20
+const minSplitPercent = 20
 
 // Worthwhile reports whether a split at the given position leaves at least minSplitPercent of the load on each
 // side. That fails if one key carries nearly all of it. Keyless load is divided evenly.
@@ -21,7 +21,7 @@ func Worthwhile(load map[ident.Position]int, keyless int, at ident.Position) boo
 			above += weight
 		}
 	}
-	return min(below, above)*100 >= leastShare*(below+above)
+	return min(below, above)*100 >= minSplitPercent*(below+above)
 }
 
 // Halve returns the split position that divides the load most evenly, midway between two adjacent keys. It

@@ -39,38 +39,38 @@ func (l Load) Next(now time.Duration, written, splitRate uint64) Load {
 }
 
 // RangeLoad is a range that a broker leads, with its write rate in bytes per second.
-type Led struct {
+type RangeLoad struct {
 	Range *catalog.Range
 	Rate  uint64
 	// Pinned is set if the range must stay with its leader for now.
-	Rests bool
+	Pinned bool
 }
 
 // Leadership moves only if the load difference between two nodes is at least minImbalanceBytes per second and
 // at least 1/imbalanceDivisor of the busier node's load.
 const (
-	leastMove = 1 << 20
-	moveShare = 4
+	minImbalanceBytes = 1 << 20
+	imbalanceDivisor  = 4
 )
 
 // Relieve chooses a range that an overloaded broker should hand off, and its new leader. It picks the busiest
 // range that can move without substantially reversing the imbalance, and the least loaded usable replica of
 // that range's open segment. load returns the total write rate of the ranges that a store leads.
-func Relieve(nodes []*catalog.Node, usable func(ident.StoreID) bool, load func(ident.StoreID) uint64, led []Led) (r *catalog.Range, to catalog.Owner, any bool) {
+func Relieve(nodes []*catalog.Node, usable func(ident.StoreID) bool, load func(ident.StoreID) uint64, led []RangeLoad) (r *catalog.Range, to catalog.Owner, any bool) {
 	mine := uint64(0)
 	for _, l := range led {
 		mine += l.Rate
 	}
-	led = slices.SortedFunc(slices.Values(led), func(a, b Led) int {
+	led = slices.SortedFunc(slices.Values(led), func(a, b RangeLoad) int {
 		return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Range.ID, b.Range.ID))
 	})
-	least := max(leastMove, mine/moveShare)
+	least := max(minImbalanceBytes, mine/imbalanceDivisor)
 	for _, l := range led {
-		if l.Rests || l.Range.Open == nil {
+		if l.Pinned || l.Range.Open == nil {
 			continue
 		}
 		for _, n := range nodes {
-			if !stays(n) || n.Store == l.Range.Owner.Store || !l.Range.Open.On(n.Store) || !usable(n.Store) {
+			if !inService(n) || n.Store == l.Range.Owner.Store || !l.Range.Open.On(n.Store) || !usable(n.Store) {
 				continue
 			}
 			// Skip a move that would leave the target noticeably busier than this broker.

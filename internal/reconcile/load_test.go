@@ -11,7 +11,7 @@ import (
 )
 
 // A load that oscillates every minute is sometimes busy but never quiet for long, so its splits are not undone.
-func TestALoadThatSwingsIsNeverQuietForLong(t *testing.T) {
+func TestOscillatingLoadIsNeverQuietForLong(t *testing.T) {
 	var l reconcile.Load
 	written, mostBusy, mostQuiet := uint64(0), 0, 0
 	for look := range 600 {
@@ -43,7 +43,7 @@ func TestHalvesAreNotQuiet(t *testing.T) {
 }
 
 // A range with one dominant key is not split, but one with two equally hot keys is.
-func TestOneHotKeyIsNotWorthASplit(t *testing.T) {
+func TestHotKeyIsNotWorthSplitting(t *testing.T) {
 	for name, c := range map[string]struct {
 		load    map[ident.Position]int
 		keyless int
@@ -88,9 +88,9 @@ func TestLeadersAreSpreadByLoadAndThenStay(t *testing.T) {
 				store := ident.StoreID{byte(i + 1)}
 				nodes, stores = append(nodes, &catalog.Node{Store: store, Process: ident.Incarnation{byte(i + 100)}}), append(stores, store)
 			}
-			all := make([]reconcile.Led, len(c.rates))
+			all := make([]reconcile.RangeLoad, len(c.rates))
 			for i, rate := range c.rates {
-				all[i] = reconcile.Led{Rate: rate, Range: &catalog.Range{
+				all[i] = reconcile.RangeLoad{Rate: rate, Range: &catalog.Range{
 					ID: ident.RangeID(i + 1), Owner: catalog.Owner{Store: stores[0]}, Open: &catalog.OpenSegment{Replicas: stores},
 				}}
 			}
@@ -106,7 +106,7 @@ func TestLeadersAreSpreadByLoadAndThenStay(t *testing.T) {
 			for moved := true; moved; {
 				moved = false
 				for _, s := range stores {
-					var led []reconcile.Led
+					var led []reconcile.RangeLoad
 					for _, l := range all {
 						if l.Range.Owner.Store == s {
 							led = append(led, l)

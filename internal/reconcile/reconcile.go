@@ -56,12 +56,12 @@ func Place(nodes []*catalog.Node, live func(ident.StoreID) bool, l Layout, key u
 }
 
 // inService reports whether a node is neither lost nor draining.
-func stays(n *catalog.Node) bool { return !n.Lost && !n.Draining }
+func inService(n *catalog.Node) bool { return !n.Lost && !n.Draining }
 
 // Remaining returns the number of nodes that are neither lost nor draining.
 func Remaining(nodes []*catalog.Node) (n int) {
 	for _, node := range nodes {
-		if stays(node) {
+		if inService(node) {
 			n++
 		}
 	}
@@ -70,7 +70,7 @@ func Remaining(nodes []*catalog.Node) (n int) {
 
 // UnderReplicated reports whether the replica set have includes a draining node, or has fewer surviving stores
 // than the topic currently requires.
-func Short(nodes []*catalog.Node, s catalog.Settings, have []ident.StoreID) bool {
+func UnderReplicated(nodes []*catalog.Node, s catalog.Settings, have []ident.StoreID) bool {
 	left := 0
 	for _, n := range nodes {
 		switch {
@@ -94,14 +94,14 @@ func fill(nodes []*catalog.Node, live func(ident.StoreID) bool, l Layout, key ui
 		switch {
 		case slices.Contains(given, node.Store):
 			inZone[node.Attrs[l.Spread]]++
-		case stays(node):
+		case inService(node):
 			left = append(left, candidate{
 				store: node.Store, zone: node.Attrs[l.Spread], dead: !live(node.Store), score: xxh3.HashSeed(node.Store[:], key),
 			})
 		}
 	}
 	for len(slots) < n && len(left) > 0 {
-		best := pick(left, inZone, l.Zones-known(inZone) >= n-len(slots))
+		best := pick(left, inZone, l.Zones-knownZones(inZone) >= n-len(slots))
 		if best < 0 {
 			if len(slots) > n/2 {
 				break
@@ -131,7 +131,7 @@ func pick(left []candidate, inZone map[string]int, newZone bool) int {
 }
 
 // knownZones returns the number of zones that have slots, ignoring nodes without a zone.
-func known(inZone map[string]int) int {
+func knownZones(inZone map[string]int) int {
 	if inZone[""] > 0 {
 		return len(inZone) - 1
 	}

@@ -49,7 +49,7 @@ func TestReplicas(t *testing.T) {
 	}
 }
 
-func TestPlaceFillsTheSlots(t *testing.T) {
+func TestPlaceFillsSlots(t *testing.T) {
 	lost := anywhere(4)
 	lost[2].Lost = true
 	for name, c := range map[string]struct {
@@ -99,7 +99,7 @@ func TestPlaceFillsTheSlots(t *testing.T) {
 }
 
 // A new node takes about its fair share of the slots other than the writer's, and no other slot changes.
-func TestANodeMoreMovesItsShare(t *testing.T) {
+func TestNewNodeMovesOnlyItsShare(t *testing.T) {
 	const keys, n = 4000, 3
 	for _, size := range []int{3, 4, 6, 12, 40} {
 		before, after, moved := anywhere(size), anywhere(size+1), 0
@@ -123,7 +123,7 @@ func TestANodeMoreMovesItsShare(t *testing.T) {
 }
 
 // For any cluster, Place returns slots that the catalog accepts.
-func TestPlacesAreAlwaysValid(t *testing.T) {
+func TestPlacementIsAlwaysValid(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := cluster(rapid.SliceOfN(rapid.SampledFrom([]string{"", "a", "b", "c"}), 1, 12).Draw(t, "zones")...)
 		dead := rapid.SliceOf(rapid.IntRange(1, 12)).Draw(t, "dead")
@@ -155,7 +155,7 @@ func TestPlacesAreAlwaysValid(t *testing.T) {
 
 // If a layout requires one zone per slot, no two replicas share a zone, whichever nodes are dead or missing, as
 // long as a majority of the zones exists.
-func TestAMajorityIsInSeveralZones(t *testing.T) {
+func TestMajoritySpansSeveralZones(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := cluster(rapid.SliceOfN(rapid.SampledFrom([]string{"", "a", "b", "c", "d", "e"}), 1, 12).Draw(t, "zones")...)
 		nodes[0].Attrs = map[string]string{"zone": "a"}

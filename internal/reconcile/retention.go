@@ -15,7 +15,7 @@ type Expiry struct {
 // segment repeatedly, as long as that segment is older than RetentionAge or the rest would still hold
 // RetentionBytes. Parent ranges therefore expire before their children. kept is the topic's current size in
 // bytes. The age limit applies only if clockTrusted is set.
-func Expired(info *catalog.Topic, s catalog.Settings, kept uint64, now ident.Timestamp, sound bool) []Expiry {
+func Expired(info *catalog.Topic, s catalog.Settings, kept uint64, now ident.Timestamp, clockTrusted bool) []Expiry {
 	type candidate struct {
 		r    *catalog.Range
 		next int
@@ -42,7 +42,7 @@ func Expired(info *catalog.Topic, s catalog.Settings, kept uint64, now ident.Tim
 		}
 		g := &oldest.r.Segments[oldest.next]
 		tooMany := s.RetentionBytes > 0 && kept-g.Bytes >= s.RetentionBytes
-		tooOld := s.RetentionAge > 0 && sound && now.Sub(g.LastTime) > s.RetentionAge
+		tooOld := s.RetentionAge > 0 && clockTrusted && now.Sub(g.LastTime) > s.RetentionAge
 		if !tooMany && !tooOld {
 			break
 		}

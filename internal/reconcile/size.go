@@ -9,7 +9,7 @@ func Large(s *catalog.Settings, r *catalog.Range) bool {
 
 // TooLargeToMerge reports whether a topic stores too much data to give up a range. The threshold is half of
 // split-bytes per automatic split, so that a range split for its size is not merged again at once.
-func Full(t *catalog.Topic) bool {
+func TooLargeToMerge(t *catalog.Topic) bool {
 	stored := uint64(0)
 	for _, r := range t.Ranges {
 		stored += sealedBytes(r)

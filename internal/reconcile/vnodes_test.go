@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-func TestAVnodeTakesTheMembersOfTheRoot(t *testing.T) {
+func TestVnodeMembershipFollowsRoot(t *testing.T) {
 	one := func(n int) []ident.StoreID { return []ident.StoreID{store(n)} }
 	for _, c := range []struct {
 		name    string

@@ -33,7 +33,7 @@ func Voters(m consensus.Membership, nodes []*catalog.Node, live func(ident.Store
 	}
 	c := revote(members)
 	if len(c.Voters)+len(c.Remove) == 0 {
-		c = admit(m, members, nodes, live)
+		c = updateLearners(m, members, nodes, live)
 	}
 	return c, len(c.Voters)+len(c.Learners)+len(c.Remove) > 0
 }
@@ -55,15 +55,15 @@ func (m *member) rank() int {
 	case m.votes && !m.lost:
 		return 2
 	default:
-		return unable
+		return ineligible
 	}
 }
 
-const unable = 3
+const ineligible = 3
 
 // VoterCount returns the desired number of voters for a number of eligible nodes: 1, 3 or 5, or 0 if there are
 // none. More voters would slow down every command, and an even number tolerates no additional failure.
-func Electorate(able int) int {
+func VoterCount(able int) int {
 	switch {
 	case able >= 5:
 		return 5
@@ -81,14 +81,14 @@ func revote(members []member) (c consensus.Change) {
 	slices.SortStableFunc(ranked, func(a, b member) int { return cmp.Compare(a.rank(), b.rank()) })
 	able, votes := 0, 0
 	for i := range ranked {
-		if ranked[i].rank() < unable {
+		if ranked[i].rank() < ineligible {
 			able++
 		}
 		if ranked[i].votes {
 			votes++
 		}
 	}
-	size := Electorate(able)
+	size := VoterCount(able)
 	if size == 0 {
 		return c
 	}
@@ -106,7 +106,7 @@ func revote(members []member) (c consensus.Change) {
 }
 
 // updateLearners returns a change that adds live non-members as learners and removes lost learners.
-func admit(
+func updateLearners(
 	m consensus.Membership, members []member, nodes []*catalog.Node, live func(ident.StoreID) bool,
 ) (c consensus.Change) {
 	for _, n := range nodes {

@@ -81,7 +81,7 @@ func TestVoters(t *testing.T) {
 	}
 }
 
-func TestVotersWaitForTheLastChange(t *testing.T) {
+func TestVotersWaitForPendingChange(t *testing.T) {
 	for name, change := range map[string]func(*raftpb.ConfState){
 		"joint":         func(s *raftpb.ConfState) { s.VotersOutgoing = []uint64{1} },
 		"learners next": func(s *raftpb.ConfState) { s.LearnersNext = []uint64{1} },
@@ -243,7 +243,7 @@ func (l *life) settle(t *rapid.T) {
 	if up < all && spare > 0 {
 		t.Fatalf("%d of %d voters are up, and %d learners", up, all, spare)
 	}
-	if all < Electorate(live) {
+	if all < VoterCount(live) {
 		t.Fatalf("%d nodes are up, and %d vote", live, all)
 	}
 }

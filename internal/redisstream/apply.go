@@ -10,7 +10,7 @@ import (
 // log may contain records from other writers, so an event that does not fit the state is ignored.
 func (s *Stream) Apply(e *Event, at keytable.Version) {
 	if e.Name == "" {
-		_, value := plain(e.Fields)
+		_, value := plainValue(e.Fields)
 		s.add(e.ID, Entry{At: at, Fields: e.Fields, Plain: value, foreign: e.foreign})
 		return
 	}
@@ -33,8 +33,8 @@ func (s *Stream) Apply(e *Event, at keytable.Version) {
 			s.remove(a.id(), true)
 		}
 	case setLast:
-		s.head()
-		s.begin()
+		s.saveMetadata()
+		s.ensureExists()
 		s.Last, s.Deleted, s.Added = a.id(), a.id(), uint64(a.int())
 	default:
 		s.applyGroup(e.Name, &a)
@@ -73,14 +73,14 @@ func (a *arguments) int() int64 {
 }
 
 // saveMetadata adds an undo step that restores the stream's fields other than its entries and groups.
-func (s *Stream) head() {
+func (s *Stream) saveMetadata() {
 	exists, last, deleted, added := s.Exists, s.Last, s.Deleted, s.Added
 	s.undo = append(s.undo, func() { s.Exists, s.Last, s.Deleted, s.Added = exists, last, deleted, added })
 }
 
-func (s *Stream) begin() {
+func (s *Stream) ensureExists() {
 	if !s.Exists {
-		s.head()
+		s.saveMetadata()
 		s.Exists = true
 	}
 }
@@ -90,10 +90,10 @@ func (s *Stream) add(id ID, e Entry) {
 		return
 	}
 	// Consecutive additions share one undo step.
-	if s.adding == 0 || s.adding != len(s.undo) {
-		s.head()
-		s.undo = append(s.undo, func() { s.entries.cut(id, func(e *Entry) { s.bytes -= len(e.Fields) }) })
-		s.adding = len(s.undo)
+	if s.addUndoLen == 0 || s.addUndoLen != len(s.undo) {
+		s.saveMetadata()
+		s.undo = append(s.undo, func() { s.entries.truncate(id, func(e *Entry) { s.bytes -= len(e.Fields) }) })
+		s.addUndoLen = len(s.undo)
 	}
 	s.Exists, s.Last = true, id
 	s.Added++
@@ -108,7 +108,7 @@ func (s *Stream) remove(id ID, marked bool) {
 	if !had {
 		return
 	}
-	s.head()
+	s.saveMetadata()
 	s.bytes -= len(e.Fields)
 	s.undo = append(s.undo, func() {
 		s.entries.put(id, e)
@@ -151,12 +151,12 @@ func (s *Stream) applyGroup(event string, a *arguments) {
 		s.consumer(g, a.text(), a.int())
 	case dropMember:
 		s.dropConsumer(g, a.text())
-	case deliver, pass:
+	case deliver, deliverNoAck:
 		consumer, now := a.text(), a.int()
 		c := s.consumer(g, consumer, now)
 		for a.more() {
 			id := a.id()
-			s.progress(g, id)
+			s.advanceGroup(g, id)
 			if event == deliver {
 				s.assign(g, id, Pending{consumer, now, 1})
 			}
@@ -178,11 +178,11 @@ func (s *Stream) applyGroup(event string, a *arguments) {
 
 func (s *Stream) setGroup(name string, g *Group, last ID, read int64) {
 	if g != nil {
-		s.groupHead(g)
+		s.saveGroupPosition(g)
 		g.Last, g.Read = last, read
 		return
 	}
-	s.begin()
+	s.ensureExists()
 	if s.groups == nil {
 		s.groups = map[string]*Group{}
 	}
@@ -190,15 +190,15 @@ func (s *Stream) setGroup(name string, g *Group, last ID, read int64) {
 	s.groups[name] = &Group{Last: last, Read: read, consumers: map[string]*Consumer{}}
 }
 
-func (s *Stream) groupHead(g *Group) {
+func (s *Stream) saveGroupPosition(g *Group) {
 	last, read := g.Last, g.Read
 	s.undo = append(s.undo, func() { g.Last, g.Read = last, read })
 }
 
 // advanceGroup moves the group's last delivered ID forward to id and updates its read counter.
-func (s *Stream) progress(g *Group, id ID) {
+func (s *Stream) advanceGroup(g *Group, id ID) {
 	if id.Compare(g.Last) > 0 {
-		s.groupHead(g)
+		s.saveGroupPosition(g)
 		g.Read = s.CountWith(g, id)
 		g.Last = id
 	}

@@ -35,18 +35,18 @@ type Event struct {
 
 // Event names, each with its arguments.
 const (
-	drop        = "drop"          // no arguments
-	trim        = "trim"          // lowest ID to keep
-	remove      = "remove"        // IDs
-	setLast     = "set"           // last ID, highest deleted ID, number of entries ever added
-	setGroup    = "group"         // group, last delivered ID, entries read
-	dropGroup   = "drop-group"    // group
-	addConsumer = "consumer"      // group, consumer, time
-	dropMember  = "drop-consumer" // group, consumer
-	deliver     = "deliver"       // group, consumer, time, IDs
-	pass        = "pass"          // group, consumer, time, IDs; delivered with NOACK
-	assign      = "assign"        // group, consumer, time, pairs of ID and delivery count
-	acknowledge = "ack"           // group, IDs
+	drop         = "drop"          // no arguments
+	trim         = "trim"          // lowest ID to keep
+	remove       = "remove"        // IDs
+	setLast      = "set"           // last ID, highest deleted ID, number of entries ever added
+	setGroup     = "group"         // group, last delivered ID, entries read
+	dropGroup    = "drop-group"    // group
+	addConsumer  = "consumer"      // group, consumer, time
+	dropMember   = "drop-consumer" // group, consumer
+	deliver      = "deliver"       // group, consumer, time, IDs
+	deliverNoAck = "pass"          // group, consumer, time, IDs; delivered with NOACK
+	assign       = "assign"        // group, consumer, time, pairs of ID and delivery count
+	acknowledge  = "ack"           // group, IDs
 )
 
 // Wakes reports whether the event must wake blocked readers.
@@ -105,7 +105,7 @@ func DropConsumer(group, consumer string) Event {
 func Deliver(group, consumer string, now int64, list []ID, pending bool) Event {
 	name := deliver
 	if !pending {
-		name = pass
+		name = deliverNoAck
 	}
 	return Event{Name: name, Args: ids([][]byte{text(group), text(consumer), number(now)}, list)}
 }
@@ -135,7 +135,7 @@ const maxClaims = 10_000
 
 // Checkpoint returns events that recreate the stream's metadata, groups, consumers and pending lists, but not
 // its entries. Applying them to a state built from the complete log changes nothing.
-func (s *Stream) Restate() (events []Event) {
+func (s *Stream) Checkpoint() (events []Event) {
 	if !s.Exists {
 		return nil
 	}
@@ -173,7 +173,7 @@ func (e *Event) Record(key []byte, now time.Time) record.Record {
 	name := []byte(e.Name)
 	if e.Name == "" {
 		name = e.ID.Append(make([]byte, 0, 24))
-		if value, ok := plain(e.Fields); ok {
+		if value, ok := plainValue(e.Fields); ok {
 			r.Value = value
 		} else {
 			name = append(name, '*')
@@ -190,8 +190,8 @@ const valueField = "value"
 
 // plainValue returns the value of an entry whose only field is valueField, and reports whether the entry has
 // that form.
-func plain(fields []byte) ([]byte, bool) {
-	rest, ok := bytes.CutPrefix(fields, plainBegin)
+func plainValue(fields []byte) ([]byte, bool) {
+	rest, ok := bytes.CutPrefix(fields, plainPrefix)
 	if !ok {
 		return nil, false
 	}
@@ -199,7 +199,7 @@ func plain(fields []byte) ([]byte, bool) {
 	return rest[:max(len(rest)-2, 0)], ok
 }
 
-var plainBegin = []byte("*2\r\n$5\r\n" + valueField + "\r\n")
+var plainPrefix = []byte("*2\r\n$5\r\n" + valueField + "\r\n")
 
 // AppendStrings appends list to b as a RESP array of bulk strings.
 func AppendStrings(b []byte, list ...[]byte) []byte {
@@ -244,7 +244,7 @@ func length(b []byte, kind byte) (n int, rest []byte, ok bool) {
 
 // Replay applies and commits one record of the stream's key, given its version and append time.
 func (s *Stream) Replay(r *record.Record, at keytable.Version, appended time.Time) {
-	defer s.Keep()
+	defer s.Commit()
 	name, marked := []byte(nil), false
 	for _, h := range r.Headers {
 		if h.Key == Header {
@@ -255,7 +255,7 @@ func (s *Stream) Replay(r *record.Record, at keytable.Version, appended time.Tim
 		name, marked = []byte(drop), true
 	}
 	if !marked {
-		s.foreign(r, at, appended)
+		s.addForeign(r, at, appended)
 		return
 	}
 	whole, fields := bytes.CutSuffix(name, []byte{'*'})
@@ -280,7 +280,7 @@ func FieldsOf(value []byte, plain bool) []byte {
 
 // addForeign adds a record written through another protocol as an entry. Its value and headers become the
 // fields, and its append time determines the ID.
-func (s *Stream) foreign(r *record.Record, at keytable.Version, appended time.Time) {
+func (s *Stream) addForeign(r *record.Record, at keytable.Version, appended time.Time) {
 	id := ID{Ms: uint64(max(appended.UnixMilli(), 0))}
 	fields := [][]byte{[]byte(valueField), r.Value}
 	for _, h := range r.Headers {

@@ -98,7 +98,7 @@ func (s *sorted[T]) delete(c, from, to int) {
 }
 
 // truncate removes all values with an ID of at least from, and calls f for each.
-func (s *sorted[T]) cut(from ID, f func(*T)) {
+func (s *sorted[T]) truncate(from ID, f func(*T)) {
 	first, i, _ := s.find(from)
 	for c := len(s.chunks) - 1; c >= first; c-- {
 		keep := 0
@@ -124,7 +124,7 @@ func (s *sorted[T]) each(from, to ID, f func(ID, *T) bool) {
 }
 
 // eachReverse is like each, in descending order.
-func (s *sorted[T]) back(from, to ID, f func(ID, *T) bool) {
+func (s *sorted[T]) eachReverse(from, to ID, f func(ID, *T) bool) {
 	last, end, found := s.find(to)
 	if found {
 		end++

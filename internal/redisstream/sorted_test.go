@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestSortedHasWhatAMapHas(t *testing.T) {
+func TestSortedMatchesMap(t *testing.T) {
 	for seed := range uint64(20) {
 		draw := rand.New(rand.NewPCG(seed, 0))
 		var s sorted[uint64]
@@ -17,7 +17,7 @@ func TestSortedHasWhatAMapHas(t *testing.T) {
 			switch n, shrinks := draw.IntN(1000), step/1500%2 == 1; {
 			case n == 0:
 				cut := 0
-				s.cut(ID{Ms: at}, func(*uint64) { cut++ })
+				s.truncate(ID{Ms: at}, func(*uint64) { cut++ })
 				before := len(model)
 				if maps.DeleteFunc(model, func(id, _ uint64) bool { return id >= at }); cut != before-len(model) {
 					t.Fatalf("seed %d: a cut told of %d values, want %d", seed, cut, before-len(model))
@@ -59,7 +59,7 @@ func compare(t *testing.T, s *sorted[uint64], model map[uint64]uint64, from, to 
 		t.Fatalf("from %d to %d of %d values: %v, want %v", from, to, s.len(), got, want)
 	}
 	got = nil
-	s.back(ID{Ms: from}, ID{Ms: to}, see)
+	s.eachReverse(ID{Ms: from}, ID{Ms: to}, see)
 	if slices.Reverse(got); !slices.Equal(got, want) {
 		t.Fatalf("back from %d to %d: %v, want %v", to, from, got, want)
 	}

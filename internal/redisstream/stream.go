@@ -25,10 +25,10 @@ type Stream struct {
 	undo []func()
 	// addUndoLen is len(undo) after the last step that rolls back added entries. While the two are equal,
 	// further additions share that step.
-	adding int
+	addUndoLen int
 	// bytes is the size of the entry fields held in memory. evictedTo is the ID at which EvictFields resumes.
 	bytes     int
-	forgotten ID
+	evictedTo ID
 }
 
 // Entry is one entry of a stream.
@@ -102,7 +102,9 @@ func (s *Stream) Entry(id ID) *Entry { return s.entries.get(id) }
 func (s *Stream) Each(from, to ID, f func(ID, *Entry) bool) { s.entries.each(from, to, f) }
 
 // EachReverse is like Each, in descending order.
-func (s *Stream) Back(from, to ID, f func(ID, *Entry) bool) { s.entries.back(from, to, f) }
+func (s *Stream) EachReverse(from, to ID, f func(ID, *Entry) bool) {
+	s.entries.eachReverse(from, to, f)
+}
 
 // Group returns the named group, or nil.
 func (s *Stream) Group(name string) *Group { return s.groups[name] }
@@ -126,33 +128,33 @@ func (g *Group) Consumer(name string) *Consumer { return g.consumers[name] }
 func (g *Group) Consumers() map[string]*Consumer { return g.consumers }
 
 // Commit makes all applied events final.
-func (s *Stream) Keep() {
+func (s *Stream) Commit() {
 	clear(s.undo)
-	s.undo, s.adding = s.undo[:0], 0
+	s.undo, s.addUndoLen = s.undo[:0], 0
 }
 
 // Rollback reverts the events applied since the last Commit.
-func (s *Stream) Undo() {
+func (s *Stream) Rollback() {
 	for i := len(s.undo) - 1; i >= 0; i-- {
 		s.undo[i]()
 	}
-	s.Keep()
+	s.Commit()
 }
 
 // EvictFields frees memory if the entries' fields take more than limit bytes. It drops the fields of the oldest
 // entries until at most half of limit is used; they must then be read from the log. There must be no
 // uncommitted events.
-func (s *Stream) Forget(most int) {
-	if s.bytes <= most {
+func (s *Stream) EvictFields(limit int) {
+	if s.bytes <= limit {
 		return
 	}
-	s.Each(s.forgotten, MaxID, func(id ID, e *Entry) bool {
+	s.Each(s.evictedTo, MaxID, func(id ID, e *Entry) bool {
 		if e.foreign && !e.Plain {
 			return true // fields from headers cannot be rebuilt from the record's value
 		}
 		s.bytes -= len(e.Fields)
-		e.Fields, s.forgotten = nil, id
-		return s.bytes > most/2
+		e.Fields, s.evictedTo = nil, id
+		return s.bytes > limit/2
 	})
 }
 

@@ -76,7 +76,7 @@ func event(t *rapid.T, s *Stream) Event {
 }
 
 // A rollback restores the previous state, and replaying the committed events rebuilds the same state.
-func TestEventsAreTakenBackAndReadAgain(t *testing.T) {
+func TestEventsRollBackAndReplay(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var s, again Stream
 		version := keytable.Version{Epoch: 1}
@@ -89,12 +89,12 @@ func TestEventsAreTakenBackAndReadAgain(t *testing.T) {
 				events = append(events, e)
 			}
 			if rapid.Bool().Draw(t, "refused") {
-				if s.Undo(); show(&s) != before {
+				if s.Rollback(); show(&s) != before {
 					t.Fatalf("taken back:\n%s\nbefore:\n%s", show(&s), before)
 				}
 				continue
 			}
-			s.Keep()
+			s.Commit()
 			for i := range events {
 				r := events[i].Record([]byte("k"), time.Time{})
 				version.Offset++
@@ -108,7 +108,7 @@ func TestEventsAreTakenBackAndReadAgain(t *testing.T) {
 }
 
 // Retention removes the oldest records, so a checkpoint alone must be enough to rebuild the groups.
-func TestGroupsOutliveTheirFirstRecords(t *testing.T) {
+func TestCheckpointRebuildsGroups(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var s, late Stream
 		for range rapid.IntRange(1, 40).Draw(t, "events") {
@@ -116,7 +116,7 @@ func TestGroupsOutliveTheirFirstRecords(t *testing.T) {
 			s.Apply(&e, keytable.Version{})
 		}
 		before := show(&s)
-		for _, e := range s.Restate() {
+		for _, e := range s.Checkpoint() {
 			s.Apply(&e, keytable.Version{})
 			late.Apply(&e, keytable.Version{})
 		}
@@ -130,7 +130,7 @@ func TestGroupsOutliveTheirFirstRecords(t *testing.T) {
 	})
 }
 
-func TestARecordOfAnotherProtocolIsAnEntry(t *testing.T) {
+func TestForeignRecordBecomesEntry(t *testing.T) {
 	e := Add(ID{5, 0}, AppendStrings(nil, []byte("value"), []byte("x")))
 	r := e.Record([]byte("k"), time.Time{})
 	if string(r.Value) != "x" {
@@ -150,7 +150,7 @@ func FuzzParseStrings(f *testing.F) {
 	f.Add([]byte("*1\r\n$1\r\na\r\n"))
 	f.Add([]byte("*2\r\n$5\r\nvalue\r\n$-1\r\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		_, _ = plain(b)
+		_, _ = plainValue(b)
 		if list, ok := ParseStrings(b); ok {
 			if again, ok := ParseStrings(AppendStrings(nil, list...)); !ok || len(again) != len(list) {
 				t.Errorf("%q is not read again", list)

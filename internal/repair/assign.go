@@ -11,7 +11,7 @@ import (
 )
 
 // maxAssignments is the maximum number of segments whose replicas are changed in one pass.
-const mostAssigned = 100
+const maxAssignments = 100
 
 // plan holds the inputs with which a range's replica sets were last evaluated.
 type plan struct {
@@ -26,13 +26,13 @@ func (r *Repairer) assign(ctx context.Context) {
 	if !r.cfg.Control.Root().Leading() || r.cfg.Members.Level() < 2 {
 		return
 	}
-	if turn := r.cfg.Members.Turn(); turn != r.turn {
-		r.turn, r.assigned = turn, nil
+	if turn := r.cfg.Members.Generation(); turn != r.generation {
+		r.generation, r.assigned = turn, nil
 	}
 	nodes, rebalance := r.cfg.Control.Nodes(), ident.SegmentID(0)
 	r.cfg.Control.ViewRoot(func(s *catalog.State) { rebalance = s.Rebalancing() })
 	there := max(reconcile.Remaining(nodes), 1)
-	whole := r.wholeOn(ctx, nodes)
+	whole := r.lazyInventory(ctx, nodes)
 	assigned := map[*catalog.Range]plan{}
 	// Bucket the commands by live replicas, so that the segments most at risk come first.
 	var urgent [catalog.MaxSlots + 1][]catalog.AssignReplicas
@@ -47,14 +47,14 @@ func (r *Repairer) assign(ctx context.Context) {
 			all := true
 			for i := range cr.Segments {
 				g := &cr.Segments[i]
-				sealed := reconcile.Sealed{ID: g.ID, Have: g.Replicas, Anew: g.ID < rebalance}
+				sealed := reconcile.Sealed{ID: g.ID, Have: g.Replicas, Rebalance: g.ID < rebalance}
 				next, done := reconcile.Assign(nodes, r.cfg.Members.Alive, p.layout, sealed, func(s ident.StoreID) bool { return whole(s, g.ID) })
 				all = all && done
-				moving = moving || !done && sealed.Anew
+				moving = moving || !done && sealed.Rebalance
 				if slices.Equal(next, g.Replicas) {
 					continue
 				}
-				if left := r.left(nodes, g.Replicas); len(urgent[left]) < mostAssigned {
+				if left := r.liveReplicas(nodes, g.Replicas); len(urgent[left]) < maxAssignments {
 					urgent[left] = append(urgent[left], catalog.AssignReplicas{Topic: t.ID, Range: cr.ID, Segment: g.ID, Before: g.Replicas, After: next})
 				}
 			}
@@ -65,7 +65,7 @@ func (r *Repairer) assign(ctx context.Context) {
 	}
 	r.assigned = assigned
 	list := slices.Concat(urgent[:]...)
-	for _, c := range list[:min(len(list), mostAssigned)] {
+	for _, c := range list[:min(len(list), maxAssignments)] {
 		if _, err := r.cfg.Propose(ctx, c); err != nil && !errors.Is(err, catalog.ErrConflict) {
 			r.cfg.Log.Warn("a segment gets no other replicas yet", "segment", c.Segment, "err", err)
 			return
@@ -79,7 +79,7 @@ func (r *Repairer) assign(ctx context.Context) {
 }
 
 // liveReplicas returns the number of live stores among replicas.
-func (r *Repairer) left(nodes []*catalog.Node, replicas []ident.StoreID) (n int) {
+func (r *Repairer) liveReplicas(nodes []*catalog.Node, replicas []ident.StoreID) (n int) {
 	for _, node := range nodes {
 		if !node.Lost && slices.Contains(replicas, node.Store) && r.cfg.Members.Alive(node.Store) {
 			n++
@@ -89,7 +89,7 @@ func (r *Repairer) left(nodes []*catalog.Node, replicas []ident.StoreID) (n int)
 }
 
 // lazyInventory returns a Holds that queries the nodes on its first call.
-func (r *Repairer) wholeOn(ctx context.Context, nodes []*catalog.Node) Holds {
+func (r *Repairer) lazyInventory(ctx context.Context, nodes []*catalog.Node) Holds {
 	var holds Holds
 	return func(s ident.StoreID, id ident.SegmentID) bool {
 		if holds == nil {

@@ -23,7 +23,7 @@ var errNotServed = errors.New("this node does not serve the topic now")
 
 // copySegment completes the local replica of a segment from other nodes and seals it. A sealed local replica
 // that is damaged or truncated is replaced, but only after the other replicas have been verified.
-func (r *Repairer) copySegment(ctx context.Context, x *lacking) error {
+func (r *Repairer) copySegment(ctx context.Context, x *copyJob) error {
 	g := x.seg
 	if x.log = r.cfg.Stream(x.topic.ID); x.log == nil {
 		return errNotServed
@@ -56,7 +56,7 @@ func (r *Repairer) copySegment(ctx context.Context, x *lacking) error {
 	}
 	r.cfg.Forget(g.ID) // stop the range's replication from writing to the segment
 	if seg.Tail().Base > g.End {
-		if err := seg.Cut(g.End); err != nil {
+		if err := seg.Truncate(g.End); err != nil {
 			return err
 		}
 	}
@@ -75,7 +75,7 @@ func (r *Repairer) copySegment(ctx context.Context, x *lacking) error {
 const syncEvery = 200 * time.Millisecond
 
 // copyFrom copies the missing end of a segment. It reads the next piece while writing the current one.
-func (r *Repairer) copyFrom(ctx context.Context, x *lacking, seg *segment.Segment) error {
+func (r *Repairer) copyFrom(ctx context.Context, x *copyJob, seg *segment.Segment) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	pieces := make(chan [][]byte, 2)
@@ -110,16 +110,16 @@ func (r *Repairer) copyFrom(ctx context.Context, x *lacking, seg *segment.Segmen
 			_ = reading.Wait()
 			return err
 		}
-		pace.rest(ctx)
+		pace.throttle(ctx)
 	}
 	return reading.Wait()
 }
 
 // verifyOthers reads a whole segment from other nodes and verifies it against its seal.
-func (r *Repairer) verifyOthers(x *lacking) error {
+func (r *Repairer) verifyOthers(x *copyJob) error {
 	g := x.seg
 	others := x.log.Segment(x.in, &g.OpenSegment)
-	others.Elsewhere = true
+	others.RemoteOnly = true
 	at, chain := g.Base, g.Chain
 	for raw, err := range others.Scan(g.Base, g.End) {
 		if err != nil {
@@ -141,7 +141,7 @@ func (r *Repairer) verifyOthers(x *lacking) error {
 }
 
 // wants reports whether the segment is still in the catalog.
-func (r *Repairer) wants(x *lacking) (wanted bool) {
+func (r *Repairer) wants(x *copyJob) (wanted bool) {
 	r.cfg.Control.View(func(s *catalog.Catalog) {
 		if t, ok := s.Topic(x.topic.ID); ok {
 			if cr, ok := t.Range(x.in.ID); ok {

@@ -17,7 +17,7 @@ import (
 type Holds func(ident.StoreID, ident.SegmentID) bool
 
 // inventoryTimeout limits how long Inventory waits for the nodes to respond.
-const askFor = 5 * time.Second
+const inventoryTimeout = 5 * time.Second
 
 // Inventory asks all live nodes which segments they are missing. A node that does not respond is treated as
 // holding nothing. Below feature level 2 nodes cannot be asked, so live nodes are assumed to hold everything.
@@ -26,7 +26,7 @@ func (r *Repairer) Inventory(ctx context.Context, nodes []*catalog.Node, alive f
 	if r == nil || r.cfg.Members.Level() < 2 {
 		return func(s ident.StoreID, _ ident.SegmentID) bool { return alive(s) }
 	}
-	ctx, cancel := context.WithTimeout(ctx, askFor)
+	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
 	defer cancel()
 	missing := map[ident.StoreID]map[ident.SegmentID]bool{}
 	var mu sync.Mutex
@@ -36,7 +36,7 @@ func (r *Repairer) Inventory(ctx context.Context, nodes []*catalog.Node, alive f
 			continue
 		}
 		asked.Go(func() error {
-			lacks, err := r.lacks(ctx, n.Store)
+			lacks, err := r.missingOn(ctx, n.Store)
 			if err == nil {
 				mu.Lock()
 				defer mu.Unlock()
@@ -53,7 +53,7 @@ func (r *Repairer) Inventory(ctx context.Context, nodes []*catalog.Node, alive f
 }
 
 // missingOn returns the segments that a store reports as missing.
-func (r *Repairer) lacks(ctx context.Context, store ident.StoreID) (map[ident.SegmentID]bool, error) {
+func (r *Repairer) missingOn(ctx context.Context, store ident.StoreID) (map[ident.SegmentID]bool, error) {
 	if store == r.cfg.Self {
 		return r.Missing(), nil
 	}
@@ -78,7 +78,7 @@ func (r *Repairer) Missing() map[ident.SegmentID]bool {
 }
 
 // EncodeMissing returns the result of Missing, encoded as the response to another node's request.
-func (r *Repairer) Answer() (b []byte) {
+func (r *Repairer) EncodeMissing() (b []byte) {
 	for id := range r.Missing() {
 		b = binary.AppendUvarint(b, uint64(id))
 	}

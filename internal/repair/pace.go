@@ -10,12 +10,12 @@ import (
 
 const (
 	// minWorkTime is the minimum time that a copy runs between pauses.
-	worksFor = 20 * time.Millisecond
+	minWorkTime = 20 * time.Millisecond
 	// pauseFactor is the ratio of pause to work time while producers are using the disk.
-	restsFor = 3
+	pauseFactor = 3
 	// busyInterval defines a busy disk: one on which writers wait for a sync more often than once per this
 	// interval.
-	busyEvery = 50 * time.Millisecond
+	busyInterval = 50 * time.Millisecond
 )
 
 // pace throttles a copy while producers are using the disk. The copy never waits for a sync, so any awaited
@@ -29,18 +29,18 @@ type pace struct {
 }
 
 func newPace(store *segment.Store) *pace {
-	return &pace{store: store, since: time.Now(), awaited: store.Awaited(), shared: true}
+	return &pace{store: store, since: time.Now(), awaited: store.SyncedAppendRounds(), shared: true}
 }
 
 // throttle blocks until the next piece may be copied.
-func (p *pace) rest(ctx context.Context) {
+func (p *pace) throttle(ctx context.Context) {
 	worked := time.Since(p.since)
-	if worked < worksFor {
+	if worked < minWorkTime {
 		return
 	}
-	rounds := p.store.Awaited() - p.awaited
-	if p.shared = time.Duration(rounds)*busyEvery > worked; p.shared {
-		tasks.Pause(ctx, restsFor*worked)
+	rounds := p.store.SyncedAppendRounds() - p.awaited
+	if p.shared = time.Duration(rounds)*busyInterval > worked; p.shared {
+		tasks.Pause(ctx, pauseFactor*worked)
 	}
-	p.since, p.awaited = time.Now(), p.store.Awaited()
+	p.since, p.awaited = time.Now(), p.store.SyncedAppendRounds()
 }

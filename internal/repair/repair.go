@@ -21,10 +21,10 @@ import (
 const (
 	// graceIntervals is the number of Config.Interval periods to wait before copying a missing segment, because
 	// the range's leader may still deliver it.
-	after = 5
+	graceIntervals = 5
 	// copyConcurrency is the number of segments copied at once, so that one can be read while another is
 	// synced.
-	atOnce = 2
+	copyConcurrency = 2
 )
 
 // Config configures a Repairer. All fields are required.
@@ -49,7 +49,7 @@ type Members interface {
 	Alive(store ident.StoreID) bool
 	Level() int
 	// Generation changes whenever the set of live nodes or the catalog's node list changes.
-	Turn() uint64
+	Generation() uint64
 }
 
 // Repairer copies the sealed segments that this store is missing. It is safe for concurrent use, but only one
@@ -68,15 +68,15 @@ type Repairer struct {
 
 	// assigned caches the range versions whose replica sets need no change, with the plan that they were
 	// checked against. It is valid for the membership generation in generation. Only Run uses these fields.
-	assigned map[*catalog.Range]plan
-	turn     uint64
+	assigned   map[*catalog.Range]plan
+	generation uint64
 }
 
 // New returns a Repairer. Call Run to start it.
 func New(cfg Config) *Repairer { return &Repairer{cfg: cfg} }
 
 // copyJob is a sealed segment that this store must copy.
-type lacking struct {
+type copyJob struct {
 	topic *catalog.Topic
 	in    *catalog.Range
 	seg   *catalog.SealedSegment
@@ -97,7 +97,7 @@ func (r *Repairer) Run(ctx context.Context) {
 		}
 		r.assign(ctx)
 		var copying errgroup.Group
-		copying.SetLimit(atOnce)
+		copying.SetLimit(copyConcurrency)
 		for _, x := range r.compare() {
 			copying.Go(func() error {
 				r.repair(ctx, &x)
@@ -108,13 +108,13 @@ func (r *Repairer) Run(ctx context.Context) {
 	}
 }
 
-func (r *Repairer) repair(ctx context.Context, x *lacking) {
+func (r *Repairer) repair(ctx context.Context, x *copyJob) {
 	if ctx.Err() != nil {
 		return
 	}
-	members := r.cfg.Members.Turn()
+	members := r.cfg.Members.Generation()
 	if err := r.copySegment(ctx, x); err != nil {
-		r.later(x.seg.ID, members)
+		r.scheduleRetry(x.seg.ID, members)
 		r.cfg.Log.Warn("a segment that this node lacks is not copied yet", "topic", x.topic.Name.Short(), "segment", x.seg.ID, "err", err)
 		return
 	}
@@ -122,13 +122,13 @@ func (r *Repairer) repair(ctx context.Context, x *lacking) {
 }
 
 // compare refreshes the set of missing segments and returns those that are due to be copied.
-func (r *Repairer) compare() (due []lacking) {
+func (r *Repairer) compare() (due []copyJob) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if damages := r.cfg.Store.Damages(); damages != r.damages {
+	if damages := r.cfg.Store.DamagedSegments(); damages != r.damages {
 		r.damages, r.whole = damages, nil
 	}
-	known, now, members := r.missing, time.Now(), r.cfg.Members.Turn()
+	known, now, members := r.missing, time.Now(), r.cfg.Members.Generation()
 	missing, whole := map[ident.SegmentID]missingSegment{}, map[*catalog.Range]bool{}
 	r.bytes = 0
 	for _, t := range r.cfg.Control.Topics() {
@@ -146,10 +146,10 @@ func (r *Repairer) compare() (due []lacking) {
 				r.bytes += g.Bytes
 				m, ok := known[g.ID]
 				if !ok {
-					m.due = now.Add(after * r.cfg.Interval)
+					m.due = now.Add(graceIntervals * r.cfg.Interval)
 				}
 				if missing[g.ID] = m; m.ready(now, members) {
-					due = append(due, lacking{topic: t, in: cr, seg: g})
+					due = append(due, copyJob{topic: t, in: cr, seg: g})
 				}
 			}
 			if len(missing) == before {
@@ -162,7 +162,7 @@ func (r *Repairer) compare() (due []lacking) {
 }
 
 // Backlog returns the number and total size of the segments that were missing at the last check.
-func (r *Repairer) Left() (segments int, bytes uint64) {
+func (r *Repairer) Backlog() (segments int, bytes uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.missing), r.bytes
@@ -180,7 +180,7 @@ func (r *Repairer) hasWhole(g *catalog.SealedSegment) bool {
 }
 
 // scheduleRetry schedules the next attempt after a failed copy.
-func (r *Repairer) later(id ident.SegmentID, members uint64) {
+func (r *Repairer) scheduleRetry(id ident.SegmentID, members uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if m, missing := r.missing[id]; missing {

@@ -13,18 +13,18 @@ import (
 // is submitted to the store, which calls back. Any other write blocks, so it runs in its own goroutine while
 // later writes are queued.
 type disk struct {
-	r *Range
+	r *Driver
 	// queued holds the writes that arrived while a blocking write is running, which blocked indicates.
-	waiting []quorum.Write
-	alone   bool
+	queued  []quorum.Write
+	blocked bool
 	// completed is the last serial reported to the core. outOfOrder holds outcomes that arrived before their
 	// predecessors.
-	answered uint64
-	early    []answer
+	completed  uint64
+	outOfOrder []completion
 	// lastAppend is the serial of the last append that the store accepted. unreported holds durable appends
 	// that onAppendDone has not reported yet.
-	handed uint64
-	untold []uint64
+	lastAppend uint64
+	unreported []uint64
 	// created is the highest epoch of a durable local segment. Such a segment implies a promise of its epoch,
 	// which saves a write.
 	created ident.Epoch
@@ -32,29 +32,29 @@ type disk struct {
 	seg *segment.Segment
 	// rejection is the error of the last write that failed for lack of space or file descriptors. failure is
 	// the error with which the store stopped.
-	refusal, failure error
+	rejection, failure error
 }
 
-type answer struct {
-	serial uint64
-	done   quorum.Done
+type completion struct {
+	serial  uint64
+	outcome quorum.WriteOutcome
 }
 
 // write starts a write, or queues it after a blocking one. The caller must hold the range's lock.
 func (d *disk) write(w quorum.Write) {
-	if d.alone {
-		d.waiting = append(d.waiting, w)
+	if d.blocked {
+		d.queued = append(d.queued, w)
 		return
 	}
 	switch {
 	case w.Kind == quorum.WriteAppend:
 		d.append(&w)
-	case w.Kind == quorum.WritePromise && (w.Promise <= d.created || d.r.h.cfg.Alone):
-		d.answer(w.Serial, quorum.Durable)
+	case w.Kind == quorum.WritePromise && (w.Promise <= d.created || d.r.h.cfg.SingleNode):
+		d.complete(w.Serial, quorum.Durable)
 	default:
-		d.alone = true
+		d.blocked = true
 		own := w // copy here, so that w does not escape to the heap for appends
-		d.r.h.tasks.Go(func() { d.perform(&own) })
+		d.r.h.tasks.Go(func() { d.runBlocking(&own) })
 	}
 }
 
@@ -63,14 +63,14 @@ func (d *disk) append(w *quorum.Write) {
 	err := error(segment.ErrSealed)
 	if d.seg = d.segment(w.Segment.ID); d.seg != nil {
 		seg := d.seg
-		err = seg.Append(w.Batch, func(err error) { d.done(serial, err, err == nil && seg.DurableEnd() > end) })
+		err = seg.Append(w.Batch, func(err error) { d.onAppendDone(serial, err, err == nil && seg.DurableEnd() > end) })
 	}
 	if err != nil {
 		// An earlier append was rejected, and its outcome is still in flight.
-		d.answer(serial, d.outcome(err))
+		d.complete(serial, d.outcome(err))
 		return
 	}
-	d.handed = serial
+	d.lastAppend = serial
 }
 
 func (d *disk) segment(id ident.SegmentID) *segment.Segment {
@@ -83,10 +83,10 @@ func (d *disk) segment(id ident.SegmentID) *segment.Segment {
 
 // runBlocking executes a blocking write without the lock, reports its outcome, and starts the writes queued
 // after it.
-func (d *disk) perform(w *quorum.Write) {
-	damaged, err := d.change(w)
+func (d *disk) runBlocking(w *quorum.Write) {
+	damaged, err := d.applyWrite(w)
 	d.r.Lock()
-	defer d.r.Unlock()
+	defer d.r.FlushAndUnlock()
 	done := d.outcome(err)
 	if damaged {
 		done = quorum.Damaged
@@ -94,13 +94,13 @@ func (d *disk) perform(w *quorum.Write) {
 	if w.Kind == quorum.WriteCreate && done == quorum.Durable {
 		d.created = max(d.created, w.Segment.Epoch)
 	}
-	d.answer(w.Serial, done)
-	d.alone = false
-	waiting := d.waiting
-	d.waiting = nil
+	d.complete(w.Serial, done)
+	d.blocked = false
+	waiting := d.queued
+	d.queued = nil
 	for i, next := range waiting {
-		if d.alone {
-			d.waiting = append(d.waiting, waiting[i:]...)
+		if d.blocked {
+			d.queued = append(d.queued, waiting[i:]...)
 			return
 		}
 		d.write(next)
@@ -109,7 +109,7 @@ func (d *disk) perform(w *quorum.Write) {
 
 // applyWrite executes any write other than an append. damaged is set if the chain digest after a truncation
 // does not match the seal.
-func (d *disk) change(w *quorum.Write) (damaged bool, err error) {
+func (d *disk) applyWrite(w *quorum.Write) (damaged bool, err error) {
 	store := d.r.h.cfg.Store
 	switch w.Kind {
 	case quorum.WritePromise:
@@ -122,8 +122,8 @@ func (d *disk) change(w *quorum.Write) (damaged bool, err error) {
 	if !ok {
 		return false, nil // deleted meanwhile
 	}
-	if w.Kind == quorum.WriteCut {
-		err := seg.Cut(w.Tail.End)
+	if w.Kind == quorum.WriteTruncate {
+		err := seg.Truncate(w.Tail.End)
 		return err == nil && seg.Tail().Chain != w.Tail.Chain, err
 	}
 	_, err = seg.Seal()
@@ -131,17 +131,17 @@ func (d *disk) change(w *quorum.Write) (damaged bool, err error) {
 }
 
 // outcome maps a store error to a write outcome, and records the error.
-func (d *disk) outcome(err error) quorum.Done {
+func (d *disk) outcome(err error) quorum.WriteOutcome {
 	switch {
 	case err == nil:
 		return quorum.Durable
 	case errors.Is(err, segment.ErrNotAtTail), errors.Is(err, segment.ErrSealed):
-		return quorum.NoRoom
+		return quorum.DiskFull
 	}
 	switch status.CodeOf(err) {
 	case status.DiskFull, status.LimitReached: // out of disk space or file descriptors
-		d.refusal = err
-		return quorum.NoRoom
+		d.rejection = err
+		return quorum.DiskFull
 	}
 	d.failure = err
 	return quorum.Failed
@@ -149,41 +149,43 @@ func (d *disk) outcome(err error) quorum.Done {
 
 // onAppendDone is the store's completion callback. more is set if the same group commit includes a later append
 // of this range. The outcome is then held back, so that the core processes them all in one step.
-func (d *disk) done(serial uint64, err error, more bool) {
+func (d *disk) onAppendDone(serial uint64, err error, more bool) {
 	d.r.Lock()
-	if more && serial < d.handed {
-		d.untold = append(d.untold, serial)
-		d.r.Leave()
+	if more && serial < d.lastAppend {
+		d.unreported = append(d.unreported, serial)
+		d.r.Unlock()
 		return
 	}
-	defer d.r.Unlock()
+	defer d.r.FlushAndUnlock()
 	now := d.r.h.now()
-	for _, before := range d.untold {
-		d.answerAt(now, before, quorum.Durable)
+	for _, before := range d.unreported {
+		d.completeAt(now, before, quorum.Durable)
 	}
-	d.untold = d.untold[:0]
-	d.answerAt(now, serial, d.outcome(err))
+	d.unreported = d.unreported[:0]
+	d.completeAt(now, serial, d.outcome(err))
 }
 
 // complete reports a write's outcome to the core once all earlier writes have been reported.
-func (d *disk) answer(serial uint64, done quorum.Done) { d.answerAt(d.r.h.now(), serial, done) }
+func (d *disk) complete(serial uint64, done quorum.WriteOutcome) {
+	d.completeAt(d.r.h.now(), serial, done)
+}
 
-func (d *disk) answerAt(now quorum.Instant, serial uint64, done quorum.Done) {
-	if serial != d.answered+1 {
-		d.early = append(d.early, answer{serial, done})
+func (d *disk) completeAt(now quorum.Instant, serial uint64, done quorum.WriteOutcome) {
+	if serial != d.completed+1 {
+		d.outOfOrder = append(d.outOfOrder, completion{serial, done})
 		return
 	}
-	d.tell(now, serial, done)
-	for i := 0; i < len(d.early); i++ {
-		if a := d.early[i]; a.serial == d.answered+1 {
-			d.early = append(d.early[:i], d.early[i+1:]...)
-			d.tell(now, a.serial, a.done)
+	d.report(now, serial, done)
+	for i := 0; i < len(d.outOfOrder); i++ {
+		if a := d.outOfOrder[i]; a.serial == d.completed+1 {
+			d.outOfOrder = append(d.outOfOrder[:i], d.outOfOrder[i+1:]...)
+			d.report(now, a.serial, a.outcome)
 			i = -1
 		}
 	}
 }
 
-func (d *disk) tell(now quorum.Instant, serial uint64, done quorum.Done) {
-	d.answered = serial
+func (d *disk) report(now quorum.Instant, serial uint64, done quorum.WriteOutcome) {
+	d.completed = serial
 	d.r.core.Stored(now, serial, done)
 }

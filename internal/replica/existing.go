@@ -12,6 +12,6 @@ func (h *Host) Readable(id ident.RangeID, segment ident.SegmentID) (ident.Offset
 		return 0, false
 	}
 	r.Lock()
-	defer r.Leave()
+	defer r.Unlock()
 	return r.Readable(segment)
 }

@@ -3,16 +3,16 @@ package replica
 import "sync"
 
 // flushBatch collects the ranges whose flush is deferred by running calls of Coalesce.
-type gathering struct {
+type flushBatch struct {
 	mu     sync.Mutex
 	calls  int
-	ranges []*Range
+	ranges []*Driver
 }
 
 // Coalesce calls f, which must not block. Appends made in the meantime are written and replicated after f
 // returns, so that each range can send them in one message.
-func (h *Host) Gather(f func()) {
-	g := &h.gathering
+func (h *Host) Coalesce(f func()) {
+	g := &h.flushBatch
 	g.mu.Lock()
 	g.calls++
 	g.mu.Unlock()
@@ -24,22 +24,22 @@ func (h *Host) Gather(f func()) {
 	g.mu.Unlock()
 	for _, r := range ranges {
 		r.Lock()
-		r.gathered = false
-		r.Unlock()
+		r.flushDeferred = false
+		r.FlushAndUnlock()
 	}
 }
 
 // UnlockAfterAppend is like FlushAndUnlock, but while a Coalesce call is running it leaves the flush to that
 // call.
-func (r *Range) UnlockAppended() {
-	if r.gathered = r.gathered || r.h.gathering.add(r); r.gathered {
-		r.Leave()
+func (r *Driver) UnlockAfterAppend() {
+	if r.flushDeferred = r.flushDeferred || r.h.flushBatch.add(r); r.flushDeferred {
+		r.Unlock()
 		return
 	}
-	r.Unlock()
+	r.FlushAndUnlock()
 }
 
-func (g *gathering) add(r *Range) bool {
+func (g *flushBatch) add(r *Driver) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.calls > 0 {

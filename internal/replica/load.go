@@ -12,10 +12,10 @@ import (
 // load creates the Driver of a range from the store's state. For an unsealed segment the store knows only the
 // start and end. The writer and the replica set come from the catalog, or from the first message about the
 // segment.
-func (h *Host) load(id ident.RangeID, unsealed []segment.Info) *Range {
-	r := &Range{h: h, id: id}
+func (h *Host) load(id ident.RangeID, unsealed []segment.Info) *Driver {
+	r := &Driver{h: h, id: id}
 	r.disk.r = r
-	d := quorum.Disk{Promise: h.promises.of(id)}
+	d := quorum.Disk{Promise: h.promises.epochOf(id)}
 	view, _, known := h.cfg.Catalog.View(id)
 	if known {
 		unsealed = h.withOpen(view.Range, unsealed)
@@ -25,14 +25,14 @@ func (h *Host) load(id ident.RangeID, unsealed []segment.Info) *Range {
 		if _, there := h.cfg.Store.Segment(info.ID); !there {
 			continue // deleted meanwhile
 		}
-		c := quorum.Copy{Segment: segmentOf(info), Tail: tailOf(info)}
+		c := quorum.StoredReplica{Segment: segmentOf(info), Tail: tailOf(info)}
 		if known && view.Range.Open != nil && view.Range.Open.ID == info.ID {
 			c.Segment.Replicas, c.Segment.Writer = view.Range.Open.Replicas, view.Range.Owner
 		}
 		// If this is the only replica, records lost to corruption remain as a gap. If there are others, mark it
 		// damaged so that recovery does not trust it.
 		c.Damaged = info.Lost > 0 && len(c.Segment.Replicas) > 1
-		d.Copies = append(d.Copies, c)
+		d.Replicas = append(d.Replicas, c)
 		r.disk.created = max(r.disk.created, info.Epoch)
 	}
 	d.Promise = max(d.Promise, r.disk.created)
@@ -64,7 +64,7 @@ func (h *Host) withOpen(cr *catalog.Range, unsealed []segment.Info) []segment.In
 // closed returns the IDs of the range's recent segments that are sealed in the store.
 func (h *Host) closed(cr *catalog.Range, unsealed []segment.Info) []ident.SegmentID {
 	var ids []ident.SegmentID
-	for i := max(0, len(cr.Segments)-newest); i < len(cr.Segments); i++ {
+	for i := max(0, len(cr.Segments)-maxRecentSegments); i < len(cr.Segments); i++ {
 		g := &cr.Segments[i]
 		open := slices.ContainsFunc(unsealed, func(u segment.Info) bool { return u.ID == g.ID })
 		if _, there := h.cfg.Store.Segment(g.ID); there && !open {
@@ -75,7 +75,7 @@ func (h *Host) closed(cr *catalog.Range, unsealed []segment.Info) []ident.Segmen
 }
 
 // observe passes the log's start offset, and the catalog's seals of locally open segments, to the core.
-func (r *Range) observe(cr *catalog.Range) {
+func (r *Driver) observe(cr *catalog.Range) {
 	r.core.Trimmed(cr.Start)
 	for i := range cr.Segments {
 		g := &cr.Segments[i]
@@ -87,12 +87,12 @@ func (r *Range) observe(cr *catalog.Range) {
 
 // maxRecentSegments is how many of a range's newest sealed segments are checked against the store. It covers
 // the number of replicas that the core keeps open.
-const newest = 64
+const maxRecentSegments = 64
 
 // OnCatalogChange passes a range's new catalog entry to its Driver, if there is one. The leader also sends
 // seals, but later and only for the last few segments, so a range that rolls quickly would otherwise accumulate
 // unsealed replicas.
-func (h *Host) Follow(cr *catalog.Range) {
+func (h *Host) OnCatalogChange(cr *catalog.Range) {
 	h.mu.Lock()
 	r := h.ranges[cr.ID]
 	h.mu.Unlock()
@@ -100,9 +100,9 @@ func (h *Host) Follow(cr *catalog.Range) {
 		return
 	}
 	last := *cr
-	last.Segments = cr.Segments[max(0, len(cr.Segments)-newest):]
+	last.Segments = cr.Segments[max(0, len(cr.Segments)-maxRecentSegments):]
 	r.Lock()
-	defer r.Unlock()
+	defer r.FlushAndUnlock()
 	r.observe(&last)
 }
 
@@ -118,7 +118,7 @@ func (h *Host) Forget(id ident.SegmentID) {
 	h.mu.Unlock()
 	if r != nil {
 		r.Lock()
-		defer r.Unlock()
+		defer r.FlushAndUnlock()
 		r.core.Forget(id)
 	}
 }
@@ -140,7 +140,7 @@ func tailOf(info *segment.Info) quorum.Tail {
 }
 
 // meta returns the metadata with which to create a local replica of g.
-func (r *Range) meta(g *quorum.Segment) segment.Meta {
+func (r *Driver) meta(g *quorum.Segment) segment.Meta {
 	_, durability, _ := r.h.cfg.Catalog.View(r.id)
 	return segment.Meta{
 		ID: g.ID, Range: r.id, Epoch: g.Epoch, Base: g.Base, UserBefore: g.UserBefore, Chain: g.Chain,
@@ -149,7 +149,7 @@ func (r *Range) meta(g *quorum.Segment) segment.Meta {
 }
 
 // load reads batches from disk for the core. It is called without the lock.
-func (r *Range) load(l quorum.Load) {
+func (r *Driver) load(l quorum.Load) {
 	var list [][]byte
 	if seg, ok := r.h.cfg.Store.Segment(l.Segment); ok {
 		b, err := seg.Read(l.From, segment.Limit{Bytes: l.MaxBytes, Records: 1 << 30})
@@ -159,6 +159,6 @@ func (r *Range) load(l quorum.Load) {
 		list = b.List // not released, because messages retain the batches
 	}
 	r.Lock()
-	defer r.Unlock()
+	defer r.FlushAndUnlock()
 	r.core.Loaded(r.h.now(), l.ID, list)
 }

@@ -51,7 +51,7 @@ func openPromises(store *segment.Store, clock func() time.Time) (*promises, erro
 	if len(old) == 0 {
 		return p, nil
 	}
-	if err := p.begin(old[len(old)-1] + 1); err != nil {
+	if err := p.startSegment(old[len(old)-1] + 1); err != nil {
 		return nil, err
 	}
 	return p, store.Delete(old...)
@@ -86,7 +86,7 @@ func (p *promises) read(info *segment.Info) error {
 const promiseSize = 16
 
 // startSegment creates a segment, writes all promises to it and waits until they are durable.
-func (p *promises) begin(id ident.SegmentID) error {
+func (p *promises) startSegment(id ident.SegmentID) error {
 	seg, err := p.store.Create(segment.Meta{ID: id, Epoch: 1, Critical: true})
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func (p *promises) begin(id ident.SegmentID) error {
 }
 
 // epochOf returns the highest epoch promised for a range.
-func (p *promises) of(r ident.RangeID) ident.Epoch {
+func (p *promises) epochOf(r ident.RangeID) ident.Epoch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.epochs[r]
@@ -120,18 +120,18 @@ func (p *promises) forget(r ident.RangeID) {
 
 // promise records a promise and blocks until it is durable.
 func (p *promises) promise(r ident.RangeID, e ident.Epoch) error {
-	written, err := p.note(r, e)
+	written, err := p.submit(r, e)
 	if err != nil {
 		return err
 	}
 	return <-written
 }
 
-func (p *promises) note(r ident.RangeID, e ident.Epoch) (<-chan error, error) {
+func (p *promises) submit(r ident.RangeID, e ident.Epoch) (<-chan error, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.seg == nil {
-		if err := p.begin(promiseBit); err != nil {
+		if err := p.startSegment(promiseBit); err != nil {
 			return nil, err
 		}
 	}

@@ -37,7 +37,7 @@ type Config struct {
 	// Catalog provides access to the control plane.
 	Catalog Catalog
 	// SingleNode is set if there are no other stores. Promises are then not persisted.
-	Alone bool
+	SingleNode bool
 	// Log is the logger. By default, output is discarded.
 	Log *slog.Logger
 }
@@ -63,15 +63,15 @@ type Host struct {
 	// mu guards ranges and unsealed. unsealed holds the segments that were open at startup, until their range
 	// is first used.
 	mu       sync.Mutex
-	ranges   map[ident.RangeID]*Range
+	ranges   map[ident.RangeID]*Driver
 	unsealed map[ident.RangeID][]segment.Info
 
 	// busyMu guards busy, the set of ranges that need ticks.
 	busyMu sync.Mutex
-	busy   map[*Range]struct{}
+	busy   map[*Driver]struct{}
 	wake   chan struct{}
 
-	gathering gathering
+	flushBatch flushBatch
 
 	ctx   context.Context
 	stop  context.CancelFunc
@@ -84,8 +84,8 @@ func Open(cfg Config) (*Host, error) {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	h := &Host{
-		cfg: cfg, stopwatch: NewStopwatch(), ranges: map[ident.RangeID]*Range{}, unsealed: map[ident.RangeID][]segment.Info{},
-		busy: map[*Range]struct{}{}, wake: make(chan struct{}, 1),
+		cfg: cfg, stopwatch: NewStopwatch(), ranges: map[ident.RangeID]*Driver{}, unsealed: map[ident.RangeID][]segment.Info{},
+		busy: map[*Driver]struct{}{}, wake: make(chan struct{}, 1),
 	}
 	var err error
 	if h.leases, err = quorum.NewLeases(h.now(), quorum.LeaseConfig{Self: cfg.Self}); err != nil {
@@ -121,7 +121,7 @@ func (h *Host) Leases() *quorum.Leases { return h.leases }
 func (h *Host) Now() quorum.Instant { return h.now() }
 
 // Range returns the Driver of a range, creating it on first use.
-func (h *Host) Range(id ident.RangeID) *Range {
+func (h *Host) Range(id ident.RangeID) *Driver {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	r := h.ranges[id]
@@ -145,7 +145,7 @@ func (h *Host) Connected(store ident.StoreID) {
 	for _, r := range h.all() {
 		r.Lock()
 		r.core.Connected(h.now(), store)
-		r.Unlock()
+		r.FlushAndUnlock()
 	}
 }
 
@@ -157,15 +157,15 @@ func (h *Host) Drop(id ident.RangeID) {
 	delete(h.unsealed, id)
 	h.mu.Unlock()
 	if r != nil {
-		h.watch(r, false)
+		h.setTicking(r, false)
 	}
 	h.promises.forget(id)
 }
 
-func (h *Host) all() []*Range {
+func (h *Host) all() []*Driver {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	list := make([]*Range, 0, len(h.ranges))
+	list := make([]*Driver, 0, len(h.ranges))
 	for _, r := range h.ranges {
 		list = append(list, r)
 	}
@@ -173,11 +173,11 @@ func (h *Host) all() []*Range {
 }
 
 // tickInterval is the time between ticks of a range that has pending work.
-const tickEvery = 25 * time.Millisecond
+const tickInterval = 25 * time.Millisecond
 
 // tick periodically ticks the busy ranges until the Host closes. It sleeps while there are none.
 func (h *Host) tick() {
-	timer := time.NewTimer(tickEvery)
+	timer := time.NewTimer(tickInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -186,7 +186,7 @@ func (h *Host) tick() {
 		case <-h.wake:
 		}
 		for h.tickBusy() {
-			timer.Reset(tickEvery)
+			timer.Reset(tickInterval)
 			select {
 			case <-h.ctx.Done():
 				return
@@ -204,13 +204,13 @@ func (h *Host) tickBusy() bool {
 	for _, r := range due {
 		r.Lock()
 		r.core.Tick(h.now())
-		r.Unlock()
+		r.FlushAndUnlock()
 	}
 	return len(due) > 0
 }
 
 // setTicking adds a range to the busy set or removes it.
-func (h *Host) watch(r *Range, busy bool) {
+func (h *Host) setTicking(r *Driver, busy bool) {
 	h.busyMu.Lock()
 	defer h.busyMu.Unlock()
 	if !busy {

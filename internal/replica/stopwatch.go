@@ -9,7 +9,7 @@ import (
 // timeouts require. Go's monotonic clock stops during suspension on Linux and macOS, and the wall clock can be
 // set.
 type Stopwatch struct {
-	began time.Time
+	start time.Time
 	// slept returns the total suspended time since boot. before is its value when the stopwatch started.
 	slept  func() time.Duration
 	before time.Duration
@@ -25,30 +25,30 @@ type Stopwatch struct {
 func NewStopwatch() *Stopwatch { return newStopwatch(slept) }
 
 func newStopwatch(slept func() time.Duration) *Stopwatch {
-	w := &Stopwatch{began: time.Now(), slept: slept, before: slept()}
-	w.skew.Store(w.began.UnixNano())
+	w := &Stopwatch{start: time.Now(), slept: slept, before: slept()}
+	w.skew.Store(w.start.UnixNano())
 	return w
 }
 
 // Elapsed returns the time since the Stopwatch started. It never decreases.
 func (w *Stopwatch) Elapsed() time.Duration {
 	now := time.Now()
-	awake := now.Sub(w.began)
+	awake := now.Sub(w.start)
 	return awake + w.sleep(now.UnixNano()-int64(awake))
 }
 
 // minDetectableSleep is the shortest suspension that can be distinguished from the delay between reading two
 // clocks.
-const leastSleep = time.Millisecond
+const minDetectableSleep = time.Millisecond
 
 // sleep returns the suspended time since the start. The system calls are comparatively slow, so it makes them
 // only after the wall clock has jumped.
 func (w *Stopwatch) sleep(skew int64) time.Duration {
-	if jump := time.Duration(skew - w.skew.Load()); jump.Abs() > leastSleep {
+	if jump := time.Duration(skew - w.skew.Load()); jump.Abs() > minDetectableSleep {
 		for {
 			known := w.asleep.Load()
 			now := int64(w.slept() - w.before)
-			if now-known < int64(leastSleep) || w.asleep.CompareAndSwap(known, now) {
+			if now-known < int64(minDetectableSleep) || w.asleep.CompareAndSwap(known, now) {
 				break
 			}
 		}

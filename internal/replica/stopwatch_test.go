@@ -7,7 +7,7 @@ import (
 
 // When the machine is suspended for an hour, the wall clock jumps and the stopwatch advances by the same
 // amount. Setting the wall clock does not affect it.
-func TestAStopwatchGoesOnWhileTheMachineSleeps(t *testing.T) {
+func TestStopwatchCountsSuspendedTime(t *testing.T) {
 	asleep, asked := 5*time.Hour, 0
 	w := newStopwatch(func() time.Duration {
 		asked++
@@ -34,7 +34,7 @@ func TestAStopwatchGoesOnWhileTheMachineSleeps(t *testing.T) {
 	}
 }
 
-func TestTheSystemSaysHowLongItHasSlept(t *testing.T) {
+func TestSuspendedTimeIsPlausible(t *testing.T) {
 	if got := slept(); got < -time.Millisecond || slept()-got > time.Second {
 		t.Errorf("the machine has slept for %v, and a moment later for %v", got, slept())
 	}

@@ -15,7 +15,7 @@ import (
 
 // Files get no wider permissions than the data directory, which is owner-only unless the operator shares it. A
 // world-readable directory logs a warning.
-func TestOnlyWhoMayReadTheDirectoryReadsTheFiles(t *testing.T) {
+func TestFilesInheritDirectoryPermissions(t *testing.T) {
 	for _, c := range []struct {
 		what       string
 		mode       fs.FileMode // initial mode of the directory; 0 if it does not exist
@@ -82,7 +82,7 @@ func TestOnlyWhoMayReadTheDirectoryReadsTheFiles(t *testing.T) {
 
 // Files that root creates in a data directory must stay writable for a broker that runs as the directory's
 // owner.
-func TestWhatTheSuperuserMakesIsGivenToTheOwnerOfTheDirectory(t *testing.T) {
+func TestFilesCreatedByRootBelongToDirectoryOwner(t *testing.T) {
 	dir, owner := t.TempDir(), os.Geteuid()
 	if owner == 0 {
 		owner = 1234

@@ -6,8 +6,8 @@ import "github.com/cockroachdb/pebble/v2/vfs"
 
 // On non-Unix systems files inherit their permissions from the directory, so these methods do nothing.
 
-func (*system) admit(vfs.File, bool) {}
+func (*dataFS) inheritPermissions(vfs.File, bool) {}
 
-func (*system) give(vfs.File) {}
+func (*dataFS) chownToOwner(vfs.File) {}
 
-func (*system) restrict(vfs.File) {}
+func (*dataFS) restrict(vfs.File) {}

@@ -13,7 +13,7 @@ import (
 // inheritPermissions records the mode and owner of the open data directory d, so that new files are accessible
 // to the same users as the directory. An empty directory was probably created without regard to its mode, so it
 // is first made private to its owner, unless the sticky or setgid bit shows that it is shared on purpose.
-func (s *system) admit(d vfs.File, empty bool) {
+func (s *dataFS) inheritPermissions(d vfs.File, empty bool) {
 	info, err := d.Stat()
 	if err != nil {
 		return
@@ -30,7 +30,7 @@ func (s *system) admit(d vfs.File, empty bool) {
 
 // chownToOwner transfers a new file or directory to the owner of the data directory. It acts only when the
 // process runs as root, as the doctor may, so that the broker's user can still open the file.
-func (s *system) give(f vfs.File) {
+func (s *dataFS) chownToOwner(f vfs.File) {
 	if s.uid != 0 {
 		_ = syscall.Fchown(int(f.Fd()), s.uid, s.gid)
 	}
@@ -38,7 +38,7 @@ func (s *system) give(f vfs.File) {
 
 // restrict removes from a new, empty file the permission bits that the data directory does not grant, and sets
 // its owner.
-func (s *system) restrict(f vfs.File) {
+func (s *dataFS) restrict(f vfs.File) {
 	if s.files == 0 {
 		return // in-memory file system
 	}
@@ -50,5 +50,5 @@ func (s *system) restrict(f vfs.File) {
 	if mode := info.Mode().Perm(); mode&^s.files != 0 {
 		_ = syscall.Fchmod(int(f.Fd()), uint32(mode&s.files))
 	}
-	s.give(f)
+	s.chownToOwner(f)
 }

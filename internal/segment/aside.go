@@ -12,8 +12,8 @@ import (
 // truncateDamaged seals a damaged segment after its last valid batch and records the number of lost records.
 // The replacement file keeps the original length, so a repair that is interrupted before it writes the manifest
 // finds the same damage when it runs again.
-func (d *doctor) cutDamaged(g *recovering, good tip, lost uint64) error {
-	if err := d.renew(g, good.length, true); err != nil {
+func (d *doctor) truncateDamaged(g *recoveredSegment, good tip, lost uint64) error {
+	if err := d.replaceFile(g, good.length, true); err != nil {
 		return err
 	}
 	if err := d.s.fs.Remove(d.s.path(g.path + ".idx")); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -26,7 +26,7 @@ func (d *doctor) cutDamaged(g *recovering, good tip, lost uint64) error {
 // replaceFile moves the segment's file to damagedDir and replaces it with a new file that holds its first keep
 // bytes. If keepSize is set, the new file is padded with zeros to the original size. A new file is needed
 // because a disk may also fail writes to a sector that it cannot read.
-func (d *doctor) renew(g *recovering, keep int64, asLong bool) error {
+func (d *doctor) replaceFile(g *recoveredSegment, keep int64, keepSize bool) error {
 	f, err := d.r.file(g)
 	if err != nil {
 		return err
@@ -36,18 +36,18 @@ func (d *doctor) renew(g *recovering, keep int64, asLong bool) error {
 		return err
 	}
 	size := keep
-	if asLong {
+	if keepSize {
 		size = max(keep, info.Size())
 	}
 	next := d.s.path(g.path + tempSuffix)
 	if err := copyReadable(d.s.fs, f, next, keep, size); err != nil {
 		return fmt.Errorf("copy what is good of %s: %w", g.path, err)
 	}
-	if info.Size() > 0 && !g.aside {
-		if err := d.setAside(f, g.path, info.Size()); err != nil {
+	if info.Size() > 0 && !g.quarantined {
+		if err := d.quarantine(f, g.path, info.Size()); err != nil {
 			return fmt.Errorf("set %s aside: %w", g.path, err)
 		}
-		g.aside = true
+		g.quarantined = true
 	}
 	g.f = nil
 	if err := f.Close(); err != nil {
@@ -62,18 +62,18 @@ func (d *doctor) renew(g *recovering, keep int64, asLong bool) error {
 
 // makeWritable replaces the segment's file with a copy in which unreadable blocks are zeroed. The kernel cannot
 // write part of a block that it cannot read.
-func (d *doctor) heal(g *recovering) error {
+func (d *doctor) makeWritable(g *recoveredSegment) error {
 	info, err := d.s.fs.Stat(d.s.path(g.path))
 	if err != nil {
 		return err
 	}
-	return d.renew(g, info.Size(), true)
+	return d.replaceFile(g, info.Size(), true)
 }
 
 // quarantine durably preserves a damaged segment file in damagedDir, without overwriting files from earlier
 // repairs. It hard-links the original so that recovery tools can extract more from it. If linking fails, it
 // copies the readable blocks instead.
-func (d *doctor) setAside(f vfs.File, path string, size int64) error {
+func (d *doctor) quarantine(f vfs.File, path string, size int64) error {
 	if err := MakeDir(d.s.fs, d.s.path(damagedDir), 0o755); err != nil {
 		return err
 	}
@@ -114,14 +114,14 @@ func copyReadable(fs vfs.FS, f vfs.File, name string, first, size int64) error {
 	if size > 0 {
 		_, err = to.WriteAt([]byte{0}, size-1)
 	}
-	read := pieces(f)
+	read := newPieceReader(f)
 	for at := int64(0); at < first && err == nil; {
 		b, rerr := read(at, min(1<<20, first-at))
 		switch {
 		case len(b) > 0:
 			_, err = to.WriteAt(b, at)
 			at += int64(len(b))
-		case isLack(rerr):
+		case isResourceExhausted(rerr):
 			err = rerr
 		default:
 			at += blockSize - at%blockSize

@@ -15,7 +15,7 @@ import (
 )
 
 // A repaired segment can be damaged again. Each repair preserves its own copy of the damaged file.
-func TestEachRepairKeepsTheDamagedFile(t *testing.T) {
+func TestRepairPreservesEachDamagedFile(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	s := openTest(t, disk)
 	g := create(t, s, 1)
@@ -30,7 +30,7 @@ func TestEachRepairKeepsTheDamagedFile(t *testing.T) {
 	crashed := disk.Crash(faultfs.CrashOptions{Survive: 100})
 	closeTest(t, s)
 	disk = crashed
-	if err := disk.SpoilSector(sealedFile, at[5]); err != nil { // the journal still has this data
+	if err := disk.MarkBadSector(sealedFile, at[5]); err != nil { // the journal still has this data
 		t.Fatal(err)
 	}
 	var damaged []string
@@ -77,7 +77,7 @@ func readable(t *testing.T, disk *faultfs.FS, name string) string {
 
 // The journal has a segment's seal, but the footer's block is unreadable. The doctor reports this, and a repair
 // writes the footer to a new file.
-func TestARepairWritesAFooterOverAnUnreadableSector(t *testing.T) {
+func TestRepairWritesFooterOverUnreadableSector(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	s := openTest(t, disk)
 	g := create(t, s, 1)
@@ -97,7 +97,7 @@ func TestARepairWritesAFooterOverAnUnreadableSector(t *testing.T) {
 	crashed := disk.Crash(faultfs.CrashOptions{Survive: 100})
 	closeTest(t, s)
 	disk = crashed
-	if err := disk.SpoilSector(sealedFile, at); err != nil {
+	if err := disk.MarkBadSector(sealedFile, at); err != nil {
 		t.Fatal(err)
 	}
 	for _, repair := range []bool{false, true} {
@@ -129,7 +129,7 @@ func closeTest(t *testing.T, s *Store) {
 
 // A repair replaces a file when it has to write to an unreadable block. It must close the file first, because
 // some systems cannot replace an open file.
-func TestARepairReplacesNoOpenFile(t *testing.T) {
+func TestRepairClosesFileBeforeReplacingIt(t *testing.T) {
 	const openFile = "d/segments/0000000000000002-2.seg"
 	for _, c := range []struct {
 		name, file          string
@@ -146,7 +146,7 @@ func TestARepairReplacesNoOpenFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = f.WriteAt(make([]byte, 1), 32<<10)
-		if err := errors.Join(err, f.Sync(), f.Close(), disk.SpoilSector(c.file, c.unreadable)); err != nil {
+		if err := errors.Join(err, f.Sync(), f.Close(), disk.MarkBadSector(c.file, c.unreadable)); err != nil {
 			t.Fatal(err)
 		}
 		if c.flipped >= 0 {

@@ -19,32 +19,32 @@ type ballast struct {
 	// the journal's capacity; a negative value disables the ballast.
 	min, reserve int64
 
-	turn turn // guards reserve and the fields below
+	mu chanMutex // guards reserve and the fields below
 	// size is the target size and held is the space known to be allocated. The file can exist with no space
 	// allocated, for example in a copy of the data directory.
 	size, held int64
-	there      bool
+	exists     bool
 	// released is set when the file has been deleted and its space has not been reserved again.
-	given bool
+	released bool
 	// lent is set while a commit round uses the space. The file is not recreated until the round ends.
 	lent bool
 }
 
 func newBallast(fs vfs.FS, path string, minFree, reserve int64) *ballast {
-	return &ballast{fs: fs, path: path, min: max(minFree, 0), reserve: reserve, turn: make(turn, 1)}
+	return &ballast{fs: fs, path: path, min: max(minFree, 0), reserve: reserve, mu: make(chanMutex, 1)}
 }
 
 // detect records whether a ballast file exists from an earlier run.
-func (b *ballast) find() {
+func (b *ballast) detect() {
 	_, err := b.fs.Stat(b.path)
-	b.there = err == nil
+	b.exists = err == nil
 }
 
 // resize sets the target size for a journal of the given capacity and tries to allocate it. It reports whether
 // the target is met, which is always the case for a disabled ballast.
-func (b *ballast) cover(journal int64) (bool, error) {
-	b.turn.take()
-	defer b.turn.give()
+func (b *ballast) resize(journal int64) (bool, error) {
+	b.mu.lock()
+	defer b.mu.unlock()
 	b.size = journal + b.reserve
 	err := b.fill()
 	return b.reserve < 0 || b.held >= b.size, err
@@ -52,13 +52,13 @@ func (b *ballast) cover(journal int64) (bool, error) {
 
 // restore grows the ballast back to its target size, as far as free space allows.
 func (b *ballast) restore() error {
-	b.turn.take()
-	defer b.turn.give()
+	b.mu.lock()
+	defer b.mu.unlock()
 	return b.fill()
 }
 
 // minBallastBytes is the smallest useful ballast: enough for the next manifest.
-const leastBallast = 64 << 10
+const minBallastBytes = 64 << 10
 
 // fill grows the file toward its target size. It normally leaves twice the minimum free space for other writes,
 // but always tries to reserve a small amount, without which the store could not be opened on a full disk. The
@@ -73,13 +73,13 @@ func (b *ballast) fill() error {
 	}
 	free := int64(min(usage.AvailBytes, 1<<62))
 	size := b.held + free - 2*b.min
-	if b.given {
+	if b.released {
 		size = free // this space belonged to the ballast
 	}
-	size = min(max(size, b.held, min(free/4, 16*leastBallast)), b.size)
-	for ; size >= leastBallast && size > b.held; size -= max(size/8, leastBallast) {
+	size = min(max(size, b.held, min(free/4, 16*minBallastBytes)), b.size)
+	for ; size >= minBallastBytes && size > b.held; size -= max(size/8, minBallastBytes) {
 		if err = b.allocate(size); err == nil {
-			b.held, b.there, b.given = size, true, false
+			b.held, b.exists, b.released = size, true, false
 			return nil
 		}
 		if errors.Is(err, errors.ErrUnsupported) {
@@ -102,7 +102,7 @@ func (b *ballast) allocate(size int64) error {
 	if cerr := f.Close(); err == nil {
 		err = cerr
 	}
-	if err != nil && b.held == 0 && !b.there {
+	if err != nil && b.held == 0 && !b.exists {
 		_ = b.fs.Remove(b.path) // it may be partly allocated
 	}
 	return err
@@ -110,15 +110,15 @@ func (b *ballast) allocate(size int64) error {
 
 // release frees the reserved space until the next restore. It reports whether there was a file to delete.
 func (b *ballast) release() bool {
-	b.turn.take()
-	defer b.turn.give()
+	b.mu.lock()
+	defer b.mu.unlock()
 	return b.remove()
 }
 
 // lend is like release, but only reclaim reserves the space again; restore has no effect until then.
 func (b *ballast) lend() bool {
-	b.turn.take()
-	defer b.turn.give()
+	b.mu.lock()
+	defer b.mu.unlock()
 	if !b.remove() {
 		return false
 	}
@@ -128,17 +128,17 @@ func (b *ballast) lend() bool {
 
 // reclaim reserves the space that lend freed, as far as it is still available.
 func (b *ballast) reclaim() error {
-	b.turn.take()
-	defer b.turn.give()
+	b.mu.lock()
+	defer b.mu.unlock()
 	b.lent = false
 	return b.fill()
 }
 
 // remove deletes the ballast file and reports whether it did. The caller must hold b.mu.
 func (b *ballast) remove() bool {
-	if !b.there || b.fs.Remove(b.path) != nil {
+	if !b.exists || b.fs.Remove(b.path) != nil {
 		return false
 	}
-	b.there, b.held, b.given = false, 0, true
+	b.exists, b.held, b.released = false, 0, true
 	return true
 }

@@ -57,7 +57,7 @@ func TestJournalAndBallastGrowWithUse(t *testing.T) {
 
 // Another program keeps taking all free space while the broker is restarted repeatedly. The store must still
 // open, serve reads and accept appends to critical segments.
-func TestAFullDiskIsOpenedAgainAndAgain(t *testing.T) {
+func TestStoreReopensRepeatedlyOnFullDisk(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	cfg := Config{JournalFileBytes: 1 << 20, BallastReserve: 1 << 20, MinFreeBytes: 1 << 20}
 	s := reopen(t, disk, nil, cfg)
@@ -83,7 +83,7 @@ func TestAFullDiskIsOpenedAgainAndAgain(t *testing.T) {
 }
 
 // Copying a data directory yields a ballast file with no space allocated. Open must allocate it again.
-func TestACopiedDirectoryGetsItsBallast(t *testing.T) {
+func TestCopiedDirectoryReallocatesBallast(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	cfg := Config{JournalFileBytes: 1 << 20, BallastReserve: 1 << 20, MinFreeBytes: 1 << 20}
 	s := reopen(t, disk, nil, cfg)

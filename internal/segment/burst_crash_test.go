@@ -18,21 +18,21 @@ type outcome uint8
 const (
 	pending outcome = iota
 	done
-	refused
+	lockError
 	unknown
 )
 
 func (o outcome) String() string { return [...]string{"pending", "done", "refused", "unknown"}[o] }
 
 // outcomeOf classifies the result of a step as a client would.
-func judge(err error) outcome {
+func outcomeOf(err error) outcome {
 	switch {
 	case err == nil:
 		return done
 	case errors.Is(err, segment.ErrOutOfRange):
-		return refused // a truncation at an offset whose append was rejected
+		return lockError // a truncation at an offset whose append was rejected
 	case status.Lookup(status.CodeOf(err)).Outcome == status.No:
-		return refused
+		return lockError
 	default:
 		return unknown
 	}
@@ -73,12 +73,12 @@ func (w *world) burst() error {
 		return err
 	}
 	for _, a := range b.attempts {
-		w.say("  %v %v%s: %v%s", a.step.kind, a.t.id, describe(a.step), a.outcome, ending(a.err))
+		w.tracef("  %v %v%s: %v%s", a.step.kind, a.t.id, describe(a.step), a.outcome, ending(a.err))
 	}
 	if err := b.resolve(); err != nil {
 		return err
 	}
-	return w.afterwards()
+	return w.checkInvariants()
 }
 
 // wait waits for all results, with a timeout on the synctest clock.
@@ -90,7 +90,7 @@ func (b *burst) wait() error {
 	}()
 	select {
 	case <-answered:
-		settled()
+		waitIdle()
 		return nil
 	case <-time.After(10 * time.Minute):
 	}
@@ -126,7 +126,7 @@ func (b *burst) step() {
 	w := b.w
 	t := w.pick(func(t *track) bool { return !b.closed[t] })
 	if t == nil || w.rng.IntN(12) == 0 {
-		if len(w.tracks) < w.most {
+		if len(w.tracks) < w.maxSegments {
 			t = &track{id: w.nextID}
 			w.nextID++
 			w.tracks = append(w.tracks, t)
@@ -155,7 +155,7 @@ func (b *burst) step() {
 	case n == 2:
 		keep := w.rng.IntN(len(c.batches) + 1)
 		to := content{meta: c.meta, batches: c.batches[:keep]}.tail().Base
-		b.blocking(t, step{kind: stepCut, cut: keep}, func() error { return t.seg.Cut(to) })
+		b.blocking(t, step{kind: stepCut, cut: keep}, func() error { return t.seg.Truncate(to) })
 	default:
 		b.append(t, c)
 	}
@@ -172,7 +172,7 @@ func (b *burst) answer(a *attempt, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if a.answers++; a.answers == 1 {
-		a.outcome, a.err = judge(err), err
+		a.outcome, a.err = outcomeOf(err), err
 		b.wg.Done()
 	}
 }
@@ -236,7 +236,7 @@ func (b *burst) delete(t *track) {
 	go func() {
 		err := store.Delete(ids...)
 		for _, a := range as {
-			if _, there := store.Segment(a.t.id); !there && judge(err) == refused {
+			if _, there := store.Segment(a.t.id); !there && outcomeOf(err) == lockError {
 				b.answer(a, nil) // the error was for another segment
 			} else {
 				b.answer(a, err)
@@ -256,8 +256,8 @@ func (b *burst) resolve() error {
 			return a.err
 		case a.answers != 1:
 			return broken("%v %v was answered %d times", a.step.kind, a.t.id, a.answers)
-		case a.outcome == refused:
-			if err := b.mayRefuse(a, taken[a.t]); err != nil {
+		case a.outcome == lockError:
+			if err := b.checkRejection(a, taken[a.t]); err != nil {
 				return err
 			}
 			taken[a.t] = true
@@ -275,7 +275,7 @@ func (b *burst) resolve() error {
 }
 
 // checkRejection returns a violation if nothing explains the rejection of a.
-func (b *burst) mayRefuse(a *attempt, behindRefused bool) error {
+func (b *burst) checkRejection(a *attempt, behindRefused bool) error {
 	w := b.w
 	// A deletion causes the queued appends to be rejected.
 	deleted := slices.ContainsFunc(b.attempts, func(o *attempt) bool {

@@ -33,7 +33,7 @@ type checkpointRequest struct {
 // A crash before step 2 completes leaves the old manifest and all the rounds that it needs. The syncs are paced
 // so that they leave disk time for commit rounds. A checkpoint that runs out of space, file descriptors or
 // memory is retried; any other error stops the store.
-type checkpoints struct {
+type checkpointer struct {
 	s     *Store
 	files *journalFiles
 	mu    sync.Mutex
@@ -51,14 +51,14 @@ type checkpoints struct {
 	starved chan error
 }
 
-func newCheckpoints(s *Store, files *journalFiles) *checkpoints {
-	return &checkpoints{
+func newCheckpointer(s *Store, files *journalFiles) *checkpointer {
+	return &checkpointer{
 		s: s, files: files, wake: make(chan struct{}, 1),
 		stop: make(chan struct{}), ended: make(chan struct{}), failed: make(chan struct{}), starved: make(chan error, 1),
 	}
 }
 
-func (c *checkpoints) request(r checkpointRequest) {
+func (c *checkpointer) request(r checkpointRequest) {
 	c.mu.Lock()
 	c.want = r
 	c.mu.Unlock()
@@ -68,7 +68,7 @@ func (c *checkpoints) request(r checkpointRequest) {
 	}
 }
 
-func (c *checkpoints) run() {
+func (c *checkpointer) run() {
 	defer close(c.ended)
 	for {
 		select {
@@ -87,7 +87,7 @@ func (c *checkpoints) run() {
 			c.reached = r.through
 		}
 		c.mu.Unlock()
-		if passes(err) {
+		if isTransient(err) {
 			// The journal keeps the data until space, file descriptors or memory are available again.
 			if isNoSpace(err) {
 				c.s.cfg.Observer.Limit("disk_full")
@@ -114,7 +114,7 @@ func (c *checkpoints) run() {
 
 // withdraw replaces the pending request with one that excludes the current journal file, because the writer
 // will keep appending to that file. It returns false if the checkpoint is running or has completed.
-func (c *checkpoints) withdraw(instead checkpointRequest) bool {
+func (c *checkpointer) withdraw(instead checkpointRequest) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.running || c.reached > instead.through {
@@ -125,7 +125,7 @@ func (c *checkpoints) withdraw(instead checkpointRequest) bool {
 }
 
 // retry waits for spaceInterval and then schedules the last request again.
-func (c *checkpoints) retry() {
+func (c *checkpointer) retry() {
 	t := time.NewTimer(spaceInterval)
 	defer t.Stop()
 	select {
@@ -138,7 +138,7 @@ func (c *checkpoints) retry() {
 	}
 }
 
-func (c *checkpoints) checkpoint(r checkpointRequest) error {
+func (c *checkpointer) checkpoint(r checkpointRequest) error {
 	err := c.s.checkpointSegments(r.through, c.pace)
 	if errors.Is(err, errStopped) {
 		return nil
@@ -155,7 +155,7 @@ func (c *checkpoints) checkpoint(r checkpointRequest) error {
 }
 
 // checkpointAll runs the final checkpoint, without pacing. The writer must have stopped.
-func (c *checkpoints) checkpointAll(r checkpointRequest) error {
+func (c *checkpointer) checkpointAll(r checkpointRequest) error {
 	rest := func(time.Duration) bool { return true }
 	if err := c.s.checkpointSegments(r.through, rest); err != nil {
 		return err
@@ -202,7 +202,7 @@ func (s *Store) syncSegments(dirty []*Segment, rest func(took time.Duration) boo
 
 // pace sleeps for as long as the last sync took, up to 20 ms. It does not sleep if the writer is about to run
 // out of journal files. It returns false if the store closes during the sleep.
-func (c *checkpoints) pace(took time.Duration) bool {
+func (c *checkpointer) pace(took time.Duration) bool {
 	if c.files.scarce() {
 		return true
 	}
@@ -223,7 +223,7 @@ func (s *Store) dirtySegments(through uint64) []*Segment {
 	defer s.mu.Unlock()
 	var dirty []*Segment
 	for _, g := range s.segments {
-		if g.lacks(through) {
+		if g.isDirtyThrough(through) {
 			dirty = append(dirty, g)
 		}
 	}
@@ -233,7 +233,7 @@ func (s *Store) dirtySegments(through uint64) []*Segment {
 
 // isDirtyThrough reports whether the segment's file has unsynced data from journal generations up to and
 // including through. Data counts as unsynced until the sync has finished.
-func (g *Segment) lacks(through uint64) bool {
+func (g *Segment) isDirtyThrough(through uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, from := range []uint64{g.dirtyFrom.Load(), g.syncingFrom} {
@@ -248,16 +248,16 @@ func (g *Segment) lacks(through uint64) bool {
 // progress, it waits for that sync and then syncs again.
 func (s *Store) checkpointSegment(g *Segment, kind SyncKind) error {
 	f, err := s.handles.get(g) // pin it first: a clean file may be closed
-	if errors.Is(err, errForgotten) {
+	if errors.Is(err, errSegmentRemoved) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
 	defer s.handles.put(g)
-	g.syncing.take()
+	g.syncMu.lock()
 	err = s.checkpointFile(g, f, kind)
-	g.syncing.give()
+	g.syncMu.unlock()
 	if err != nil {
 		return fmt.Errorf("segment %v: %w", g.meta.ID, err)
 	}
@@ -268,7 +268,7 @@ func (s *Store) checkpointSegment(g *Segment, kind SyncKind) error {
 // checkpointFile implements checkpointSegment for the open file f. The caller must hold g.syncMu.
 func (s *Store) checkpointFile(g *Segment, f vfs.File, kind SyncKind) error {
 	g.mu.Lock()
-	snap, cuts := checkpointed{g.durable, g.sealed}, g.cuts
+	snap, cuts := checkpointed{g.durable, g.sealed}, g.truncations
 	g.syncingFrom = g.dirtyFrom.Swap(0)
 	g.mu.Unlock()
 	if err := s.syncFile(f, kind); err != nil {
@@ -277,7 +277,7 @@ func (s *Store) checkpointFile(g *Segment, f vfs.File, kind SyncKind) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.syncingFrom = 0
-	if g.cuts == cuts && (snap.sealed || snap.tip.length > g.checkpointed.tip.length) {
+	if g.truncations == cuts && (snap.sealed || snap.tip.length > g.checkpointed.tip.length) {
 		g.checkpointed = snap
 	}
 	return nil
@@ -285,13 +285,13 @@ func (s *Store) checkpointFile(g *Segment, f vfs.File, kind SyncKind) error {
 
 // chanMutex is a mutex built on a channel of capacity one. Unlike sync.Mutex, it can be held across a sync that
 // sleeps on a test's fake clock.
-type turn chan struct{}
+type chanMutex chan struct{}
 
-func (t turn) take() { t <- struct{}{} }
-func (t turn) give() { <-t }
+func (t chanMutex) lock()   { t <- struct{}{} }
+func (t chanMutex) unlock() { <-t }
 
 // tryLock acquires the mutex if it is free and reports whether it did.
-func (t turn) try() bool {
+func (t chanMutex) tryLock() bool {
 	select {
 	case t <- struct{}{}:
 		return true
@@ -302,8 +302,8 @@ func (t turn) try() bool {
 
 // syncSegment syncs f, the file of g, while holding g.syncMu.
 func (s *Store) syncSegment(g *Segment, f vfs.File, kind SyncKind) error {
-	g.syncing.take()
-	defer g.syncing.give()
+	g.syncMu.lock()
+	defer g.syncMu.unlock()
 	return s.syncFile(f, kind)
 }
 
@@ -324,8 +324,8 @@ func (s *Store) syncFile(f vfs.File, kind SyncKind) error {
 }
 
 // syncSegmentDir syncs the segment directory, making the directory entries of all segment files durable.
-func (s *Store) syncNames() error {
-	if err := asSyncError(s.names.Sync()); err != nil {
+func (s *Store) syncSegmentDir() error {
+	if err := asSyncError(s.segDir.Sync()); err != nil {
 		return fmt.Errorf("%s: %w", segmentDir, err)
 	}
 	return nil
@@ -335,7 +335,7 @@ func (s *Store) syncNames() error {
 func (s *Store) writeManifest(r checkpointRequest) error {
 	s.manifestMu.Lock()
 	defer s.manifestMu.Unlock()
-	err := s.manifestOf(r)
+	err := s.writeManifestLocked(r)
 	if err == nil {
 		s.lastCheckpoint = r
 	}
@@ -344,15 +344,15 @@ func (s *Store) writeManifest(r checkpointRequest) error {
 
 // rewriteManifest rewrites the manifest of the last checkpoint with the current list of journal files. A
 // journal file is listed before its first use so that recovery can detect its loss.
-func (s *Store) listJournal() (last checkpointRequest, err error) {
+func (s *Store) rewriteManifest() (last checkpointRequest, err error) {
 	s.manifestMu.Lock()
 	defer s.manifestMu.Unlock()
-	return s.lastCheckpoint, s.manifestOf(s.lastCheckpoint)
+	return s.lastCheckpoint, s.writeManifestLocked(s.lastCheckpoint)
 }
 
 // writeManifestLocked writes a manifest of the current segments for checkpoint r. The caller must hold
 // manifestMu.
-func (s *Store) manifestOf(r checkpointRequest) error {
+func (s *Store) writeManifestLocked(r checkpointRequest) error {
 	if s.broken.Load() {
 		return errBroken
 	}
@@ -369,7 +369,7 @@ func (s *Store) manifestOf(r checkpointRequest) error {
 	s.mu.Unlock()
 	// Sync the directory after listing the segments, so that every file the manifest relies on has a durable
 	// directory entry.
-	if err := s.syncNames(); err != nil {
+	if err := s.syncSegmentDir(); err != nil {
 		return err
 	}
 	slices.SortFunc(m.segments, func(a, b manifestSegment) int { return cmp.Compare(a.instance, b.instance) })
@@ -404,14 +404,14 @@ func (s *Store) makeSpare() {
 		if s.broken.Load() {
 			return
 		}
-		if covered, err := s.ballast.cover(s.files.capacity() + s.cfg.JournalFileBytes); !covered {
+		if covered, err := s.ballast.resize(s.files.capacity() + s.cfg.JournalFileBytes); !covered {
 			s.cfg.Log.Debug("the journal does not grow: the disk has too little space for its ballast", "err", err)
 			return
 		}
 		jf, err := s.files.makeFile(s.cfg.JournalFileBytes)
 		if err == nil {
 			var last checkpointRequest
-			if last, err = s.listJournal(); passes(err) {
+			if last, err = s.rewriteManifest(); isTransient(err) {
 				s.files.releaseLater(jf, last)
 			}
 		}

@@ -42,7 +42,7 @@ func (f slowFile) SyncData() error {
 // tryAppend appends a record of the given size and returns the result.
 func tryAppend(t *testing.T, g *Segment, size int) error {
 	t.Helper()
-	return g.store.do(func(done func(error)) error { return g.Append(stamped(t, g, 1, size), done) })
+	return g.store.submitAndWait(func(done func(error)) error { return g.Append(stamped(t, g, 1, size), done) })
 }
 
 // afterPowerCut opens a crashed disk and checks that segment 1 has want records.
@@ -63,7 +63,7 @@ func afterPowerCut(t *testing.T, disk *faultfs.FS, want int) {
 
 // While a segment file is being synced so that it can be closed, a checkpoint must not discard the segment's
 // data from the journal.
-func TestACheckpointWaitsForASyncThatIsUnderWay(t *testing.T) {
+func TestCheckpointWaitsForRunningSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Bool
 		goOn := make(chan struct{})
@@ -83,9 +83,9 @@ func TestACheckpointWaitsForASyncThatIsUnderWay(t *testing.T) {
 		idle := make(chan error, 1)
 		go func() { idle <- s.syncIdle() }()
 		synctest.Wait()
-		s.writer.turn.take()
+		s.writer.roundMu.lock()
 		err = s.writer.rotate()
-		s.writer.turn.give()
+		s.writer.roundMu.unlock()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -108,7 +108,7 @@ func TestACheckpointWaitsForASyncThatIsUnderWay(t *testing.T) {
 
 // After a checkpoint fails, the writer keeps using the journal file that it would have freed. A manifest
 // written for another reason must therefore not record that checkpoint.
-func TestAFailedCheckpointIsNotInTheNextManifest(t *testing.T) {
+func TestFailedCheckpointIsNotRecordedInManifest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		goOn := make(chan struct{})
 		disk := &slowFS{faultfs.New(faultfs.Config{}), func(what, name string) {

@@ -62,13 +62,13 @@ func encodeCommits(offsets Commits, store ident.StoreID) []byte {
 		e.u64(uint64(id))
 		e.u64(uint64(offsets[id]))
 	}
-	e.seal(0)
+	e.appendChecksum(0)
 	return e.b
 }
 
 // decodeCommits returns nil unless b is an intact COMMITS file of the store.
 func decodeCommits(b []byte, store ident.StoreID) Commits {
-	body, ok := unseal(b)
+	body, ok := stripChecksum(b)
 	d := decoder{b: body}
 	if !ok || d.u32() != commitsMagic || d.u32() != commitsVersion || d.id() != store || d.err != nil || len(d.b)%16 != 0 {
 		return nil

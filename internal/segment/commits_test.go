@@ -54,7 +54,7 @@ func FuzzDecodeCommits(f *testing.F) {
 	f.Add(golden[:len(golden)-4])
 	f.Fuzz(func(t *testing.T, body []byte) {
 		e := encoder{b: bytes.Clone(body)}
-		e.seal(0)
+		e.appendChecksum(0)
 		offsets := decodeCommits(e.b, store)
 		if again := decodeCommits(encodeCommits(offsets, store), store); !maps.Equal(again, offsets) {
 			t.Errorf("%v is decoded as %v after encoding", offsets, again)

@@ -98,7 +98,7 @@ func (k SyncKind) String() string {
 const (
 	blockSize = 4096
 	// minJournalFileBytes is the minimum size of a journal file.
-	leastJournalFile = 64 << 10
+	minJournalFileBytes = 64 << 10
 )
 
 func (c Config) withDefaults() (Config, error) {
@@ -130,13 +130,13 @@ func (c Config) withDefaults() (Config, error) {
 		c.MarkInterval = 100 * time.Millisecond
 	}
 	if c.Observer == nil {
-		c.Observer = nobody{}
+		c.Observer = nopObserver{}
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	switch {
-	case c.JournalFileBytes < leastJournalFile || c.JournalFileBytes > 1<<30 || c.JournalFileBytes%blockSize != 0:
+	case c.JournalFileBytes < minJournalFileBytes || c.JournalFileBytes > 1<<30 || c.JournalFileBytes%blockSize != 0:
 		return c, fmt.Errorf("journal file size %d: want a multiple of %d from 64 KiB to 1 GiB", c.JournalFileBytes, blockSize)
 	case c.JournalFiles < 1 || c.JournalFiles > 16:
 		return c, fmt.Errorf("journal files %d: want 1 to 16", c.JournalFiles)
@@ -150,8 +150,8 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-type nobody struct{}
+type nopObserver struct{}
 
-func (nobody) Round(RoundStats)               {}
-func (nobody) Synced(SyncKind, time.Duration) {}
-func (nobody) Limit(string)                   {}
+func (nopObserver) Round(RoundStats)               {}
+func (nopObserver) Synced(SyncKind, time.Duration) {}
+func (nopObserver) Limit(string)                   {}

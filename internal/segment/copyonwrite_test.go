@@ -28,7 +28,7 @@ func (c *copyOnWrite) inject(op faultfs.Op) (f faultfs.Fault) {
 
 // On a full copy-on-write disk, the ballast provides the space for appends to critical segments, for their
 // journal writes, and for erasing a rejected append.
-func TestAFullDiskThatCopiesOnWriteTakesCommands(t *testing.T) {
+func TestFullCopyOnWriteDiskAcceptsCriticalAppends(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	cfg := Config{JournalFileBytes: 1 << 20, BallastReserve: 1 << 20, MinFreeBytes: -1}
 	s := reopen(t, disk, nil, cfg)

@@ -28,14 +28,14 @@ func corrupt(file string, offset int64, format string, args ...any) error {
 // unreadable converts a read error to data_corrupt, or to limit_reached if the read failed only for lack of
 // memory or file descriptors.
 func unreadable(file string, offset int64, err error) error {
-	if isLack(err) {
+	if isResourceExhausted(err) {
 		return status.New(status.LimitReached, "%s cannot be read now: %w", file, err)
 	}
 	return corrupt(file, offset, "it cannot be read: %v", err)
 }
 
 // markDamaged flags the segment as corrupt and reports whether this is the first time.
-func (g *Segment) foundDamage() bool {
+func (g *Segment) markDamaged() bool {
 	if g.damaged.Swap(true) {
 		return false
 	}
@@ -44,4 +44,4 @@ func (g *Segment) foundDamage() bool {
 }
 
 // DamagedSegments returns the number of segments found to be corrupt since the store was opened.
-func (s *Store) Damages() uint64 { return s.damages.Load() }
+func (s *Store) DamagedSegments() uint64 { return s.damages.Load() }

@@ -59,7 +59,7 @@ const damagedDir = "damaged"
 //
 // An error means that the directory could not be examined.
 func Doctor(under vfs.FS, dir string, repair bool) (Report, error) {
-	fsys := &system{FS: under}
+	fsys := &dataFS{FS: under}
 	if _, err := fsys.Stat(dir); err != nil {
 		return Report{}, openError(dir, err)
 	}
@@ -70,11 +70,11 @@ func Doctor(under vfs.FS, dir string, repair bool) (Report, error) {
 	d := &doctor{
 		repair: repair,
 		s: &Store{
-			fs: fsys, dir: dir, cfg: cfg, space: &space{min: -1}, ballast: newBallast(fsys, "", -1, -1),
+			fs: fsys, dir: dir, cfg: cfg, space: &spaceMonitor{min: -1}, ballast: newBallast(fsys, "", -1, -1),
 			files: newJournalFiles(fsys, dir, &cfg),
 		},
 	}
-	if _, remains := d.s.remains(); !remains {
+	if _, remains := d.s.findStoreData(); !remains {
 		if _, err := fsys.Stat(d.s.path(storeFile)); errors.Is(err, os.ErrNotExist) {
 			return Report{}, status.New(status.InvalidArgument, "%s has none of the files of a data directory", dir)
 		}
@@ -107,16 +107,16 @@ type doctor struct {
 
 func (d *doctor) run() error {
 	for _, name := range []string{storeFile, manifestFile} {
-		if mended, err := d.mendFile(name); err != nil || mended && !d.repair {
+		if mended, err := d.repairFile(name); err != nil || mended && !d.repair {
 			return err // nothing else can be read without this file
 		}
 	}
 	id, err := readStoreID(d.s.fs, d.s.dir)
 	if errors.Is(err, os.ErrNotExist) {
-		return d.note(corrupt(storeFile, 0, "it is missing"), "restore the file from a backup of the directory")
+		return d.noteCorruption(corrupt(storeFile, 0, "it is missing"), "restore the file from a backup of the directory")
 	}
 	if err != nil {
-		return d.note(err, "restore the file from a backup of the directory")
+		return d.noteCorruption(err, "restore the file from a backup of the directory")
 	}
 	d.s.id = id
 	d.report.Store = id.String()
@@ -129,11 +129,11 @@ func (d *doctor) run() error {
 	for again := true; again && err == nil; {
 		d.r = &recoverer{s: d.s, dry: !d.repair, tolerant: true}
 		if d.repair {
-			d.r.heal = d.heal
+			d.r.makeWritable = d.makeWritable
 		}
 		if err = d.r.load(names); err == nil {
 			var filled int
-			filled, err = d.mendRounds()
+			filled, err = d.repairRounds()
 			again = filled > 0 && d.repair
 			if filled == len(d.r.holes) {
 				d.r.holes = nil
@@ -141,23 +141,23 @@ func (d *doctor) run() error {
 		}
 	}
 	if err != nil {
-		return d.note(err, "restore the file from a backup of the directory")
+		return d.noteCorruption(err, "restore the file from a backup of the directory")
 	}
 	defer d.r.close()
 	for _, hole := range d.r.holes {
 		d.add(hole, "run doctor with --repair: what the other rounds hold is kept")
 	}
-	d.adopt()
+	d.adoptOrphans()
 	if err := d.r.replay(); err != nil {
-		return d.note(err, "restore the file from a backup of the directory")
+		return d.noteCorruption(err, "restore the file from a backup of the directory")
 	}
 	d.report.Rounds, d.report.Written = len(d.r.rounds), d.r.manifest.seq
 	if n := len(d.r.rounds); n > 0 {
 		d.report.Written = d.r.rounds[n-1].seq + 1
 	}
-	d.doubt()
+	d.markCriticalIncomplete()
 	order := d.r.inOrder()
-	slices.SortStableFunc(order, func(a, b *recovering) int { // critical segments first: they may rule out a repair
+	slices.SortStableFunc(order, func(a, b *recoveredSegment) int { // critical segments first: they may rule out a repair
 		switch {
 		case a.meta.Critical == b.meta.Critical:
 			return 0
@@ -171,7 +171,7 @@ func (d *doctor) run() error {
 			return err
 		}
 	}
-	d.strangers()
+	d.reportOrphans()
 	if d.repair {
 		return d.finish(names)
 	}
@@ -181,7 +181,7 @@ func (d *doctor) run() error {
 // markCriticalIncomplete marks every open critical segment as having lost records if the journal has a hole,
 // since the missing rounds may have written to it. The node then does not rejoin its cluster as if it still
 // remembered all of its votes and promises.
-func (d *doctor) doubt() {
+func (d *doctor) markCriticalIncomplete() {
 	for _, g := range d.r.segs {
 		if len(d.r.holes) > 0 && g.meta.Critical && !g.sealed {
 			g.lost = max(g.lost, 1)
@@ -190,7 +190,7 @@ func (d *doctor) doubt() {
 }
 
 // noteCorruption adds a finding and returns nil if err is a CorruptError. It returns any other error unchanged.
-func (d *doctor) note(err error, remedy string) error {
+func (d *doctor) noteCorruption(err error, remedy string) error {
 	var c *CorruptError
 	if !errors.As(err, &c) {
 		return err
@@ -207,17 +207,17 @@ func (d *doctor) add(c *CorruptError, remedy string) *Finding {
 }
 
 // maxBitRepairs limits the bit flips corrected in one segment, because each correction rereads the segment.
-const mostMended = 16
+const maxBitRepairs = 16
 
 // examine verifies one segment and, in repair mode, repairs it.
-func (d *doctor) examine(g *recovering) error {
+func (d *doctor) examine(g *recoveredSegment) error {
 	d.report.Segments++
-	if err := errors.Join(d.mendHeader(g), d.mendFooter(g)); err != nil {
+	if err := errors.Join(d.repairHeader(g), d.repairFooter(g)); err != nil {
 		return err
 	}
 	good, err := d.verify(g)
-	for n := 0; err != nil && n < mostMended; n++ {
-		mended, merr := d.mendBatch(g, good, err)
+	for n := 0; err != nil && n < maxBitRepairs; n++ {
+		mended, merr := d.repairBatch(g, good, err)
 		if merr != nil {
 			return merr
 		}
@@ -229,7 +229,7 @@ func (d *doctor) examine(g *recovering) error {
 	d.report.Records += good.tail.UserBefore - g.meta.UserBefore
 	d.report.Bytes += good.length
 	if err == nil {
-		return errors.Join(d.checkAbove(g), d.checkIndex(g))
+		return errors.Join(d.checkTail(g), d.checkIndex(g))
 	}
 	var c *CorruptError
 	if !errors.As(err, &c) {
@@ -243,7 +243,7 @@ func (d *doctor) examine(g *recovering) error {
 	if !d.repair {
 		return nil
 	}
-	if err := d.cutDamaged(g, good, f.Lost); err != nil {
+	if err := d.truncateDamaged(g, good, f.Lost); err != nil {
 		return err
 	}
 	f.Repaired, f.Remedy = true, "the damaged file is kept in "+damagedDir
@@ -252,7 +252,7 @@ func (d *doctor) examine(g *recovering) error {
 
 // verify checks a segment's header, batches and footer as they would be after journal replay. It returns the
 // tip after the last valid batch.
-func (d *doctor) verify(g *recovering) (tip, error) {
+func (d *doctor) verify(g *recoveredSegment) (tip, error) {
 	start := g.meta.startTip()
 	if g.tip.length == headerSize && !g.sealed {
 		return start, nil
@@ -267,7 +267,7 @@ func (d *doctor) verify(g *recovering) (tip, error) {
 	read := func(int64, int64) ([]byte, error) { return nil, nil }
 	if f != nil {
 		defer f.Close()
-		read = pieces(f)
+		read = newPieceReader(f)
 	}
 	laid := g.overlay(read)
 	header, err := laid(0, headerSize)
@@ -287,7 +287,7 @@ func (d *doctor) verify(g *recovering) (tip, error) {
 }
 
 // overlay returns a reader that applies the patches of a dry run on top of the file's contents.
-func (g *recovering) overlay(read pieceReader) pieceReader {
+func (g *recoveredSegment) overlay(read pieceReader) pieceReader {
 	return func(pos, n int64) ([]byte, error) {
 		b, err := read(pos, n)
 		b = slices.Clone(b)
@@ -307,12 +307,12 @@ func (g *recovering) overlay(read pieceReader) pieceReader {
 
 // checkTail reports unreadable blocks after the durable end of an open segment. They may have held the newest
 // records, written directly and not yet marked in the journal.
-func (d *doctor) checkAbove(g *recovering) error {
+func (d *doctor) checkTail(g *recoveredSegment) error {
 	if g.sealed {
 		return nil
 	}
 	var c *CorruptError
-	if err := d.readAbove(g); !errors.As(err, &c) {
+	if err := d.readTail(g); !errors.As(err, &c) {
 		return err
 	}
 	f := d.add(c, "run doctor with --repair: it is given up, and the newest records may be missing")
@@ -323,11 +323,11 @@ func (d *doctor) checkAbove(g *recovering) error {
 		return nil
 	}
 	f.Repaired, f.Remedy = true, "it is given up, and the newest records may be missing; the file is kept in "+damagedDir
-	return d.renew(g, c.Offset, false)
+	return d.replaceFile(g, c.Offset, false)
 }
 
 // readTail reads the segment's file from its durable end on, and returns an error if any of it is unreadable.
-func (d *doctor) readAbove(g *recovering) error {
+func (d *doctor) readTail(g *recoveredSegment) error {
 	f, err := d.s.fs.Open(d.s.path(g.path))
 	if err != nil {
 		return nil //nolint:nilerr // a file that is missing has nothing there
@@ -337,7 +337,7 @@ func (d *doctor) readAbove(g *recovering) error {
 	if err != nil {
 		return err
 	}
-	read := pieces(f)
+	read := newPieceReader(f)
 	for at := g.tip.length; at < info.Size(); {
 		b, err := read(at, min(1<<20, info.Size()-at))
 		if at += int64(len(b)); len(b) == 0 {
@@ -349,7 +349,7 @@ func (d *doctor) readAbove(g *recovering) error {
 
 // checkIndex reports a stale or corrupt index file, and deletes it in repair mode. This is not damage, because
 // the index can be rebuilt.
-func (d *doctor) checkIndex(g *recovering) error {
+func (d *doctor) checkIndex(g *recoveredSegment) error {
 	path := g.path + ".idx"
 	info, err := d.s.fs.Stat(d.s.path(path))
 	if errors.Is(err, os.ErrNotExist) {
@@ -379,7 +379,7 @@ func (d *doctor) checkIndex(g *recovering) error {
 
 // reportOrphans reports files in the segment directory that belong to no known segment. It does not delete
 // them: only an explicit deletion removes a file (I17).
-func (d *doctor) strangers() {
+func (d *doctor) reportOrphans() {
 	names, _ := d.s.fs.List(d.s.path(segmentDir))
 	known := map[string]bool{}
 	for _, g := range slices.Concat(d.r.inOrder(), d.r.dead) {

@@ -86,7 +86,7 @@ const sealedFile = "d/segments/0000000000000001-1.seg"
 
 // Reads, scrubs and the doctor all report corruption in a sealed segment with its file and position. A repair
 // keeps the valid prefix and counts the lost records.
-func TestADamagedSegmentIsFoundAndKeptUpToItsDamage(t *testing.T) {
+func TestCorruptSegmentIsDetectedAndTruncated(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	at := filled(t, fs)
 	if err := errors.Join(fs.FlipBit(sealedFile, at[12]+100, 3), fs.FlipBit(sealedFile, at[12]+101, 3)); err != nil {
@@ -152,7 +152,7 @@ func TestADamagedSegmentIsFoundAndKeptUpToItsDamage(t *testing.T) {
 }
 
 // Open verifies the segments that fit in VerifyBytes, and fails with the file and position of any corruption.
-func TestDamageRefusesTheStart(t *testing.T) {
+func TestOpenFailsOnCorruption(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	at := filled(t, fs)
 	if err := errors.Join(fs.FlipBit(sealedFile, at[12]+100, 3), fs.FlipBit(sealedFile, at[12]+101, 3)); err != nil {
@@ -166,7 +166,7 @@ func TestDamageRefusesTheStart(t *testing.T) {
 }
 
 // The doctor checks the state after journal replay, but writes nothing unless asked to repair.
-func TestADoctorExaminesWhatACrashLeftAsTheNextStartWouldSeeIt(t *testing.T) {
+func TestDoctorDryRunSeesReplayedState(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	s := openTest(t, fs)
 	g, err := s.Create(Meta{ID: 1, Range: 1, Epoch: 1})
@@ -211,7 +211,7 @@ func content(t *testing.T, fs *faultfs.FS) string {
 	return b.String()
 }
 
-func TestALostFileIsDamage(t *testing.T) {
+func TestMissingFileIsCorruption(t *testing.T) {
 	for _, lost := range []string{sealedFile, "d/MANIFEST", "d/STORE", "d/journal/000001.journal"} {
 		fs := faultfs.New(faultfs.Config{})
 		filled(t, fs)
@@ -241,7 +241,7 @@ func (readOnly) OpenReadWrite(string, vfs.DiskWriteCategory, ...vfs.OpenOption) 
 	return nil, syscall.EROFS
 }
 
-func TestADoctorExaminesADirectoryThatItCanOnlyRead(t *testing.T) {
+func TestDoctorChecksReadOnlyDirectory(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	filled(t, fs)
 	report, err := Doctor(readOnly{fs}, "d", false)
@@ -254,7 +254,7 @@ func TestADoctorExaminesADirectoryThatItCanOnlyRead(t *testing.T) {
 }
 
 // A repair restores data in an unreadable sector from the journal.
-func TestARepairReplaysOverUnreadableSectors(t *testing.T) {
+func TestRepairReplaysOverUnreadableSectors(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	cfg := Config{JournalFileBytes: 1 << 20, BallastReserve: -1, MinFreeBytes: -1}
 	s := reopen(t, fs, nil, cfg)
@@ -266,7 +266,7 @@ func TestARepairReplaysOverUnreadableSectors(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := crashed.SpoilSector(sealedFile, 3000); err != nil {
+	if err := crashed.MarkBadSector(sealedFile, 3000); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(crashed, "d", cfg); status.CodeOf(err) != status.DataCorrupt {
@@ -287,7 +287,7 @@ func TestARepairReplaysOverUnreadableSectors(t *testing.T) {
 
 // An unreadable sector loses only the records from that sector to the end of its segment. The repair recovers
 // everything else.
-func TestARepairGoesOnOverUnreadableSectors(t *testing.T) {
+func TestRepairToleratesUnreadableSectors(t *testing.T) {
 	const openFile, journal = "d/segments/0000000000000002-2.seg", "d/journal/000001.journal"
 	for _, c := range []struct {
 		name, file string
@@ -301,7 +301,7 @@ func TestARepairGoesOnOverUnreadableSectors(t *testing.T) {
 	} {
 		fs := faultfs.New(faultfs.Config{})
 		filled(t, fs)
-		if err := errors.Join(fs.SpoilSector(c.file, c.at), fs.SpoilSector(c.file, c.at+1024)); err != nil {
+		if err := errors.Join(fs.MarkBadSector(c.file, c.at), fs.MarkBadSector(c.file, c.at+1024)); err != nil {
 			t.Fatal(err)
 		}
 		if report, err := Doctor(fs, "d", false); err != nil || report.Sound() {

@@ -26,10 +26,10 @@ func (w *writer) makeDurable(now time.Time, stats *RoundStats) error {
 		}
 		stats.Direct++
 		sealing = sealing || p.seal
-		if err := w.syncName(p.seg); err != nil {
+		if err := w.syncDirEntry(p.seg); err != nil {
 			return errors.Join(err, files.Wait())
 		}
-		files.Go(func() error { return w.s.syncOpen(p.seg, SyncDirect) })
+		files.Go(func() error { return w.s.openAndSync(p.seg, SyncDirect) })
 	}
 	if sealing {
 		if err := files.Wait(); err != nil {
@@ -58,7 +58,7 @@ func (w *writer) makeDurable(now time.Time, stats *RoundStats) error {
 }
 
 // openAndSync syncs the file of g, opening it if necessary.
-func (s *Store) syncOpen(g *Segment, kind SyncKind) error {
+func (s *Store) openAndSync(g *Segment, kind SyncKind) error {
 	f, err := s.handles.get(g)
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func (s *Store) syncOpen(g *Segment, kind SyncKind) error {
 }
 
 // syncDirEntry makes the directory entry of g's file durable, creating the file if it does not exist.
-func (w *writer) syncName(g *Segment) error {
+func (w *writer) syncDirEntry(g *Segment) error {
 	if g.syncedDir {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (w *writer) syncName(g *Segment) error {
 		return err
 	}
 	defer w.s.handles.put(g)
-	if err := w.s.syncNames(); err != nil {
+	if err := w.s.syncSegmentDir(); err != nil {
 		return err
 	}
 	g.syncedDir = true
@@ -92,11 +92,11 @@ func (w *writer) syncWeak(now time.Time) error {
 		if now.Sub(g.weakDirty) < g.meta.Durability.Interval {
 			continue
 		}
-		err := w.syncName(g)
+		err := w.syncDirEntry(g)
 		if err == nil {
 			err = w.s.checkpointSegment(g, SyncDirect)
 		}
-		if passes(err) { // reopening failed, so the file was synced and closed earlier
+		if isTransient(err) { // reopening failed, so the file was synced and closed earlier
 			g.weakDirty = now
 			continue
 		}
@@ -119,7 +119,7 @@ func (w *writer) writeJournal() error {
 		return fmt.Errorf("a round of %d bytes does not fit into %s, which was made sure of", w.round.size(), w.cur.name)
 	}
 	b := w.round.finish(w.s.id, w.generation, w.seq)
-	err := w.insist(func() error {
+	err := w.retryOverwrite(func() error {
 		_, err := w.cur.f.WriteAt(b, w.pos)
 		return err
 	})
@@ -134,8 +134,8 @@ func (w *writer) writeJournal() error {
 	w.pos += int64(len(b))
 	w.seq++
 	w.s.written.Store(w.seq)
-	if !w.spared && w.pos >= w.cur.size/16 {
-		w.spared = true
+	if !w.spareRequested && w.pos >= w.cur.size/16 {
+		w.spareRequested = true
 		w.s.makeSpare()
 	}
 	if w.round.count > 0 {
@@ -145,13 +145,13 @@ func (w *writer) writeJournal() error {
 }
 
 // closeTimeout is how long a closing store waits for a free journal file.
-const closePatience = 10 * time.Second
+const closeTimeout = 10 * time.Second
 
 // reserveJournalSpace ensures that the round will fit in the journal before any of it is written. If necessary
 // it rotates to the next file, waiting for a checkpoint to free one. If no checkpoint can complete, it returns
 // the cause as starved, and the rest of the current file is kept for deletions and critical segments.
-func (w *writer) secureJournal() (starved, err error) {
-	if w.cur != nil && w.pos+w.roundNeed() <= w.cur.size {
+func (w *writer) reserveJournalSpace() (starved, err error) {
+	if w.cur != nil && w.pos+w.maxRoundSize() <= w.cur.size {
 		return nil, nil
 	}
 	err = w.rotate()
@@ -163,20 +163,20 @@ func (w *writer) secureJournal() (starved, err error) {
 
 // maxRoundSize returns an upper bound on the round's size in the journal, excluding marks. Batches take at most
 // half a file, because larger parts are written directly, and queue.dequeue limits the number of other entries.
-func (w *writer) roundNeed() int64 {
+func (w *writer) maxRoundSize() int64 {
 	batches, others := int64(0), int64(0)
 	for i := range w.ops {
 		if o := &w.ops[i]; o.kind.structural() {
-			others += entryRoom
+			others += maxEntryOverhead
 		} else {
-			batches += int64(len(o.batch)) + entryRoom
+			batches += int64(len(o.batch)) + maxEntryOverhead
 		}
 	}
 	return min(batches, w.cur.size/2) + others + 2*blockSize
 }
 
 // maxEntryOverhead is an upper bound on the size of a journal entry, excluding its batches.
-const entryRoom = 128
+const maxEntryOverhead = 128
 
 // rotate switches to a free journal file and requests a checkpoint of the earlier ones. If no file is free, it
 // waits for the checkpoint. It returns errStarved if the checkpoint runs out of resources, or if the store is
@@ -188,9 +188,9 @@ func (w *writer) rotate() error {
 	waited := false
 	closing, giveUp := w.s.closeRequested, (<-chan time.Time)(nil)
 	for {
-		if next := w.files.take(w.generation + 1); next != nil {
+		if next := w.files.acquire(w.generation + 1); next != nil {
 			w.generation++
-			w.cur, w.pos, w.firstSeq, w.spared = next, 0, w.seq, false
+			w.cur, w.pos, w.firstSeq, w.spareRequested = next, 0, w.seq, false
 			return nil
 		}
 		if !waited {
@@ -206,7 +206,7 @@ func (w *writer) rotate() error {
 		case <-w.s.checkpoints.failed:
 			return w.s.checkpoints.err
 		case <-closing:
-			closing, giveUp = nil, time.After(closePatience)
+			closing, giveUp = nil, time.After(closeTimeout)
 		case <-giveUp:
 			w.pos = w.cur.size // stop using this file: the checkpoint may still finish and free it
 			return status.New(status.DiskFull, "the store is closing: %w", errStarved)

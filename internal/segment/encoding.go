@@ -119,10 +119,10 @@ func (d *decoder) tip() tip {
 }
 
 // appendChecksum appends the CRC-32C of the encoded bytes from position at on.
-func (e *encoder) seal(at int) { e.u32(crc32.Checksum(e.b[at:], castagnoli)) }
+func (e *encoder) appendChecksum(at int) { e.u32(crc32.Checksum(e.b[at:], castagnoli)) }
 
 // stripChecksum returns b without its trailing checksum, and reports whether the checksum matches.
-func unseal(b []byte) ([]byte, bool) {
+func stripChecksum(b []byte) ([]byte, bool) {
 	if len(b) < 4 {
 		return nil, false
 	}

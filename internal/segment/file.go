@@ -38,7 +38,7 @@ func encodeHeader(store ident.StoreID, instance uint64, m *Meta) []byte {
 	e.bytes(store[:])
 	e.u64(instance)
 	e.meta(m)
-	e.seal(0)
+	e.appendChecksum(0)
 	return e.b
 }
 
@@ -51,6 +51,6 @@ func encodeFooter(store ident.StoreID, instance uint64, id ident.SegmentID, t *t
 	e.u64(uint64(id))
 	e.tip(t)
 	e.u64(lost)
-	e.seal(0)
+	e.appendChecksum(0)
 	return e.b
 }

@@ -12,10 +12,10 @@ import (
 func ProcessFiles() int {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
-		return leastProcessFiles
+		return minProcessFiles
 	}
 	return int(min(uint64(l.Cur), math.MaxInt32))
 }
 
 // minProcessFiles is a descriptor limit that every system supports.
-const leastProcessFiles = 256
+const minProcessFiles = 256

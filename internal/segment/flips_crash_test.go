@@ -34,7 +34,7 @@ func TestDamageIsNeverSilent(t *testing.T) {
 						d.file(f, times == 0)
 					}
 					t.Logf("attempts %v, noticed %v", d.tried, d.noticed)
-					d.wasNoticed()
+					d.checkDetected()
 				})
 			})
 		}
@@ -43,7 +43,7 @@ func TestDamageIsNeverSilent(t *testing.T) {
 
 // buildWorld creates a store with sealed, open, weak-durability, truncated and deleted segments, index files,
 // and a journal that has rotated. All data in fully durable segments is covered by a mark.
-func built(t *testing.T, seed uint64, closed bool) *world {
+func buildWorld(t *testing.T, seed uint64, closed bool) *world {
 	w := newWorld(seed, nil, &tally{counts: map[string]int{}})
 	w.disk.SetCapacity(0)
 	w.full, w.cfg.MinFreeBytes, w.cfg.BallastReserve = false, -1, -1
@@ -86,7 +86,7 @@ type damager struct {
 
 // newDamager builds a store and records its uncorrupted content.
 func newDamager(t *testing.T, seed uint64, closed bool) *damager {
-	d := &damager{t: t, seed: seed, w: built(t, seed, closed), noticed: map[string]int{}, tried: map[string]int{}}
+	d := &damager{t: t, seed: seed, w: buildWorld(t, seed, closed), noticed: map[string]int{}, tried: map[string]int{}}
 	got, err := d.readAll(d.w.disk.Clone())
 	if err != nil {
 		t.Fatal(err)
@@ -204,7 +204,7 @@ func (d *damager) mustBeSame(path, what string, got map[ident.SegmentID]content)
 }
 
 // checkDetected checks that corruption of essential files was detected often enough.
-func (d *damager) wasNoticed() {
+func (d *damager) checkDetected() {
 	for _, kind := range []string{"STORE", "MANIFEST", "seg"} {
 		// Replay overwrites corruption in data that the journal still holds.
 		if kind == "seg" && (d.unmarked || d.tried[kind] < usual(200)) {

@@ -14,9 +14,9 @@ import (
 
 // handleCache is an LRU cache of open segment files. Files in use are never closed. Idle files are closed once
 // limit files are open, except that dirty files stay open until hardLimit forces the writer to sync them.
-type handles struct {
-	s           *Store
-	limit, most int
+type handleCache struct {
+	s                *Store
+	limit, hardLimit int
 
 	mu   sync.Mutex
 	open map[*Segment]*handle
@@ -32,21 +32,21 @@ type handle struct {
 }
 
 // errSegmentRemoved is returned instead of opening a deleted segment's file, which would recreate it.
-var errForgotten = fmt.Errorf("the segment was deleted: %w", ErrOutOfRange)
+var errSegmentRemoved = fmt.Errorf("the segment was deleted: %w", ErrOutOfRange)
 
-func newHandles(s *Store, limit, most int) *handles {
-	return &handles{s: s, limit: limit, most: most, open: map[*Segment]*handle{}, idle: list.New()}
+func newHandleCache(s *Store, limit, most int) *handleCache {
+	return &handleCache{s: s, limit: limit, hardLimit: most, open: map[*Segment]*handle{}, idle: list.New()}
 }
 
 // get returns the file of g and keeps it open until put is called. It creates the file if the segment has never
 // been written.
-func (h *handles) get(g *Segment) (vfs.File, error) { return h.getWithin(g, math.MaxInt) }
+func (h *handleCache) get(g *Segment) (vfs.File, error) { return h.getWithin(g, math.MaxInt) }
 
 // errTooManyOpen means that dirty files must be synced and closed before another file is opened.
-var errCrowded = errors.New("too many segment files are open")
+var errTooManyOpen = errors.New("too many segment files are open")
 
 // getWithin is like get, but returns errTooManyOpen if more than most files would be open.
-func (h *handles) getWithin(g *Segment, most int) (vfs.File, error) {
+func (h *handleCache) getWithin(g *Segment, most int) (vfs.File, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if o := h.open[g]; o != nil {
@@ -57,20 +57,20 @@ func (h *handles) getWithin(g *Segment, most int) (vfs.File, error) {
 		o.uses++
 		return o.f, nil
 	}
-	if g.forgotten.Load() {
-		return nil, errForgotten
+	if g.removed.Load() {
+		return nil, errSegmentRemoved
 	}
 	if h.closeIdle(len(h.open) - h.limit + 1); len(h.open) >= h.limit {
 		h.s.cfg.Observer.Limit("open_files")
 	}
 	if len(h.open) >= most {
-		return nil, errCrowded
+		return nil, errTooManyOpen
 	}
 	f, err := h.s.fs.OpenReadWrite(h.s.path(g.path), vfs.WriteCategoryUnspecified)
-	if isLack(err) && h.closeIdle(spareFiles) > 0 {
+	if isResourceExhausted(err) && h.closeIdle(spareFiles) > 0 {
 		f, err = h.s.fs.OpenReadWrite(h.s.path(g.path), vfs.WriteCategoryUnspecified)
 	}
-	if isLack(err) {
+	if isResourceExhausted(err) {
 		return nil, status.New(status.LimitReached, "open %s: %w", g.path, err)
 	}
 	if err != nil {
@@ -84,7 +84,7 @@ func (h *handles) getWithin(g *Segment, most int) (vfs.File, error) {
 // and the rest for other uses such as connections.
 const spareFiles = 8
 
-func (h *handles) put(g *Segment) {
+func (h *handleCache) put(g *Segment) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	o := h.open[g]
@@ -103,13 +103,13 @@ func (h *handles) put(g *Segment) {
 }
 
 // maxIdleScan limits how many idle files one search of the LRU list examines.
-const idleLook = 64
+const maxIdleScan = 64
 
 // closeIdle closes up to n idle files and returns the number closed. Dirty files stay open, because closing the
 // descriptor could lose a writeback error. The caller must hold h.mu.
-func (h *handles) closeIdle(n int) (closed int) {
+func (h *handleCache) closeIdle(n int) (closed int) {
 	e := h.idle.Front()
-	for look := 0; e != nil && look < idleLook && closed < n; look++ {
+	for look := 0; e != nil && look < maxIdleScan && closed < n; look++ {
 		g, next := e.Value.(*Segment), e.Next()
 		if g.dirtyFrom.Load() == 0 {
 			_ = h.open[g].f.Close()
@@ -124,11 +124,11 @@ func (h *handles) closeIdle(n int) (closed int) {
 }
 
 // dirtyIdle returns the least recently used idle segments whose files must be synced before they can be closed.
-func (h *handles) dirtyIdle() (dirty []*Segment) {
+func (h *handleCache) dirtyIdle() (dirty []*Segment) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	e := h.idle.Front()
-	for look := 0; e != nil && look < idleLook; look++ {
+	for look := 0; e != nil && look < maxIdleScan; look++ {
 		if g := e.Value.(*Segment); g.dirtyFrom.Load() != 0 {
 			dirty = append(dirty, g)
 		}
@@ -138,7 +138,7 @@ func (h *handles) dirtyIdle() (dirty []*Segment) {
 }
 
 // drop closes the file of the deleted segment g, either now or when its last user calls put.
-func (h *handles) drop(g *Segment) {
+func (h *handleCache) drop(g *Segment) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	o := h.open[g]
@@ -154,7 +154,7 @@ func (h *handles) drop(g *Segment) {
 	delete(h.open, g)
 }
 
-func (h *handles) close() error {
+func (h *handleCache) close() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var first error

@@ -9,7 +9,7 @@ import (
 )
 
 // faultState tracks the faults injected during one process lifetime.
-type harm struct {
+type faultState struct {
 	// fired is set once any operation has been made to fail, and syncFailed once a sync has.
 	fired, syncFailed bool
 	// seen counts the operations since the injector was installed.
@@ -19,7 +19,7 @@ type harm struct {
 // arm picks a random fault for the next lifetime: none, a machine crash, one failed operation, or permanent
 // disk failure.
 func (w *world) arm() {
-	w.harm = harm{}
+	w.harm = faultState{}
 	w.disk.CrashAt(-1)
 	w.disk.SetInjector(nil)
 	at := w.rng.Int64N(8 << w.rng.IntN(7))
@@ -35,14 +35,14 @@ func (w *world) arm() {
 }
 
 func (w *world) crashAt(change int64) {
-	w.say("  the machine stops at change %d", w.disk.Changes()+change)
+	w.tracef("  the machine stops at change %d", w.disk.Changes()+change)
 	w.disk.CrashAt(w.disk.Changes() + change)
 }
 
 // failAt injects fault into operation number at, counted from now. If dead is set, all later operations fail
 // too.
 func (w *world) failAt(at int64, fault faultfs.Fault, dead bool) {
-	w.say("  operation %d fails: %+v, for ever: %v", at, fault, dead)
+	w.tracef("  operation %d fails: %+v, for ever: %v", at, fault, dead)
 	w.disk.SetInjector(func(op faultfs.Op) faultfs.Fault {
 		n := w.harm.seen
 		w.harm.seen++
@@ -52,7 +52,7 @@ func (w *world) failAt(at int64, fault faultfs.Fault, dead bool) {
 		w.harm.fired = true
 		w.harm.syncFailed = w.harm.syncFailed || op.Kind.IsSync() && !fault.Crash
 		w.tally.count("failed " + op.Kind.String())
-		w.say("    %v is made to fail", op)
+		w.tracef("    %v is made to fail", op)
 		if op.Kind == faultfs.Lock {
 			fault.Done = false // otherwise the lock would be taken and never released
 		}

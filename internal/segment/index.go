@@ -36,14 +36,14 @@ type index struct {
 
 // add is called for each batch that becomes readable, with the batch's start and append time. It adds an entry
 // if the previous one is at least indexSpacing bytes back.
-func (x *index) note(at *tip, t ident.Timestamp) {
+func (x *index) add(at *tip, t ident.Timestamp) {
 	if n := len(x.entries); n > 0 && at.length-x.entries[n-1].pos < indexSpacing {
 		return
 	}
 	x.entries = append(x.entries, indexEntry{at.tail.Base, at.tail.UserBefore, t, at.length})
 }
 
-func (x *index) cut(to ident.Offset) {
+func (x *index) truncate(to ident.Offset) {
 	n := sort.Search(len(x.entries), func(i int) bool { return x.entries[i].offset >= to })
 	x.entries = x.entries[:n]
 	x.saved = min(x.saved, n)
@@ -66,7 +66,7 @@ func (m *Meta) startEntry() indexEntry {
 // batch headers that the file does not cover.
 func (g *Segment) loadIndex(f vfs.File) ([]indexEntry, error) {
 	g.mu.Lock()
-	entries, whole, end, cuts := g.index.entries, g.index.whole, g.durable.length, g.cuts
+	entries, whole, end, cuts := g.index.entries, g.index.whole, g.durable.length, g.truncations
 	g.mu.Unlock()
 	if whole {
 		return entries, nil
@@ -102,7 +102,7 @@ func (g *Segment) loadIndex(f vfs.File) ([]indexEntry, error) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.index.whole || g.cuts != cuts {
+	if g.index.whole || g.truncations != cuts {
 		return known, nil
 	}
 	// Keep the entries that were added in memory for newer batches.

@@ -35,7 +35,7 @@ const (
 	entryCreate entryKind = iota + 1
 	entryData
 	entryMark
-	entryCut
+	entryTruncate
 	entrySeal
 	entryDelete
 )
@@ -104,7 +104,7 @@ func (r *roundBuilder) data(instance uint64, pos int64, size int) {
 	r.e.u64(uint64(pos))
 }
 
-func (r *roundBuilder) more(b []byte) { r.e.bytes(b) }
+func (r *roundBuilder) appendData(b []byte) { r.e.bytes(b) }
 
 func (r *roundBuilder) tip(k entryKind, instance uint64, t *tip) {
 	r.begin(k, instance, tipSize)
@@ -183,7 +183,7 @@ func (d *decoder) entry() (entry, bool) {
 	case entryData:
 		e.pos = int64(body.u64())
 		e.data = body.b
-	case entryMark, entryCut, entrySeal:
+	case entryMark, entryTruncate, entrySeal:
 		e.tip = body.tip()
 	case entryDelete:
 	default:
@@ -267,12 +267,12 @@ func (j *journalReader) round(at int64) (round, bool, error) {
 // scan returns every intact round in the file whose generation is at least from. It continues past invalid and
 // empty blocks, because only a later round can distinguish corruption from a torn tail. Read errors are passed
 // to onReadError, which returns nil to continue the scan.
-func (j *journalReader) scan(from uint64, spoiled func(error) error) ([]roundRef, error) {
+func (j *journalReader) scan(from uint64, onReadError func(error) error) ([]roundRef, error) {
 	var refs []roundRef
 	for at := int64(0); at+blockSize <= j.size; {
 		r, ok, err := j.round(at)
 		if err != nil {
-			if err := spoiled(err); err != nil {
+			if err := onReadError(err); err != nil {
 				return nil, err
 			}
 		}

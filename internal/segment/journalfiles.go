@@ -39,7 +39,7 @@ type journalFiles struct {
 // takes little space. A round uses at most half of a file, and the default RoundBytes fits in half of the
 // first.
 func newJournalFiles(fs vfs.FS, dir string, cfg *Config) *journalFiles {
-	first := max(cfg.JournalFileBytes/2/blockSize*blockSize, leastJournalFile)
+	first := max(cfg.JournalFileBytes/2/blockSize*blockSize, minJournalFileBytes)
 	if cfg.JournalFiles == 1 {
 		first = cfg.JournalFileBytes
 	}
@@ -182,7 +182,7 @@ func (j *journalFiles) releaseLater(jf *journalFile, last checkpointRequest) {
 }
 
 // acquire assigns a free file to the given generation and returns it, or returns nil if none is free.
-func (j *journalFiles) take(generation uint64) *journalFile {
+func (j *journalFiles) acquire(generation uint64) *journalFile {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if len(j.free) == 0 {

@@ -37,18 +37,18 @@ func (w *world) open() (bool, error) {
 	w.reconciled = false
 	store, err := segment.Open(w.disk, dataDir, w.cfg)
 	if err != nil {
-		w.say("  open: %v", err)
+		w.tracef("  open: %v", err)
 		if w.excused(err) {
 			w.tally.count("failed open")
 			return false, nil
 		}
 		return false, fmt.Errorf("open: %w", err)
 	}
-	w.say("  open")
+	w.tracef("  open")
 	w.store = store
 	if err := w.recovered(); err != nil {
 		if w.disk.Frozen() || w.harm.fired {
-			w.say("  reading everything: %v", err)
+			w.tracef("  reading everything: %v", err)
 			var violation *violation
 			if !errors.As(err, &violation) {
 				return true, nil
@@ -72,7 +72,7 @@ func (w *world) excused(err error) bool {
 func (w *world) end(opened bool) error {
 	if !opened && !w.disk.Frozen() && w.rng.IntN(2) == 0 {
 		// The failed Open must not have leaked locks or files.
-		w.say("end: opened again")
+		w.tracef("end: opened again")
 		w.disk.SetInjector(nil)
 		w.cacheKept = w.cacheKept || w.reconciled
 		return nil
@@ -84,12 +84,12 @@ func (w *world) end(opened bool) error {
 	}
 	old := w.disk
 	if w.rng.IntN(3) == 0 {
-		w.say("end: kill")
+		w.tracef("end: kill")
 		w.tally.count("kill")
 		w.cacheKept = w.cacheKept || w.reconciled
 		w.disk = old.Clone()
 		if w.harm.syncFailed && w.rng.IntN(2) == 0 {
-			w.say("  the cache forgets what the failed sync did not store")
+			w.tracef("  the cache forgets what the failed sync did not store")
 			w.disk.EvictCache()
 			w.cacheKept = false
 		}
@@ -98,7 +98,7 @@ func (w *world) end(opened bool) error {
 		w.disk = old.Crash(w.drawCrash())
 		w.tally.count("power cut")
 	}
-	w.say("  on the disk: %v", w.disk.Files())
+	w.tracef("  on the disk: %v", w.disk.Files())
 	old.Freeze()
 	if opened {
 		w.store.Close() //nolint:errcheck // a store on a dead machine; only that it returns matters
@@ -114,19 +114,19 @@ func (w *world) drawCrash() faultfs.CrashOptions {
 		Mixed:   w.rng.IntN(2) == 0,
 		Torn:    20 * w.rng.IntN(2),
 	}
-	w.say("end: power cut, %+v", o)
+	w.tracef("end: power cut, %+v", o)
 	return o
 }
 
 // close shuts the store down cleanly, which makes all data durable, including that of weak-durability segments.
 func (w *world) close() error {
 	err := w.store.Close()
-	w.say("  close%s", ending(err))
+	w.tracef("  close%s", ending(err))
 	if err == nil {
 		w.tally.count("close")
 		for _, t := range w.tracks {
 			if w.reconciled {
-				t.settle()
+				t.confirmAll()
 			}
 		}
 		return nil
@@ -139,7 +139,7 @@ func (w *world) close() error {
 
 // lastLife runs a final lifetime without faults, to check that earlier faults left no lasting damage.
 func (w *world) lastLife() error {
-	w.say("last life")
+	w.tracef("last life")
 	if _, err := w.open(); err != nil || !w.reconciled {
 		return fmt.Errorf("the last open: %w", err)
 	}

@@ -12,22 +12,22 @@ import (
 // lockDir locks the data directory for exclusive use by one store, creating it if necessary. It locks both the
 // directory itself, which works under any path that leads to it, and the LOCK file, which is the only lock that
 // early versions check.
-func lockDir(fsys *system, dir string) (io.Closer, error) {
+func lockDir(fsys *dataFS, dir string) (io.Closer, error) {
 	err := MakeDir(fsys, dir, privateDir)
 	var d vfs.File
 	if err == nil {
 		d, err = fsys.OpenDir(dir)
 	}
 	if err != nil {
-		return nil, refused(err, status.DataReadOnly, "the data directory %s cannot be made or opened", dir)
+		return nil, lockError(err, status.DataReadOnly, "the data directory %s cannot be made or opened", dir)
 	}
 	if d.Fd() != vfs.InvalidFd {
 		names, err := fsys.List(dir)
-		fsys.admit(d, err == nil && len(names) == 0)
+		fsys.inheritPermissions(d, err == nil && len(names) == 0)
 	}
-	lock, err := holdDir(fsys, d, fsys.PathJoin(dir, lockFile))
+	lock, err := lockDirAndFile(fsys, d, fsys.PathJoin(dir, lockFile))
 	if err != nil {
-		return nil, refused(err, status.DataLocked, "the data directory %s is in use by another broker, or a doctor", dir)
+		return nil, lockError(err, status.DataLocked, "the data directory %s is in use by another broker, or a doctor", dir)
 	}
 	return lock, nil
 }
@@ -37,7 +37,7 @@ const privateDir = 0o700
 
 // lockError wraps a failure to open or lock dir. It uses the status code that openError derives from the cause,
 // and falls back to the given code.
-func refused(err error, code status.Code, format, dir string) error {
+func lockError(err error, code status.Code, format, dir string) error {
 	if known := openError(dir, err); status.CodeOf(known) != status.Internal {
 		return known
 	}
@@ -46,7 +46,7 @@ func refused(err error, code status.Code, format, dir string) error {
 
 // lockDirAndFile locks the open directory d and the file at path. It takes ownership of d and closes it on
 // failure.
-func holdDir(fsys vfs.FS, d vfs.File, path string) (io.Closer, error) {
+func lockDirAndFile(fsys vfs.FS, d vfs.File, path string) (io.Closer, error) {
 	if d.Fd() == vfs.InvalidFd { // in-memory file system: the file lock is enough
 		_ = d.Close()
 		return fsys.Lock(path)
@@ -56,18 +56,18 @@ func holdDir(fsys vfs.FS, d vfs.File, path string) (io.Closer, error) {
 	if err := lockFd(d.Fd()); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
-	file, err := holdFile(fsys, path)
+	file, err := acquireFileLock(fsys, path)
 	if err != nil {
-		return nil, errors.Join(err, (&held{d}).Close())
+		return nil, errors.Join(err, (&lockedDir{d}).Close())
 	}
-	return closers{file, &held{d}}, nil
+	return closers{file, &lockedDir{d}}, nil
 }
 
 // lockedDir is a locked directory. Close unlocks it explicitly instead of relying on the last descriptor being
 // closed, because a forked child briefly holds copies of all descriptors.
-type held struct{ f vfs.File }
+type lockedDir struct{ f vfs.File }
 
-func (h *held) Close() error {
+func (h *lockedDir) Close() error {
 	unlockFd(h.f.Fd())
 	return h.f.Close()
 }

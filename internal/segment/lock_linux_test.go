@@ -12,7 +12,7 @@ import (
 
 // A data directory can be opened only once, under any path. A failed attempt must not release the lock, and the
 // POSIX lock that early versions take through vfs is excluded too.
-func TestADirectoryIsOpenOnceUnderAllItsNames(t *testing.T) {
+func TestDirectoryLockCoversAllPaths(t *testing.T) {
 	parent := t.TempDir()
 	dir, link := filepath.Join(parent, "data"), filepath.Join(parent, "link")
 	if err := os.Symlink(dir, link); err != nil {

@@ -14,4 +14,4 @@ func lockFd(uintptr) error { return nil }
 
 func unlockFd(uintptr) {}
 
-func holdFile(fsys vfs.FS, path string) (io.Closer, error) { return fsys.Lock(path) }
+func acquireFileLock(fsys vfs.FS, path string) (io.Closer, error) { return fsys.Lock(path) }

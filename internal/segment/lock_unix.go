@@ -32,7 +32,7 @@ func unlockFd(fd uintptr) { _ = unix.Flock(int(fd), unix.LOCK_UN) }
 // acquireFileLock locks the LOCK file, to exclude older brokers that check nothing else. They use POSIX record
 // locks, which belong to the process and are lost when it closes any descriptor of the file. On Linux it uses
 // an open file description lock instead, which conflicts with POSIX locks but belongs to the descriptor.
-func holdFile(fsys vfs.FS, path string) (io.Closer, error) {
+func acquireFileLock(fsys vfs.FS, path string) (io.Closer, error) {
 	if runtime.GOOS != "linux" {
 		return fsys.Lock(path)
 	}
@@ -47,7 +47,7 @@ func holdFile(fsys vfs.FS, path string) (io.Closer, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &heldFile{f}, nil
+	return &lockedFile{f}, nil
 }
 
 // ofdSetLock is Linux's F_OFD_SETLK.
@@ -62,9 +62,9 @@ func setLock(fd uintptr, command int, kind int16) error {
 	}
 }
 
-type heldFile struct{ f vfs.File }
+type lockedFile struct{ f vfs.File }
 
-func (h *heldFile) Close() error {
+func (h *lockedFile) Close() error {
 	_ = setLock(h.f.Fd(), ofdSetLock, unix.F_UNLCK)
 	return h.f.Close()
 }

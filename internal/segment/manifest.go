@@ -114,7 +114,7 @@ func readStoreID(fs vfs.FS, dir string) (ident.StoreID, error) {
 	if err := checkVersion(storeFile, b, storeMagic, storeVersion); err != nil {
 		return ident.StoreID{}, err
 	}
-	body, ok := unseal(b)
+	body, ok := stripChecksum(b)
 	if !ok || len(body) != 8+16 {
 		return ident.StoreID{}, corrupt(storeFile, 0, "its checksum does not match")
 	}
@@ -127,7 +127,7 @@ func encodeStoreID(id ident.StoreID) []byte {
 	e.u32(storeMagic)
 	e.u32(storeVersion)
 	e.bytes(id[:])
-	e.seal(0)
+	e.appendChecksum(0)
 	return e.b
 }
 
@@ -138,7 +138,7 @@ func checkVersion(name string, b []byte, magic, version uint32) error {
 		return corrupt(name, 0, "it does not begin as such a file does")
 	}
 	if v := le.Uint32(b[4:]); v != version {
-		if _, whole := unseal(b); whole && v > version {
+		if _, whole := stripChecksum(b); whole && v > version {
 			return status.New(status.DataNewer, "%s has format version %d; this program knows %d", name, v, version)
 		}
 		return corrupt(name, 4, "version %d", v)
@@ -199,7 +199,7 @@ func (m *manifest) encode(store ident.StoreID) []byte {
 		e.u8(sealed)
 		e.u64(s.lost)
 	}
-	e.seal(0)
+	e.appendChecksum(0)
 	return e.b
 }
 
@@ -214,7 +214,7 @@ func readManifest(fs vfs.FS, dir string, store ident.StoreID) (manifest, error) 
 	if err := checkVersion(manifestFile, b, manifestMagic, manifestVersion); err != nil {
 		return manifest{}, err
 	}
-	body, ok := unseal(b)
+	body, ok := stripChecksum(b)
 	if !ok {
 		return manifest{}, corrupt(manifestFile, 0, "its checksum does not match")
 	}

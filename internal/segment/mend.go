@@ -19,9 +19,9 @@ import (
 // dry run sees the result of a repair without changing the disk.
 
 // repairFile corrects a single flipped bit in a small checksummed file, and reports whether it found one.
-func (d *doctor) mendFile(name string) (bool, error) {
+func (d *doctor) repairFile(name string) (bool, error) {
 	b, err := readFile(d.s.fs, d.s.dir, name)
-	if _, whole := unseal(b); err != nil || len(b) < 4 || whole {
+	if _, whole := stripChecksum(b); err != nil || len(b) < 4 || whole {
 		return false, nil //nolint:nilerr // whoever needs the file says what is wrong with it
 	}
 	body, sum := b[:len(b)-4], b[len(b)-4:]
@@ -32,7 +32,7 @@ func (d *doctor) mendFile(name string) (bool, error) {
 	} else if at, ok = batch.FlipBack(body, differs); !ok {
 		return false, nil
 	}
-	d.mended(name, int64(at), "a bit is flipped", "the checksum of the file says which")
+	d.reportLossless(name, int64(at), "a bit is flipped", "the checksum of the file says which")
 	if !d.repair {
 		return true, nil
 	}
@@ -41,7 +41,7 @@ func (d *doctor) mendFile(name string) (bool, error) {
 
 // repairRounds corrects single flipped bits in the rounds at the journal's holes, and returns the number of
 // holes fixed.
-func (d *doctor) mendRounds() (filled int, err error) {
+func (d *doctor) repairRounds() (filled int, err error) {
 	for _, hole := range d.r.holes {
 		f, err := d.s.fs.OpenReadWrite(d.s.path(hole.File), vfs.WriteCategoryUnspecified)
 		if err != nil {
@@ -53,13 +53,13 @@ func (d *doctor) mendRounds() (filled int, err error) {
 			if err != nil {
 				return err
 			}
-			b, _ := pieces(f)(hole.Offset, info.Size()-hole.Offset)
-			at, size := mendRound(b, d.s.id)
+			b, _ := newPieceReader(f)(hole.Offset, info.Size()-hole.Offset)
+			at, size := repairRound(b, d.s.id)
 			if size == 0 {
 				return nil
 			}
 			filled++
-			d.mended(hole.File, hole.Offset+int64(at), "a bit is flipped", "the checksum of its round says which")
+			d.reportLossless(hole.File, hole.Offset+int64(at), "a bit is flipped", "the checksum of its round says which")
 			if !d.repair {
 				return nil
 			}
@@ -77,7 +77,7 @@ func (d *doctor) mendRounds() (filled int, err error) {
 
 // repairRound corrects a single flipped bit in the round at the start of b. It returns the position of the
 // corrected byte and the size of the round, or size 0 if one bit flip does not explain the corruption.
-func mendRound(b []byte, store ident.StoreID) (at int, size int64) {
+func repairRound(b []byte, store ident.StoreID) (at int, size int64) {
 	whole := func() int64 {
 		r, _ := parseRound(b, store)
 		return r.size
@@ -103,7 +103,7 @@ func mendRound(b []byte, store ident.StoreID) (at int, size int64) {
 
 // repairHeader rewrites a segment's header if it is corrupt. The manifest and the journal contain all of its
 // fields.
-func (d *doctor) mendHeader(g *recovering) error {
+func (d *doctor) repairHeader(g *recoveredSegment) error {
 	if g.fresh || g.tip.length == headerSize && !g.sealed {
 		return nil
 	}
@@ -115,24 +115,24 @@ func (d *doctor) mendHeader(g *recovering) error {
 	if err := checkVersion(g.path, got, headerMagic, fileVersion); status.CodeOf(err) == status.DataNewer {
 		return err
 	}
-	d.mended(g.path, 0, "its header is not the one it was made with", "it is written again")
+	d.reportLossless(g.path, 0, "its header is not the one it was made with", "it is written again")
 	return d.r.write(g, want, 0)
 }
 
 // read reads n bytes of a segment with the replayed journal data applied. It does not keep the file open,
 // because a later write may replace it and some systems cannot replace an open file.
-func (d *doctor) read(g *recovering, at, n int64) ([]byte, error) {
+func (d *doctor) read(g *recoveredSegment, at, n int64) ([]byte, error) {
 	f, err := d.s.fs.Open(d.s.path(g.path))
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return g.overlay(pieces(f))(at, n)
+	return g.overlay(newPieceReader(f))(at, n)
 }
 
 // repairFooter adds a finding if the footer of a segment sealed in the journal lies in an unreadable block and
 // so cannot be written. No data is lost: the repair writes the footer to a new file.
-func (d *doctor) mendFooter(g *recovering) error {
+func (d *doctor) repairFooter(g *recoveredSegment) error {
 	if !g.sealed || !g.touched {
 		return nil // verify checks this footer
 	}
@@ -141,7 +141,7 @@ func (d *doctor) mendFooter(g *recovering) error {
 		return nil //nolint:nilerr // verify says what is wrong with a file that is missing
 	}
 	defer f.Close()
-	b, err := pieces(f)(g.tip.length, padded(g.tip.length+footerSize)-g.tip.length)
+	b, err := newPieceReader(f)(g.tip.length, padded(g.tip.length+footerSize)-g.tip.length)
 	if err == nil {
 		return nil
 	}
@@ -150,19 +150,19 @@ func (d *doctor) mendFooter(g *recovering) error {
 	if err := unreadable(g.path, at, err); !errors.As(err, &c) {
 		return err
 	}
-	d.mended(g.path, at, c.What, "the journal has the footer that belongs there")
+	d.reportLossless(g.path, at, c.What, "the journal has the footer that belongs there")
 	return nil
 }
 
 // repairBatch corrects a single flipped bit in the batch that follows good. It returns false if one bit flip
 // does not explain the corruption.
-func (d *doctor) mendBatch(g *recovering, good tip, damage error) (bool, error) {
+func (d *doctor) repairBatch(g *recoveredSegment, good tip, damage error) (bool, error) {
 	var c *CorruptError
 	if !errors.As(damage, &c) {
 		return false, nil
 	}
 	b, _ := d.read(g, good.length, min(batch.MaxSize, g.tip.length-good.length))
-	at, ok := batch.Mend(b)
+	at, ok := batch.RepairBitFlip(b)
 	if !ok {
 		return false, nil
 	}
@@ -170,12 +170,12 @@ func (d *doctor) mendBatch(g *recovering, good tip, damage error) (bool, error) 
 	if err != nil || !good.continues(&g.meta, &h) {
 		return false, nil
 	}
-	d.mended(g.path, good.length+int64(at), "a bit is flipped", "the checksum of its batch says which")
+	d.reportLossless(g.path, good.length+int64(at), "a bit is flipped", "the checksum of its batch says which")
 	return true, d.r.write(g, b[:h.Size], good.length)
 }
 
 // reportLossless adds a finding for damage that can be repaired without losing data.
-func (d *doctor) mended(file string, at int64, what, how string) {
+func (d *doctor) reportLossless(file string, at int64, what, how string) {
 	f := Finding{File: file, Offset: at, What: what, Damage: true, Repaired: d.repair, Remedy: how + ", and nothing is lost"}
 	if !d.repair {
 		f.Remedy = "run doctor with --repair: " + f.Remedy
@@ -186,7 +186,7 @@ func (d *doctor) mended(file string, at int64, what, how string) {
 // adoptOrphans rebuilds unknown segments from their file headers if the journal has a hole, because their
 // create entries may have been in the missing rounds. This can resurrect a deleted segment, which the layer
 // that knows of the deletion deletes again.
-func (d *doctor) adopt() {
+func (d *doctor) adoptOrphans() {
 	if len(d.r.holes) == 0 {
 		return
 	}
@@ -201,11 +201,11 @@ func (d *doctor) adopt() {
 		if known[path] || !strings.HasSuffix(name, ".seg") {
 			continue
 		}
-		m, ok := d.headerOf(path)
+		m, ok := d.readHeader(path)
 		if !ok || segmentPath(m.meta.ID, m.instance) != path {
 			continue
 		}
-		d.r.segs[m.instance] = &recovering{manifestSegment: m, path: path}
+		d.r.segs[m.instance] = &recoveredSegment{manifestSegment: m, path: path}
 		d.r.manifest.nextInstance = max(d.r.manifest.nextInstance, m.instance+1)
 		d.report.Findings = append(d.report.Findings, Finding{
 			File: path, What: "what the journal had of this segment is lost, and its file is whole",
@@ -216,17 +216,17 @@ func (d *doctor) adopt() {
 
 // readHeader decodes the header of a segment file. It returns false unless the header is intact and belongs to
 // this store.
-func (d *doctor) headerOf(path string) (m manifestSegment, ok bool) {
+func (d *doctor) readHeader(path string) (m manifestSegment, ok bool) {
 	f, err := d.s.fs.Open(d.s.path(path))
 	if err != nil {
 		return m, false
 	}
 	defer f.Close()
-	b, _ := pieces(f)(0, headerSize)
+	b, _ := newPieceReader(f)(0, headerSize)
 	if checkVersion(path, b, headerMagic, fileVersion) != nil {
 		return m, false
 	}
-	body, whole := unseal(b)
+	body, whole := stripChecksum(b)
 	if !whole {
 		return m, false
 	}
@@ -239,7 +239,7 @@ func (d *doctor) headerOf(path string) (m manifestSegment, ok bool) {
 
 // beyondRepair returns advice for the operator if g must not be truncated, and "" otherwise. Truncating a
 // critical segment would make the store look as if it had never held the missing catalog entries.
-func beyondRepair(g *recovering) string {
+func beyondRepair(g *recoveredSegment) string {
 	if !g.meta.Critical {
 		return ""
 	}

@@ -138,12 +138,12 @@ func (t *track) answered(s step) {
 		t.cutDoubt(s.cut)
 	default:
 		t.doubt = append(t.doubt, s)
-		t.settle()
+		t.confirmAll()
 	}
 }
 
 // confirmAll marks all steps as durable, as after a seal, a Close or a durable acknowledgment.
-func (t *track) settle() {
+func (t *track) confirmAll() {
 	t.sure, t.doubt = t.now(), nil
 }
 

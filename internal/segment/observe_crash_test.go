@@ -79,7 +79,7 @@ func (w *world) recovered() error {
 		}
 		t.seg = g
 		if found.exists {
-			w.say("  recovered %v: %v", t.id, found)
+			w.tracef("  recovered %v: %v", t.id, found)
 		}
 	}
 	for _, info := range w.store.Segments() {

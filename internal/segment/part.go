@@ -25,14 +25,14 @@ type part struct {
 
 // checkOp returns an error if the queued op o can no longer run, because the segment has been deleted or
 // sealed, or because an earlier append was rejected.
-func (g *Segment) refusal(o *op) error {
+func (g *Segment) checkOp(o *op) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
 	case g.deleted:
 		return ErrSealed
 	case o.term != g.term && o.kind != opSeal:
-		return errDroppedWith
+		return errEarlierAppendRejected
 	case g.sealed && o.kind == opAppend:
 		return ErrSealed
 	}
@@ -41,8 +41,8 @@ func (g *Segment) refusal(o *op) error {
 
 func (w *writer) newPart(g *Segment) *part {
 	var p *part
-	if n := len(w.spare); n > 0 {
-		p, w.spare = w.spare[n-1], w.spare[:n-1]
+	if n := len(w.freeParts); n > 0 {
+		p, w.freeParts = w.freeParts[n-1], w.freeParts[:n-1]
 	} else {
 		p = &part{}
 	}
@@ -58,17 +58,17 @@ func (w *writer) newPart(g *Segment) *part {
 func (w *writer) writePart(p *part) error {
 	g := p.seg
 	if p.bytes > 0 && !g.meta.Critical && w.s.space.low() {
-		return w.refuse(p, errNoSpace, nil)
+		return w.rejectPart(p, errNoSpace, nil)
 	}
 	// A seal asserts that the whole segment is durable. A weak-durability segment may have data only in the
 	// page cache, so sealing it requires a direct sync.
-	p.direct = p.weak && p.seal || !p.weak && w.goesDirect(p)
+	p.direct = p.weak && p.seal || !p.weak && w.useDirectSync(p)
 	f, err := w.file(g)
-	if isNoSpace(err) && g.meta.Critical && w.borrow() {
+	if isNoSpace(err) && g.meta.Critical && w.borrowBallast() {
 		f, err = w.file(g)
 	}
-	if passes(err) {
-		return w.refuse(p, err, nil)
+	if isTransient(err) {
+		return w.rejectPart(p, err, nil)
 	}
 	if err != nil {
 		return err
@@ -77,11 +77,11 @@ func (w *writer) writePart(p *part) error {
 		defer w.s.handles.put(g)
 	}
 	err = w.writeBatches(f, p)
-	if isNoSpace(err) && g.meta.Critical && w.borrow() {
+	if isNoSpace(err) && g.meta.Critical && w.borrowBallast() {
 		err = w.writeBatches(f, p)
 	}
-	if passes(err) {
-		return w.refuse(p, err, f)
+	if isTransient(err) {
+		return w.rejectPart(p, err, f)
 	}
 	if err != nil {
 		return fmt.Errorf("write segment %v: %w", g.meta.ID, err)
@@ -109,8 +109,8 @@ func (w *writer) writePart(p *part) error {
 // open, it first syncs some idle ones so that they can be closed.
 func (w *writer) file(g *Segment) (vfs.File, error) {
 	h := w.s.handles
-	f, err := h.getWithin(g, h.most)
-	if errors.Is(err, errCrowded) || isLack(err) {
+	f, err := h.getWithin(g, h.hardLimit)
+	if errors.Is(err, errTooManyOpen) || isResourceExhausted(err) {
 		if err := w.s.syncIdle(); err != nil {
 			return nil, err
 		}
@@ -125,7 +125,7 @@ func (g *Segment) markDirty(generation uint64) { g.dirtyFrom.CompareAndSwap(0, g
 
 // useDirectSync reports whether p should be made durable by syncing its segment file instead of through the
 // journal. That is cheaper for a large part, and it keeps the round within half a journal file.
-func (w *writer) goesDirect(p *part) bool {
+func (w *writer) useDirectSync(p *part) bool {
 	return p.bytes >= w.s.cfg.DirectBytes || int64(p.bytes) > w.cur.size/4 ||
 		w.round.size()+int64(p.bytes)+2*blockSize > w.cur.size/2
 }
@@ -186,14 +186,14 @@ func (w *writer) journalBatches(p *part) {
 	w.round.data(p.seg.instance, p.start.length, p.bytes)
 	for _, o := range p.ops {
 		if o.kind == opAppend {
-			w.round.more(o.batch)
+			w.round.appendData(o.batch)
 		}
 	}
 }
 
 // rejectPart fails all ops of a part for lack of space, descriptors or memory. If wrote is not nil, the partial
 // write to that file is first zeroed and synced, because a rejected batch must never appear after a crash.
-func (w *writer) refuse(p *part, cause error, wrote vfs.File) error {
+func (w *writer) rejectPart(p *part, cause error, wrote vfs.File) error {
 	g := p.seg
 	if wrote != nil {
 		if err := w.wipe(g, wrote, p.start.length, p.end.length+footerSize); err != nil {
@@ -201,13 +201,13 @@ func (w *writer) refuse(p *part, cause error, wrote vfs.File) error {
 		}
 	}
 	if isNoSpace(cause) { // only for ENOSPC: otherwise repeated rejections would keep postponing the next space check
-		w.s.space.exhausted()
+		w.s.space.markFull()
 	}
-	p.err = g.turnedAway("append to", cause)
-	if !isLack(cause) {
+	p.err = g.rejectionError("append to", cause)
+	if !isResourceExhausted(cause) {
 		w.s.cfg.Observer.Limit("disk_full")
-	} else if time.Since(w.toldLack) > time.Minute {
-		w.toldLack = time.Now()
+	} else if time.Since(w.lastExhaustionLog) > time.Minute {
+		w.lastExhaustionLog = time.Now()
 		w.s.cfg.Log.Warn("appends are refused that need a file or memory; let the process have more (ulimit -n)", "err", p.err)
 	}
 	g.mu.Lock()
@@ -224,7 +224,7 @@ func (w *writer) refuse(p *part, cause error, wrote vfs.File) error {
 // rejectForFullJournal fails the round's ops when the journal is full and no checkpoint can free it. Only
 // deletions and writes to critical segments, which log the commands that request deletions, still go ahead, and
 // only while they fit in the current journal file.
-func (w *writer) refuseAll(starved error) {
+func (w *writer) rejectForFullJournal(starved error) {
 	room := w.cur.size - w.pos - 2*blockSize
 	fits := func(bytes int) bool {
 		if int64(bytes) > room {
@@ -237,22 +237,22 @@ func (w *writer) refuseAll(starved error) {
 		o := &w.ops[i]
 		switch {
 		case o.kind == opDelete && !fits(entryHeader):
-			o.err = o.seg.turnedAway("delete", starved)
-			o.seg.undelete()
-		case o.kind == opCreate && !(o.seg.meta.Critical && fits(entryRoom)):
-			o.err = o.seg.turnedAway("create", starved)
-		case o.kind == opCut:
-			o.err = o.seg.turnedAway("cut", starved)
-			o.seg.uncut()
+			o.err = o.seg.rejectionError("delete", starved)
+			o.seg.cancelDelete()
+		case o.kind == opCreate && !(o.seg.meta.Critical && fits(maxEntryOverhead)):
+			o.err = o.seg.rejectionError("create", starved)
+		case o.kind == opTruncate:
+			o.err = o.seg.rejectionError("cut", starved)
+			o.seg.cancelTruncate()
 		}
 	}
 	for _, p := range w.parts {
-		need := entryRoom
-		if !p.weak && !w.goesDirect(p) {
+		need := maxEntryOverhead
+		if !p.weak && !w.useDirectSync(p) {
 			need += p.bytes
 		}
 		if !p.seg.meta.Critical || !fits(need) {
-			_ = w.refuse(p, starved, nil) // cannot fail: nothing has been written
+			_ = w.rejectPart(p, starved, nil) // cannot fail: nothing has been written
 		}
 	}
 }
@@ -262,14 +262,14 @@ var errStarved = errors.New("the journal is full, and no checkpoint can free it"
 // wipe zeroes the bytes of g's file f from at to end, or to the end of the file if that comes first, and syncs
 // the file.
 func (w *writer) wipe(g *Segment, f vfs.File, at, end int64) error {
-	err := w.insist(func() error {
+	err := w.retryOverwrite(func() error {
 		_, err := zeroFrom(f, g.path, at, end)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if err := w.syncName(g); err != nil {
+	if err := w.syncDirEntry(g); err != nil {
 		return err
 	}
 	return w.s.syncSegment(g, f, SyncMeta)

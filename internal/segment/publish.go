@@ -8,8 +8,8 @@ func (g *Segment) publish(p *part, generation uint64) {
 	at := g.durable
 	for _, o := range p.ops {
 		if o.kind == opAppend {
-			g.index.note(&at, o.tip.tail.LastTime)
-			g.store.tail.add(g, cached{base: at.tail.Base, end: o.tip.tail.Base, batch: o.batch})
+			g.index.add(&at, o.tip.tail.LastTime)
+			g.store.tail.add(g, cachedBatch{base: at.tail.Base, end: o.tip.tail.Base, batch: o.batch})
 			at = o.tip
 		}
 	}
@@ -26,30 +26,30 @@ func (g *Segment) publish(p *part, generation uint64) {
 }
 
 // applyTruncate resets the in-memory state of a segment that has been truncated to t.
-func (g *Segment) applyCut(t tip) {
+func (g *Segment) applyTruncate(t tip) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.cutting = false
+	g.truncating = false
 	g.term++
-	g.cuts++
+	g.truncations++
 	g.submitted, g.durable = t, t
 	if g.checkpointed.tip.length > t.length {
 		g.checkpointed.tip = t
 	}
-	g.index.cut(t.tail.Base)
+	g.index.truncate(t.tail.Base)
 	g.store.tail.drop(g)
 	g.ends = nil
 }
 
 // cancelTruncate allows appends again after a truncation was rejected.
-func (g *Segment) uncut() {
+func (g *Segment) cancelTruncate() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.cutting = false
+	g.truncating = false
 }
 
 // cancelDelete restores the segment's state after a deletion was rejected.
-func (g *Segment) undelete() {
+func (g *Segment) cancelDelete() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.deleted, g.sealing = false, g.sealed

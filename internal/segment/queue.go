@@ -15,7 +15,7 @@ const (
 	opConfirm
 	opCreate
 	opSeal
-	opCut
+	opTruncate
 	opDelete
 )
 
@@ -25,15 +25,15 @@ func (k opKind) structural() bool { return k > opConfirm }
 
 // op is an operation queued for the writer.
 type op struct {
-	kind  opKind
-	seg   *Segment
-	term  uint64
-	batch []byte
-	tip   tip // append: the segment's tip after the batch
-	cut   ident.Offset
-	done  func(error)
-	at    time.Time
-	err   error
+	kind       opKind
+	seg        *Segment
+	term       uint64
+	batch      []byte
+	tip        tip // append: the segment's tip after the batch
+	truncateTo ident.Offset
+	done       func(error)
+	at         time.Time
+	err        error
 }
 
 // queue holds the ops that are waiting for the next commit round.
@@ -53,7 +53,7 @@ type queue struct {
 // Config.QueueBytes, or the store's error if it is closed or has failed. Callers must check before they
 // replicate a batch. Append itself does not enforce the limit, because by then other replicas may have the
 // batch and it can no longer be rejected.
-func (s *Store) Room(bytes int) error {
+func (s *Store) CheckQueueSpace(bytes int) error {
 	q := &s.queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -98,7 +98,7 @@ func (q *queue) signal() {
 
 // hasLeader reports whether a Store.Lead call is submitting ops. That call will run the round or wake the
 // writer.
-func (q *queue) led() bool {
+func (q *queue) hasLeader() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.leaders > 0
@@ -121,9 +121,9 @@ func (s *Store) Lead(f func()) {
 	q.mu.Unlock()
 
 	early := false
-	if w.turn.try() {
-		early = w.serve() && time.Now().Add(w.untilNextTimer()).Before(w.alarm)
-		w.turn.give()
+	if w.roundMu.tryLock() {
+		early = w.commitQueued() && time.Now().Add(w.untilNextTimer()).Before(w.wakeAt)
+		w.roundMu.unlock()
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -133,7 +133,7 @@ func (s *Store) Lead(f func()) {
 }
 
 // submitAndWait calls f, which submits an op with the given callback, and waits for the op's result.
-func (s *Store) do(f func(done func(error)) error) error {
+func (s *Store) submitAndWait(f func(done func(error)) error) error {
 	ch := make(chan error, 1)
 	if err := f(func(err error) { ch <- err }); err != nil {
 		return err
@@ -143,7 +143,7 @@ func (s *Store) do(f func(done func(error)) error) error {
 
 // dequeue appends queued ops to into, up to limit bytes of batches and the given number of structural ops. It
 // takes at least one op if the queue is not empty.
-func (q *queue) take(into []op, limit, structural int) []op {
+func (q *queue) dequeue(into []op, limit, structural int) []op {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n, bytes := 0, 0
@@ -154,7 +154,7 @@ func (q *queue) take(into []op, limit, structural int) []op {
 		}
 		n++
 		// A truncation runs in its own round, because it needs the earlier appends to be readable.
-		if q.ops[n-1].kind == opCut || n < len(q.ops) && q.ops[n].kind == opCut {
+		if q.ops[n-1].kind == opTruncate || n < len(q.ops) && q.ops[n].kind == opTruncate {
 			break
 		}
 	}

@@ -54,7 +54,7 @@ func (g *Segment) Read(from ident.Offset, limit Limit) (Batches, error) {
 	}
 	c := collector{g: g, f: f, from: from, limit: limit}
 	if err := c.collect(pos, durable.length); err != nil {
-		if errors.As(err, new(*CorruptError)) && g.foundDamage() {
+		if errors.As(err, new(*CorruptError)) && g.markDamaged() {
 			g.store.cfg.Log.Error("a read found damaged bytes", "err", err)
 		}
 		if len(c.out.List) == 0 {
@@ -137,7 +137,7 @@ func (c *collector) collect(pos, end int64) error {
 			mem.release()
 			return err
 		}
-		used, err := c.take(buf, pos)
+		used, err := c.consume(buf, pos)
 		if len(c.out.List) > picked {
 			c.out.chunks = append(c.out.chunks, mem)
 		} else {
@@ -174,7 +174,7 @@ func (c *collector) chunkSize(pos, end int64) (int, error) {
 
 // consume processes the complete batches in buf, which was read at file position pos, and collects those that
 // the read needs. It returns the number of bytes consumed.
-func (c *collector) take(buf []byte, pos int64) (int, error) {
+func (c *collector) consume(buf []byte, pos int64) (int, error) {
 	used := 0
 	for len(buf)-used >= batch.HeaderSize && !c.full {
 		at := pos + int64(used)
@@ -311,7 +311,7 @@ func (g *Segment) SeekTime(t ident.Timestamp) (ident.Offset, error) {
 		return info.Tail.Base, nil
 	}
 	found := info.Tail.Base
-	err := g.from(func(e indexEntry) bool { return e.time < t }, func(h *batch.Header) bool {
+	err := g.walkFromIndex(func(e indexEntry) bool { return e.time < t }, func(h *batch.Header) bool {
 		if h.AppendTime < t {
 			return true
 		}
@@ -328,7 +328,7 @@ func (g *Segment) UserBefore(o ident.Offset) (uint64, error) {
 		return info.Tail.UserBefore, nil
 	}
 	users := info.UserBefore
-	err := g.from(func(e indexEntry) bool { return e.offset <= o }, func(h *batch.Header) bool {
+	err := g.walkFromIndex(func(e indexEntry) bool { return e.offset <= o }, func(h *batch.Header) bool {
 		if h.End() <= o {
 			return true
 		}
@@ -343,7 +343,7 @@ func (g *Segment) UserBefore(o ident.Offset) (uint64, error) {
 
 // walkFromIndex calls fn for each durable batch header, starting at the last index entry for which before is
 // true, until fn returns false.
-func (g *Segment) from(before func(indexEntry) bool, fn func(h *batch.Header) bool) error {
+func (g *Segment) walkFromIndex(before func(indexEntry) bool, fn func(h *batch.Header) bool) error {
 	f, err := g.store.handles.get(g)
 	if err != nil {
 		return err

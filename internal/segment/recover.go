@@ -49,8 +49,8 @@ type recoverer struct {
 	s        *Store
 	manifest manifest
 	rounds   []roundRef
-	segs     map[uint64]*recovering
-	dead     []*recovering
+	segs     map[uint64]*recoveredSegment
+	dead     []*recoveredSegment
 	// named is the set of segment instances that the journal mentions.
 	named    map[uint64]struct{}
 	report   Recovery
@@ -62,27 +62,27 @@ type recoverer struct {
 	holes    []*CorruptError
 	// makeWritable replaces a segment file after a write fails with EIO. It is nil during Open, which reports
 	// corruption instead.
-	heal func(*recovering) error
+	makeWritable func(*recoveredSegment) error
 	// spoiled is the set of journal files that contain unreadable blocks.
 	spoiled map[string]bool
 }
 
 // recoveredSegment is the state of a segment during recovery.
-type recovering struct {
+type recoveredSegment struct {
 	manifestSegment
 	path string
 	// truncations lists the segment's truncations in journal order.
-	cuts []cutAt
+	truncations []truncation
 	// fresh is set if none of the segment's data was checkpointed. Its file may be missing or have no header,
 	// and can be rebuilt from the journal.
 	fresh bool
 	// onDisk is set if the segment has a file. Recovery makes its directory entry durable.
 	onDisk bool
 	// deletedLater is set if the journal contains a deletion of the segment.
-	doomed  bool
-	touched bool
+	deletedLater bool
+	touched      bool
 	// quarantined is set once this repair has preserved the damaged file in damagedDir.
-	aside bool
+	quarantined bool
 	// wipe is set if the segment was truncated and no later entry proves that the discarded bytes were zeroed.
 	wipe    bool
 	f       vfs.File
@@ -95,7 +95,7 @@ type patch struct {
 	b  []byte
 }
 
-type cutAt struct {
+type truncation struct {
 	entry  int
 	length int64
 }
@@ -136,14 +136,14 @@ func (r *recoverer) load(names []string) error {
 		return err
 	}
 	for _, j := range r.manifest.journal {
-		if err := r.journalFile(j); err != nil {
+		if err := r.checkJournalFile(j); err != nil {
 			return err
 		}
 	}
 	r.spoiled = map[string]bool{}
-	r.segs, r.named = map[uint64]*recovering{}, map[uint64]struct{}{}
+	r.segs, r.named = map[uint64]*recoveredSegment{}, map[uint64]struct{}{}
 	for _, m := range r.manifest.segments {
-		r.segs[m.instance] = &recovering{
+		r.segs[m.instance] = &recoveredSegment{
 			manifestSegment: m, path: segmentPath(m.meta.ID, m.instance),
 			fresh: m.tip.length == headerSize && !m.sealed,
 		}
@@ -151,13 +151,13 @@ func (r *recoverer) load(names []string) error {
 	if err := r.findRounds(names); err != nil || r.dry || len(r.rounds) == 0 {
 		return err
 	}
-	return r.anchor(r.rounds[len(r.rounds)-1])
+	return r.resyncRound(r.rounds[len(r.rounds)-1])
 }
 
 // resyncRound rewrites the last round in place and syncs it. All earlier rounds are known to be durable, but a
 // killed process may have left this one only in the page cache. It must be durable before recovery deletes or
 // zeroes data because of its entries (D4).
-func (r *recoverer) anchor(ref roundRef) error {
+func (r *recoverer) resyncRound(ref roundRef) error {
 	f, err := r.s.fs.OpenReadWrite(r.s.path(ref.file), vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return fmt.Errorf("open %s: %w", ref.file, err)
@@ -174,22 +174,22 @@ func (r *recoverer) anchor(ref roundRef) error {
 }
 
 // checkJournalFile checks that a journal file listed in the manifest exists and has at least its recorded size.
-func (r *recoverer) journalFile(j manifestJournal) error {
+func (r *recoverer) checkJournalFile(j manifestJournal) error {
 	info, err := r.s.fs.Stat(r.s.path(j.name))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return r.hole(corrupt(j.name, 0, "it is missing"))
+		return r.noteHole(corrupt(j.name, 0, "it is missing"))
 	case err != nil:
 		return fmt.Errorf("stat %s: %w", j.name, err)
 	case info.Size() < j.size:
-		return r.hole(corrupt(j.name, info.Size(), "it ends here, and had %d bytes", j.size))
+		return r.noteHole(corrupt(j.name, info.Size(), "it ends here, and had %d bytes", j.size))
 	}
 	return nil
 }
 
 // noteHole handles journal corruption. In tolerant mode it records a CorruptError in r.holes and returns nil;
 // otherwise it returns err.
-func (r *recoverer) hole(err error) error {
+func (r *recoverer) noteHole(err error) error {
 	var c *CorruptError
 	if !r.tolerant || !errors.As(err, &c) {
 		return err
@@ -210,7 +210,7 @@ func (r *recoverer) findRounds(names []string) error {
 		}
 		refs, err := j.scan(r.manifest.generation, func(err error) error {
 			r.spoiled[name] = true
-			return r.hole(err)
+			return r.noteHole(err)
 		})
 		j.close()
 		if err != nil {
@@ -227,7 +227,7 @@ func (r *recoverer) findRounds(names []string) error {
 				at = r.rounds[i-1].at + r.rounds[i-1].size
 			}
 			err := corrupt(file, at, "round %d is missing, and round %d proves that it was durable", want, ref.seq)
-			if err := r.hole(err); err != nil {
+			if err := r.noteHole(err); err != nil {
 				return err
 			}
 			want = ref.seq
@@ -238,7 +238,7 @@ func (r *recoverer) findRounds(names []string) error {
 }
 
 // file opens a segment's file for writing.
-func (r *recoverer) file(g *recovering) (vfs.File, error) {
+func (r *recoverer) file(g *recoveredSegment) (vfs.File, error) {
 	if g.f == nil {
 		f, err := r.s.fs.OpenReadWrite(r.s.path(g.path), vfs.WriteCategoryUnspecified)
 		if err != nil {
@@ -250,11 +250,11 @@ func (r *recoverer) file(g *recovering) (vfs.File, error) {
 }
 
 // ReadAt reads from the segment's current file, which a repair may replace during any write.
-func (g *recovering) ReadAt(b []byte, at int64) (int, error) { return g.f.ReadAt(b, at) }
+func (g *recoveredSegment) ReadAt(b []byte, at int64) (int, error) { return g.f.ReadAt(b, at) }
 
 // write writes b to the segment's file and marks the file for the final sync. If the disk is full, it releases
 // the ballast and retries. In a dry run it records a patch instead.
-func (r *recoverer) write(g *recovering, b []byte, at int64) error {
+func (r *recoverer) write(g *recoveredSegment, b []byte, at int64) error {
 	if r.dry {
 		g.patches = append(g.patches, patch{at, slices.Clone(b)})
 		return nil
@@ -268,8 +268,8 @@ func (r *recoverer) write(g *recovering, b []byte, at int64) error {
 	if isNoSpace(err) && r.s.ballast.release() {
 		_, err = f.WriteAt(b, at)
 	}
-	if errors.Is(err, syscall.EIO) && r.heal != nil {
-		if err = r.heal(g); err == nil {
+	if errors.Is(err, syscall.EIO) && r.makeWritable != nil {
+		if err = r.makeWritable(g); err == nil {
 			f, err = r.file(g)
 		}
 		if err == nil {
@@ -286,12 +286,12 @@ func (r *recoverer) write(g *recovering, b []byte, at int64) error {
 }
 
 // inOrder returns the segments sorted by instance number.
-func (r *recoverer) inOrder() []*recovering {
-	order := make([]*recovering, 0, len(r.segs))
+func (r *recoverer) inOrder() []*recoveredSegment {
+	order := make([]*recoveredSegment, 0, len(r.segs))
 	for _, g := range r.segs {
 		order = append(order, g)
 	}
-	slices.SortFunc(order, func(a, b *recovering) int { return cmp.Compare(a.instance, b.instance) })
+	slices.SortFunc(order, func(a, b *recoveredSegment) int { return cmp.Compare(a.instance, b.instance) })
 	return order
 }
 

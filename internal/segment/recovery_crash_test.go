@@ -17,16 +17,16 @@ import (
 // that is not on disk. It then crashes the machine at each write of the next recovery in turn. Recovery must
 // not destroy anything based on data that the power failure can still lose. QUIRE_CRASH_RECOVERIES sets the
 // number of histories; default 60.
-func TestRecoveryMayDieAnywhere(t *testing.T) {
+func TestRecoverySurvivesCrashAtEveryStep(t *testing.T) {
 	oneProcessor(t)
 	tally := &tally{counts: map[string]int{}}
 	deaths := 0
 	for seed := range uint64(env(t, "QUIRE_CRASH_RECOVERIES", usual(60))) {
-		died, err := dying(t, seed, nil, tally)
+		died, err := crashRecoveries(t, seed, nil, tally)
 		deaths += died
 		if err != nil {
 			var story strings.Builder
-			_, _ = dying(t, seed, &story, tally)
+			_, _ = crashRecoveries(t, seed, &story, tally)
 			t.Fatalf("history %d: %v\n%s", seed, err, &story)
 		}
 	}
@@ -34,10 +34,10 @@ func TestRecoveryMayDieAnywhere(t *testing.T) {
 }
 
 // crashRecoveries runs one history and returns the number of crash points that it tested.
-func dying(t *testing.T, seed uint64, story io.Writer, tally *tally) (deaths int, err error) {
+func crashRecoveries(t *testing.T, seed uint64, story io.Writer, tally *tally) (deaths int, err error) {
 	synctest.Test(t, func(*testing.T) {
 		w := newWorld(seed, story, tally)
-		w.calm()
+		w.clearFaults()
 		if err = w.failedLife(); err != nil {
 			return
 		}
@@ -49,7 +49,7 @@ func dying(t *testing.T, seed uint64, story io.Writer, tally *tally) (deaths int
 			}
 			if !f.disk.Frozen() {
 				deaths = int(n)
-				f.leave()
+				f.cleanup()
 				return
 			}
 			err = f.dead(n)
@@ -63,7 +63,7 @@ func (w *world) failedLife() error {
 	if err := w.quietLife(); err != nil {
 		return err
 	}
-	w.harm = harm{}
+	w.harm = faultState{}
 	if _, err := w.open(); err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (w *world) failedLife() error {
 			break
 		}
 	}
-	w.say("end: kill")
+	w.tracef("end: kill")
 	old := w.disk
 	w.disk = old.Clone()
 	old.Freeze()
@@ -107,9 +107,9 @@ func (w *world) dead(n int64) error {
 		f := w.fork()
 		o := faultfs.CrashOptions{Seed: uint64(n), Survive: survive, Mixed: survive > 0}
 		f.disk = w.disk.Crash(o)
-		f.calm()
+		f.clearFaults()
 		f.cacheKept = false
-		f.say("the recovery died at change %d: %+v", n, o)
+		f.tracef("the recovery died at change %d: %+v", n, o)
 		if _, err := f.open(); err != nil || !f.reconciled {
 			return fmt.Errorf("recovery died at change %d: %w", n, err)
 		}

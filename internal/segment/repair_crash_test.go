@@ -17,7 +17,7 @@ import (
 // report the number of lost records, and a single flipped bit must lose nothing.
 //
 // QUIRE_CRASH_REPAIRS sets the number of stores; default 2.
-func TestRepairTellsWhatIsLost(t *testing.T) {
+func TestRepairReportsLostRecords(t *testing.T) {
 	oneProcessor(t)
 	repaired := 0
 	for seed := range uint64(env(t, "QUIRE_CRASH_REPAIRS", 2)) {

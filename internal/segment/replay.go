@@ -15,19 +15,19 @@ import (
 // replay applies the journal's entries to the segments. If the journal mentions more segments than FileLimit
 // allows to be open, replay makes several passes, each for a subset of the segments.
 func (r *recoverer) replay() error {
-	if err := r.entries(r.foresee); err != nil {
+	if err := r.forEachEntry(r.prescan); err != nil {
 		return err
 	}
 	groups := slices.Collect(slices.Chunk(slices.Sorted(maps.Keys(r.named)), r.s.cfg.FileLimit))
 	for i, group := range groups {
-		err := r.entries(func(e *entry, n int) error {
+		err := r.forEachEntry(func(e *entry, n int) error {
 			if e.instance < group[0] || e.instance > group[len(group)-1] {
 				return nil
 			}
 			return r.apply(e, n)
 		})
 		if err == nil && i < len(groups)-1 {
-			err = r.setDown(group)
+			err = r.syncAndClose(group)
 		}
 		if err != nil {
 			return err
@@ -37,7 +37,7 @@ func (r *recoverer) replay() error {
 }
 
 // syncAndClose syncs and closes the files of the given segment instances concurrently.
-func (r *recoverer) setDown(instances []uint64) error {
+func (r *recoverer) syncAndClose(instances []uint64) error {
 	workers := &errgroup.Group{}
 	workers.SetLimit(r.s.cfg.SyncWorkers)
 	for _, instance := range instances {
@@ -58,7 +58,7 @@ func (r *recoverer) setDown(instances []uint64) error {
 }
 
 // forEachEntry calls fn with each journal entry and its index, in order.
-func (r *recoverer) entries(fn func(*entry, int) error) error {
+func (r *recoverer) forEachEntry(fn func(*entry, int) error) error {
 	var j *journalReader
 	defer func() {
 		if j != nil {
@@ -92,10 +92,10 @@ func (r *recoverer) entries(fn func(*entry, int) error) error {
 
 // prescan is the first pass of replay. It records new segments, truncations and deletions, so that the second
 // pass can skip data that a later entry discards.
-func (r *recoverer) foresee(e *entry, n int) error {
+func (r *recoverer) prescan(e *entry, n int) error {
 	r.named[e.instance] = struct{}{}
 	if e.kind == entryCreate && r.segs[e.instance] == nil {
-		r.segs[e.instance] = &recovering{
+		r.segs[e.instance] = &recoveredSegment{
 			manifestSegment: manifestSegment{instance: e.instance, meta: e.meta, tip: e.meta.startTip()},
 			path:            segmentPath(e.meta.ID, e.instance), fresh: true,
 		}
@@ -104,10 +104,10 @@ func (r *recoverer) foresee(e *entry, n int) error {
 	g := r.segs[e.instance]
 	switch {
 	case g == nil:
-	case e.kind == entryCut:
-		g.cuts = append(g.cuts, cutAt{n, e.tip.length})
+	case e.kind == entryTruncate:
+		g.truncations = append(g.truncations, truncation{n, e.tip.length})
 	case e.kind == entryDelete:
-		g.doomed = true
+		g.deletedLater = true
 	}
 	return nil
 }
@@ -119,20 +119,20 @@ func (r *recoverer) apply(e *entry, n int) error {
 	}
 	switch e.kind {
 	case entryData:
-		if g.doomed {
+		if g.deletedLater {
 			return nil // its file may already have been removed
 		}
-		return r.data(g, e, n)
+		return r.replayData(g, e, n)
 	case entryMark:
 		g.wipe = false
 		if e.tip.length > g.tip.length {
 			g.tip = e.tip
 		}
-	case entryCut:
+	case entryTruncate:
 		g.tip, g.wipe, g.touched = e.tip, true, true
 	case entrySeal:
 		g.tip, g.sealed, g.touched = e.tip, true, true
-		if g.fresh && !g.doomed && e.tip.length == headerSize {
+		if g.fresh && !g.deletedLater && e.tip.length == headerSize {
 			// An empty segment has no data entry that would recreate its file.
 			return r.write(g, encodeHeader(r.s.id, g.instance, &g.meta), 0)
 		}
@@ -145,9 +145,9 @@ func (r *recoverer) apply(e *entry, n int) error {
 
 // replayData rewrites a data entry to its segment file, except for bytes that a later truncation discards, and
 // advances the tip. n is the entry's index in the journal.
-func (r *recoverer) data(g *recovering, e *entry, n int) error {
+func (r *recoverer) replayData(g *recoveredSegment, e *entry, n int) error {
 	b := e.data
-	for _, c := range g.cuts {
+	for _, c := range g.truncations {
 		if c.entry > n {
 			b = b[:min(int64(len(b)), max(0, c.length-e.pos))]
 		}
@@ -156,7 +156,7 @@ func (r *recoverer) data(g *recovering, e *entry, n int) error {
 	if len(b) == 0 {
 		return nil
 	}
-	if err := r.reaches(g, e.pos); err != nil {
+	if err := r.checkFileReaches(g, e.pos); err != nil {
 		return err
 	}
 	if err := r.write(g, b, e.pos); err != nil {
@@ -184,7 +184,7 @@ func (r *recoverer) data(g *recovering, e *entry, n int) error {
 
 // checkFileReaches returns a corruption error if the segment's file is shorter than pos. Everything before pos
 // was durable when the journal entry for pos was written.
-func (r *recoverer) reaches(g *recovering, pos int64) error {
+func (r *recoverer) checkFileReaches(g *recoveredSegment, pos int64) error {
 	if pos == headerSize {
 		return nil
 	}

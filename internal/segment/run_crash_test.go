@@ -35,7 +35,7 @@ func TestHistories(t *testing.T) {
 	}
 	t.Logf("%d histories: %v", n, tally)
 	if n >= 1000 && failures == 0 {
-		wentThrough(t, tally)
+		checkCoverage(t, tally)
 	}
 }
 
@@ -71,13 +71,13 @@ func inBubble(t *testing.T, seed uint64, story *strings.Builder, tally *tally) (
 			w = newWorld(seed, story, tally)
 		}
 		err = w.run()
-		w.leave()
+		w.cleanup()
 	})
 	return err
 }
 
 // cleanup stops a store that a failed history left running.
-func (w *world) leave() {
+func (w *world) cleanup() {
 	w.disk.Freeze()
 	if w.store != nil {
 		w.store.Close() //nolint:errcheck // the history has ended
@@ -113,7 +113,7 @@ func env(t *testing.T, name string, otherwise int) int {
 }
 
 // checkCoverage fails the test if the histories exercised any of the expected events too rarely.
-func wentThrough(t *testing.T, tally *tally) {
+func checkCoverage(t *testing.T, tally *tally) {
 	for _, what := range []string{
 		"append done", "append unknown", "append refused", "seal done", "cut done", "create done", "delete done",
 		"create unknown", "delete unknown", "seal unknown", "cut unknown",

@@ -17,7 +17,7 @@ import (
 type pieceReader func(pos, n int64) ([]byte, error)
 
 // newPieceReader returns a pieceReader for f. Each result is valid only until the next call.
-func pieces(f io.ReaderAt) pieceReader {
+func newPieceReader(f io.ReaderAt) pieceReader {
 	var buf []byte
 	return func(pos, n int64) ([]byte, error) {
 		if int64(cap(buf)) < n {
@@ -88,13 +88,13 @@ func (s *Store) Scrub(ctx context.Context, rate int64, report func(error)) error
 		if !ok {
 			continue
 		}
-		if err := g.scrub(paced(ctx, s.closeRequested, rate)); err != nil {
+		if err := g.scrub(newPacer(ctx, s.closeRequested, rate)); err != nil {
 			if ctx.Err() != nil || s.closing() {
 				return ctx.Err()
 			}
 			if _, still := s.Segment(info.ID); still {
 				if errors.As(err, new(*CorruptError)) {
-					g.foundDamage()
+					g.markDamaged()
 				}
 				report(err)
 			}
@@ -120,7 +120,7 @@ func (g *Segment) scrub(pace func(int64) error) error {
 	if err := expect(f, g.path, 0, header, "its header"); err != nil {
 		return err
 	}
-	read := pieces(f)
+	read := newPieceReader(f)
 	_, err = verify(g.path, &g.meta, want, func(pos, n int64) ([]byte, error) {
 		if err := pace(n); err != nil {
 			return nil, err
@@ -144,7 +144,7 @@ func expect(f vfs.File, name string, at int64, want []byte, what string) error {
 }
 
 // newPacer returns a function that sleeps for as long as n bytes take at rate bytes per second.
-func paced(ctx context.Context, closed <-chan struct{}, rate int64) func(int64) error {
+func newPacer(ctx context.Context, closed <-chan struct{}, rate int64) func(int64) error {
 	return func(n int64) error {
 		if rate <= 0 {
 			return ctx.Err()

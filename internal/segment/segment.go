@@ -132,17 +132,17 @@ type Segment struct {
 	durable   tip
 	// term is incremented when an append is rejected or the segment is truncated. Queued appends from an older
 	// term no longer continue the tail and are rejected too.
-	term    uint64
-	cutting bool
-	sealing bool
-	sealed  bool
-	deleted bool
-	lost    uint64
+	term       uint64
+	truncating bool
+	sealing    bool
+	sealed     bool
+	deleted    bool
+	lost       uint64
 	// checkpointed is the state that is durable in the segment file itself.
 	checkpointed checkpointed
 	// truncations counts truncations, so that a concurrent checkpoint or index load can detect that its result
 	// is stale.
-	cuts uint64
+	truncations uint64
 	// syncingFrom is the value that dirtyFrom had when the running checkpoint sync started, or 0 if none is
 	// running.
 	syncingFrom uint64
@@ -156,9 +156,9 @@ type Segment struct {
 
 	// syncMu serializes syncs of the segment's file. After one sync fails, another could succeed without having
 	// written anything, so each must see the outcome of the previous one.
-	syncing turn
+	syncMu chanMutex
 	// removed is set once the deletion is durable. The file must not be reopened.
-	forgotten atomic.Bool
+	removed atomic.Bool
 
 	// dirtyFrom is the lowest journal generation with data that is not synced in the segment file, or 0 if the
 	// file is clean. It excludes data covered by syncingFrom.
@@ -234,7 +234,7 @@ func (g *Segment) Append(b []byte, done func(error)) error {
 	if g.sealing || g.deleted {
 		return ErrSealed
 	}
-	if g.cutting {
+	if g.truncating {
 		return ErrNotAtTail
 	}
 	if !g.submitted.continues(&g.meta, &h) {
@@ -254,7 +254,7 @@ func (g *Segment) Append(b []byte, done func(error)) error {
 // unknown. If Confirm returns an error, done is not called.
 func (g *Segment) Confirm(done func(error)) error {
 	g.mu.Lock()
-	deleted, settled := g.deleted, g.submitted.length == g.durable.length && !g.cutting
+	deleted, settled := g.deleted, g.submitted.length == g.durable.length && !g.truncating
 	var err error
 	if !deleted && !settled {
 		err = g.store.submit(op{kind: opConfirm, seg: g, term: g.term, done: done})
@@ -272,7 +272,7 @@ func (g *Segment) Confirm(done func(error)) error {
 // Seal makes the segment read-only after the appends already queued, and returns once the seal is durable.
 // Sealing a sealed segment has no effect.
 func (g *Segment) Seal() (Info, error) {
-	err := g.store.do(func(done func(error)) error {
+	err := g.store.submitAndWait(func(done func(error)) error {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if g.sealed {
@@ -291,15 +291,15 @@ func (g *Segment) Seal() (Info, error) {
 // Truncate discards the records from offset to onward, after the appends already queued have been written. The
 // segment must be open, and the offset must be the start of a batch or the tail. Truncate returns once the
 // truncation is durable.
-func (g *Segment) Cut(to ident.Offset) error {
-	return g.store.do(func(done func(error)) error {
+func (g *Segment) Truncate(to ident.Offset) error {
+	return g.store.submitAndWait(func(done func(error)) error {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if g.sealing || g.deleted {
 			return ErrSealed
 		}
 		// Reject appends until the writer has set the new tail.
-		g.cutting = true
-		return g.store.submit(op{kind: opCut, seg: g, term: g.term, done: done, cut: to})
+		g.truncating = true
+		return g.store.submit(op{kind: opTruncate, seg: g, term: g.term, done: done, truncateTo: to})
 	})
 }

@@ -44,7 +44,7 @@ func (r *recoverer) finish() error {
 
 // reserveVerifyBudget reports whether a segment of the given size fits in the remaining Config.VerifyBytes, and
 // deducts it if so.
-func (r *recoverer) verifies(bytes int64) bool {
+func (r *recoverer) reserveVerifyBudget(bytes int64) bool {
 	if r.verified.Add(bytes) <= r.s.cfg.VerifyBytes {
 		return true
 	}
@@ -54,7 +54,7 @@ func (r *recoverer) verifies(bytes int64) bool {
 
 // finishSegment checks a segment's file against its recovered tip and makes it durable. It returns the number
 // of bytes after the tip that it kept and that it discarded as torn.
-func (r *recoverer) finishSegment(g *recovering) (kept, torn int64, err error) {
+func (r *recoverer) finishSegment(g *recoveredSegment) (kept, torn int64, err error) {
 	info, err := r.s.fs.Stat(r.s.path(g.path))
 	size := int64(0)
 	switch {
@@ -84,19 +84,19 @@ func (r *recoverer) finishSegment(g *recovering) (kept, torn int64, err error) {
 		g.f = nil
 	}()
 	g.onDisk = true
-	if err := r.header(g); err != nil {
+	if err := r.recoverHeader(g); err != nil {
 		return 0, 0, err
 	}
 	switch {
 	case g.sealed:
-		err = r.footer(g)
+		err = r.recoverFooter(g)
 	case g.wipe:
 		_, err = zeroFrom(g.f, g.path, g.tip.length, size)
 	default:
-		kept, torn, err = r.keepAbove(g, size)
+		kept, torn, err = r.recoverTail(g, size)
 	}
-	if err == nil && r.verifies(g.tip.length) {
-		_, err = verify(g.path, &g.meta, g.tip, pieces(g))
+	if err == nil && r.reserveVerifyBudget(g.tip.length) {
+		_, err = verify(g.path, &g.meta, g.tip, newPieceReader(g))
 	}
 	if err == nil && g.touched {
 		err = asSyncError(g.f.SyncData())
@@ -112,7 +112,7 @@ func (r *recoverer) finishSegment(g *recovering) (kept, torn int64, err error) {
 }
 
 // recoverHeader checks the file's header, and rewrites it if the segment has never been checkpointed.
-func (r *recoverer) header(g *recovering) error {
+func (r *recoverer) recoverHeader(g *recoveredSegment) error {
 	want := encodeHeader(r.s.id, g.instance, &g.meta)
 	got := make([]byte, headerSize)
 	if n, _ := g.f.ReadAt(got, 0); n == headerSize && string(got) == string(want) {
@@ -128,7 +128,7 @@ func (r *recoverer) header(g *recovering) error {
 }
 
 // recoverFooter checks a sealed segment's footer, or rewrites it if recovery has modified the segment.
-func (r *recoverer) footer(g *recovering) error {
+func (r *recoverer) recoverFooter(g *recoveredSegment) error {
 	want := encodeFooter(r.s.id, g.instance, g.meta.ID, &g.tip, g.lost)
 	if g.touched {
 		return r.write(g, want, g.tip.length)
@@ -142,12 +142,12 @@ func (r *recoverer) footer(g *recovering) error {
 
 // recoverTail scans the file after the recovered tip. Valid batches that continue the segment are kept, and are
 // rewritten because they may exist only in the page cache. The remainder is a torn write and is zeroed.
-func (r *recoverer) keepAbove(g *recovering, size int64) (kept, torn int64, err error) {
+func (r *recoverer) recoverTail(g *recoveredSegment, size int64) (kept, torn int64, err error) {
 	const window = batch.MaxSize + 1<<20
-	read := pieces(g)
+	read := newPieceReader(g)
 	for g.tip.length < size {
 		buf, err := read(g.tip.length, min(window, size-g.tip.length))
-		if err != nil && (!r.tolerant || isLack(err)) {
+		if err != nil && (!r.tolerant || isResourceExhausted(err)) {
 			return kept, torn, unreadable(g.path, g.tip.length+int64(len(buf)), err)
 		}
 		used := 0

@@ -25,7 +25,7 @@ var shortages = []struct {
 // TestStoreSurvivesTransientErrors injects EMFILE, ENOMEM or EINTR at each operation of a lifetime in turn,
 // sometimes for several consecutive operations. Requests may be rejected, but the store must keep running.
 // QUIRE_CRASH_SITES works as in TestEveryCallSiteMayFail.
-func TestNoShortageStopsTheStore(t *testing.T) {
+func TestStoreSurvivesTransientErrors(t *testing.T) {
 	oneProcessor(t)
 	stride := int64(env(t, "QUIRE_CRASH_SITES", 7000/usual(1000)))
 	tally := &tally{counts: map[string]int{}}
@@ -54,14 +54,14 @@ func shortage(t *testing.T, seed uint64, at int64, n int, story *strings.Builder
 		if story != nil {
 			w = newWorld(seed, story, tally)
 		}
-		defer w.leave()
+		defer w.cleanup()
 		if err = w.quietLife(); err != nil {
 			return
 		}
-		w.harm = harm{}
-		w.shorten(at, at%13, n)
+		w.harm = faultState{}
+		w.injectShortage(at, at%13, n)
 		if err = w.live(); err == nil {
-			w.calm()
+			w.clearFaults()
 			err = w.lastLife()
 		}
 	})
@@ -69,7 +69,7 @@ func shortage(t *testing.T, seed uint64, at int64, n int, story *strings.Builder
 }
 
 // injectShortage injects shortages[n] into operations from through from+more.
-func (w *world) shorten(from, more int64, n int) {
+func (w *world) injectShortage(from, more int64, n int) {
 	s := shortages[n]
 	w.short = true
 	w.disk.SetInjector(func(op faultfs.Op) faultfs.Fault {
@@ -79,7 +79,7 @@ func (w *world) shorten(from, more int64, n int) {
 			return faultfs.Fault{}
 		}
 		w.harm.fired = true
-		w.say("    %v meets %v", op, s.fault.Err)
+		w.tracef("    %v meets %v", op, s.fault.Err)
 		w.tally.count(s.fault.Err.Error())
 		return s.fault
 	})

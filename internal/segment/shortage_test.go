@@ -34,7 +34,7 @@ func create(t *testing.T, s *Store, id ident.SegmentID) *Segment {
 
 // A store can write to far more segments than it may have files open, and recovers all of them from the journal
 // after a power failure.
-func TestAStoreHasMoreSegmentsThanFiles(t *testing.T) {
+func TestStoreSupportsMoreSegmentsThanOpenFiles(t *testing.T) {
 	const segments, rounds = 200, 3
 	disk := faultfs.New(faultfs.Config{Handles: fewFiles.FileLimit + 8})
 	s := openFew(t, disk)
@@ -68,11 +68,11 @@ func TestAStoreHasMoreSegmentsThanFiles(t *testing.T) {
 
 // When the process has no free descriptors, the store recycles its own. Only if all of those are in use does it
 // reject an append that needs another file, with a clear error. Segments whose files are open keep working.
-func TestWithoutDescriptorsOnlyWhatNeedsAFileIsRefused(t *testing.T) {
+func TestDescriptorExhaustionRejectsOnlyNewOpens(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	s := openFew(t, disk)
 	try := func(g *Segment) error {
-		return s.do(func(done func(error)) error { return g.Append(stamped(t, g, 1, 10), done) })
+		return s.submitAndWait(func(done func(error)) error { return g.Append(stamped(t, g, 1, 10), done) })
 	}
 	first, second, third := create(t, s, 1), create(t, s, 2), create(t, s, 3)
 	appendWait(t, first, stamped(t, first, 1, 10))

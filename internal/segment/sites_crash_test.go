@@ -60,15 +60,15 @@ func site(
 			told = story
 		}
 		w := newWorld(seed, told, tally)
-		defer w.leave()
+		defer w.cleanup()
 		if err = w.quietLife(); err != nil {
 			return
 		}
-		w.harm = harm{}
+		w.harm = faultState{}
 		w.failAt(at, fault, false)
 		if err = w.live(); err == nil {
 			total = w.harm.seen
-			w.calm()
+			w.clearFaults()
 			err = w.lastLife()
 		}
 	})

@@ -9,7 +9,7 @@ import (
 
 // spaceMonitor tracks free disk space, so that appends are rejected while there is still space for writes that
 // must not fail.
-type space struct {
+type spaceMonitor struct {
 	fs  vfs.FS
 	dir string
 	min int64
@@ -24,7 +24,7 @@ const spaceInterval = 250 * time.Millisecond
 
 // low reports whether appends should be rejected for lack of space. Once low, it stays low until 25% more than
 // the minimum is free.
-func (s *space) low() bool {
+func (s *spaceMonitor) low() bool {
 	if s.min < 0 {
 		return false
 	}
@@ -50,7 +50,7 @@ func (s *Store) Free() (bytes uint64, err error) {
 }
 
 // markFull records that a write failed for lack of space.
-func (s *space) exhausted() {
+func (s *spaceMonitor) markFull() {
 	if s.min < 0 {
 		return
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // Frequent retries of rejected appends must not keep the store from noticing that space is available again.
-func TestAppendsGoOnWhenThereIsSpaceAgainHoweverOftenTheyAreTried(t *testing.T) {
+func TestAppendsResumeAfterDiskFullDespiteRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultfs.New(faultfs.Config{Capacity: 1 << 20})
 		s, err := Open(disk, "d", Config{JournalFileBytes: 64 << 10, JournalFiles: 2, MinFreeBytes: 256 << 10, BallastReserve: -1})
@@ -22,7 +22,7 @@ func TestAppendsGoOnWhenThereIsSpaceAgainHoweverOftenTheyAreTried(t *testing.T) 
 			t.Fatal(err)
 		}
 		try := func() error {
-			return s.do(func(done func(error)) error { return g.Append(stamped(t, g, 1, 20_000), done) })
+			return s.submitAndWait(func(done func(error)) error { return g.Append(stamped(t, g, 1, 20_000), done) })
 		}
 		for err == nil {
 			err = try()

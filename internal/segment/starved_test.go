@@ -18,8 +18,8 @@ func starve(t *testing.T, disk *faultfs.FS, s *Store, g *Segment, left int64) {
 	t.Helper()
 	disk.SetInjector(noManifest)
 	unused := func() int64 {
-		s.writer.turn.take()
-		defer s.writer.turn.give()
+		s.writer.roundMu.lock()
+		defer s.writer.roundMu.unlock()
 		return s.writer.cur.size - s.writer.pos
 	}
 	for room := unused(); room > left; room = unused() {
@@ -42,7 +42,7 @@ func relieve(disk *faultfs.FS) {
 
 // While checkpoints fail, the remaining journal space is kept for critical segments and deletions. Those that
 // do not fit are rejected, and the store keeps running.
-func TestWhatDoesNotFitIntoAStarvedJournalIsRefused(t *testing.T) {
+func TestFullJournalRejectsOpsThatDoNotFit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultfs.New(faultfs.Config{})
 		s, err := Open(disk, "d", Config{JournalFileBytes: 4 << 20, JournalFiles: 1, BallastReserve: -1, MinFreeBytes: -1})
@@ -68,11 +68,11 @@ func TestWhatDoesNotFitIntoAStarvedJournalIsRefused(t *testing.T) {
 			t.Errorf("a command that fits: %v", err)
 		}
 		// Hold the lock so that all deletions go into one round.
-		s.writer.turn.take()
+		s.writer.roundMu.lock()
 		deleted := make(chan error, 1)
 		go func() { deleted <- s.Delete(ids...) }()
 		synctest.Wait()
-		s.writer.turn.give()
+		s.writer.roundMu.unlock()
 		if err := <-deleted; !errors.Is(err, errStarved) {
 			t.Errorf("more deletions than fit: %v, want %v", err, errStarved)
 		}
@@ -96,7 +96,7 @@ func TestWhatDoesNotFitIntoAStarvedJournalIsRefused(t *testing.T) {
 }
 
 // Marks are deferred while the journal is full.
-func TestAStarvedJournalIsNotFilledWithMarks(t *testing.T) {
+func TestFullJournalDefersMarks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultfs.New(faultfs.Config{})
 		s, err := Open(disk, "d", Config{JournalFileBytes: 1 << 20, JournalFiles: 1, BallastReserve: -1, MinFreeBytes: -1})
@@ -124,7 +124,7 @@ func TestAStarvedJournalIsNotFilledWithMarks(t *testing.T) {
 
 // A closing store stops waiting for a slow checkpoint. It must not write to the journal file that this
 // checkpoint will free, because recovery would not replay those records.
-func TestAClosingStoreWritesNothingIntoAJournalFileThatIsBeingFreed(t *testing.T) {
+func TestClosingStoreAvoidsJournalFileBeingFreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Bool
 		goOn := make(chan struct{})
@@ -146,7 +146,7 @@ func TestAClosingStoreWritesNothingIntoAJournalFileThatIsBeingFreed(t *testing.T
 			appendWait(t, g, stamped(t, g, 1, 30<<10))
 		}
 		slow.Store(true)
-		s.writer.turn.take() // so that both appends go into one round
+		s.writer.roundMu.lock() // so that both appends go into one round
 		outcomes, closed := make(chan error, 2), make(chan error, 1)
 		for g, size := range map[*Segment]int{g: 100 << 10, critical: 10} {
 			if err := g.Append(stamped(t, g, 1, size), func(err error) { outcomes <- err }); err != nil {
@@ -155,7 +155,7 @@ func TestAClosingStoreWritesNothingIntoAJournalFileThatIsBeingFreed(t *testing.T
 		}
 		go func() { closed <- s.Close() }()
 		synctest.Wait()
-		s.writer.turn.give()
+		s.writer.roundMu.unlock()
 		for range 2 {
 			if err := <-outcomes; status.CodeOf(err) != status.DiskFull {
 				t.Errorf("an append while the store closes: %v, want %s", err, status.DiskFull)

@@ -27,20 +27,20 @@ type Store struct {
 	lock io.Closer
 	// segDir is the segment directory. It stays open so that it can be synced even when the process has run out
 	// of file descriptors.
-	names    vfs.File
-	recovery Recovery
-	written  atomic.Uint64 // see Written
-	awaited  atomic.Uint64
-	commits  savedCommits
+	segDir             vfs.File
+	recovery           Recovery
+	written            atomic.Uint64 // see Written
+	syncedAppendRounds atomic.Uint64
+	commits            savedCommits
 
 	queue       queue
-	handles     *handles
-	tail        *tails
-	space       *space
+	handles     *handleCache
+	tail        *tailCache
+	space       *spaceMonitor
 	ballast     *ballast
 	files       *journalFiles
 	writer      *writer
-	checkpoints *checkpoints
+	checkpoints *checkpointer
 	background  sync.WaitGroup
 
 	manifestMu sync.Mutex
@@ -75,7 +75,7 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	fsys := &system{FS: under}
+	fsys := &dataFS{FS: under}
 	lock, err := lockDir(fsys, dir)
 	if err != nil {
 		return nil, err
@@ -86,18 +86,18 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 	s := &Store{
 		fs: fsys, dir: dir, cfg: cfg, lock: lock,
 		queue:          queue{limit: cfg.QueueBytes, wake: make(chan struct{}, 1)},
-		tail:           &tails{limit: cfg.TailCacheBytes},
-		space:          &space{fs: fsys, dir: dir, min: cfg.MinFreeBytes},
+		tail:           &tailCache{limit: cfg.TailCacheBytes},
+		space:          &spaceMonitor{fs: fsys, dir: dir, min: cfg.MinFreeBytes},
 		files:          newJournalFiles(fsys, dir, &cfg),
 		segments:       map[ident.SegmentID]*Segment{},
 		closeRequested: make(chan struct{}), writerEnded: make(chan struct{}), failed: make(chan struct{}),
 	}
-	s.handles = newHandles(s, cfg.OpenFiles, cfg.FileLimit)
+	s.handles = newHandleCache(s, cfg.OpenFiles, cfg.FileLimit)
 	s.ballast = newBallast(fsys, s.path(ballastFile), cfg.MinFreeBytes, cfg.BallastReserve)
 	s.closeOnce = sync.OnceValue(s.close)
 	if err := s.open(); err != nil {
-		if s.names != nil {
-			_ = s.names.Close()
+		if s.segDir != nil {
+			_ = s.segDir.Close()
 		}
 		_ = s.files.close()
 		_ = s.handles.close()
@@ -134,7 +134,7 @@ func MakeDir(fsys vfs.FS, dir string, mode fs.FileMode) error {
 }
 
 // syncAncestors syncs the parent directories of dir, which an interrupted earlier attempt may have created.
-func syncAbove(fsys vfs.FS, dir string) error {
+func syncAncestors(fsys vfs.FS, dir string) error {
 	parent := fsys.PathDir(dir)
 	if parent == dir {
 		return nil
@@ -142,7 +142,7 @@ func syncAbove(fsys vfs.FS, dir string) error {
 	if synced, err := syncParent(fsys, parent); err != nil || !synced {
 		return err
 	}
-	return syncAbove(fsys, parent)
+	return syncAncestors(fsys, parent)
 }
 
 // syncParent syncs an ancestor of the data directory. It returns false and no error if the broker may not read
@@ -165,7 +165,7 @@ func openError(dir string, err error) error {
 		return status.New(status.DataReadOnly, "the data directory %s cannot be written: %w", dir, err)
 	case isNoSpace(err):
 		return status.New(status.DiskFull, "open %s: %w", dir, err)
-	case isLack(err):
+	case isResourceExhausted(err):
 		return status.New(status.LimitReached, "open %s: the process has no more files or no more memory: %w", dir, err)
 	}
 	return fmt.Errorf("open %s: %w", dir, err)
@@ -173,8 +173,8 @@ func openError(dir string, err error) error {
 
 // open reads or creates the store's files and runs recovery.
 func (s *Store) open() error {
-	s.ballast.find()
-	if err := s.identify(); err != nil {
+	s.ballast.detect()
+	if err := s.loadIdentity(); err != nil {
 		return err
 	}
 	// A killed process may have left directory entries only in the page cache. Make them durable before relying
@@ -194,18 +194,18 @@ func (s *Store) open() error {
 	s.lastCheckpoint = checkpointRequest{through: next.generation - 1, seq: next.seq}
 	s.writer = newWriter(s, s.files, next.generation-1, next.seq)
 	s.written.Store(next.seq)
-	s.checkpoints = newCheckpoints(s, s.files)
-	if s.names, err = s.fs.OpenDir(s.path(segmentDir)); err != nil {
+	s.checkpoints = newCheckpointer(s, s.files)
+	if s.segDir, err = s.fs.OpenDir(s.path(segmentDir)); err != nil {
 		return err
 	}
-	if _, err := s.ballast.cover(s.files.capacity()); err != nil {
+	if _, err := s.ballast.resize(s.files.capacity()); err != nil {
 		s.cfg.Log.Warn("the disk has no ballast", "err", err)
 	}
 	return nil
 }
 
 // findStoreData returns the name of a store file or directory other than STORE, and reports whether any exists.
-func (s *Store) remains() (name string, is bool) {
+func (s *Store) findStoreData() (name string, is bool) {
 	for _, name := range []string{manifestFile, journalDir, segmentDir} {
 		if _, err := s.fs.Stat(s.path(name)); err == nil {
 			return name, true
@@ -216,14 +216,14 @@ func (s *Store) remains() (name string, is bool) {
 
 // loadIdentity reads the store's ID. In a directory that has no store files, it creates a new ID and an empty
 // manifest.
-func (s *Store) identify() error {
+func (s *Store) loadIdentity() error {
 	id, err := readStoreID(s.fs, s.dir)
 	if errors.Is(err, os.ErrNotExist) {
-		if name, is := s.remains(); is {
+		if name, is := s.findStoreData(); is {
 			return corrupt(storeFile, 0, "it is missing, and %s is there", name)
 		}
 		// An earlier attempt may have created the directory and been killed before syncing it.
-		if err := syncAbove(s.fs, s.dir); err != nil {
+		if err := syncAncestors(s.fs, s.dir); err != nil {
 			return err
 		}
 		id = ident.NewIncarnation()
@@ -283,7 +283,7 @@ func (s *Store) Written() uint64 { return s.written.Load() }
 
 // SyncedAppendRounds returns the number of commit rounds so far with appends that had to wait for a sync. It
 // measures producer activity.
-func (s *Store) Awaited() uint64 { return s.awaited.Load() }
+func (s *Store) SyncedAppendRounds() uint64 { return s.syncedAppendRounds.Load() }
 
 // Identity returns the store's random ID.
 func (s *Store) Identity() ident.StoreID { return s.id }
@@ -303,7 +303,7 @@ func (s *Store) Create(m Meta) (*Segment, error) {
 	s.mu.Unlock()
 	g := s.newSegment(instance, m, m.startTip(), false, 0)
 	g.index.whole = true
-	err := s.do(func(done func(error)) error {
+	err := s.submitAndWait(func(done func(error)) error {
 		return s.submit(op{kind: opCreate, seg: g, done: done})
 	})
 	if err != nil {
@@ -316,7 +316,7 @@ func (s *Store) newSegment(instance uint64, m Meta, t tip, sealed bool, lost uin
 	return &Segment{
 		store: s, meta: m, instance: instance, path: segmentPath(m.ID, instance),
 		submitted: t, durable: t, written: t, checkpointed: checkpointed{t, sealed},
-		sealing: sealed, sealed: sealed, lost: lost, syncing: make(turn, 1),
+		sealing: sealed, sealed: sealed, lost: lost, syncMu: make(chanMutex, 1),
 	}
 }
 
@@ -398,16 +398,16 @@ func (s *Store) Delete(ids ...ident.SegmentID) error {
 
 // removeSegment unregisters a segment and removes its files, once its deletion is durable in the journal. The
 // next checkpoint syncs the directory before that journal entry is discarded.
-func (s *Store) forget(g *Segment) error {
+func (s *Store) removeSegment(g *Segment) error {
 	s.mu.Lock()
 	delete(s.segments, g.meta.ID)
 	s.mu.Unlock()
 	g.dirtyFrom.Store(0)
-	g.forgotten.Store(true)
+	g.removed.Store(true)
 	s.handles.drop(g)
 	s.tail.drop(g)
 	for _, path := range []string{s.path(g.path), g.indexPath()} {
-		err := s.insist(func() error { return s.fs.Remove(path) })
+		err := s.retryOnExhaustion(func() error { return s.fs.Remove(path) })
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("remove segment %v: %w", g.meta.ID, err)
 		}
@@ -482,10 +482,10 @@ func (s *Store) close() error {
 	if err == nil {
 		err = s.checkpoints.checkpointAll(checkpointRequest{through: s.writer.generation, seq: s.writer.seq})
 	}
-	if passes(err) {
+	if isTransient(err) {
 		err = status.New(status.DiskFull, "the last checkpoint could not be written; the next start replays the journal: %w", err)
 	}
-	for _, f := range []func() error{s.handles.close, s.files.close, s.names.Close, s.lock.Close} {
+	for _, f := range []func() error{s.handles.close, s.files.close, s.segDir.Close, s.lock.Close} {
 		if cerr := f(); err == nil {
 			err = cerr
 		}

@@ -35,7 +35,7 @@ func stamped(t testing.TB, g *Segment, records int, size int) []byte {
 
 // Small batches go through the journal and large ones are synced directly. All are read back unchanged, from
 // the cache and from files, before and after restarts.
-func TestWhatWasAppendedIsReadBackAfterRestarts(t *testing.T) {
+func TestAppendsSurviveRestarts(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := Config{JournalFileBytes: 256 << 10}
 	s, err := Open(fs, "d", cfg)
@@ -112,12 +112,12 @@ func TestWhatWasAppendedIsReadBackAfterRestarts(t *testing.T) {
 }
 
 // CheckQueueSpace enforces the queue limit, but Append accepts a batch regardless.
-func TestAFullQueueHasNoRoomAndTakesWhatItIsHanded(t *testing.T) {
+func TestFullQueueReportsOverloadButAcceptsAppend(t *testing.T) {
 	s, err := Open(vfs.NewMem(), "d", Config{JournalFileBytes: 256 << 10, QueueBytes: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Room(2); status.CodeOf(err) != status.Overloaded {
+	if err := s.CheckQueueSpace(2); status.CodeOf(err) != status.Overloaded {
 		t.Errorf("room for more than the queue may have: %v", err)
 	}
 	g, err := s.Create(Meta{ID: 1, Range: 1, Epoch: 1})
@@ -138,7 +138,7 @@ func TestAFullQueueHasNoRoomAndTakesWhatItIsHanded(t *testing.T) {
 
 // syncs is an Observer that counts syncs by kind.
 type syncs struct {
-	nobody
+	nopObserver
 	n [SyncMeta + 1]atomic.Int64
 }
 
@@ -146,7 +146,7 @@ func (s *syncs) Synced(kind SyncKind, _ time.Duration) { s.n[kind].Add(1) }
 
 // A seal costs one journal sync and does not sync the segment file, except for a weak-durability segment, whose
 // batches are not in the journal. Both kinds of seal survive a power failure.
-func TestASealSyncsTheJournalAlone(t *testing.T) {
+func TestSealSyncsOnlyJournal(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	seen := &syncs{}
 	s, err := Open(fs, "d", Config{JournalFileBytes: 256 << 10, MarkInterval: time.Hour, Observer: seen})
@@ -171,7 +171,7 @@ func TestASealSyncsTheJournalAlone(t *testing.T) {
 		}
 		if c.records > 0 {
 			b := stamped(t, g, c.records, 10)
-			if err := s.do(func(done func(error)) error { return g.Append(b, done) }); err != nil {
+			if err := s.submitAndWait(func(done func(error)) error { return g.Append(b, done) }); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -202,7 +202,7 @@ func TestASealSyncsTheJournalAlone(t *testing.T) {
 }
 
 // On an idle store, Lead commits the append inline and runs its callback before returning.
-func TestWhoLeadsRunsTheRound(t *testing.T) {
+func TestLeadCommitsInline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := Open(vfs.NewMem(), "d", Config{})
 		if err != nil {
@@ -229,7 +229,7 @@ func TestWhoLeadsRunsTheRound(t *testing.T) {
 }
 
 // A parent directory, such as another user's home or a mount point, may be traversable but not readable.
-func TestADirectoryAboveMayBeClosedToTheBroker(t *testing.T) {
+func TestOpenToleratesUnreadableParentDirectory(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	if err := disk.MkdirAll("srv/closed/quire", 0o755); err != nil {
 		t.Fatal(err)
@@ -252,7 +252,7 @@ func TestADirectoryAboveMayBeClosedToTheBroker(t *testing.T) {
 }
 
 // Every call to Close returns the store's failure, not only the first.
-func TestEveryCloseTellsTheFailure(t *testing.T) {
+func TestRepeatedCloseReturnsFailure(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})
 	s := openFew(t, disk)
 	g := create(t, s, 1)
@@ -262,7 +262,7 @@ func TestEveryCloseTellsTheFailure(t *testing.T) {
 		}
 		return faultfs.Fault{}
 	})
-	_ = s.do(func(done func(error)) error { return g.Append(stamped(t, g, 1, 10), done) })
+	_ = s.submitAndWait(func(done func(error)) error { return g.Append(stamped(t, g, 1, 10), done) })
 	for range 2 {
 		if err := s.Close(); status.CodeOf(err) != status.StoreFailed {
 			t.Errorf("a store that has failed is closed with %v", err)

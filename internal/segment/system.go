@@ -15,7 +15,7 @@ import (
 // makes directly are wrapped.
 //
 // It also gives new files no wider permissions than the data directory has.
-type system struct {
+type dataFS struct {
 	vfs.FS
 	// files is the permission mask for new files; 0 leaves their mode to the umask. uid and gid are the owner
 	// for new files; a uid of 0 leaves the owner unchanged.
@@ -24,7 +24,7 @@ type system struct {
 }
 
 // ignoringEINTR calls f until it returns something other than EINTR.
-func repeated(f func() error) error {
+func ignoringEINTR(f func() error) error {
 	for {
 		if err := f(); err == nil || !errors.Is(err, syscall.EINTR) {
 			return err
@@ -32,13 +32,13 @@ func repeated(f func() error) error {
 	}
 }
 
-func (s *system) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	return s.opened(s.FS.Create(name, c))
+func (s *dataFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	return s.wrapWritable(s.FS.Create(name, c))
 }
 
 // MkdirAll creates a directory and sets its owner. It does not set the owner of missing parents, so callers
 // should use MakeDir, which creates them one at a time.
-func (s *system) MkdirAll(dir string, perm fs.FileMode) error {
+func (s *dataFS) MkdirAll(dir string, perm fs.FileMode) error {
 	_, missing := s.Stat(dir)
 	err := s.FS.MkdirAll(dir, perm)
 	if err != nil || s.uid == 0 || !errors.Is(missing, fs.ErrNotExist) {
@@ -48,33 +48,33 @@ func (s *system) MkdirAll(dir string, perm fs.FileMode) error {
 	if err != nil {
 		return err
 	}
-	s.give(d)
+	s.chownToOwner(d)
 	return d.Close()
 }
 
-func (s *system) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+func (s *dataFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := s.FS.Open(name, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return repeatingFile{f}, nil
+	return retryingFile{f}, nil
 }
 
-func (s *system) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
-	return s.opened(s.FS.OpenReadWrite(name, c, opts...))
+func (s *dataFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+	return s.wrapWritable(s.FS.OpenReadWrite(name, c, opts...))
 }
 
 // wrapWritable wraps a file opened for writing, and restricts its permissions if it is new.
-func (s *system) opened(f vfs.File, err error) (vfs.File, error) {
+func (s *dataFS) wrapWritable(f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
 	s.restrict(f)
-	return repeatingFile{f}, nil
+	return retryingFile{f}, nil
 }
 
-func (s *system) GetDiskUsage(path string) (usage vfs.DiskUsage, err error) {
-	err = repeated(func() error {
+func (s *dataFS) GetDiskUsage(path string) (usage vfs.DiskUsage, err error) {
+	err = ignoringEINTR(func() error {
 		usage, err = s.FS.GetDiskUsage(path)
 		return err
 	})
@@ -82,10 +82,10 @@ func (s *system) GetDiskUsage(path string) (usage vfs.DiskUsage, err error) {
 }
 
 // retryingFile is a vfs.File that retries calls interrupted by a signal.
-type repeatingFile struct{ vfs.File }
+type retryingFile struct{ vfs.File }
 
-func (r repeatingFile) SyncData() error { return repeated(r.File.SyncData) }
+func (r retryingFile) SyncData() error { return ignoringEINTR(r.File.SyncData) }
 
-func (r repeatingFile) Preallocate(off, n int64) error {
-	return repeated(func() error { return r.File.Preallocate(off, n) })
+func (r retryingFile) Preallocate(off, n int64) error {
+	return ignoringEINTR(func() error { return r.File.Preallocate(off, n) })
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // cachedBatch is a batch in the tail cache, with its offset range.
-type cached struct {
+type cachedBatch struct {
 	base, end ident.Offset
 	batch     []byte
 }
@@ -17,7 +17,7 @@ type cached struct {
 // small batches would take milliseconds to copy each time it grew.
 type run struct {
 	seg     *Segment
-	batches []cached // nil once the run is dropped
+	batches []cachedBatch // nil once the run is dropped
 	bytes   int64
 }
 
@@ -35,7 +35,7 @@ func (l *runs) shift() *run {
 
 // tailCache caches the newest batches of all segments within one size limit. It evicts the oldest run first,
 // regardless of segment.
-type tails struct {
+type tailCache struct {
 	limit int64
 
 	mu    sync.Mutex
@@ -43,7 +43,7 @@ type tails struct {
 	all   runs
 }
 
-func (t *tails) add(g *Segment, c cached) {
+func (t *tailCache) add(g *Segment, c cachedBatch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	size := int64(len(c.batch))
@@ -58,7 +58,7 @@ func (t *tails) add(g *Segment, c cached) {
 }
 
 // runFor returns the run for g's next batch of the given size, starting a new run if necessary.
-func (t *tails) runFor(g *Segment, size int64) *run {
+func (t *tailCache) runFor(g *Segment, size int64) *run {
 	var room int
 	if n := len(g.cache); n > 0 && g.cache[n-1] == t.all[len(t.all)-1] {
 		last := g.cache[n-1]
@@ -67,13 +67,13 @@ func (t *tails) runFor(g *Segment, size int64) *run {
 		}
 		room = min(len(last.batches), runBytes/int(size)) // expect a similar number of batches
 	}
-	r := &run{seg: g, batches: make([]cached, 0, room)}
+	r := &run{seg: g, batches: make([]cachedBatch, 0, room)}
 	g.cache, t.all = append(g.cache, r), append(t.all, r)
 	return r
 }
 
 // drop removes the batches of g from the cache.
-func (t *tails) drop(g *Segment) {
+func (t *tailCache) drop(g *Segment) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, r := range g.cache {
@@ -84,7 +84,7 @@ func (t *tails) drop(g *Segment) {
 
 // get returns cached batches starting with the one that contains offset from: at least one, and then as many as
 // limit allows, up to offset end. It returns nil on a cache miss.
-func (t *tails) get(g *Segment, from, end ident.Offset, limit Limit) (out [][]byte) {
+func (t *tailCache) get(g *Segment, from, end ident.Offset, limit Limit) (out [][]byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	first := sort.Search(len(g.cache), func(i int) bool { return g.cache[i].batches[0].base > from }) - 1

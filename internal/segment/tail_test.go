@@ -7,13 +7,13 @@ import (
 	"github.com/quirelog/quire/internal/ident"
 )
 
-func TestTheNewestBatchesOfAllSegmentsAreInMemory(t *testing.T) {
+func TestTailCacheKeepsNewestBatches(t *testing.T) {
 	const limit, largest = 64 << 10, 500
-	draw, cache := rand.New(rand.NewPCG(1, 0)), &tails{limit: limit}
+	draw, cache := rand.New(rand.NewPCG(1, 0)), &tailCache{limit: limit}
 	segments := []*Segment{{}, {}, {}}
 	type added struct {
 		seg *Segment
-		cached
+		cachedBatch
 	}
 	var all []added
 	ends, dropped, g := map[*Segment]ident.Offset{}, map[*Segment]ident.Offset{}, segments[0]
@@ -25,7 +25,7 @@ func TestTheNewestBatchesOfAllSegmentsAreInMemory(t *testing.T) {
 			cache.drop(g)
 			dropped[g] = ends[g]
 		}
-		c := cached{ends[g], ends[g] + 2, make([]byte, 1+draw.IntN(largest))}
+		c := cachedBatch{ends[g], ends[g] + 2, make([]byte, 1+draw.IntN(largest))}
 		cache.add(g, c)
 		if all, ends[g] = append(all, added{g, c}), c.end; n%20 > 0 {
 			continue

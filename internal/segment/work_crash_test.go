@@ -12,7 +12,7 @@ func (w *world) work() error {
 	switch w.rng.IntN(12) {
 	case 0:
 		d := []time.Duration{time.Millisecond, 60 * time.Millisecond, 2 * time.Second}[w.rng.IntN(3)]
-		w.say("  rest %v", d)
+		w.tracef("  rest %v", d)
 		<-time.After(d)
 	case 1:
 		if w.full && w.rng.IntN(4) == 0 {
@@ -31,7 +31,7 @@ func (w *world) work() error {
 // freeSpace removes the disk's capacity limit and checks that the store accepts appends again without
 // intervention.
 func (w *world) freeSpace() error {
-	w.say("  somebody frees space")
+	w.tracef("  somebody frees space")
 	w.disk.SetCapacity(0)
 	w.full = false
 	<-time.After(time.Second)
@@ -41,7 +41,7 @@ func (w *world) freeSpace() error {
 	if err := w.everyOpenSegmentAccepts(); err != nil {
 		return err
 	}
-	return w.afterwards()
+	return w.checkInvariants()
 }
 
 // pick returns a random track that satisfies fits, or nil if it finds none in a few tries.
@@ -58,11 +58,11 @@ func (w *world) pick(fits func(*track) bool) *track {
 }
 
 // checkInvariants checks the invariants that hold whenever the store is idle.
-func (w *world) afterwards() error {
+func (w *world) checkInvariants() error {
 	if err := w.store.Err(); err != nil && w.short {
 		return broken("a shortage stopped the store: %v", err)
 	}
-	if w.harm.syncFailed || w.doubtful() && !w.disk.Frozen() {
+	if w.harm.syncFailed || w.hasUnknownOutcome() && !w.disk.Frozen() {
 		return w.mustHaveStopped()
 	}
 	if w.stopped() {
@@ -78,7 +78,7 @@ func (w *world) afterwards() error {
 }
 
 // hasUnknownOutcome reports whether the outcome of any step is unknown.
-func (w *world) doubtful() bool {
+func (w *world) hasUnknownOutcome() bool {
 	for _, t := range w.tracks {
 		for _, s := range t.doubt {
 			if !s.weak {
@@ -96,7 +96,7 @@ func (w *world) mustHaveStopped() error {
 	case <-time.After(5 * slowSync): // allow the failed sync and the checkpoint's other syncs to return
 		return broken("after a failed sync or an unknown outcome the store goes on")
 	}
-	settled()
+	waitIdle()
 	if w.store.Err() == nil {
 		return broken("the store is done and does not say why")
 	}

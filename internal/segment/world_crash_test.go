@@ -26,12 +26,12 @@ type world struct {
 	cfg   segment.Config
 	store *segment.Store
 	tally *tally
-	story io.Writer // trace output; nil disables tracing
+	trace io.Writer // trace output; nil disables tracing
 
 	tracks []*track
 	nextID ident.SegmentID
 	// maxSegments limits the number of segments.
-	most int
+	maxSegments int
 	// full is set if the disk is small enough that operations may be rejected.
 	full bool
 	// slow is set if syncs take time, so that steps can be submitted during them.
@@ -42,7 +42,7 @@ type world struct {
 	// made is set once any Open has succeeded.
 	made bool
 
-	harm harm
+	harm faultState
 	// short is set if only transient faults are injected, which must not stop the store.
 	short bool
 }
@@ -50,13 +50,13 @@ type world struct {
 // newWorld creates a world with a random configuration derived from seed.
 func newWorld(seed uint64, story io.Writer, t *tally) *world {
 	rng := rand.New(rand.NewPCG(seed, 0x51))
-	w := &world{rng: rng, story: story, tally: t, nextID: 1, full: rng.IntN(4) == 0}
+	w := &world{rng: rng, trace: story, tally: t, nextID: 1, full: rng.IntN(4) == 0}
 	w.cfg = segment.Config{OpenFiles: 16, MinFreeBytes: -1, BallastReserve: -1, Observer: t}
 	if rng.IntN(4) > 0 {
 		w.cfg.SyncWorkers = 1 // a checkpoint syncs its files one at a time
 	}
 	w.tune()
-	w.most = []int{4, 12, 24}[rng.IntN(3)]
+	w.maxSegments = []int{4, 12, 24}[rng.IntN(3)]
 	disk := faultfs.Config{
 		Seed: seed, WriteBack: 30 * rng.IntN(3), FailedSyncKeeps: 50 * rng.IntN(2), FullSyncTo: rng.IntN(2) == 0,
 	}
@@ -73,7 +73,7 @@ func newWorld(seed uint64, story io.Writer, t *tally) *world {
 	if story != nil {
 		disk.Trace = func(op faultfs.Op, err error) {
 			if op.Kind.Changes() || err != nil && !errors.Is(err, io.EOF) {
-				w.say("    %v%s", op, ending(err))
+				w.tracef("    %v%s", op, ending(err))
 			}
 		}
 	}
@@ -108,9 +108,9 @@ func ending(err error) string {
 	return ": " + err.Error()
 }
 
-func (w *world) say(format string, args ...any) {
-	if w.story != nil {
-		fmt.Fprintf(w.story, format+"\n", args...)
+func (w *world) tracef(format string, args ...any) {
+	if w.trace != nil {
+		fmt.Fprintf(w.trace, format+"\n", args...)
 	}
 }
 
@@ -118,7 +118,7 @@ func (w *world) say(format string, args ...any) {
 // pass.
 func (w *world) run() error {
 	for n := range 2 + w.rng.IntN(4) {
-		w.say("life %d", n+1)
+		w.tracef("life %d", n+1)
 		if err := w.between(); err != nil {
 			return err
 		}
@@ -127,7 +127,7 @@ func (w *world) run() error {
 			return err
 		}
 	}
-	w.calm()
+	w.clearFaults()
 	if w.made {
 		if err := w.doctor(); err != nil {
 			return err
@@ -142,8 +142,8 @@ func (w *world) between() error {
 		w.tune()
 	}
 	if w.made && !w.full && w.rng.IntN(15) == 0 {
-		w.say("  a doctor is told to repair")
-		w.harm = harm{}
+		w.tracef("  a doctor is told to repair")
+		w.harm = faultState{}
 		w.disk.SetInjector(nil)
 		r, err := segment.Doctor(w.disk, dataDir, true)
 		if err != nil || !r.Sound() {
@@ -154,16 +154,16 @@ func (w *world) between() error {
 }
 
 // clearFaults removes all injected faults and the capacity limit.
-func (w *world) calm() {
+func (w *world) clearFaults() {
 	w.disk.SetInjector(nil)
 	w.disk.CrashAt(-1)
 	w.disk.SetCapacity(0)
-	w.harm = harm{}
+	w.harm = faultState{}
 	w.full, w.short = false, false
 }
 
 // waitIdle waits until all of the store's goroutines are blocked.
-func settled() { synctest.Wait() }
+func waitIdle() { synctest.Wait() }
 
 // violation is an error for a broken guarantee, as opposed to an operation that failed because of an injected
 // fault.

@@ -1,7 +1,7 @@
 package segment
 
 // maxFileOffset is larger than any segment file.
-const beyond = 1 << 40
+const maxFileOffset = 1 << 40
 
 // Writeback asks the kernel to start writing the segment's dirty pages, after waiting for any writeback started
 // earlier. It gives no durability guarantee, but shortens the next sync. Concurrent syncs of other files may be
@@ -12,6 +12,6 @@ func (g *Segment) Writeback() error {
 		return err
 	}
 	defer g.store.handles.put(g)
-	_, err = f.SyncTo(beyond)
+	_, err = f.SyncTo(maxFileOffset)
 	return err
 }

@@ -32,20 +32,20 @@ import (
 // A round runs with roundMu held, either on the writer goroutine or inline in [Store.Lead]. roundMu guards all
 // of the writer's mutable fields.
 type writer struct {
-	s    *Store
-	turn turn
+	s       *Store
+	roundMu chanMutex
 	// wakeAt is when the sleeping writer goroutine's timer fires.
-	alarm time.Time
-	ops   []op
-	parts []*part
-	bySeg map[*Segment]*part
-	spare []*part
-	round roundBuilder
-	files *journalFiles
-	cur   *journalFile
-	pos   int64
+	wakeAt    time.Time
+	ops       []op
+	parts     []*part
+	bySeg     map[*Segment]*part
+	freeParts []*part
+	round     roundBuilder
+	files     *journalFiles
+	cur       *journalFile
+	pos       int64
 	// spareRequested is set once the current journal file is full enough that a spare has been requested.
-	spared bool
+	spareRequested bool
 
 	generation uint64
 	seq        uint64
@@ -62,12 +62,12 @@ type writer struct {
 	// borrowed is set while the round is using the ballast's space.
 	borrowed bool
 	// lastExhaustionLog is when a shortage of descriptors or memory was last logged.
-	toldLack time.Time
+	lastExhaustionLog time.Time
 }
 
 func newWriter(s *Store, files *journalFiles, generation, seq uint64) *writer {
 	return &writer{
-		s: s, turn: make(turn, 1), files: files, generation: generation, seq: seq,
+		s: s, roundMu: make(chanMutex, 1), files: files, generation: generation, seq: seq,
 		bySeg: map[*Segment]*part{}, unmarked: map[*Segment]tip{}, weak: map[*Segment]struct{}{},
 	}
 }
@@ -78,7 +78,7 @@ func (w *writer) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		rest, ended := w.next()
+		rest, ended := w.step()
 		if ended {
 			return
 		}
@@ -97,36 +97,36 @@ func (w *writer) run() {
 
 // step runs a round if there is work. Otherwise it returns how long to sleep, or ended if the writer should
 // exit.
-func (w *writer) next() (rest time.Duration, ended bool) {
-	w.turn.take()
-	defer w.turn.give()
-	if (!w.s.queue.led() || w.s.closing()) && w.serve() {
+func (w *writer) step() (rest time.Duration, ended bool) {
+	w.roundMu.lock()
+	defer w.roundMu.unlock()
+	if (!w.s.queue.hasLeader() || w.s.closing()) && w.commitQueued() {
 		return 0, false
 	}
 	if w.s.Err() != nil || w.s.closing() {
 		return 0, true
 	}
 	if rest = w.untilNextTimer(); rest > 0 {
-		w.alarm = time.Now().Add(rest)
+		w.wakeAt = time.Now().Add(rest)
 		return rest, false
 	}
-	w.do()
+	w.runRound()
 	return 0, false
 }
 
 // commitQueued runs a round for the queued ops and reports whether there were any. The caller must hold
 // roundMu.
-func (w *writer) serve() bool {
-	w.ops = w.s.queue.take(w.ops[:0], w.s.cfg.RoundBytes, int(w.files.first/8/entryRoom))
+func (w *writer) commitQueued() bool {
+	w.ops = w.s.queue.dequeue(w.ops[:0], w.s.cfg.RoundBytes, int(w.files.first/8/maxEntryOverhead))
 	if len(w.ops) == 0 {
 		return false
 	}
-	w.do()
+	w.runRound()
 	return true
 }
 
 // runRound commits w.ops and stops the store if that fails.
-func (w *writer) do() {
+func (w *writer) runRound() {
 	err := w.commit()
 	clear(w.ops)
 	w.ops = w.ops[:0]
@@ -151,7 +151,7 @@ func (w *writer) untilNextTimer() time.Duration {
 // returned error is fatal, because the state of the disk is then unknown.
 func (w *writer) commit() error {
 	began := time.Now()
-	w.gather()
+	w.groupBySegment()
 	defer w.release()
 
 	stats := RoundStats{}
@@ -163,34 +163,34 @@ func (w *writer) commit() error {
 		}
 	}
 	if slices.ContainsFunc(w.parts, func(p *part) bool { return !p.weak && p.bytes > 0 }) {
-		w.s.awaited.Add(1)
+		w.s.syncedAppendRounds.Add(1)
 	}
 	w.round.reset()
-	starved, err := w.secureJournal()
+	starved, err := w.reserveJournalSpace()
 	if err != nil {
-		return w.abandon(err)
+		return w.failRound(err)
 	}
 	if starved != nil {
-		w.refuseAll(starved)
+		w.rejectForFullJournal(starved)
 	}
 	for _, p := range w.parts {
 		if p.err != nil {
 			continue
 		}
 		if err := w.writePart(p); err != nil {
-			return w.abandon(err)
+			return w.failRound(err)
 		}
 	}
-	if err := w.structural(); err != nil {
-		return w.abandon(err)
+	if err := w.applyStructural(); err != nil {
+		return w.failRound(err)
 	}
 	if err := w.makeDurable(began, &stats); err != nil {
-		return w.abandon(err)
+		return w.failRound(err)
 	}
 	if err := w.syncWeak(began); err != nil {
-		return w.abandon(err)
+		return w.failRound(err)
 	}
-	w.repay() // before the callbacks, after which another program may fill the disk
+	w.returnBallast() // before the callbacks, after which another program may fill the disk
 	if err := w.publish(); err != nil {
 		return err
 	}
@@ -201,8 +201,8 @@ func (w *writer) commit() error {
 
 // failRound completes every op in the round with store_failed, which means that its outcome is unknown. It
 // returns err.
-func (w *writer) abandon(err error) error {
-	w.repay()
+func (w *writer) failRound(err error) error {
+	w.returnBallast()
 	failed := stoppedError(err)
 	for i := range w.ops {
 		if o := &w.ops[i]; o.done != nil {
@@ -213,13 +213,13 @@ func (w *writer) abandon(err error) error {
 }
 
 // groupBySegment groups the round's appends, confirmations and seals into one part per segment.
-func (w *writer) gather() {
+func (w *writer) groupBySegment() {
 	for i := range w.ops {
 		o := &w.ops[i]
 		if o.kind != opAppend && o.kind != opConfirm && o.kind != opSeal {
 			continue
 		}
-		if o.err = o.seg.refusal(o); o.err != nil {
+		if o.err = o.seg.checkOp(o); o.err != nil {
 			continue
 		}
 		p := w.bySeg[o.seg]
@@ -242,7 +242,7 @@ func (w *writer) gather() {
 	}
 }
 
-var errDroppedWith = status.New(status.DiskFull, "an append before this one was refused, for lack of space or of files")
+var errEarlierAppendRejected = status.New(status.DiskFull, "an append before this one was refused, for lack of space or of files")
 
 func (w *writer) release() {
 	for _, p := range w.parts {
@@ -253,32 +253,32 @@ func (w *writer) release() {
 		clear(p.ops)
 		*p = part{ops: p.ops[:0]}
 	}
-	w.spare = append(w.spare, w.parts...)
+	w.freeParts = append(w.freeParts, w.parts...)
 	w.parts = w.parts[:0]
 }
 
 // truncate discards a segment's data from a batch boundary on. To be crash-safe it first syncs a truncate entry
 // to the journal, then zeroes the data, and finally adds a mark that shows recovery that the zeroing finished.
 // A truncation is the only op in its round.
-func (w *writer) cut(o *op) error {
+func (w *writer) truncate(o *op) error {
 	g := o.seg
 	f, err := w.file(g)
-	if passes(err) {
-		o.err = g.turnedAway("cut", err)
-		g.uncut()
+	if isTransient(err) {
+		o.err = g.rejectionError("cut", err)
+		g.cancelTruncate()
 		return nil
 	}
 	if err != nil {
 		return err
 	}
 	defer w.s.handles.put(g)
-	t, err := g.tipAt(o.cut)
-	if isLack(err) {
-		err = g.turnedAway("cut", err)
+	t, err := g.tipAt(o.truncateTo)
+	if isResourceExhausted(err) {
+		err = g.rejectionError("cut", err)
 	}
-	if errors.Is(err, ErrOutOfRange) || isLack(err) {
+	if errors.Is(err, ErrOutOfRange) || isResourceExhausted(err) {
 		o.err = err
-		g.uncut()
+		g.cancelTruncate()
 		return nil
 	}
 	if err != nil {
@@ -287,14 +287,14 @@ func (w *writer) cut(o *op) error {
 	// The entry asserts that the remaining data is durable. A weak-durability segment may have it only in the
 	// page cache, so sync first.
 	if g.meta.Durability.Weak {
-		if err := w.syncName(g); err != nil {
+		if err := w.syncDirEntry(g); err != nil {
 			return err
 		}
 		if err := w.s.checkpointSegment(g, SyncMeta); err != nil {
 			return err
 		}
 	}
-	w.round.tip(entryCut, g.instance, &t)
+	w.round.tip(entryTruncate, g.instance, &t)
 	if err := w.writeJournal(); err != nil {
 		return err
 	}
@@ -303,7 +303,7 @@ func (w *writer) cut(o *op) error {
 	}
 	delete(w.unmarked, g)
 	g.written = t
-	g.applyCut(t)
+	g.applyTruncate(t)
 	w.round.reset()
 	w.round.tip(entryMark, g.instance, &t)
 	return nil
@@ -311,7 +311,7 @@ func (w *writer) cut(o *op) error {
 
 // applyStructural adds the round's creations and deletions to the journal round, and performs its truncation if
 // it has one.
-func (w *writer) structural() error {
+func (w *writer) applyStructural() error {
 	for i := range w.ops {
 		o := &w.ops[i]
 		if o.err != nil {
@@ -322,8 +322,8 @@ func (w *writer) structural() error {
 			w.round.create(o.seg.instance, &o.seg.meta)
 		case opDelete:
 			w.round.delete(o.seg.instance)
-		case opCut:
-			if err := w.cut(o); err != nil {
+		case opTruncate:
+			if err := w.truncate(o); err != nil {
 				return err
 			}
 		}
@@ -351,7 +351,7 @@ func (w *writer) publish() (failed error) {
 			}
 			delete(w.unmarked, o.seg)
 			delete(w.weak, o.seg)
-			if err := w.s.forget(o.seg); err != nil {
+			if err := w.s.removeSegment(o.seg); err != nil {
 				failed, o.err = err, stoppedError(err)
 			}
 		}

@@ -20,7 +20,7 @@ func (n *node) compact() {
 	}
 }
 
-func (p *part) compact() {
+func (p *rangeDriver) compact() {
 	c := p.compaction
 	if c == nil || c.Interrupted() {
 		c = p.lead().Compact(p.id)
@@ -35,20 +35,20 @@ func (p *part) compact() {
 		case leader.Copy:
 			err = p.copy(&next)
 		case leader.Trim:
-			p.letGo(next.Range, next.To)
+			p.trimCompacted(next.Range, next.To)
 		}
 	}
 	if err != nil {
 		p.compaction = nil
 		if !errors.Is(err, leader.ErrInterrupted) && !errors.Is(err, errUnreadable) && !refusedByLog(err) {
-			p.n.s.keep(err)
+			p.n.s.failIfRulesIntact(err)
 		}
 	}
 }
 
 // copy rewrites the live records from a few batches of a segment to the end of the log.
-func (p *part) copy(next *leader.Step) error {
-	cr := p.n.present(next.Range)
+func (p *rangeDriver) copy(next *leader.Step) error {
+	cr := p.n.catalogRange(next.Range)
 	if cr == nil || cr.Open != nil && cr.Open.Base < next.To {
 		return leader.ErrInterrupted // the seal has not reached the local catalog yet
 	}
@@ -74,49 +74,49 @@ func (p *part) copy(next *leader.Step) error {
 
 // trimCompacted trims range id up to offset to, or less if another range that descends from it still needs the
 // data.
-func (p *part) letGo(id ident.RangeID, to ident.Offset) {
+func (p *rangeDriver) trimCompacted(id ident.RangeID, to ident.Offset) {
 	c, t := p.compaction, p.n.topic()
-	p.agree(t, p.Sharers(t, id), id, to, func(to ident.Offset) {
+	p.safeTrimOffset(t, p.Sharers(t, id), id, to, func(to ident.Offset) {
 		if p.compaction == c {
 			c.Trimmed(false) // checked again once another segment is empty
 		}
 		if cr, ok := t.Range(id); ok {
-			p.n.trim(t, cr, leader.Before(cr, to))
+			p.n.trim(t, cr, leader.SegmentsBefore(cr, to))
 		}
 	})
 }
 
 // safeTrimOffset asks the leader of each range in others how much of range id it no longer needs. It calls then
 // with the minimum of those offsets and to.
-func (p *part) agree(t *catalog.Topic, others []ident.RangeID, id ident.RangeID, to ident.Offset, then func(ident.Offset)) {
+func (p *rangeDriver) safeTrimOffset(t *catalog.Topic, others []ident.RangeID, id ident.RangeID, to ident.Offset, then func(ident.Offset)) {
 	if len(others) == 0 {
 		then(to)
 		return
 	}
-	p.n.askLeader(t, others[0], func(q *part) uint64 { return uint64(q.FreeOf(id)) }, func(free uint64) {
-		p.agree(t, others[1:], id, min(to, ident.Offset(free)), then)
+	p.n.askLeader(t, others[0], func(q *rangeDriver) uint64 { return uint64(q.FreeOf(id)) }, func(free uint64) {
+		p.safeTrimOffset(t, others[1:], id, min(to, ident.Offset(free)), then)
 	})
 }
 
 // askLeader runs ask on the leader of a range and passes the result to then. If no leader is serving, then is
 // never called.
-func (n *node) askLeader(t *catalog.Topic, id ident.RangeID, ask func(*part) uint64, then func(uint64)) {
+func (n *node) askLeader(t *catalog.Topic, id ident.RangeID, ask func(*rangeDriver) uint64, then func(uint64)) {
 	cr, ok := t.Range(id)
 	if !ok {
 		return
 	}
-	store := leader.Of(cr, n.alive)
+	store := leader.StoreFor(cr, n.alive)
 	if store.IsZero() {
 		return
 	}
 	o := n.s.nodeOf(store)
 	n.Call(o.Machine, func(tell func(func())) {
-		if o.present(id) == nil {
+		if o.catalogRange(id) == nil {
 			return
 		}
-		p := o.part(id)
+		p := o.driver(id)
 		if p.Ended() != nil || !p.Serves() {
-			p.lead().Find()
+			p.lead().DispatchQueued()
 			return
 		}
 		answer := ask(p)
@@ -138,23 +138,23 @@ func (n *node) trim(t *catalog.Topic, cr *catalog.Range, count int) {
 		propose()
 		return
 	}
-	n.remembered(t, n.part(cr.ID).Keepers(t, cr), propose)
+	n.ifSnapshotted(t, n.driver(cr.ID).SnapshotHolders(t, cr), propose)
 }
 
 // ifSnapshotted calls then if the open segments of all keepers contain a producer snapshot.
-func (n *node) remembered(t *catalog.Topic, keepers []*catalog.Range, then func()) {
+func (n *node) ifSnapshotted(t *catalog.Topic, keepers []*catalog.Range, then func()) {
 	if len(keepers) == 0 {
 		then()
 		return
 	}
-	n.askLeader(t, keepers[0].ID, func(p *part) uint64 {
+	n.askLeader(t, keepers[0].ID, func(p *rangeDriver) uint64 {
 		if p.HasSnapshot() {
 			return 1
 		}
 		return 0
 	}, func(has uint64) {
 		if has == 1 {
-			n.remembered(t, keepers[1:], then)
+			n.ifSnapshotted(t, keepers[1:], then)
 		}
 	})
 }

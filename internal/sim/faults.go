@@ -16,7 +16,7 @@ import (
 
 // bootstrap starts a cluster of one to five nodes and schedules its clients and faults. Some nodes bootstrap
 // the control plane and the rest join later, so that the voter set grows from one to three to five.
-func (s *sim) found() {
+func (s *sim) bootstrap() {
 	s.oracle = newOracle(s)
 	s.topic, s.name = ident.TopicID{1}, nameOf("t")
 	s.timing = timing{20 * time.Millisecond, 80 * time.Millisecond, 30 * time.Millisecond, 300 * time.Millisecond, 700 * time.Millisecond}
@@ -37,9 +37,9 @@ func (s *sim) found() {
 		voters = append(voters, n.store)
 	}
 	for _, n := range s.nodes[:founders] {
-		state, err := consensus.Founded(n.store, voters)
+		state, err := consensus.BootstrapState(n.store, voters)
 		s.Must(err)
-		n.group.Found(state)
+		n.group.Bootstrap(state)
 	}
 	for _, n := range s.nodes {
 		n.start()
@@ -73,7 +73,7 @@ func (s *sim) create() {
 	if s.oracle.topic() != nil {
 		return
 	}
-	n := s.anybody()
+	n := s.randomMember()
 	if n == nil || len(n.control.Catalog.Root().Nodes()) < min(3, len(s.nodes)) {
 		return
 	}
@@ -88,7 +88,7 @@ func (s *sim) create() {
 		}
 		cmd := catalog.CreateTopic{
 			ID: s.topic, Name: s.name,
-			Type: s.cfg.Type, Settings: settings, Created: n.Day(), Owner: n.owner(),
+			Type: s.cfg.Type, Settings: settings, Created: n.WallClock(), Owner: n.owner(),
 		}
 		cmd.Replicas = n.place(&catalog.Topic{Settings: settings}, 0, 0, n.store)
 		n.control.Propose(cmd, func(plane.Outcome) {})
@@ -103,11 +103,11 @@ func (s *sim) fault() {
 	n := s.nodes[s.Rand.IntN(len(s.nodes))]
 	switch s.Rand.IntN(23) {
 	case 20, 21, 22:
-		s.rivalry()
+		s.contestLeader()
 	case 0, 1:
 		s.Partition()
 	case 2:
-		s.Snip()
+		s.PartitionLinks()
 	case 3:
 		n.Isolate()
 	case 4, 5, 6, 7:
@@ -135,7 +135,7 @@ func (s *sim) fault() {
 		if t := n.control.Catalog; n.Up && !n.Paused {
 			if topic, ok := t.Topic(s.topic); ok {
 				id := topic.Ranges[s.Rand.IntN(len(topic.Ranges))].ID
-				n.Input(func() { n.take(id) }) // an unprovoked takeover
+				n.Input(func() { n.acquireLeadership(id) }) // an unprovoked takeover
 			}
 		}
 	}
@@ -144,7 +144,7 @@ func (s *sim) fault() {
 // contestLeader partitions a range's leader from another replica and makes that replica take over. The old
 // leader can find out only through lease expiry or a store that both can reach. Sometimes the other replicas
 // restart just before, so that they forget the leases they granted.
-func (s *sim) rivalry() {
+func (s *sim) contestLeader() {
 	t := s.oracle.topic()
 	if t == nil {
 		return
@@ -176,12 +176,12 @@ func (s *sim) rivalry() {
 			})
 		}
 	}
-	s.After(s.Between(20*time.Millisecond, 300*time.Millisecond), func() { rival.Input(func() { rival.take(cr.ID) }) })
+	s.After(s.Between(20*time.Millisecond, 300*time.Millisecond), func() { rival.Input(func() { rival.acquireLeadership(cr.ID) }) })
 }
 
 // change splits, merges or rolls a random range, or makes its leader resign.
 func (s *sim) change() {
-	n := s.anybody()
+	n := s.randomMember()
 	if n == nil || s.Calm || n.Paused || n.topic() == nil {
 		return
 	}
@@ -209,7 +209,7 @@ func (s *sim) change() {
 		case r < 6 && i > 0 && len(t.Ranges) < 60:
 			n.merge(activeRanges[i-1].ID, cr.ID)
 		default:
-			switch p := n.part(cr.ID); {
+			switch p := n.driver(cr.ID); {
 			case s.Chance(4):
 				p.step().Resign(n.Clock())
 			case p.core.State() == quorum.Serving:
@@ -217,7 +217,7 @@ func (s *sim) change() {
 				if s.Chance(3) {
 					why = leader.Renew
 				}
-				p.lead().Succeed(why)
+				p.lead().RollSegment(why)
 			}
 		}
 	})
@@ -225,7 +225,7 @@ func (s *sim) change() {
 
 // retain applies retention on a random node.
 func (s *sim) retain() {
-	if n := s.anybody(); n != nil && !s.Calm && !n.Paused && n.topic() != nil {
+	if n := s.randomMember(); n != nil && !s.Calm && !n.Paused && n.topic() != nil {
 		n.Input(func() { n.retain(n.topic()) })
 	}
 }
@@ -275,7 +275,7 @@ func (s *sim) expendable(n *node) bool {
 			need = 1 // one complete replica is enough to repair a sealed segment
 		}
 		for _, id := range g.Replicas {
-			if !gone(id) && (need > 1 || s.nodeOf(id).Disk.Whole(g)) {
+			if !gone(id) && (need > 1 || s.nodeOf(id).Disk.HasComplete(g)) {
 				left++
 			}
 		}
@@ -283,12 +283,12 @@ func (s *sim) expendable(n *node) bool {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(s.oracle.truth.Vnodes(), func(v *catalog.State) bool { return !s.whole(v.Vnode()) })
+	return !slices.ContainsFunc(s.oracle.truth.Vnodes(), func(v *catalog.State) bool { return !s.vnodeHealthy(v.Vnode()) })
 }
 
 // vnodeHealthy reports whether vnode v can survive the loss of a store. It needs at least three voters, and all
 // members must be up and agree on the membership.
-func (s *sim) whole(v catalog.Vnode) bool {
+func (s *sim) vnodeHealthy(v catalog.Vnode) bool {
 	var first *consensus.Membership
 	for _, o := range s.nodes {
 		if o.Lost {

@@ -27,7 +27,7 @@ func TestLongRunRegressions(t *testing.T) {
 }
 
 // Each of these seeds once exposed the bug described next to it.
-func TestWhatOnceWasFound(t *testing.T) {
+func TestRegressionSeeds(t *testing.T) {
 	for _, c := range []struct {
 		seed  uint64
 		topic catalog.TopicType

@@ -27,11 +27,11 @@ const (
 // elsewhere lists the rules whose removal this simulation does not detect within the search limit, each with
 // the test that covers it instead.
 var elsewhere = map[string]string{
-	"C5 a context of a read is used once":               "consensus.TestContextsOfReadsAreNeverUsedTwice",
+	"C5 a context of a read is used once":               "consensus.TestReadContextsAreUnique",
 	"R4 how the segment ended is read from the catalog": "the simulation of internal/quorum",
 	"R6 the promise is durable before the answer":       "the simulation of internal/quorum",
-	"K7 what leaves the log leaves the index":           "leader.TestWhatTheDiskRefusedIsNoValueOfItsKey",
-	"R9 a refusal is current":                           "leader.TestARefusalWithoutALeaseWaitsForACommit",
+	"K7 what leaves the log leaves the index":           "leader.TestDiskFullRollsBackKeyIndex",
+	"R9 a refusal is current":                           "leader.TestRejectionWithoutLeaseWaitsForCommit",
 }
 
 // guard is a rule and the first seed that fails when the rule is disabled.
@@ -61,12 +61,12 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		}
 	}
 	if search {
-		known = lookFor(t, Rules())
+		known = searchSeeds(t, Rules())
 	}
-	holdTable(t, known, search)
+	checkGuardTable(t, known, search)
 }
 
-func lookFor(t *testing.T, rules []string) (found []guard) {
+func searchSeeds(t *testing.T, rules []string) (found []guard) {
 	for _, name := range rules {
 		if elsewhere[name] != "" {
 			continue
@@ -126,7 +126,7 @@ func readGuards(t *testing.T) (list []guard) {
 
 // checkGuardTable compares list with the table in docs/rules.md. If they differ and write is set, it rewrites
 // the table and the seed file.
-func holdTable(t *testing.T, list []guard, write bool) {
+func checkGuardTable(t *testing.T, list []guard, write bool) {
 	var file, table bytes.Buffer
 	table.WriteString("| rule | seed | broken |\n|---|---|---|\n")
 	for _, g := range list {

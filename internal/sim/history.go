@@ -17,12 +17,12 @@ import (
 )
 
 // progressTimeout is how long the cluster has to make progress after the fault phase.
-const bound = 30 * time.Second
+const progressTimeout = 30 * time.Second
 
 // finishRun stops the faults and waits until every client has had a new record acknowledged. It then stops the
 // writes and waits for all readers and saved cursors to reach the end. Each wait is limited to progressTimeout.
 // Finally it compares the log with the responses that clients received.
-func (s *sim) settle() error {
+func (s *sim) finishRun() error {
 	s.Logf("the faults are over")
 	s.Calm = true
 	s.Heal()
@@ -30,8 +30,8 @@ func (s *sim) settle() error {
 		n.Disk.Full, n.Disk.Failing, n.Disk.Hang = false, false, 0
 		n.Resume()
 	}
-	s.oracle.goal = len(s.oracle.facts)
-	end := s.Now.Add(bound)
+	s.oracle.goal = len(s.oracle.records)
+	end := s.Now.Add(progressTimeout)
 	for stopped := false; s.Now < end; {
 		s.Run(s.Now.Add(250 * time.Millisecond))
 		for _, n := range s.nodes {
@@ -39,12 +39,12 @@ func (s *sim) settle() error {
 				n.start()
 			}
 		}
-		if !stopped && s.fresh() {
+		if !stopped && s.allClientsProgressed() {
 			stopped = true
 			s.stop()
-			end = s.Now.Add(bound)
+			end = s.Now.Add(progressTimeout)
 		}
-		if stopped && s.read() {
+		if stopped && s.quiescent() {
 			s.oracle.history()
 			return nil
 		}
@@ -53,7 +53,7 @@ func (s *sim) settle() error {
 		s.counts.Blocked++
 		return nil
 	}
-	return fmt.Errorf("no progress within %v after the faults: %s", bound, s.describe())
+	return fmt.Errorf("no progress within %v after the faults: %s", progressTimeout, s.describe())
 }
 
 // majorityLost reports whether an open segment lacks a majority of usable replicas. Such a range must stay
@@ -83,9 +83,9 @@ func (s *sim) majorityLost() bool {
 
 // allClientsProgressed reports whether every writer and user has had a record acknowledged that it created
 // after the fault phase.
-func (s *sim) fresh() bool {
+func (s *sim) allClientsProgressed() bool {
 	done := map[int]bool{}
-	for _, f := range s.oracle.facts[s.oracle.goal:] {
+	for _, f := range s.oracle.records[s.oracle.goal:] {
 		if f.acked > 0 {
 			done[f.writer] = true
 		}
@@ -97,7 +97,7 @@ func (s *sim) fresh() bool {
 // cursor.
 func (s *sim) stop() {
 	s.stopped = true
-	for _, c := range s.oracle.issues {
+	for _, c := range s.oracle.savedCursors {
 		s.counts.Resumed++
 		s.newReader(&c)
 	}
@@ -111,11 +111,11 @@ func (s *sim) stop() {
 }
 
 // quiescent reports whether no requests are pending, all readers are at the end and the cluster is idle.
-func (s *sim) read() bool { return s.unread() == "" }
+func (s *sim) quiescent() bool { return s.pendingWork() == "" }
 
-func (s *sim) unread() string {
+func (s *sim) pendingWork() string {
 	for _, w := range s.writers {
-		if slices.ContainsFunc(w.open, func(f *fact) bool { return !f.settled() }) || w.pending > 0 {
+		if slices.ContainsFunc(w.open, func(f *trackedRecord) bool { return !f.settled() }) || w.pending > 0 {
 			return fmt.Sprintf("writer %d waits", w.number)
 		}
 	}
@@ -134,7 +134,7 @@ func (s *sim) unread() string {
 
 // underReplicated reports whether a segment of the range has a lost, damaged or lagging replica. The leader
 // keeps retrying such a replica, so the range never becomes idle.
-func (s *sim) crippled(id ident.RangeID) bool {
+func (s *sim) underReplicated(id ident.RangeID) bool {
 	for _, k := range s.oracle.segments {
 		if k.rng == id && slices.ContainsFunc(k.open.Replicas, func(id ident.StoreID) bool {
 			if id.IsZero() {
@@ -160,7 +160,7 @@ func (s *sim) retrying() string {
 		for _, p := range n.order {
 			cr, ok := s.oracle.topic().Range(p.id)
 			serves := p.core.State() == quorum.Serving
-			if !p.core.Resting() && !s.crippled(p.id) || serves && ok && (cr.Open == nil || cr.Owner != n.owner()) {
+			if !p.core.Quiescent() && !s.underReplicated(p.id) || serves && ok && (cr.Open == nil || cr.Owner != n.owner()) {
 				return fmt.Sprintf("n%d is not at rest in %v, which is %v there in epoch %d", n.Number, p.id, p.core.State(), p.core.Epoch())
 			}
 		}
@@ -187,8 +187,8 @@ func (r *reader) behind() string {
 // record is duplicated, that no rejected record is present, and that the records of each key are in
 // acknowledgement order (I1, I7).
 func (o *oracle) history() {
-	h := history{o: o, found: make([]bool, len(o.facts)), keys: map[string]*line{}, numbers: map[string]number{}, values: keyhistory.New()}
-	var list []*known
+	h := history{o: o, found: make([]bool, len(o.records)), keys: map[string]*keyOrder{}, numbers: map[string]producerSeq{}, values: keyhistory.New()}
+	var list []*segmentState
 	for _, k := range o.segments {
 		if !k.sealed && k.end > k.open.Base {
 			k.batches = o.copyOf(k, k.end)
@@ -197,7 +197,7 @@ func (o *oracle) history() {
 			list = append(list, k)
 		}
 	}
-	slices.SortFunc(list, func(a, b *known) int {
+	slices.SortFunc(list, func(a, b *segmentState) int {
 		return cmp.Or(cmp.Compare(a.rng, b.rng), cmp.Compare(a.open.Base, b.open.Base), cmp.Compare(a.open.ID, b.open.ID))
 	})
 	for _, k := range list {
@@ -208,40 +208,40 @@ func (o *oracle) history() {
 			h.batch(k, b.Bytes)
 		}
 	}
-	for i, f := range o.facts {
+	for i, f := range o.records {
 		if f.acked > 0 && !h.found[i] {
 			o.s.Fail("I1: record %d of writer %d was acknowledged and is lost: %+v", i, f.writer, *f)
 		}
 	}
-	expired, err := h.values.Judge(o.ops)
+	expired, err := h.values.CheckLinearizable(o.ops)
 	o.s.check(err)
 	o.s.counts.Expired += expired
-	o.remains(h.values)
-	o.agree()
+	o.checkCompacted(h.values)
+	o.checkCatalogsAgree()
 }
 
 type history struct {
 	o       *oracle
 	found   []bool
-	keys    map[string]*line
-	numbers map[string]number
+	keys    map[string]*keyOrder
+	numbers map[string]producerSeq
 	values  *keyhistory.History
 	reader  batch.Reader
 }
 
 // keyOrder tracks the most recently sent record of a key among those scanned so far.
-type line struct {
+type keyOrder struct {
 	sent quorum.Instant // when that record was first sent
-	by   *fact
+	by   *trackedRecord
 }
 
 // producerSeq is the last session and sequence number of a producer for one key.
-type number struct{ session, sequence uint64 }
+type producerSeq struct{ session, sequence uint64 }
 
-func (h *history) batch(k *known, b []byte) {
+func (h *history) batch(k *segmentState, b []byte) {
 	h.o.s.Must(h.reader.Reset(b))
 	at := h.reader.Header()
-	h.values.Pass(h.o.topic(), k.rng, at.AppendTime)
+	h.values.AdvanceClock(h.o.topic(), k.rng, at.AppendTime)
 	for at.Kind != batch.Control && h.reader.Next() {
 		v := h.reader.Record()
 		if at.Kind == batch.Restated {
@@ -252,7 +252,7 @@ func (h *history) batch(k *known, b []byte) {
 		if v.Kind == batch.Value {
 			id = binary.BigEndian.Uint64(v.Value)
 		}
-		f := h.o.facts[id]
+		f := h.o.records[id]
 		h.record(k.rng, v.Offset, f)
 		switch version := keytable.VersionOf(at, v); {
 		case f.change != nil:
@@ -264,11 +264,11 @@ func (h *history) batch(k *known, b []byte) {
 	h.o.s.Must(h.reader.Err())
 }
 
-func (h *history) record(rng ident.RangeID, at ident.Offset, f *fact) {
+func (h *history) record(rng ident.RangeID, at ident.Offset, f *trackedRecord) {
 	switch {
 	case h.found[f.id]:
 		h.o.s.Fail("P: record %d of writer %d is in the log twice, again at %d of %v: %+v", f.id, f.writer, at, rng, *f)
-	case f.never:
+	case f.rejected:
 		h.o.s.Fail("record %d of writer %d was refused and is in the log at %d of %v", f.id, f.writer, at, rng)
 	}
 	h.found[f.id] = true
@@ -277,7 +277,7 @@ func (h *history) record(rng ident.RangeID, at ident.Offset, f *fact) {
 	}
 	l := h.keys[f.key]
 	if l == nil {
-		l = &line{}
+		l = &keyOrder{}
 		h.keys[f.key] = l
 	}
 	if f.acked > 0 && f.acked < l.sent {
@@ -290,7 +290,7 @@ func (h *history) record(rng ident.RangeID, at ident.Offset, f *fact) {
 		return
 	}
 	name := fmt.Sprint(f.writer, f.key)
-	now, was := number{f.session, f.sequence}, h.numbers[name]
+	now, was := producerSeq{f.session, f.sequence}, h.numbers[name]
 	if now.session < was.session || now.session == was.session && now.sequence <= was.sequence {
 		h.o.s.Fail("P: %s of writer %d has %d of session %d behind %d of session %d, at %d of %v",
 			f.key, f.writer, now.sequence, now.session, was.sequence, was.session, at, rng)
@@ -307,7 +307,7 @@ func (s *sim) check(err error) {
 
 // describe summarizes the cluster's state for a run that made no progress.
 func (s *sim) describe() string {
-	out := s.unread()
+	out := s.pendingWork()
 	for _, w := range s.writers {
 		if n := len(w.unsettled(keyspace.Full())); n > 0 || w.pending > 0 {
 			out += fmt.Sprintf("; w%d has %d open, %d pending, session %d", w.number, n, w.pending, w.session)
@@ -326,7 +326,7 @@ func (s *sim) describe() string {
 		}
 		out += fmt.Sprintf("; n%d leads %v by n%d index %d", n.Number, n.control.Leading(catalog.Root), int(n.control.Leader(catalog.Root)[0])-1, n.control.Catalog.Index(catalog.Root))
 		for _, p := range n.order {
-			if st := p.core.State(); st != quorum.Idle && st != quorum.Ended || p.Waits() {
+			if st := p.core.State(); st != quorum.Idle && st != quorum.Ended || p.HasQueued() {
 				out += fmt.Sprintf(" %v %v serves %v busy %v ended %v", p.id, st, p.Serves(), p.Busy(), p.Ended())
 			}
 		}

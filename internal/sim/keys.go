@@ -14,12 +14,12 @@ import (
 // refusedByLog reports whether err means that the log currently accepts no appends.
 func refusedByLog(err error) bool {
 	return errors.Is(err, quorum.ErrFrozen) || errors.Is(err, quorum.ErrNotLeader) || errors.Is(err, quorum.ErrOverloaded) ||
-		errors.Is(err, quorum.ErrNoRoom) || errors.Is(err, quorum.ErrFailed)
+		errors.Is(err, quorum.ErrDiskFull) || errors.Is(err, quorum.ErrFailed)
 }
 
 // failIfRulesIntact fails the run on a non-nil err, unless the run has a rule disabled.
-func (s *sim) keep(err error) {
-	if err != nil && s.kept() {
+func (s *sim) failIfRulesIntact(err error) {
+	if err != nil && s.rulesIntact() {
 		s.Fail("K: %v", err)
 	}
 }
@@ -38,17 +38,17 @@ func (n *node) get(q *lookup) {
 		return
 	}
 	cr := t.Route(keyspace.PositionOf([]byte(q.key)))
-	switch to := leader.Of(cr, n.alive); to {
+	switch to := leader.StoreFor(cr, n.alive); to {
 	case n.store:
-		if !n.part(cr.ID).get(q) {
-			n.Soon(leader.Retry, func() { n.get(q) })
+		if !n.driver(cr.ID).get(q) {
+			n.InputAfter(leader.RetryInterval, func() { n.get(q) })
 		}
 	case ident.StoreID{}:
 	default:
 		o := n.s.nodeOf(to)
-		n.Carry(o.Machine, func() {
-			if o.present(cr.ID) == nil || !o.part(cr.ID).get(q) {
-				o.Carry(n.Machine, func() { n.Soon(leader.Retry, func() { n.get(q) }) })
+		n.SendOnce(o.Machine, func() {
+			if o.catalogRange(cr.ID) == nil || !o.driver(cr.ID).get(q) {
+				o.SendOnce(n.Machine, func() { n.InputAfter(leader.RetryInterval, func() { n.get(q) }) })
 			}
 		})
 	}
@@ -56,10 +56,10 @@ func (n *node) get(q *lookup) {
 
 // get serves q from a range that this process leads. It returns false if the caller should retry. To be
 // linearizable, it reads the key first and then confirms leadership with the lease or a quorum (R9).
-func (p *part) get(q *lookup) bool {
+func (p *rangeDriver) get(q *lookup) bool {
 	n := p.n
 	if p.Keys() == nil || p.Ended() != nil || p.core.State() != quorum.Serving {
-		p.lead().Find()
+		p.lead().DispatchQueued()
 		return false
 	}
 	f := p.FindKey([]byte(q.key), keytable.Version{})
@@ -68,9 +68,9 @@ func (p *part) get(q *lookup) bool {
 		return false
 	}
 	a := keyhistory.Answer{Found: f.Found, Version: f.Version, Sum: f.Sum}
-	switch p.Currency(false) {
-	case leader.Current:
-		n.s.oracle.needs(p, []byte(q.key), &f)
+	switch p.CheckRead(false) {
+	case leader.Linearizable:
+		n.s.oracle.checkNotTrimmed(p, []byte(q.key), &f)
 		q.answer(a)
 		return true
 	case leader.NotLeading:

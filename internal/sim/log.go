@@ -18,7 +18,7 @@ var errUnreadable = errors.New("no copy can be read")
 // End implements leader.Segments.
 func (l segments) End(in *catalog.Range, g *catalog.OpenSegment) ident.Offset {
 	if in.Open != nil && in.Open.ID == g.ID {
-		end, _ := l.n.reach(in)
+		end, _ := l.n.readableEnd(in)
 		return max(end, g.Base)
 	}
 	for i := range in.Segments {

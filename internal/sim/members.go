@@ -56,27 +56,27 @@ func (n *node) renew() {
 
 // register registers this process as the current incarnation of its store. A store that is not a member of the
 // root group asks another node to propose the registration.
-func (n *node) enter() {
+func (n *node) register() {
 	if n.members.entering {
 		return
 	}
 	by := n
 	if !n.control.Joined() || n.control.Leader(catalog.Root).IsZero() && n.s.Chance(2) {
-		by = n.s.anybody() // not a member yet, or removed without knowing it
+		by = n.s.randomMember() // not a member yet, or removed without knowing it
 	} else if known, ok := n.control.Catalog.Root().Node(n.store); ok && known.Process == n.owner().Process {
 		return
 	} else if m, err := n.control.Membership(catalog.Root); err == nil {
 		if _, in := m.Find(n.store); !in {
-			by = n.s.anybody() // removed from the group, so it will not learn of a new leader
+			by = n.s.randomMember() // removed from the group, so it will not learn of a new leader
 		}
 	}
 	if by == nil {
 		return
 	}
 	n.members.entering = true
-	n.Soon(2*time.Second, func() { n.members.entering = false })
-	self := catalog.Node{Store: n.store, Process: n.owner().Process, Name: n.name, Joined: n.Day(), Attrs: n.s.zoneOf(n.name)}
-	n.Carry(by.Machine, func() { by.admit(self) })
+	n.InputAfter(2*time.Second, func() { n.members.entering = false })
+	self := catalog.Node{Store: n.store, Process: n.owner().Process, Name: n.name, Joined: n.WallClock(), Attrs: n.s.zoneOf(n.name)}
+	n.SendOnce(by.Machine, func() { by.admit(self) })
 }
 
 // registered reports whether this store is in the local catalog's node list.
@@ -86,7 +86,7 @@ func (n *node) registered() bool {
 }
 
 // randomMember returns a random running node that believes it is in the root group, or nil.
-func (s *sim) anybody() *node {
+func (s *sim) randomMember() *node {
 	up := slices.DeleteFunc(slices.Clone(s.nodes), func(n *node) bool {
 		return !n.Up || n.control == nil || !n.control.Joined()
 	})
@@ -163,9 +163,9 @@ func (n *node) place(t *catalog.Topic, id ident.RangeID, version uint64, writer 
 
 // deleteRetired deletes the segments that the catalog has retired on this store, and confirms their deletion
 // (D7).
-func (n *node) tidy() {
+func (n *node) deleteRetired() {
 	if n.s.rule == ruleRetired {
-		n.tidyByAbsence()
+		n.deleteUnlisted()
 		return
 	}
 	retired := n.control.Catalog.Of(n.s.name).RetiredOn(n.store)
@@ -177,17 +177,17 @@ func (n *node) tidy() {
 	}
 	for _, r := range retired {
 		if g := n.Disk.Copy(r.Segment); g != nil {
-			if p := n.parts[g.Range]; p != nil {
+			if p := n.drivers[g.Range]; p != nil {
 				p.step().Forget(r.Segment)
 			}
 		}
 	}
-	n.Disk.Submit(func() quorum.Done {
+	n.Disk.Submit(func() quorum.WriteOutcome {
 		for _, r := range retired {
 			n.forget(r.Segment)
 		}
 		return quorum.Durable
-	}, func(done quorum.Done) {
+	}, func(done quorum.WriteOutcome) {
 		if done == quorum.Durable {
 			n.control.Propose(catalog.ConfirmRetired{Retired: retired}, func(plane.Outcome) {})
 		}
@@ -196,7 +196,7 @@ func (n *node) tidy() {
 
 // deleteUnlisted replaces deleteRetired when ruleRetired is disabled. It wrongly deletes any unsealed replica
 // that the local catalog does not list as open.
-func (n *node) tidyByAbsence() {
+func (n *node) deleteUnlisted() {
 	t := n.topic()
 	if t == nil {
 		return

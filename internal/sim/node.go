@@ -24,24 +24,24 @@ type node struct {
 	bad   bool // one of its replicas was damaged
 
 	// State of the current process.
-	leases  *quorum.Leases
-	control *plane.Member
-	members members
-	parts   map[ident.RangeID]*part
-	order   []*part // in creation order, for deterministic iteration
-	dirty   []*part
-	seen    *catalog.Topic // the topic as last processed by follow
-	routes  leader.Routes  // derived from seen
-	waiting *leader.Budget
-	topics  int // topic count at the last checkTopics
-	endings int // splits and merges in progress
-	read    *stream.State
+	leases         *quorum.Leases
+	control        *plane.Member
+	members        members
+	drivers        map[ident.RangeID]*rangeDriver
+	order          []*rangeDriver // in creation order, for deterministic iteration
+	dirty          []*rangeDriver
+	seen           *catalog.Topic // the topic as last processed by follow
+	routes         leader.Routes  // derived from seen
+	waiting        *leader.Budget
+	topics         int // topic count at the last checkTopics
+	splitMergeJobs int // splits and merges in progress
+	read           *stream.State
 }
 
 func (s *sim) newNode(name string) *node {
 	n := &node{s: s, name: name, store: ident.StoreID{0: byte(len(s.nodes) + 1), 15: 9}, group: &plane.Disk{}}
 	n.Machine = s.NewMachine(n.start, n.process)
-	n.Disk.Careless = s.rule == ruleOwnWork
+	n.Disk.SkipRecoverySync = s.rule == ruleOwnWork
 	s.nodes = append(s.nodes, n)
 	return n
 }
@@ -58,7 +58,7 @@ func (n *node) owner() catalog.Owner {
 func (n *node) start() {
 	s := n.s
 	n.Begin()
-	n.parts, n.order, n.dirty, n.seen, n.endings = map[ident.RangeID]*part{}, nil, nil, nil, 0
+	n.drivers, n.order, n.dirty, n.seen, n.splitMergeJobs = map[ident.RangeID]*rangeDriver{}, nil, nil, nil, 0
 	n.routes, n.waiting = leader.Routes{}, leader.NewBudget(maxWaiting)
 	n.members = members{heard: map[ident.StoreID]quorum.Instant{}}
 	var err error
@@ -79,17 +79,17 @@ func (n *node) start() {
 		Entries: s.logEntries(),
 		Peer:    func(id ident.StoreID) *plane.Member { return s.nodeOf(id).control },
 	})
-	n.Again(25*time.Millisecond, n.tick)
-	n.Again(s.timing.raftTick, n.control.Tick)
-	n.Again(s.timing.lease, n.renew)
-	n.Again(100*time.Millisecond, n.maintain)
+	n.Periodic(25*time.Millisecond, n.tick)
+	n.Periodic(s.timing.raftTick, n.control.Tick)
+	n.Periodic(s.timing.lease, n.renew)
+	n.Periodic(100*time.Millisecond, n.maintain)
 	if n.topics = 0; s.sharded() {
-		n.Again(100*time.Millisecond, n.maintainVnodes)
+		n.Periodic(100*time.Millisecond, n.maintainVnodes)
 	}
-	n.Again(500*time.Millisecond, n.enter)
-	n.Again(300*time.Millisecond, n.tidy)
+	n.Periodic(500*time.Millisecond, n.register)
+	n.Periodic(300*time.Millisecond, n.deleteRetired)
 	if s.cfg.Type != catalog.Log {
-		n.Again(20*time.Millisecond, n.compact)
+		n.Periodic(20*time.Millisecond, n.compact)
 	}
 	for _, o := range s.nodes {
 		if o != n && o.Up {
@@ -100,7 +100,7 @@ func (n *node) start() {
 			})
 		}
 	}
-	n.Input(n.enter)
+	n.Input(n.register)
 }
 
 // process handles the output of all state machines until there is none left.
@@ -124,22 +124,22 @@ func (n *node) process() {
 // tick advances time for the ranges that are not idle.
 func (n *node) tick() {
 	for _, p := range n.order {
-		if !p.core.Resting() {
+		if !p.core.Quiescent() {
 			p.step().Tick(n.Clock())
 		}
 		if p.Busy() {
-			p.lead().Expire(leader.Patience)
+			p.lead().ExpireAppends(leader.AppendTimeout)
 		}
 		p.keepUp()
 	}
 }
 
 // keepUp occasionally updates a follower's key index from the log.
-func (p *part) keepUp() {
+func (p *rangeDriver) keepUp() {
 	if p.n.s.cfg.Type == catalog.Log || !p.n.s.Chance(8) {
 		return
 	}
-	cr := p.n.present(p.id)
+	cr := p.n.catalogRange(p.id)
 	if cr == nil || cr.Open == nil || cr.Owner.Store == p.n.store || p.core.State() != quorum.Idle || p.Ended() != nil {
 		return
 	}
@@ -159,7 +159,7 @@ func (n *node) topic() *catalog.Topic {
 }
 
 // catalogRange returns a range from the local catalog, or nil.
-func (n *node) present(id ident.RangeID) *catalog.Range {
+func (n *node) catalogRange(id ident.RangeID) *catalog.Range {
 	if t := n.topic(); t != nil {
 		if cr, ok := t.Range(id); ok {
 			return cr

@@ -17,24 +17,24 @@ type oracle struct {
 	// truth is the reference catalog that all members must converge to. logs holds the applied entries of each
 	// vnode.
 	truth   *plane.Catalog
-	logs    [catalog.MaxVnodes][]logged
+	logs    [catalog.MaxVnodes][]logEntry
 	leaders map[term]ident.StoreID
 	// offers holds the end offset and chain checksum of every batch ever written or sent to a replica, by start
 	// position. It detects the reuse of an offset (I2).
-	offers map[place]offer
+	offers map[batchLocation]offer
 	// segments holds every segment that the topic has had.
-	segments map[ident.SegmentID]*known
+	segments map[ident.SegmentID]*segmentState
 	// ranges holds the observed state of each range.
-	ranges map[ident.RangeID]*seen
-	facts  []*fact
-	issues []issued
-	ops    []*keyhistory.Op // key operations that got a response
-	goal   int              // index of the first record created after the fault phase
+	ranges       map[ident.RangeID]*rangeState
+	records      []*trackedRecord
+	savedCursors []savedCursor
+	ops          []*keyhistory.Op // key operations that got a response
+	goal         int              // index of the first record created after the fault phase
 
 	rollBytes uint64
 }
 
-type place struct {
+type batchLocation struct {
 	segment ident.SegmentID
 	at      ident.Offset
 }
@@ -45,7 +45,7 @@ type offer struct {
 }
 
 // segmentState is the oracle's view of a segment.
-type known struct {
+type segmentState struct {
 	open   catalog.OpenSegment
 	rng    ident.RangeID
 	sealed bool
@@ -55,7 +55,7 @@ type known struct {
 }
 
 // rangeState is the oracle's view of a range.
-type seen struct {
+type rangeState struct {
 	names   map[ident.Offset]uint64 // chain checksum at each committed end offset (I16)
 	writers map[ident.Epoch]catalog.Owner
 	// end is the highest committed offset. acked is the highest offset that was acknowledged or returned by a
@@ -66,8 +66,8 @@ type seen struct {
 
 func newOracle(s *sim) *oracle {
 	return &oracle{
-		s: s, truth: plane.NewCatalog(), leaders: map[term]ident.StoreID{}, offers: map[place]offer{},
-		segments: map[ident.SegmentID]*known{}, ranges: map[ident.RangeID]*seen{},
+		s: s, truth: plane.NewCatalog(), leaders: map[term]ident.StoreID{}, offers: map[batchLocation]offer{},
+		segments: map[ident.SegmentID]*segmentState{}, ranges: map[ident.RangeID]*rangeState{},
 	}
 }
 
@@ -76,10 +76,10 @@ func (o *oracle) topic() *catalog.Topic {
 	return t
 }
 
-func (o *oracle) of(id ident.RangeID) *seen {
+func (o *oracle) of(id ident.RangeID) *rangeState {
 	r := o.ranges[id]
 	if r == nil {
-		r = &seen{names: map[ident.Offset]uint64{}, writers: map[ident.Epoch]catalog.Owner{}}
+		r = &rangeState{names: map[ident.Offset]uint64{}, writers: map[ident.Epoch]catalog.Owner{}}
 		o.ranges[id] = r
 	}
 	return r
@@ -100,11 +100,11 @@ func (o *oracle) changed(before, now *catalog.Topic) {
 			}
 		}
 		if was != nil && was.Open != nil && (r.Open == nil || r.Open.ID != was.Open.ID) {
-			o.sealed(was, r)
+			o.checkSeal(was, r)
 		}
 		if r.Open != nil && o.segments[r.Open.ID] == nil {
-			o.segments[r.Open.ID] = &known{open: *r.Open, rng: r.ID, end: r.Open.Base}
-			o.spread(r.Open)
+			o.segments[r.Open.ID] = &segmentState{open: *r.Open, rng: r.ID, end: r.Open.Base}
+			o.checkZoneSpread(r.Open)
 		}
 		o.of(r.ID).ended = r.Open == nil
 		if was != nil && r.Start > was.Start {
@@ -141,7 +141,7 @@ func (o *oracle) count(before, now *catalog.Topic) {
 
 // checkSeal verifies that a newly sealed segment includes every offset observed so far, is durable on a
 // majority and matches the seal's checksum.
-func (o *oracle) sealed(was, r *catalog.Range) {
+func (o *oracle) checkSeal(was, r *catalog.Range) {
 	k := o.segments[was.Open.ID]
 	seal := catalog.EmptySeal(*was.Open)
 	if n := len(r.Segments); n > 0 && r.Segments[n-1].ID == was.Open.ID {
@@ -152,7 +152,7 @@ func (o *oracle) sealed(was, r *catalog.Range) {
 		o.s.Fail("I4: %v of %v is sealed at %d, and was seen up to %d", was.Open.ID, r.ID, seal.End, k.end)
 	}
 	if seal.End > was.Open.Base {
-		o.onMajority(k, seal.End, "sealed")
+		o.checkMajority(k, seal.End, "sealed")
 		if f := o.copyOf(k, seal.End); f != nil {
 			k.batches = f
 			if last := f[len(f)-1]; batch.NextChain(last.Bytes) != seal.Digest || last.End != seal.End {
@@ -166,7 +166,7 @@ func (o *oracle) sealed(was, r *catalog.Range) {
 }
 
 // copyOf returns a segment's batches up to end from any intact replica, or nil if there is none.
-func (o *oracle) copyOf(k *known, end ident.Offset) []world.Batch {
+func (o *oracle) copyOf(k *segmentState, end ident.Offset) []world.Batch {
 	for _, id := range k.open.Replicas {
 		if id.IsZero() || o.s.nodeOf(id).Lost {
 			continue
@@ -186,7 +186,7 @@ func (o *oracle) copyOf(k *known, end ident.Offset) []world.Batch {
 
 // checkMajority verifies that a segment is durable up to end on a majority of its replica slots (I1). Replicas
 // that were later lost or damaged still count.
-func (o *oracle) onMajority(k *known, end ident.Offset, how string) {
+func (o *oracle) checkMajority(k *segmentState, end ident.Offset, how string) {
 	got := 0
 	for _, id := range k.open.Replicas {
 		if id.IsZero() {

@@ -13,8 +13,8 @@ import (
 
 // rangeDriver connects one range's quorum and leader state machines to the simulated disk, network and clock of
 // a process. In production, internal/replica and internal/topics do this.
-type part struct {
-	*leader.Range
+type rangeDriver struct {
+	*leader.Leader
 	n     *node
 	id    ident.RangeID
 	core  *quorum.Range
@@ -29,16 +29,16 @@ type part struct {
 	retrying   bool
 }
 
-func (n *node) part(id ident.RangeID) *part {
-	if p := n.parts[id]; p != nil {
+func (n *node) driver(id ident.RangeID) *rangeDriver {
+	if p := n.drivers[id]; p != nil {
 		return p
 	}
-	p := &part{n: n, id: id, read: map[uint64]func(quorum.Read){}}
+	p := &rangeDriver{n: n, id: id, read: map[uint64]func(quorum.Read){}}
 	d := n.Disk.Of(id)
-	cr := n.present(id)
+	cr := n.catalogRange(id)
 	if cr != nil && cr.Open != nil {
-		for i := range d.Copies {
-			if c := &d.Copies[i]; c.Segment.ID == cr.Open.ID {
+		for i := range d.Replicas {
+			if c := &d.Replicas[i]; c.Segment.ID == cr.Open.ID {
 				c.Segment.Replicas, c.Segment.Writer = cr.Open.Replicas, cr.Owner
 			}
 		}
@@ -46,8 +46,8 @@ func (n *node) part(id ident.RangeID) *part {
 	var err error
 	p.core, err = quorum.New(n.Clock(), n.s.rangeConfig(id, n), d)
 	n.s.Must(err)
-	p.begins(cr)
-	n.parts[id] = p
+	p.initLeader(cr)
+	n.drivers[id] = p
 	n.order = append(n.order, p)
 	if cr != nil {
 		p.observe(cr)
@@ -57,15 +57,15 @@ func (n *node) part(id ident.RangeID) *part {
 
 // initLeader creates the leader state machine. cr supplies the key range, and is nil if the range is not in the
 // local catalog yet.
-func (p *part) begins(cr *catalog.Range) {
+func (p *rangeDriver) initLeader(cr *catalog.Range) {
 	p.known = cr != nil
-	p.Range = leader.New(p.n.s.leaderConfig(p, cr))
+	p.Leader = leader.New(p.n.s.leaderConfig(p, cr))
 	p.Attach(replication{p})
 }
 
 // step returns the quorum state machine and marks the range dirty, so that the output of the caller's next call
 // on it gets processed.
-func (p *part) step() *quorum.Range {
+func (p *rangeDriver) step() *quorum.Range {
 	if !p.dirty {
 		p.dirty = true
 		p.n.dirty = append(p.n.dirty, p)
@@ -74,17 +74,17 @@ func (p *part) step() *quorum.Range {
 }
 
 // lead is like step, but returns the leader state machine.
-func (p *part) lead() *leader.Range {
+func (p *rangeDriver) lead() *leader.Leader {
 	p.step()
 	if !p.known {
-		p.begins(p.n.present(p.id))
+		p.initLeader(p.n.catalogRange(p.id))
 	}
-	return p.Range
+	return p.Leader
 }
 
 // observe passes the catalog's seals for locally open segments, and the range's start offset, to the quorum
 // state machine.
-func (p *part) observe(cr *catalog.Range) {
+func (p *rangeDriver) observe(cr *catalog.Range) {
 	for _, id := range slices.Clone(p.n.Disk.Open(p.id)) {
 		i, ok := slices.BinarySearchFunc(cr.Segments, id, func(g catalog.SealedSegment, id ident.SegmentID) int {
 			return cmp.Compare(g.ID, id)
@@ -97,30 +97,30 @@ func (p *part) observe(cr *catalog.Range) {
 }
 
 // process handles the output of both state machines until neither has any left.
-func (p *part) process() {
+func (p *rangeDriver) process() {
 	for rounds := 0; ; rounds++ {
 		if rounds > 1000 {
 			p.n.s.Fail("n%d: %v does not come to rest", p.n.Number, p.id)
 		}
 		rd := p.core.Ready()
-		p.n.s.oracle.sees(p)
+		p.n.s.oracle.checkRange(p)
 		if !rd.Empty() {
-			p.carryOut(&rd)
+			p.handleReady(&rd)
 			continue
 		}
 		work, some := p.Work()
-		answers := p.Answers()
+		answers := p.Completions()
 		if !some && len(answers) == 0 {
 			return
 		}
-		p.begin(&work)
+		p.startWork(&work)
 		for i := range answers {
-			p.n.conclude(p, &answers[i])
+			p.n.complete(p, &answers[i])
 		}
 	}
 }
 
-func (p *part) carryOut(rd *quorum.Ready) {
+func (p *rangeDriver) handleReady(rd *quorum.Ready) {
 	for i := range rd.Writes {
 		p.write(rd.Writes[i])
 	}
@@ -133,11 +133,11 @@ func (p *part) carryOut(rd *quorum.Ready) {
 	if rd.Proposal.Serial != 0 {
 		p.propose(rd.Proposal)
 	}
-	if rd.Look {
-		p.look()
+	if rd.ReadCatalog {
+		p.readCatalog()
 	}
 	for _, res := range rd.Results {
-		p.Settled(res)
+		p.OnAppendResult(res)
 	}
 	for _, r := range rd.Reads {
 		if f := p.read[r.ID]; f != nil {
@@ -146,40 +146,40 @@ func (p *part) carryOut(rd *quorum.Ready) {
 		}
 	}
 	if rd.Changed {
-		p.n.s.Logf("n%d: %v is %v, epoch %d, why %d", p.n.Number, p.id, rd.State, p.core.Epoch(), rd.Why)
-		p.Changed(rd.State, rd.Why)
+		p.n.s.Logf("n%d: %v is %v, epoch %d, why %d", p.n.Number, p.id, rd.State, p.core.Epoch(), rd.Reason)
+		p.OnStateChange(rd.State, rd.Reason)
 	}
 	if rd.Challenged {
-		p.Challenged()
+		p.OnHigherPromise()
 	}
-	if rd.CutOff {
-		p.CutOff()
+	if rd.QuorumLost {
+		p.OnQuorumLost()
 	}
 }
 
-func (p *part) write(w quorum.Write) {
+func (p *rangeDriver) write(w quorum.Write) {
 	n := p.n
 	if w.Kind == quorum.WriteAppend {
-		n.s.oracle.offered(n, w.Segment.ID, w.Batch)
+		n.s.oracle.checkOffer(n, w.Segment.ID, w.Batch)
 	}
-	n.Disk.Write(p.id, &w, func(done quorum.Done) {
+	n.Disk.Write(p.id, &w, func(done quorum.WriteOutcome) {
 		p.step().Stored(n.Clock(), w.Serial, done)
 	})
 }
 
-func (p *part) send(m *quorum.Message) {
+func (p *rangeDriver) send(m *quorum.Message) {
 	s, to := p.n.s, p.n.s.nodeOf(m.To)
 	for _, b := range m.Batches {
-		s.oracle.offered(p.n, m.Segment.ID, b)
+		s.oracle.checkOffer(p.n, m.Segment.ID, b)
 	}
 	copied := *m
 	p.n.Send(to.Machine, func() {
 		m := copied
 		s.Logf("n%d: gets %v of %v epoch %d from n%d: %v at %d, %d batches, commit %d, %v tail %d", to.Number, m.Kind, m.Range, m.Epoch,
-			m.From[0]-1, m.Segment.ID, m.At, len(m.Batches), m.Commit, m.Refusal, m.Tail.End)
-		to.part(m.Range).step().Step(to.Clock(), &m)
+			m.From[0]-1, m.Segment.ID, m.At, len(m.Batches), m.Commit, m.Rejection, m.Tail.End)
+		to.driver(m.Range).step().Step(to.Clock(), &m)
 	})
-	if m.Kind == quorum.Fenced && m.Refusal == quorum.OK && !s.Calm && s.Chance(10) {
+	if m.Kind == quorum.Fenced && m.Rejection == quorum.OK && !s.Calm && s.Chance(10) {
 		// Crash right after a promise, to check that the promise was durable.
 		n, life := p.n, p.n.Life
 		s.After(s.Between(0, 3*millisecond), func() {
@@ -191,7 +191,7 @@ func (p *part) send(m *quorum.Message) {
 }
 
 // load reads batches from disk for sending to another replica.
-func (p *part) load(l quorum.Load) {
+func (p *rangeDriver) load(l quorum.Load) {
 	var out [][]byte
 	if g := p.n.Disk.Copy(l.Segment); g != nil && !g.Damaged {
 		size := 0
@@ -202,15 +202,15 @@ func (p *part) load(l quorum.Load) {
 			out = append(out, b.Bytes)
 		}
 	}
-	p.n.Soon(p.n.s.Between(0, millisecond), func() { p.step().Loaded(p.n.Clock(), l.ID, out) })
+	p.n.InputAfter(p.n.s.Between(0, millisecond), func() { p.step().Loaded(p.n.Clock(), l.ID, out) })
 }
 
 // propose submits the catalog command that seals the open segment.
-func (p *part) propose(q quorum.Proposal) {
+func (p *rangeDriver) propose(q quorum.Proposal) {
 	n := p.n
 	n.s.Logf("n%d: proposes %v of %v: epoch %d version %d %v end %d", n.Number, q.Kind, p.id, q.Epoch, q.Version, q.Open, q.Seal.End)
 	if q.Kind == quorum.ProposeEnd {
-		p.lead().Ending(q)
+		p.lead().OnEndProposal(q)
 		return
 	}
 	t := n.topic()
@@ -225,22 +225,22 @@ func (p *part) propose(q quorum.Proposal) {
 	var cmd catalog.Command = catalog.Roll{
 		Topic: t.ID, Range: p.id, Epoch: q.Epoch, Version: q.Version, Open: q.Open, Seal: q.Seal, Replicas: slots,
 	}
-	if q.Kind == quorum.ProposeTake {
+	if q.Kind == quorum.ProposeGrant {
 		cmd = catalog.Grant{
 			Topic: t.ID, Range: p.id, Epoch: q.Epoch, Version: q.Version, Open: q.Open, Seal: q.Seal, Owner: owner, Replicas: slots,
 		}
 	}
-	n.control.Propose(cmd, func(o plane.Outcome) { p.decided(q.Serial, o) })
+	n.control.Propose(cmd, func(o plane.Outcome) { p.reportOutcome(q.Serial, o) })
 }
 
 // reportOutcome passes the outcome of a proposal to the quorum state machine.
-func (p *part) decided(serial uint64, o plane.Outcome) {
+func (p *rangeDriver) reportOutcome(serial uint64, o plane.Outcome) {
 	out := quorum.Outcome{Serial: serial}
-	cr := p.n.present(p.id)
+	cr := p.n.catalogRange(p.id)
 	if o.Known && cr != nil {
 		out.View = quorum.View{Range: cr}
-		if out.Verdict = quorum.Yes; o.Err != nil {
-			out.Verdict = quorum.No
+		if out.Status = quorum.ProposalApplied; o.Err != nil {
+			out.Status = quorum.ProposalRejected
 		}
 	}
 	p.step().Outcome(p.n.Clock(), out)
@@ -248,10 +248,10 @@ func (p *part) decided(serial uint64, o plane.Outcome) {
 
 // readCatalog reads the range from the catalog linearizably. If the read fails, the quorum state machine
 // requests it again.
-func (p *part) look() {
-	p.n.control.Look(p.n.s.name, func(ok bool) {
-		if cr := p.n.present(p.id); ok && cr != nil {
-			p.step().Looked(p.n.Clock(), quorum.View{Range: cr})
+func (p *rangeDriver) readCatalog() {
+	p.n.control.Sync(p.n.s.name, func(ok bool) {
+		if cr := p.n.catalogRange(p.id); ok && cr != nil {
+			p.step().OnCatalogRead(p.n.Clock(), quorum.View{Range: cr})
 		}
 	})
 }

@@ -19,14 +19,14 @@ func (s *sim) plan() {
 		return
 	}
 	s.Every(100*time.Millisecond, 2*time.Second, s.handOver)
-	s.Every(20*time.Millisecond, 200*time.Millisecond, func() { s.somewhere((*node).heal) })
-	s.Every(20*time.Millisecond, 200*time.Millisecond, func() { s.somewhere((*node).assign) })
-	s.Every(time.Second, 10*time.Second, func() { s.somewhere((*node).drain) })
+	s.Every(20*time.Millisecond, 200*time.Millisecond, func() { s.onRandomNode((*node).heal) })
+	s.Every(20*time.Millisecond, 200*time.Millisecond, func() { s.onRandomNode((*node).assign) })
+	s.Every(time.Second, 10*time.Second, func() { s.onRandomNode((*node).drain) })
 }
 
 // onRandomNode runs do on a random node, provided that it is not paused and knows the topic.
-func (s *sim) somewhere(do func(*node, *catalog.Topic)) {
-	if n := s.anybody(); n != nil && !n.Paused && n.topic() != nil {
+func (s *sim) onRandomNode(do func(*node, *catalog.Topic)) {
+	if n := s.randomMember(); n != nil && !n.Paused && n.topic() != nil {
 		n.Input(func() { do(n, n.topic()) })
 	}
 }
@@ -50,8 +50,8 @@ func (n *node) assign(t *catalog.Topic) {
 	cr := t.Ranges[n.s.Rand.IntN(len(t.Ranges))]
 	for i := range cr.Segments {
 		g := &cr.Segments[i]
-		whole := func(s ident.StoreID) bool { return !n.s.nodeOf(s).Lost && n.s.nodeOf(s).Disk.Whole(g) }
-		next, _ := reconcile.Assign(nodes, n.alive, l, reconcile.Sealed{ID: g.ID, Have: g.Replicas, Anew: t.Version%4 == 0}, whole)
+		whole := func(s ident.StoreID) bool { return !n.s.nodeOf(s).Lost && n.s.nodeOf(s).Disk.HasComplete(g) }
+		next, _ := reconcile.Assign(nodes, n.alive, l, reconcile.Sealed{ID: g.ID, Have: g.Replicas, Rebalance: t.Version%4 == 0}, whole)
 		if !slices.Equal(next, g.Replicas) {
 			c := catalog.AssignReplicas{Topic: t.ID, Range: cr.ID, Segment: g.ID, Before: g.Replicas, After: next}
 			n.control.Propose(c, func(plane.Outcome) {})
@@ -66,10 +66,10 @@ func (n *node) heal(t *catalog.Topic) {
 	for i := range cr.Segments {
 		g := &cr.Segments[i]
 		from := n.s.nodes[n.s.Rand.IntN(len(n.s.nodes))]
-		if !g.On(n.store) || n.Disk.Whole(g) || from == n || from.Lost || !from.Up || !from.Disk.Whole(g) {
+		if !g.On(n.store) || n.Disk.HasComplete(g) || from == n || from.Lost || !from.Up || !from.Disk.HasComplete(g) {
 			continue
 		}
-		if p := n.parts[cr.ID]; p != nil {
+		if p := n.drivers[cr.ID]; p != nil {
 			p.step().Forget(g.ID)
 		}
 		n.Disk.CopyFrom(from.Disk, cr.ID, g, func() bool {
@@ -98,7 +98,7 @@ func (s *sim) handOver() {
 	}
 	to := s.nodeOf(heir)
 	n.Input(func() {
-		if p := n.parts[cr.ID]; p != nil && p.lead().HandOver(to.owner()) {
+		if p := n.drivers[cr.ID]; p != nil && p.lead().TransferLeadership(to.owner()) {
 			s.counts.HandOvers++
 			s.Logf("n%d: hands %v over to n%d", n.Number, cr.ID, to.Number)
 		}

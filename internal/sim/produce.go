@@ -53,11 +53,11 @@ type reply struct {
 func replyOf(res leader.Result, err error) reply {
 	r := reply{version: res.Version, sum: res.Sum}
 	switch code := status.CodeOf(err); {
-	case err == nil && res.Repeated:
+	case err == nil && res.Duplicate:
 		r.code = repeated
 	case err == nil:
 	case code == status.PartialDuplicate:
-		r.code, r.known = partial, leader.AsRefusal(err).Appended
+		r.code, r.known = partial, leader.AsRejection(err).Appended
 	case code == status.RangeMoved:
 		r.code = moved
 	case code == status.OutOfOrder:
@@ -104,34 +104,34 @@ func (n *node) append(a leader.Append) {
 		return
 	}
 	for i := range parts {
-		p := n.part(n.routes.Ranges()[parts[i].To].ID)
-		n.took(p, &parts[i].Append, p.lead().Append(parts[i].Append))
+		p := n.driver(n.routes.Ranges()[parts[i].To].ID)
+		n.handleSubmitError(p, &parts[i].Append, p.lead().Append(parts[i].Append))
 	}
 }
 
 // handleSubmitError handles the result of submitting a to a range. It reroutes a if the range has moved and
 // rejects it on any other error.
-func (n *node) took(p *part, a *leader.Append, err error) {
+func (n *node) handleSubmitError(p *rangeDriver, a *leader.Append, err error) {
 	switch {
 	case errors.Is(err, leader.ErrMoved):
-		n.Soon(0, func() { n.append(*a) })
+		n.InputAfter(0, func() { n.append(*a) })
 	case err != nil:
 		n.refuse(a, err)
 	}
 }
 
 func (n *node) refuse(a *leader.Append, err error) {
-	refused := leader.Refuse(a, err)
-	n.conclude(nil, &refused)
+	refused := leader.Reject(a, err)
+	n.complete(nil, &refused)
 }
 
 // complete delivers the result of an append and reports new acknowledgements to the oracle. p is the local
 // range that produced the result, or nil if there is none.
-func (n *node) conclude(p *part, a *leader.Answer) {
+func (n *node) complete(p *rangeDriver, a *leader.Completion) {
 	version := a.Result.Version // rejections carry a version too
-	res, err, due := a.Conclude()
-	if err == nil && due && !res.Repeated && !a.Own && p != nil {
-		n.s.oracle.acknowledged(p, a.Batch)
+	res, err, due := a.Finish()
+	if err == nil && due && !res.Duplicate && !a.Internal && p != nil {
+		n.s.oracle.checkAck(p, a.Batch)
 	}
 	if res.Version = version; due {
 		a.Done(res, err)
@@ -139,36 +139,38 @@ func (n *node) conclude(p *part, a *leader.Answer) {
 }
 
 // requeue queues a until the range has a leader again.
-func (p *part) again(a leader.Append) { p.n.took(p, &a, p.lead().Wait(a)) }
+func (p *rangeDriver) requeue(a leader.Append) {
+	p.n.handleSubmitError(p, &a, p.lead().QueueForRetry(a))
+}
 
 // forward sends a to the node that leads its range. If no response arrives in time, the connection counts as
 // broken and the outcome is unknown.
-func (p *part) forward(to ident.StoreID, a leader.Append) {
+func (p *rangeDriver) forward(to ident.StoreID, a leader.Append) {
 	n, s, o := p.n, p.n.s, p.n.s.nodeOf(to)
 	over := false
 	answered := func(res leader.Result, err error) {
 		if !over {
 			over = true
-			p.forwarded(a, res, err)
+			p.onForwardResponse(a, res, err)
 		}
 	}
 	if !n.Reaches(o.Machine) || o.Lost {
-		n.Soon(leader.Retry, func() { answered(leader.Result{}, leader.ErrNoLeader) }) // no connection
+		n.InputAfter(leader.RetryInterval, func() { answered(leader.Result{}, leader.ErrNoLeader) }) // no connection
 		return
 	}
-	raw, write := bytes.Clone(a.Batch), sent(a.Write)
+	raw, write := bytes.Clone(a.Batch), cloneWrite(a.Write)
 	n.Call(o.Machine, func(answer func(func())) {
 		o.serve(p.id, raw, write, func(res leader.Result, err error) {
 			answer(func() { answered(res, err) })
 		})
 	})
-	n.Soon(s.Between(time.Second, leader.Patience+time.Second), func() {
+	n.InputAfter(s.Between(time.Second, leader.AppendTimeout+time.Second), func() {
 		answered(leader.Result{}, status.New(status.Unknown, "the connection is broken"))
 	})
 }
 
 // cloneWrite copies w for use in a message, which may outlive the append.
-func sent(w *leader.KeyWrite) *leader.KeyWrite {
+func cloneWrite(w *leader.KeyWrite) *leader.KeyWrite {
 	if w == nil {
 		return nil
 	}
@@ -180,24 +182,24 @@ func sent(w *leader.KeyWrite) *leader.KeyWrite {
 
 // serve handles an append forwarded by another node.
 func (n *node) serve(id ident.RangeID, raw []byte, w *leader.KeyWrite, done func(leader.Result, error)) {
-	if cr := n.present(id); n.seen == nil || cr == nil || cr.Open == nil {
+	if cr := n.catalogRange(id); n.seen == nil || cr == nil || cr.Open == nil {
 		done(leader.Result{}, leader.ErrNotLeader)
 		return
 	}
 	a := n.accept(raw, w, done)
-	if err := n.part(id).lead().Take(a); err != nil {
+	if err := n.driver(id).lead().AppendForwarded(a); err != nil {
 		n.refuse(&a, err)
 	}
 }
 
 // onForwardResponse handles the response to a forwarded append. The append is requeued for the next leader if
 // it had no effect, or if its outcome is unknown but a retry would be deduplicated.
-func (p *part) forwarded(a leader.Append, res leader.Result, err error) {
+func (p *rangeDriver) onForwardResponse(a leader.Append, res leader.Result, err error) {
 	code := status.CodeOf(err)
 	if code == status.Unavailable || code == status.Unknown && a.Producer() != nil {
-		a.Doubtful = a.Doubtful || code == status.Unknown
-		p.again(a)
+		a.Ambiguous = a.Ambiguous || code == status.Unknown
+		p.requeue(a)
 		return
 	}
-	p.n.conclude(nil, &leader.Answer{Append: a, Result: res, Err: err})
+	p.n.complete(nil, &leader.Completion{Append: a, Result: res, Err: err})
 }

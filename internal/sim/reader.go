@@ -30,14 +30,14 @@ type reader struct {
 }
 
 // savedCursor is a cursor token and the reader's offsets at the time it was issued.
-type issued struct {
+type savedCursor struct {
 	token string
 	at    map[ident.RangeID]ident.Offset
 }
 
 // readSpan is a contiguous part of one range in a fetch response. If gap is set, the span was trimmed and lost
 // is the number of user records in it.
-type stretch struct {
+type readSpan struct {
 	rng      ident.RangeID
 	from, to ident.Offset
 	batches  []world.Batch
@@ -47,14 +47,14 @@ type stretch struct {
 
 // delivery is a fetch response.
 type delivery struct {
-	parts []stretch
+	parts []readSpan
 	token string
 	end   bool
 	// start is the initial position of a reader that sent no cursor.
 	start []lineage.Entry
 }
 
-func (s *sim) newReader(from *issued) *reader {
+func (s *sim) newReader(from *savedCursor) *reader {
 	r := &reader{s: s, number: len(s.readers), at: map[ident.RangeID]ident.Offset{}}
 	if from != nil {
 		r.token, r.at = from.token, maps.Clone(from.at)
@@ -66,7 +66,7 @@ func (s *sim) newReader(from *issued) *reader {
 // fetch requests the next records from a random node.
 func (r *reader) fetch() {
 	s := r.s
-	n := s.anybody()
+	n := s.randomMember()
 	if r.busy || n == nil || s.oracle.topic() == nil {
 		return
 	}
@@ -82,11 +82,11 @@ func (r *reader) fetch() {
 		return false
 	}
 	s.After(4*time.Second, func() { over() })
-	s.Ask(n.Machine, func() {
+	s.SendRequest(n.Machine, func() {
 		n.fetch(token, func(d delivery) {
-			s.Tell(func() {
+			s.SendResponse(func() {
 				if !over() {
-					r.take(&d)
+					r.onDelivery(&d)
 				}
 			})
 		})
@@ -95,7 +95,7 @@ func (r *reader) fetch() {
 
 // onDelivery checks a response and advances the reader. Each span must start at the reader's offset, and a
 // range may be read only after its parents are finished (I7, I8).
-func (r *reader) take(d *delivery) {
+func (r *reader) onDelivery(d *delivery) {
 	s := r.s
 	s.counts.Reads++
 	for _, e := range d.start {
@@ -106,7 +106,7 @@ func (r *reader) take(d *delivery) {
 		if at := r.at[p.rng]; at != p.from {
 			s.Fail("I8: a reader was at %d of %v and gets what begins at %d", at, p.rng, p.from)
 		}
-		s.oracle.reads(r, &p)
+		s.oracle.checkRead(r, &p)
 		r.at[p.rng] = p.to
 	}
 	if d.token == r.token {
@@ -114,7 +114,7 @@ func (r *reader) take(d *delivery) {
 	}
 	r.token = d.token
 	if s.Chance(6) {
-		s.oracle.issue(issued{d.token, maps.Clone(r.at)})
+		s.oracle.saveCursor(savedCursor{d.token, maps.Clone(r.at)})
 	}
 }
 
@@ -127,7 +127,7 @@ func (n *node) fetch(token string, done func(delivery)) {
 	d, err := n.readOn(t, token)
 	if err == nil {
 		if len(d.parts) == 0 {
-			n.learn(t)
+			n.wakeLeaders(t)
 		}
 		done(d)
 		return
@@ -138,7 +138,7 @@ func (n *node) fetch(token string, done func(delivery)) {
 	if n.s.rule == ruleNegative {
 		n.s.Fail("I8: n%d says that a cursor is none, and it is: %v", n.Number, err)
 	}
-	n.control.Look(n.s.name, func(ok bool) { // the local catalog may be stale; reject only after a linearizable read (S3)
+	n.control.Sync(n.s.name, func(ok bool) { // the local catalog may be stale; reject only after a linearizable read (S3)
 		if !ok {
 			return
 		}
@@ -151,24 +151,24 @@ func (n *node) fetch(token string, done func(delivery)) {
 
 // wakeLeaders triggers leader discovery for every open range, because only a leader can establish the commit
 // offset.
-func (n *node) learn(t *catalog.Topic) {
+func (n *node) wakeLeaders(t *catalog.Topic) {
 	for _, cr := range t.Ranges {
 		if cr.Open == nil {
 			continue
 		}
-		if to := leader.Of(cr, n.alive); to == n.store {
+		if to := leader.StoreFor(cr, n.alive); to == n.store {
 			n.find(cr.ID)
 		} else if !to.IsZero() {
 			o := n.s.nodeOf(to)
-			n.Carry(o.Machine, func() { o.find(cr.ID) })
+			n.SendOnce(o.Machine, func() { o.find(cr.ID) })
 		}
 	}
 }
 
 // find starts leader discovery for a range, if it is in the local catalog.
 func (n *node) find(id ident.RangeID) {
-	if n.present(id) != nil {
-		n.part(id).lead().Find()
+	if n.catalogRange(id) != nil {
+		n.driver(id).lead().DispatchQueued()
 	}
 }
 
@@ -218,7 +218,7 @@ func (n *node) readOn(t *catalog.Topic, token string) (d delivery, err error) {
 // reached the end of the available data.
 func (n *node) readRange(cr *catalog.Range, at *lineage.Place, d *delivery, budget *int) (went, end bool) {
 	if at.Offset < cr.Start {
-		d.parts = append(d.parts, stretch{
+		d.parts = append(d.parts, readSpan{
 			rng: cr.ID, from: at.Offset, to: cr.Start, gap: n.s.rule != ruleGap, lost: cr.UserBefore - min(cr.UserBefore, at.Users()),
 		})
 		at.Epoch, at.Offset, at.Hidden = cr.EpochAt(cr.Start), cr.Start, uint64(cr.Start)-cr.UserBefore
@@ -235,7 +235,7 @@ func (n *node) readRange(cr *catalog.Range, at *lineage.Place, d *delivery, budg
 		}
 		list = list[:min(len(list), *budget)]
 		*budget -= len(list)
-		p := stretch{rng: cr.ID, from: at.Offset, batches: list}
+		p := readSpan{rng: cr.ID, from: at.Offset, batches: list}
 		for _, b := range list {
 			h, _ := batch.ParseHeader(b.Bytes)
 			at.Epoch, at.Offset, at.Hidden = h.Epoch, h.End(), uint64(h.Base)-h.UserBefore
@@ -259,7 +259,7 @@ func (n *node) readRange(cr *catalog.Range, at *lineage.Place, d *delivery, budg
 func (n *node) readSegment(cr *catalog.Range, g *catalog.OpenSegment, at ident.Offset) ([]world.Batch, bool) {
 	end, ok := ident.Offset(0), false
 	if cr.Open != nil && g.ID == cr.Open.ID {
-		if end, ok = n.reach(cr); !ok || end <= at {
+		if end, ok = n.readableEnd(cr); !ok || end <= at {
 			return nil, ok
 		}
 	} else {
@@ -282,8 +282,8 @@ func (n *node) readSegment(cr *catalog.Range, g *catalog.OpenSegment, at ident.O
 // readableEnd returns the offset up to which this node may serve the open segment. On the leader this is the
 // commit offset. On a follower it is limited to data that is both known to be committed and stored locally
 // (R8).
-func (n *node) reach(cr *catalog.Range) (ident.Offset, bool) {
-	p := n.part(cr.ID)
+func (n *node) readableEnd(cr *catalog.Range) (ident.Offset, bool) {
+	p := n.driver(cr.ID)
 	if open, t, ok := p.core.Committed(); ok && open.ID == cr.Open.ID {
 		return t.End, true
 	}
@@ -301,7 +301,7 @@ func (s *sim) readCurrent() {
 	if t == nil || !n.Up || n.Paused || s.stopped {
 		return
 	}
-	var p *part
+	var p *rangeDriver
 	for _, q := range n.order {
 		if st := q.core.State(); (st == quorum.Serving || st == quorum.Frozen) && (p == nil || s.Chance(2)) {
 			p = q
@@ -317,7 +317,7 @@ func (s *sim) readCurrent() {
 			if p.step().ReadQuorum(n.Clock(), id) == nil {
 				p.read[id] = func(r quorum.Read) {
 					if r.OK {
-						s.oracle.current(p, r.Commit, floor)
+						s.oracle.checkLinearizableRead(p, r.Commit, floor)
 					}
 				}
 			}
@@ -326,13 +326,13 @@ func (s *sim) readCurrent() {
 		at, ok := p.core.Commit()
 		check := func() {
 			if ok && p.step().Leased(n.Clock()) {
-				s.oracle.current(p, at, floor)
+				s.oracle.checkLinearizableRead(p, at, floor)
 			}
 		}
 		if s.Chance(2) {
 			check()
 			return
 		}
-		n.Soon(s.Between(0, 3*time.Millisecond), check)
+		n.InputAfter(s.Between(0, 3*time.Millisecond), check)
 	})
 }

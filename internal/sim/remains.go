@@ -12,7 +12,7 @@ import (
 
 // checkCompacted verifies that replaying the compacted log yields the same state for every key as the full
 // history (K3, K5).
-func (o *oracle) remains(h *keyhistory.History) {
+func (o *oracle) checkCompacted(h *keyhistory.History) {
 	if o.s.cfg.Type == catalog.Log {
 		return
 	}
@@ -23,8 +23,8 @@ func (o *oracle) remains(h *keyhistory.History) {
 		}
 		k := leader.NewKeyIndex(t, cr.ID, cr.KeyRange)
 		for _, in := range t.Lineage(cr) {
-			for _, g := range o.left(in) {
-				o.s.Must(k.Begin(keytable.Extent{Range: in.ID, KeyRange: in.KeyRange, Epoch: g.open.Epoch, Base: g.open.Base}))
+			for _, g := range o.retained(in) {
+				o.s.Must(k.BeginExtent(keytable.Extent{Range: in.ID, KeyRange: in.KeyRange, Epoch: g.open.Epoch, Base: g.open.Base}))
 				for _, b := range g.batches {
 					o.s.Must(k.Read(b.Bytes))
 				}
@@ -32,11 +32,11 @@ func (o *oracle) remains(h *keyhistory.History) {
 		}
 		h.Each(func(key string, last *keyhistory.Value) {
 			if cr.KeyRange.Contains(keyspace.PositionOf([]byte(key))) {
-				o.says(k, key, last)
+				o.checkIndexEntry(k, key, last)
 			}
 		}, func(key string, last *keyhistory.Value) {
 			if k.Cache.Index != nil && cr.KeyRange.Contains(keyspace.PositionOf([]byte(key))) {
-				o.says(k, key, last)
+				o.checkIndexEntry(k, key, last)
 			}
 		})
 	}
@@ -44,7 +44,7 @@ func (o *oracle) remains(h *keyhistory.History) {
 
 // checkNotTrimmed verifies that the record behind a leader's response is still in the log (K5). An expired
 // value may stay in the index after its record is gone, but no response uses it.
-func (o *oracle) needs(p *part, key []byte, f *leader.Found) {
+func (o *oracle) checkNotTrimmed(p *rangeDriver, key []byte, f *leader.Found) {
 	e := p.Keys().Get(key)
 	at := p.Keys().PlaceOf(&e)
 	if cr, ok := o.topic().Range(at.Range); f.Found && e.Size > 0 && (!ok || at.Offset < cr.Start) {
@@ -53,7 +53,7 @@ func (o *oracle) needs(p *part, key []byte, f *leader.Found) {
 }
 
 // retained returns the segments of a range that have not been trimmed.
-func (o *oracle) left(cr *catalog.Range) (list []*known) {
+func (o *oracle) retained(cr *catalog.Range) (list []*segmentState) {
 	for i := range cr.Segments {
 		list = append(list, o.segments[cr.Segments[i].ID])
 	}
@@ -64,7 +64,7 @@ func (o *oracle) left(cr *catalog.Range) (list []*known) {
 }
 
 // checkIndexEntry compares a key's entry in the index with its last record.
-func (o *oracle) says(k *leader.KeyIndex, key string, last *keyhistory.Value) {
+func (o *oracle) checkIndexEntry(k *leader.KeyIndex, key string, last *keyhistory.Value) {
 	if k.Counter.Index != nil {
 		if got := k.Counter.Get([]byte(key)); got.Sum != last.Sum || got.Version != last.Version {
 			o.s.Fail("K5: what is left of the log has %+v of %s, and all of it had %d at %v", got, key, last.Sum, last.Version)

@@ -27,10 +27,10 @@ func (n *node) follow() {
 		}
 	}
 	routes := leader.RoutesOf(t)
-	var begun []*part
+	var begun []*rangeDriver
 	for _, cr := range routes.Ranges() {
 		if !slices.ContainsFunc(n.routes.Ranges(), func(was *catalog.Range) bool { return was.ID == cr.ID }) && n.inherit(t, cr) {
-			begun = append(begun, n.part(cr.ID))
+			begun = append(begun, n.driver(cr.ID))
 		}
 	}
 	for _, p := range slices.Clone(n.order) {
@@ -44,15 +44,15 @@ func (n *node) follow() {
 				continue
 			}
 			for i := range parts {
-				to := n.part(routes.Ranges()[parts[i].To].ID)
-				to.lead().Follow(parts[i].Append)
+				to := n.driver(routes.Ranges()[parts[i].To].ID)
+				to.lead().QueueFromParent(parts[i].Append)
 				begun = append(begun, to)
 			}
 		}
 	}
 	n.seen, n.routes = t, routes
 	for _, p := range begun {
-		p.lead().Find()
+		p.lead().DispatchQueued()
 	}
 }
 
@@ -61,19 +61,19 @@ func (n *node) inherit(t *catalog.Topic, cr *catalog.Range) bool {
 	var known leader.Parents
 	for _, id := range cr.Parents {
 		parent, ok := t.Range(id)
-		if p := n.parts[id]; ok && p != nil {
-			p.lead().Leave(&known, parent)
+		if p := n.drivers[id]; ok && p != nil {
+			p.lead().ExportState(&known, parent)
 		}
 	}
-	return n.part(cr.ID).lead().Inherit(&known, cr)
+	return n.driver(cr.ID).lead().Inherit(&known, cr)
 }
 
 // splitMergeJob is one attempt to split or merge ranges (R4, S1). The process acquires leadership of the
 // ranges, freezes them and proposes the command. Once the outcome is known, queued appends continue in the new
 // ranges or in the old ones.
-type ending struct {
+type splitMergeJob struct {
 	n         *node
-	parts     []*part
+	parts     []*rangeDriver
 	at        ident.Position // split position
 	until     quorum.Instant
 	before    []*catalog.Range
@@ -87,49 +87,49 @@ func (n *node) split(id ident.RangeID, at ident.Position) { n.reshape(at, id) }
 func (n *node) merge(left, right ident.RangeID) { n.reshape(0, left, right) }
 
 func (n *node) reshape(at ident.Position, ids ...ident.RangeID) {
-	if n.endings > 0 || !n.registered() {
+	if n.splitMergeJobs > 0 || !n.registered() {
 		return
 	}
-	n.endings++
-	e := &ending{n: n, at: at, until: n.Clock().Add(4 * time.Second)}
+	n.splitMergeJobs++
+	e := &splitMergeJob{n: n, at: at, until: n.Clock().Add(4 * time.Second)}
 	for _, id := range ids {
-		e.parts = append(e.parts, n.part(id))
+		e.parts = append(e.parts, n.driver(id))
 	}
-	e.serve()
+	e.awaitLeadership()
 }
 
 // awaitLeadership retries until this process leads all the ranges, and then freezes them.
-func (e *ending) serve() {
+func (e *splitMergeJob) awaitLeadership() {
 	ready := true
 	for _, p := range e.parts {
-		cr := e.n.present(p.id)
+		cr := e.n.catalogRange(p.id)
 		if cr == nil || cr.Open == nil || p.Ended() != nil || e.n.Clock() >= e.until {
 			e.finish()
 			return
 		}
-		p.lead().Claim()
+		p.lead().AcquireLeadership()
 		ready = ready && p.Serves()
 	}
 	if !ready {
-		e.n.Soon(leader.Retry, e.serve)
+		e.n.InputAfter(leader.RetryInterval, e.awaitLeadership)
 		return
 	}
 	for _, p := range e.parts {
-		e.before = append(e.before, e.n.present(p.id))
+		e.before = append(e.before, e.n.catalogRange(p.id))
 	}
 	e.freeze()
-	e.n.Soon(3*time.Second, e.giveUp)
+	e.n.InputAfter(3*time.Second, e.abort)
 }
 
-func (e *ending) finish() {
+func (e *splitMergeJob) finish() {
 	if !e.over {
 		e.over = true
-		e.n.endings--
+		e.n.splitMergeJobs--
 	}
 }
 
 // freeze freezes the ranges one at a time, and then proposes the command.
-func (e *ending) freeze() {
+func (e *splitMergeJob) freeze() {
 	i := len(e.proposals)
 	if i == len(e.parts) {
 		e.propose()
@@ -145,12 +145,12 @@ func (e *ending) freeze() {
 		e.freeze()
 	})
 	if err != nil {
-		e.giveUp()
+		e.abort()
 	}
 }
 
 // abort cancels the job and unfreezes its ranges.
-func (e *ending) giveUp() {
+func (e *splitMergeJob) abort() {
 	if e.over {
 		return
 	}
@@ -160,7 +160,7 @@ func (e *ending) giveUp() {
 	}
 }
 
-func (e *ending) propose() {
+func (e *splitMergeJob) propose() {
 	n := e.n
 	e.finish()
 	ends := make([]catalog.Ending, len(e.parts))
@@ -177,7 +177,7 @@ func (e *ending) propose() {
 	}
 	n.control.Propose(cmd, func(o plane.Outcome) {
 		for i, p := range e.parts {
-			p.decided(e.proposals[i].Serial, o)
+			p.reportOutcome(e.proposals[i].Serial, o)
 		}
 	})
 }

@@ -35,7 +35,7 @@ const (
 )
 
 // ruleNames maps this package's rules to their names in docs/rules.md.
-var named = [ownRules]string{
+var ruleNames = [ownRules]string{
 	ruleSession:  "P each run of a producer has a session of its own",
 	ruleFloor:    "P a floor passes only what is settled",
 	rulePrev:     "P what was given up above the floor may still come",
@@ -53,7 +53,7 @@ var named = [ownRules]string{
 }
 
 // externalRule is a rule that is disabled through another package's configuration.
-type taken struct {
+type externalRule struct {
 	name string
 	// topic is the topic type that exercises the rule. Zero means a log.
 	topic  catalog.TopicType
@@ -64,42 +64,42 @@ type taken struct {
 
 // Rules returns the names of the rules that can be disabled in this build.
 func Rules() []string {
-	names := slices.Clone(named[1:])
-	for i := range elsewhereTaken {
-		names = append(names, elsewhereTaken[i].name)
+	names := slices.Clone(ruleNames[1:])
+	for i := range externalRules {
+		names = append(names, externalRules[i].name)
 	}
 	return names
 }
 
 // NeedsTag reports whether disabling the named rule requires the guards build tag.
-func NeedsTag(name string) bool { return name != "" && !slices.Contains(named[:], name) }
+func NeedsTag(name string) bool { return name != "" && !slices.Contains(ruleNames[:], name) }
 
 // breakRule disables the named rule for this run.
 func (s *sim) breakRule(name string) error {
 	if name == "" {
 		return nil
 	}
-	if i := slices.Index(named[:], name); i > 0 {
+	if i := slices.Index(ruleNames[:], name); i > 0 {
 		s.rule = rule(i)
 		return nil
 	}
-	i := slices.IndexFunc(elsewhereTaken, func(t taken) bool { return t.name == name })
+	i := slices.IndexFunc(externalRules, func(t externalRule) bool { return t.name == name })
 	if i < 0 {
 		return fmt.Errorf("there is no rule %q; those of the replication and of leaders need the build tag guards", name)
 	}
-	if s.taken = elsewhereTaken[i]; s.cfg.Type == 0 {
-		s.cfg.Type = s.taken.topic
+	if s.disabled = externalRules[i]; s.cfg.Type == 0 {
+		s.cfg.Type = s.disabled.topic
 	}
 	return nil
 }
 
 // rulesIntact reports whether the run has all rules enabled, in which case internal errors count as violations.
-func (s *sim) kept() bool { return s.cfg.Broken == "" }
+func (s *sim) rulesIntact() bool { return s.cfg.Broken == "" }
 
 func (s *sim) leaseConfig(self catalog.Owner) quorum.LeaseConfig {
 	c := quorum.LeaseConfig{Self: self}
-	if s.taken.leases != nil {
-		s.taken.leases(&c)
+	if s.disabled.leases != nil {
+		s.disabled.leases(&c)
 	}
 	return c
 }
@@ -110,22 +110,22 @@ func (s *sim) rangeConfig(id ident.RangeID, n *node) quorum.Config {
 		MaxUncommittedBytes: 16 << 10, MaxInflightBytes: 4 << 10, MaxRetainedBytes: 4 << 10, MaxMessageBytes: 1200,
 		MaxWriteBytes: 8 << 10,
 	}
-	if s.taken.rng != nil {
-		s.taken.rng(&c)
+	if s.disabled.rng != nil {
+		s.disabled.rng(&c)
 	}
 	return c
 }
 
-func (s *sim) leaderConfig(p *part, cr *catalog.Range) leader.Config {
+func (s *sim) leaderConfig(p *rangeDriver, cr *catalog.Range) leader.Config {
 	c := leader.Config{
-		Range: p.id, Self: p.n.owner(), World: surroundings{p}, Waiting: p.n.waiting, SnapshotBytes: 8 << 10,
-		SegmentBytes: p.n.s.oracle.rollBytes, PieceBytes: 500,
+		Range: p.id, Self: p.n.owner(), Env: leaderEnv{p}, QueueBudget: p.n.waiting, SnapshotBytes: 8 << 10,
+		SegmentBytes: p.n.s.oracle.rollBytes, CompactionChunkBytes: 500,
 	}
 	if cr != nil {
 		c.KeyRange = cr.KeyRange
 	}
-	if s.taken.lead != nil {
-		s.taken.lead(&c)
+	if s.disabled.lead != nil {
+		s.disabled.lead(&c)
 	}
 	return c
 }

@@ -10,7 +10,7 @@ import (
 
 // externalRules lists the rules that can be disabled in other packages. The rules of internal/quorum have the
 // same names as in that package's own simulation.
-var elsewhereTaken = []taken{
+var externalRules = []externalRule{
 	ofLeader(leader.RuleRetry, catalog.Log, "P a retry is recognized"),
 	ofLeader(leader.RulePartial, catalog.Log, "P a batch of which a part is there is refused"),
 	ofLeader(leader.RuleOrder, catalog.Log, "P what comes before is waited for"),
@@ -66,10 +66,10 @@ var elsewhereTaken = []taken{
 	ofQuorum(quorum.RuleSealed, "I4 a sealed segment takes nothing"),
 }
 
-func ofLeader(r leader.Rule, topic catalog.TopicType, name string) taken {
-	return taken{name: name, topic: topic, lead: func(c *leader.Config) { c.Break(r) }}
+func ofLeader(r leader.Rule, topic catalog.TopicType, name string) externalRule {
+	return externalRule{name: name, topic: topic, lead: func(c *leader.Config) { c.Break(r) }}
 }
 
-func ofQuorum(r quorum.Rule, name string) taken {
-	return taken{name: name, rng: func(c *quorum.Config) { c.Break(r) }, leases: func(c *quorum.LeaseConfig) { c.Break(r) }}
+func ofQuorum(r quorum.Rule, name string) externalRule {
+	return externalRule{name: name, rng: func(c *quorum.Config) { c.Break(r) }, leases: func(c *quorum.LeaseConfig) { c.Break(r) }}
 }

@@ -3,4 +3,4 @@
 package sim
 
 // externalRules is empty without the guards build tag, because other packages cannot disable their rules then.
-var elsewhereTaken []taken
+var externalRules []externalRule

@@ -64,9 +64,9 @@ type timing struct {
 
 type sim struct {
 	*world.World
-	cfg   Config
-	rule  rule
-	taken taken // the disabled rule, if it belongs to another package
+	cfg      Config
+	rule     rule
+	disabled externalRule // the disabled rule, if it belongs to another package
 
 	nodes   []*node
 	timing  timing
@@ -96,7 +96,7 @@ func Run(cfg Config) (Counts, error) {
 	if err := s.breakRule(cfg.Broken); err != nil {
 		return s.counts, err
 	}
-	err := s.live(cfg.Faults)
+	err := s.simulate(cfg.Faults)
 	return s.counts, err
 }
 
@@ -107,7 +107,7 @@ func newSim(cfg Config) *sim {
 }
 
 // simulate runs the fault phase and then the final checks. It converts errors and panics into a *Violation.
-func (s *sim) live(faults time.Duration) (err error) {
+func (s *sim) simulate(faults time.Duration) (err error) {
 	s.cfg.Type = cmp.Or(s.cfg.Type, catalog.Log)
 	defer func() {
 		s.counts.World = s.World.Counts
@@ -125,7 +125,7 @@ func (s *sim) live(faults time.Duration) (err error) {
 		}
 		err = &Violation{s.cfg.Seed, what, s.Trace}
 	}()
-	s.found()
+	s.bootstrap()
 	s.Run(quorum.Instant(faults))
-	return s.settle()
+	return s.finishRun()
 }

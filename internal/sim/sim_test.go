@@ -12,7 +12,7 @@ import (
 // for longer searches.
 const shortFaults = 15 * time.Second
 
-func TestAClusterKeepsItsPromisesUnderFaults(t *testing.T) {
+func TestClusterKeepsInvariantsUnderFaults(t *testing.T) {
 	var sum Counts
 	for _, c := range []struct {
 		topic       catalog.TopicType
@@ -39,7 +39,7 @@ func TestAClusterKeepsItsPromisesUnderFaults(t *testing.T) {
 	}
 }
 
-func TestTheSameSeedGivesTheSameRun(t *testing.T) {
+func TestRunIsDeterministic(t *testing.T) {
 	for seed := uint64(1); seed <= 4; seed++ {
 		topic := catalog.Log
 		if seed == 4 {
@@ -49,7 +49,7 @@ func TestTheSameSeedGivesTheSameRun(t *testing.T) {
 		var counts [2]Counts
 		for i := range traces {
 			s := newSim(Config{Seed: seed, Trace: true, Type: topic})
-			if err := s.live(shortFaults); err != nil {
+			if err := s.simulate(shortFaults); err != nil {
 				t.Fatal(err)
 			}
 			traces[i], counts[i] = s.Trace, s.counts

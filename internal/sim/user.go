@@ -30,7 +30,7 @@ func (s *sim) newUser() {
 
 func (u *user) act() {
 	s := u.s
-	n := s.anybody()
+	n := s.randomMember()
 	if u.op != nil || s.stopped || n == nil || s.oracle.topic() == nil {
 		return
 	}
@@ -39,28 +39,28 @@ func (u *user) act() {
 	}
 	op := &keyhistory.Op{User: u.number, Key: "user's " + keyOf(s.Rand.IntN(userKeys)), Began: s.Now}
 	u.op = op
-	s.After(s.Between(time.Second, 3*time.Second), func() { u.over(op) })
+	s.After(s.Between(time.Second, 3*time.Second), func() { u.finish(op) })
 	if s.Chance(2) {
 		q := &lookup{key: op.Key, until: s.Now.Add(time.Second), answer: func(a keyhistory.Answer) {
-			s.Tell(func() { u.heard(op, a) })
+			s.SendResponse(func() { u.onGetResponse(op, a) })
 		}}
-		s.Ask(n.Machine, func() { n.get(q) })
+		s.SendRequest(n.Machine, func() { n.get(q) })
 		return
 	}
 	f := u.change(op.Key)
 	op.Change = f.change
 	q := &request{id: f.id, write: writeOf(f, u.number)}
-	q.answer = func(r reply) { s.Tell(func() { u.answered(op, f, r) }) }
-	s.Ask(n.Machine, func() { n.produce(q) })
+	q.answer = func(r reply) { s.SendResponse(func() { u.onChangeResponse(op, f, r) }) }
+	s.SendRequest(n.Machine, func() { n.produce(q) })
 }
 
 // change generates an add for a counter, or an optionally conditional put or delete for a cache.
-func (u *user) change(key string) *fact {
+func (u *user) change(key string) *trackedRecord {
 	s := u.s
-	f := &fact{id: uint64(len(s.oracle.facts)), writer: 100 + u.number, key: key, at: keyspace.PositionOf([]byte(key)), sent: s.Now}
+	f := &trackedRecord{id: uint64(len(s.oracle.records)), writer: 100 + u.number, key: key, at: keyspace.PositionOf([]byte(key)), sent: s.Now}
 	w := &keyhistory.Change{ID: f.id, Key: key, Sent: f.sent}
 	f.change = w
-	s.oracle.facts = append(s.oracle.facts, f)
+	s.oracle.records = append(s.oracle.records, f)
 	if s.cfg.Type == catalog.Counter {
 		w.Delta = []int64{1, 1, 5, -3}[s.Rand.IntN(4)]
 		return f
@@ -79,7 +79,7 @@ func (u *user) change(key string) *fact {
 
 // writeOf builds the request for a change. The sequence number encodes the record's ID, because adds and
 // deletes have no value that could carry it.
-func writeOf(f *fact, user int) *leader.KeyWrite {
+func writeOf(f *trackedRecord, user int) *leader.KeyWrite {
 	w := f.change
 	out := &leader.KeyWrite{
 		Key: []byte(w.Key), TTL: w.TTL, IfAbsent: w.Cond.Absent, IfVersion: w.Cond.Version.String(), Delta: w.Delta,
@@ -101,7 +101,7 @@ const userMark = 0x55
 
 // finish ends op so that the user can send its next request. It returns false if op has already completed or
 // timed out.
-func (u *user) over(op *keyhistory.Op) bool {
+func (u *user) finish(op *keyhistory.Op) bool {
 	if u.op != op {
 		return false
 	}
@@ -110,17 +110,17 @@ func (u *user) over(op *keyhistory.Op) bool {
 }
 
 // onGetResponse records the response to a get.
-func (u *user) heard(op *keyhistory.Op, a keyhistory.Answer) {
-	if u.over(op) {
+func (u *user) onGetResponse(op *keyhistory.Op, a keyhistory.Answer) {
+	if u.finish(op) {
 		u.s.counts.Gets++
 		u.note(op, a)
 	}
 }
 
 // onChangeResponse records the response to a put, delete or add.
-func (u *user) answered(op *keyhistory.Op, f *fact, r reply) {
+func (u *user) onChangeResponse(op *keyhistory.Op, f *trackedRecord, r reply) {
 	s := u.s
-	if !u.over(op) {
+	if !u.finish(op) {
 		return
 	}
 	s.Logf("user %d: change %d of %s is %v", u.number, f.id, op.Key, r.code)
@@ -134,9 +134,9 @@ func (u *user) answered(op *keyhistory.Op, f *fact, r reply) {
 		}
 	case unmet:
 		s.counts.Unmet++
-		f.never = true
+		f.rejected = true
 	case refused:
-		f.never = true
+		f.rejected = true
 		return
 	default:
 		return

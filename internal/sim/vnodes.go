@@ -36,8 +36,8 @@ func (s *sim) shard() {
 		return
 	}
 	s.name = nameOf(fmt.Sprint("t", s.cfg.Seed))
-	s.Every(200*time.Millisecond, 4*time.Second, func() { s.somewhere((*node).splitVnode) })
-	s.Every(20*time.Millisecond, 200*time.Millisecond, func() { s.somewhere((*node).createAnother) })
+	s.Every(200*time.Millisecond, 4*time.Second, func() { s.onRandomNode((*node).splitVnode) })
+	s.Every(20*time.Millisecond, 200*time.Millisecond, func() { s.onRandomNode((*node).createAnother) })
 }
 
 func (n *node) splitVnode(t *catalog.Topic) {
@@ -90,7 +90,7 @@ func (n *node) maintainVnodes() {
 			continue
 		}
 		if _, due := n.vnodeMembers(v); due {
-			n.control.LookAt(catalog.Root, func(ok bool) {
+			n.control.SyncVnode(catalog.Root, func(ok bool) {
 				if c, due := n.vnodeMembers(v); ok && due {
 					n.change(v, c)
 				}

@@ -8,10 +8,10 @@ import (
 )
 
 // checkOffer verifies that no other batch was ever written or sent at the same offset of the segment (I2).
-func (o *oracle) offered(n *node, id ident.SegmentID, b []byte) {
+func (o *oracle) checkOffer(n *node, id ident.SegmentID, b []byte) {
 	h, err := batch.ParseHeader(b)
 	o.s.Must(err)
-	p, f := place{id, h.Base}, offer{h.End(), batch.NextChain(b)}
+	p, f := batchLocation{id, h.Base}, offer{h.End(), batch.NextChain(b)}
 	// With a single replica, a rejected write leaves no trace, so its offset may be reused.
 	if was, ok := o.offers[p]; ok && was != f && len(o.segments[id].open.Replicas) > 1 {
 		o.s.Fail("I2: n%d offers offset %d of %v twice: up to %d, and up to %d", n.Number, h.Base, id, was.end, f.end)
@@ -20,9 +20,9 @@ func (o *oracle) offered(n *node, id ident.SegmentID, b []byte) {
 }
 
 // checkRange verifies the offsets that a process exposes for a range. It runs after every step.
-func (o *oracle) sees(p *part) {
+func (o *oracle) checkRange(p *rangeDriver) {
 	if open, t, ok := p.core.Committed(); ok && t.End > open.Base {
-		o.shows(p, open.ID, t.End, "committed")
+		o.checkCommitted(p, open.ID, t.End, "committed")
 		v := o.of(p.id)
 		if was, ok := v.names[t.End]; ok && was != t.Chain {
 			o.s.Fail("I16: n%d: offset %d of %v names two batches", p.n.Number, t.End, p.id)
@@ -36,12 +36,12 @@ func (o *oracle) sees(p *part) {
 	}
 	for _, id := range p.n.Disk.Open(p.id) {
 		if end, ok := p.core.Readable(id); ok {
-			o.shows(p, id, end, "read by a follower")
+			o.checkCommitted(p, id, end, "read by a follower")
 		}
 	}
 }
 
-func (o *oracle) shows(p *part, id ident.SegmentID, end ident.Offset, how string) {
+func (o *oracle) checkCommitted(p *rangeDriver, id ident.SegmentID, end ident.Offset, how string) {
 	k := o.segments[id]
 	if k == nil {
 		o.s.Fail("I4: n%d: %v is %s, and the catalog has not opened it", p.n.Number, id, how)
@@ -52,7 +52,7 @@ func (o *oracle) shows(p *part, id ident.SegmentID, end ident.Offset, how string
 	if k.sealed {
 		o.s.Fail("I4: n%d: %v of %v is %s up to %d, and was sealed at %d", p.n.Number, id, p.id, how, end, k.end)
 	}
-	o.onMajority(k, end, how)
+	o.checkMajority(k, end, how)
 	k.end = end
 	v := o.of(p.id)
 	v.end = max(v.end, end)
@@ -60,13 +60,13 @@ func (o *oracle) shows(p *part, id ident.SegmentID, end ident.Offset, how string
 
 // checkAck verifies that an acknowledged batch is committed. A leader can learn of a commit and lose leadership
 // in the same step, in which case checkRange never saw that commit and it is checked here.
-func (o *oracle) acknowledged(p *part, b []byte) {
+func (o *oracle) checkAck(p *rangeDriver, b []byte) {
 	h, err := batch.ParseHeader(b)
 	o.s.Must(err)
 	v, end := o.of(p.id), h.End()
 	for id, k := range o.segments {
 		if end > v.end && k.rng == p.id && !k.sealed && k.open.Epoch == h.Epoch {
-			o.shows(p, id, end, "acknowledged")
+			o.checkCommitted(p, id, end, "acknowledged")
 		}
 	}
 	if end > v.end {
@@ -75,7 +75,7 @@ func (o *oracle) acknowledged(p *part, b []byte) {
 	v.acked = max(v.acked, end)
 }
 
-func (o *oracle) told(c code) {
+func (o *oracle) countReply(c code) {
 	n := &o.s.counts
 	switch c {
 	case appended:
@@ -102,7 +102,7 @@ func (o *oracle) floor(id ident.RangeID) ident.Offset {
 	return ^ident.Offset(0)
 }
 
-func (o *oracle) current(p *part, at, floor ident.Offset) {
+func (o *oracle) checkLinearizableRead(p *rangeDriver, at, floor ident.Offset) {
 	o.s.counts.Current++
 	if at < floor {
 		o.s.Fail("R9: n%d: a current read sees %v up to %d, and %d was acknowledged before it began", p.n.Number, p.id, at, floor)
@@ -112,18 +112,18 @@ func (o *oracle) current(p *part, at, floor ident.Offset) {
 }
 
 // saveCursor keeps a random sample of the readers' cursors, to be resumed at the end of the run.
-func (o *oracle) issue(c issued) {
+func (o *oracle) saveCursor(c savedCursor) {
 	const most = 12
-	if len(o.issues) < most {
-		o.issues = append(o.issues, c)
+	if len(o.savedCursors) < most {
+		o.savedCursors = append(o.savedCursors, c)
 	} else if i := o.s.Rand.IntN(4 * most); i < most {
-		o.issues[i] = issued{c.token, maps.Clone(c.at)}
+		o.savedCursors[i] = savedCursor{c.token, maps.Clone(c.at)}
 	}
 }
 
 // checkRead verifies that a span is committed, is the same for all readers and comes after its parent ranges.
 // For a gap it checks the number of lost records.
-func (o *oracle) reads(r *reader, p *stretch) {
+func (o *oracle) checkRead(r *reader, p *readSpan) {
 	t := o.topic()
 	cr, ok := t.Range(p.rng)
 	if !ok {

@@ -10,7 +10,7 @@ import (
 )
 
 // logEntry is an entry of a vnode's Raft log.
-type logged struct {
+type logEntry struct {
 	term uint64
 	data []byte
 }
@@ -46,7 +46,7 @@ func (o *oracle) Applies(m *plane.Member, v catalog.Vnode, e *consensus.Entry) {
 	if i > len(o.logs[v]) {
 		o.s.Fail("C: %v applies entry %d, and nobody has applied %d", m, e.Index, len(o.logs[v])+first)
 	}
-	o.logs[v] = append(o.logs[v], logged{e.Term, bytes.Clone(e.Data)})
+	o.logs[v] = append(o.logs[v], logEntry{e.Term, bytes.Clone(e.Data)})
 	before := o.topic()
 	res, fresh, err := o.truth.Apply(v, e, o.s.rule == ruleCompare)
 	if !fresh {
@@ -63,7 +63,7 @@ func (o *oracle) Applies(m *plane.Member, v catalog.Vnode, e *consensus.Entry) {
 
 // BeginRead implements plane.Witness. The returned function checks that a linearizable read observes every
 // entry that any member applied before the read started.
-func (o *oracle) Looks(m *plane.Member, name catalog.Name) (looked func()) {
+func (o *oracle) BeginRead(m *plane.Member, name catalog.Name) (looked func()) {
 	v := o.truth.Of(name).Vnode()
 	floor := len(o.logs[v])
 	return func() {
@@ -77,7 +77,7 @@ func (o *oracle) Looks(m *plane.Member, name catalog.Name) (looked func()) {
 }
 
 // checkCatalogsAgree verifies that members at the latest index have the same catalog as the oracle.
-func (o *oracle) agree() {
+func (o *oracle) checkCatalogsAgree() {
 	for _, state := range o.truth.Vnodes() {
 		o.s.Must(state.Check())
 		v := state.Vnode()

@@ -17,22 +17,22 @@ import (
 )
 
 // trackedRecord is a record that a client created, with the client's knowledge of its outcome.
-type fact struct {
-	id       uint64
-	writer   int
-	session  uint64 // zero for a non-idempotent writer
-	sequence uint64
-	key      string
-	at       ident.Position
-	sent     quorum.Instant // time of the first send, or zero
-	tried    quorum.Instant
-	acked    quorum.Instant     // time at which the acknowledgement arrived, or zero
-	given    bool               // the client stopped retrying; the record may be in the log
-	never    bool               // rejected, so the record must not be in the log
-	change   *keyhistory.Change // set for a write to a cache or counter
+type trackedRecord struct {
+	id        uint64
+	writer    int
+	session   uint64 // zero for a non-idempotent writer
+	sequence  uint64
+	key       string
+	at        ident.Position
+	sent      quorum.Instant // time of the first send, or zero
+	tried     quorum.Instant
+	acked     quorum.Instant     // time at which the acknowledgement arrived, or zero
+	abandoned bool               // the client stopped retrying; the record may be in the log
+	rejected  bool               // rejected, so the record must not be in the log
+	change    *keyhistory.Change // set for a write to a cache or counter
 }
 
-func (f *fact) settled() bool { return f.acked > 0 || f.given }
+func (f *trackedRecord) settled() bool { return f.acked > 0 || f.abandoned }
 
 // writer is a producer. An idempotent writer retries its records until they are acknowledged. A plain writer
 // sends each record once.
@@ -43,7 +43,7 @@ type writer struct {
 	session uint64
 	opening bool
 	next    uint64 // last sequence number assigned
-	open    []*fact
+	open    []*trackedRecord
 	// view is the client's possibly stale list of key ranges. They cover the keyspace without overlap.
 	view    []keyspace.KeyRange
 	builder *batch.Builder
@@ -62,21 +62,21 @@ func (s *sim) newWriter(plain bool) {
 		s.Every(pace/2, 2*pace, w.appendPlain)
 		return
 	}
-	w.id = producers.ChosenID([16]byte{byte(w.number + 1)})
+	w.id = producers.NamedID([16]byte{byte(w.number + 1)})
 	if s.Chance(2) {
-		w.id = producers.DrawnID(w.id)
+		w.id = producers.RandomID(w.id)
 	}
-	s.Every(pace/2, 2*pace, w.appendNumbered)
+	s.Every(pace/2, 2*pace, w.appendIdempotent)
 }
 
-func (w *writer) make(key string) *fact {
+func (w *writer) make(key string) *trackedRecord {
 	o := w.s.oracle
-	f := &fact{id: uint64(len(o.facts)), writer: w.number, session: w.session, key: key}
-	o.facts = append(o.facts, f)
+	f := &trackedRecord{id: uint64(len(o.records)), writer: w.number, session: w.session, key: key}
+	o.records = append(o.records, f)
 	return f
 }
 
-func valueOf(f *fact) []byte { return binary.BigEndian.AppendUint64(nil, f.id) }
+func valueOf(f *trackedRecord) []byte { return binary.BigEndian.AppendUint64(nil, f.id) }
 
 // appendPlain sends a batch of records with one key, without retries.
 func (w *writer) appendPlain() {
@@ -85,7 +85,7 @@ func (w *writer) appendPlain() {
 		return
 	}
 	key := keyOf(s.Rand.IntN(keys))
-	var facts []*fact
+	var facts []*trackedRecord
 	for range 1 + s.Rand.IntN(3) {
 		f := w.make(key)
 		f.sent = s.Now
@@ -101,28 +101,28 @@ func (w *writer) appendPlain() {
 		}
 		over = true
 		w.pending--
-		s.oracle.told(r.code)
+		s.oracle.countReply(r.code)
 		for _, f := range facts {
 			switch r.code {
 			case appended:
 				f.acked = s.Now
 			case refused:
-				f.never = true
+				f.rejected = true
 			}
 		}
 	}
-	q.answer = func(r reply) { s.Tell(func() { done(r) }) }
-	n := s.anybody()
+	q.answer = func(r reply) { s.SendResponse(func() { done(r) }) }
+	n := s.randomMember()
 	if n == nil {
 		done(reply{code: refused})
 		return
 	}
-	s.Ask(n.Machine, func() { n.produce(q) })
+	s.SendRequest(n.Machine, func() { n.produce(q) })
 	s.After(15*time.Second, func() { done(reply{code: unknown}) })
 }
 
 // appendIdempotent creates new records and sends or retries some of the unacknowledged ones.
-func (w *writer) appendNumbered() {
+func (w *writer) appendIdempotent() {
 	s := w.s
 	switch {
 	case s.oracle.topic() == nil:
@@ -138,7 +138,7 @@ func (w *writer) appendNumbered() {
 	}
 	if !s.Calm && s.Chance(200) {
 		for _, f := range w.open { // abandon some of the unacknowledged records
-			f.given = f.given || f.acked == 0 && s.Chance(2)
+			f.abandoned = f.abandoned || f.acked == 0 && s.Chance(2)
 		}
 	}
 	first := s.Rand.IntN(len(w.view))
@@ -168,13 +168,13 @@ func (w *writer) produce() {
 // openSession requests a new session from the catalog. When it starts, unacknowledged records are abandoned.
 func (w *writer) openSession() {
 	s := w.s
-	n := s.anybody()
+	n := s.randomMember()
 	if w.opening || n == nil {
 		return
 	}
 	w.opening = true
 	s.After(5*time.Second, func() { w.opening = false })
-	s.Ask(n.Machine, func() {
+	s.SendRequest(n.Machine, func() {
 		t := n.topic()
 		if t == nil {
 			return
@@ -184,7 +184,7 @@ func (w *writer) openSession() {
 				return
 			}
 			session := o.Result.Topic.Sessions
-			s.Tell(func() { w.begin(session) })
+			s.SendResponse(func() { w.begin(session) })
 		})
 	})
 }
@@ -200,7 +200,7 @@ func (w *writer) begin(session uint64) {
 	w.s.counts.Sessions++
 	w.session, w.opening = session, false
 	for _, f := range w.open {
-		f.given = f.acked == 0
+		f.abandoned = f.acked == 0
 	}
 	if w.open = nil; w.s.Chance(2) || w.s.rule == ruleSession {
 		w.next = 0
@@ -208,7 +208,7 @@ func (w *writer) begin(session uint64) {
 }
 
 // unsettled returns the records in keyRange that are neither acknowledged nor abandoned.
-func (w *writer) unsettled(keyRange keyspace.KeyRange) (open []*fact) {
+func (w *writer) unsettled(keyRange keyspace.KeyRange) (open []*trackedRecord) {
 	for _, f := range w.open {
 		if keyRange.Contains(f.at) && !f.settled() {
 			open = append(open, f)
@@ -222,7 +222,7 @@ func (w *writer) unsettled(keyRange keyspace.KeyRange) (open []*fact) {
 func (w *writer) prev(keyRange keyspace.KeyRange, floor, first uint64) uint64 {
 	prev := floor
 	for _, f := range w.open {
-		if keyRange.Contains(f.at) && f.acked == 0 && f.sequence < first && !(f.given && w.s.rule == rulePrev) {
+		if keyRange.Contains(f.at) && f.acked == 0 && f.sequence < first && !(f.abandoned && w.s.rule == rulePrev) {
 			prev = max(prev, f.sequence)
 		}
 	}
@@ -240,7 +240,7 @@ func (w *writer) send(keyRange keyspace.KeyRange) bool {
 	if len(open) == 0 {
 		return false
 	}
-	due := func(f *fact) bool { return f.tried == 0 || s.Now >= f.tried.Add(700*time.Millisecond) }
+	due := func(f *trackedRecord) bool { return f.tried == 0 || s.Now >= f.tried.Add(700*time.Millisecond) }
 	i := slices.IndexFunc(open, due)
 	if i < 0 {
 		return false
@@ -261,7 +261,7 @@ func (w *writer) send(keyRange keyspace.KeyRange) bool {
 	return true
 }
 
-func (w *writer) ship(h *batch.Producer, list []*fact) {
+func (w *writer) ship(h *batch.Producer, list []*trackedRecord) {
 	s := w.s
 	q := &request{id: list[0].id}
 	w.builder.Reset(batch.Options{Producer: h})
@@ -278,21 +278,21 @@ func (w *writer) ship(h *batch.Producer, list []*fact) {
 	q.batch = w.builder.Finish()
 	q.answer = func(r reply) {
 		s.Logf("w%d: request %d is %v", w.number, q.id, r.code)
-		s.Tell(func() { w.answered(h.Session, list, r) })
+		s.SendResponse(func() { w.onResponse(h.Session, list, r) })
 	}
 	s.Logf("w%d: sends request %d: session %d first %d prev %d floor %d, %d records of %v", w.number, q.id, h.Session, h.First, h.Prev, h.Floor, len(list), h.KeyRange)
-	if n := s.anybody(); n != nil {
-		s.Ask(n.Machine, func() { n.produce(q) })
+	if n := s.randomMember(); n != nil {
+		s.SendRequest(n.Machine, func() { n.produce(q) })
 	}
 }
 
-func (w *writer) answered(session uint64, list []*fact, r reply) {
+func (w *writer) onResponse(session uint64, list []*trackedRecord, r reply) {
 	s := w.s
-	s.oracle.told(r.code)
+	s.oracle.countReply(r.code)
 	for _, f := range list {
 		switch {
 		case r.code == appended, r.code == repeated, r.code == partial && slices.Contains(r.known, f.sequence):
-			if f.acked == 0 && !f.given {
+			if f.acked == 0 && !f.abandoned {
 				f.acked = s.Now
 			}
 		case r.code == order:
@@ -313,7 +313,7 @@ func (w *writer) answered(session uint64, list []*fact, r reply) {
 // refresh updates the writer's view of the key ranges. After a merge, the writer keeps the old boundaries until
 // the range has no outstanding records.
 func (w *writer) refresh() {
-	n := w.s.anybody()
+	n := w.s.randomMember()
 	if n == nil || n.topic() == nil {
 		return
 	}

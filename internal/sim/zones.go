@@ -26,7 +26,7 @@ func (s *sim) zoneOf(name string) map[string]string {
 
 // checkZoneSpread verifies that a new segment has at most one replica per zone, even while nodes are down, so
 // that every acknowledged record is in at least two zones.
-func (o *oracle) spread(open *catalog.OpenSegment) {
+func (o *oracle) checkZoneSpread(open *catalog.OpenSegment) {
 	if !o.s.zoned() {
 		return
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // unreadSpan is a run of offsets in one range that a reader has yet to read.
-type ahead struct {
+type unreadSpan struct {
 	cr       *catalog.Range
 	from, to ident.Offset
 	// width is the number of key positions that the reader covers in this span. 0 means the whole key space.
@@ -21,25 +21,25 @@ type ahead struct {
 
 // readerShare estimates how many of n records in the span belong to the reader, assuming evenly distributed
 // keys. It returns at least 1 if n is positive.
-func (a *ahead) own(n uint64) uint64 {
-	if a.width == positions(a.cr.KeyRange) {
+func (a *unreadSpan) readerShare(n uint64) uint64 {
+	if a.width == keyRangeWidth(a.cr.KeyRange) {
 		return n
 	}
 	hi, lo := bits.Mul64(n, a.width)
-	if all := positions(a.cr.KeyRange); all > 0 {
+	if all := keyRangeWidth(a.cr.KeyRange); all > 0 {
 		hi, _ = bits.Div64(hi, lo, all)
 	}
 	return min(n, hi+1)
 }
 
 // keyRangeWidth returns the number of positions in a key range. It wraps to 0 for the whole key space.
-func positions(b keyspace.KeyRange) uint64 { return uint64(b.Last-b.First) + 1 }
+func keyRangeWidth(b keyspace.KeyRange) uint64 { return uint64(b.Last-b.First) + 1 }
 
 // eachUnread calls f for each unread span of each range. A range has several spans if the cursor is at
 // different offsets for different parts of its key range.
-func (l *Log) eachAhead(c lineage.Cursor, f func(ahead)) {
+func (l *Log) eachUnread(c lineage.Cursor, f func(unreadSpan)) {
 	state := l.topic.State()
-	var stretches []ahead
+	var stretches []unreadSpan
 	for _, cr := range state.Info.Ranges {
 		end := l.Committed(cr).Offset
 		stretches = stretches[:0]
@@ -48,7 +48,7 @@ func (l *Log) eachAhead(c lineage.Cursor, f func(ahead)) {
 		for i := range c.Entries {
 			e := &c.Entries[i]
 			both, ok := e.KeyRange.Intersect(cr.KeyRange)
-			if !ok || e.Elsewhere() || e.Place.Range > cr.ID {
+			if !ok || e.Unassigned() || e.Place.Range > cr.ID {
 				continue
 			}
 			at := cr.Start
@@ -56,10 +56,10 @@ func (l *Log) eachAhead(c lineage.Cursor, f func(ahead)) {
 				at = max(at, e.Place.Offset)
 			}
 			if at < end {
-				stretches = append(stretches, ahead{cr, at, end, positions(both)})
+				stretches = append(stretches, unreadSpan{cr, at, end, keyRangeWidth(both)})
 			}
 		}
-		slices.SortFunc(stretches, func(a, b ahead) int { return cmp.Compare(a.from, b.from) })
+		slices.SortFunc(stretches, func(a, b unreadSpan) int { return cmp.Compare(a.from, b.from) })
 		width := uint64(0)
 		for i, a := range stretches {
 			width += a.width
@@ -74,24 +74,24 @@ func (l *Log) eachAhead(c lineage.Cursor, f func(ahead)) {
 }
 
 // countUnread estimates the number of unread records from offsets alone, so it includes internal records.
-func (l *Log) ahead(c lineage.Cursor) (n uint64) {
-	l.eachAhead(c, func(a ahead) { n += a.own(uint64(a.to - a.from)) })
+func (l *Log) countUnread(c lineage.Cursor) (n uint64) {
+	l.eachUnread(c, func(a unreadSpan) { n += a.readerShare(uint64(a.to - a.from)) })
 	return n
 }
 
 // countUnreadUser returns the number of unread user records. The count is an estimate if a segment cannot be
 // read or the cursor covers only part of a range.
-func (l *Log) usersAhead(c lineage.Cursor) (n uint64, exact bool) {
+func (l *Log) countUnreadUser(c lineage.Cursor) (n uint64, exact bool) {
 	exact = true
-	l.eachAhead(c, func(a ahead) {
+	l.eachUnread(c, func(a unreadSpan) {
 		users := uint64(a.to - a.from)
 		before, ok := l.usersBefore(a.cr, a.from)
 		end, ok2 := l.usersBefore(a.cr, a.to)
 		if ok && ok2 {
 			users = end - before
 		}
-		exact = exact && ok && ok2 && a.width == positions(a.cr.KeyRange)
-		n += a.own(users)
+		exact = exact && ok && ok2 && a.width == keyRangeWidth(a.cr.KeyRange)
+		n += a.readerShare(users)
 	})
 	return n, exact
 }

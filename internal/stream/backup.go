@@ -8,7 +8,7 @@ import (
 )
 
 // RawChunk is a part of a segment in its stored format, as read for a backup.
-type Stored struct {
+type RawChunk struct {
 	// Gone is set if the segment is no longer in the catalog.
 	Gone bool
 	// End is the offset up to which the segment may be read.
@@ -21,10 +21,10 @@ type Stored struct {
 
 // ReadStored reads approximately the given number of bytes of a segment, starting at from. It stops at end,
 // which should be the End of an earlier result, or at the known committed end if end is 0.
-func (l *Log) ReadStored(ctx context.Context, in ident.RangeID, id ident.SegmentID, from, end ident.Offset, bytes int) (s Stored, err error) {
-	seg, err := l.stored(ctx, in, id)
+func (l *Log) ReadStored(ctx context.Context, in ident.RangeID, id ident.SegmentID, from, end ident.Offset, bytes int) (s RawChunk, err error) {
+	seg, err := l.findSegment(ctx, in, id)
 	if err != nil || seg == nil {
-		return Stored{Gone: seg == nil}, err
+		return RawChunk{Gone: seg == nil}, err
 	}
 	if end > 0 {
 		seg.End = end
@@ -32,7 +32,7 @@ func (l *Log) ReadStored(ctx context.Context, in ident.RangeID, id ident.Segment
 	s.End = seg.End
 	for list, err := range seg.Windows(from, s.End) {
 		if err != nil {
-			return l.unread(ctx, s, in, id, from, err)
+			return l.classifyReadError(ctx, s, in, id, from, err)
 		}
 		for _, b := range list {
 			s.Batches = append(s.Batches, b...)
@@ -45,13 +45,13 @@ func (l *Log) ReadStored(ctx context.Context, in ident.RangeID, id ident.Segment
 }
 
 // classifyReadError turns a failed read into a partial result, a Gone or Lost result, or an error.
-func (l *Log) unread(ctx context.Context, s Stored, in ident.RangeID, id ident.SegmentID, from ident.Offset, err error) (Stored, error) {
+func (l *Log) classifyReadError(ctx context.Context, s RawChunk, in ident.RangeID, id ident.SegmentID, from ident.Offset, err error) (RawChunk, error) {
 	if len(s.Batches) > 0 {
 		return s, nil // the next call will hit the error
 	}
 	l.topic.Refresh() // the segment may have been deleted since the topic was last looked up
-	if now, e := l.stored(ctx, in, id); now == nil && e == nil {
-		return Stored{Gone: true}, nil // the segment was deleted during the read
+	if now, e := l.findSegment(ctx, in, id); now == nil && e == nil {
+		return RawChunk{Gone: true}, nil // the segment was deleted during the read
 	}
 	cr, ok := l.info().Range(in)
 	s.Lost = errors.Is(err, errLost) || ok && l.lostAt(cr, from) != nil
@@ -63,7 +63,7 @@ func (l *Log) unread(ctx context.Context, s Stored, in ident.RangeID, id ident.S
 
 // findSegment returns a reader for a segment, or nil if the segment does not exist even after syncing the
 // catalog.
-func (l *Log) stored(ctx context.Context, in ident.RangeID, id ident.SegmentID) (*Segment, error) {
+func (l *Log) findSegment(ctx context.Context, in ident.RangeID, id ident.SegmentID) (*Segment, error) {
 	for asked := false; ; asked = true {
 		if cr, ok := l.info().Range(in); ok {
 			for _, open := range cr.All() {

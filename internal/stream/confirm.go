@@ -19,7 +19,7 @@ const confirmTimeout = 250 * time.Millisecond
 // marks the result as unconfirmed.
 //
 // current records that the leaders have responded. It is kept across the reads of one request.
-func (l *Log) readConfirmed(ctx context.Context, at lineage.Cursor, b bounds, f Filter, current *bool) (stretch, error) {
+func (l *Log) readConfirmed(ctx context.Context, at lineage.Cursor, b readLimits, f Filter, current *bool) (readResult, error) {
 	if *current {
 		return l.read(at, b, f)
 	}
@@ -31,10 +31,10 @@ func (l *Log) readConfirmed(ctx context.Context, at lineage.Cursor, b bounds, f 
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
-	if *current = l.topic.CurrentIn(ctx, keyRanges) == nil; !*current {
+	if *current = l.topic.SyncWatermarksIn(ctx, keyRanges) == nil; !*current {
 		l.topic.LearnFromReplicas()
 	}
-	if l.ahead(s.next) > 0 {
+	if l.countUnread(s.next) > 0 {
 		s.release()
 		s, err = l.read(at, b, f)
 	}
@@ -45,7 +45,7 @@ func (l *Log) readConfirmed(ctx context.Context, at lineage.Cursor, b bounds, f 
 }
 
 // release frees the memory of a result that will not be delivered.
-func (s *stretch) release() {
+func (s *readResult) release() {
 	for i := range s.memory {
 		s.memory[i].Release()
 	}

@@ -40,7 +40,7 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 	if err != nil {
 		return Delivery{}, err
 	}
-	limit := bounds{bounded(req.MaxRecords, maxFetchRecords), bounded(req.MaxBytes, MaxFetchBytes)}
+	limit := readLimits{clampLimit(req.MaxRecords, maxFetchRecords), clampLimit(req.MaxBytes, MaxFetchBytes)}
 	var expired <-chan time.Time
 	if wait := min(req.Wait, MaxWait); wait > 0 {
 		timer := time.NewTimer(wait)
@@ -49,15 +49,15 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 	}
 	var late <-chan time.Time
 	for current := false; ; {
-		changed := l.News.Watch()
+		changed := l.Notifier.Watch()
 		s, err := l.readConfirmed(ctx, at, limit, req.Filter, &current)
 		if err != nil {
 			return Delivery{}, err
 		}
-		s.gap = gap.plus(s.gap)
+		s.gap = gap.merge(s.gap)
 		if s.unconfirmed && s.records == 0 && s.gap == nil {
 			// With nothing to deliver, the fetch can afford to wait for a new leader.
-			if err := l.topic.CurrentIn(ctx, at.KeyRanges()); err != nil {
+			if err := l.topic.SyncWatermarksIn(ctx, at.KeyRanges()); err != nil {
 				return Delivery{}, err
 			}
 			current = true
@@ -68,10 +68,10 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 			return l.delivery(&s), nil
 		}
 		at = s.next
-		if late == nil && s.passed > 0 {
-			late = lateFor(&at)
+		if late == nil && s.advanced > 0 {
+			late = progressTimer(&at)
 		}
-		l.topic.Follow()
+		l.topic.WatchLeaders()
 		select {
 		case <-changed:
 			began = time.Now()
@@ -91,7 +91,7 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 // group member can report its progress. A smaller share of the key space implies more readers and gets a longer
 // delay, which keeps the group as a whole at about 50 such responses per second. It returns nil for a cursor
 // that covers all keys.
-func lateFor(at *lineage.Cursor) <-chan time.Time {
+func progressTimer(at *lineage.Cursor) <-chan time.Time {
 	const all, each = 1 << 32, 20 * time.Millisecond
 	width := uint64(0)
 	for _, b := range at.KeyRanges() {
@@ -103,7 +103,7 @@ func lateFor(at *lineage.Cursor) <-chan time.Time {
 	return time.After(min(each*time.Duration(all/max(width, 1)), MaxWait))
 }
 
-func bounded(n, most int) int {
+func clampLimit(n, most int) int {
 	if n <= 0 || n > most {
 		return most
 	}

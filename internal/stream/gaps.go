@@ -18,35 +18,35 @@ import (
 // copies from it can follow.
 
 // newCursorGap returns the gap for a reader that jumps from at to on within a key range.
-func missing(keyRange keyspace.KeyRange, at, on lineage.Place) lineage.Gap {
+func newCursorGap(keyRange keyspace.KeyRange, at, on lineage.Place) lineage.Gap {
 	return lineage.Gap{KeyRange: keyRange, Epoch: at.Epoch, Offset: at.Offset, To: on.Range, ToEpoch: on.Epoch, ToOffset: on.Offset}
 }
 
 // addStartGaps records a gap for each cursor entry that starts at the first retained record of a compacted
 // topic, so that the reader sees copies of the trimmed records. An entry that starts later, for example at a
 // timestamp, gets no gap.
-func (l *Log) missesStart(c *lineage.Cursor) {
+func (l *Log) addStartGaps(c *lineage.Cursor) {
 	info := l.info()
 	if !info.Type.Compacts() {
 		return
 	}
 	for _, e := range c.Entries {
 		if cr, ok := info.Range(e.Place.Range); ok && cr.Start > 0 && e.Place.Offset <= cr.Start {
-			c.CrossGap(missing(e.KeyRange, lineage.Place{}, e.Place))
+			c.CrossGap(newCursorGap(e.KeyRange, lineage.Place{}, e.Place))
 		}
 	}
 }
 
 // addForgottenGaps records gaps for cursor entries that were moved because their ranges are no longer in the
 // catalog.
-func (l *Log) missesForgotten(before []lineage.Entry, c *lineage.Cursor) {
+func (l *Log) addForgottenGaps(before []lineage.Entry, c *lineage.Cursor) {
 	if !l.info().Type.Compacts() {
 		return
 	}
 	for _, old := range before {
 		for _, e := range c.Entries {
 			if both, ok := old.KeyRange.Intersect(e.KeyRange); ok && e.Place.Range != old.Place.Range {
-				c.CrossGap(missing(both, old.Place, e.Place))
+				c.CrossGap(newCursorGap(both, old.Place, e.Place))
 			}
 		}
 	}
@@ -54,18 +54,18 @@ func (l *Log) missesForgotten(before []lineage.Entry, c *lineage.Cursor) {
 
 // skipGaps advances each part past trimmed or lost records at its current offset, and reports whether any part
 // moved.
-func (l *Log) overGaps(s *stretch, parts []rangePart) (moved bool) {
+func (l *Log) skipGaps(s *readResult, parts []rangePart) (moved bool) {
 	for i := range parts {
 		p := &parts[i]
 		if s.place(p).Offset < p.cr.Start {
-			l.overTrimmed(s, p)
+			l.skipTrimmed(s, p)
 			moved = true
 		}
 		if lost := l.lostAt(p.cr, s.place(p).Offset); lost != nil && lost.offset > s.place(p).Offset {
 			lost.Known = lost.Known && p.Whole
-			s.gap = s.gap.plus(&lost.Gap)
+			s.gap = s.gap.merge(&lost.Gap)
 			*s.place(p) = lineage.Place{Range: p.cr.ID, Epoch: lost.epoch, Offset: lost.offset, Hidden: lost.hidden}
-			s.join(p)
+			s.syncEntries(p)
 			moved = true
 		}
 	}
@@ -75,7 +75,7 @@ func (l *Log) overGaps(s *stretch, parts []rangePart) (moved bool) {
 // skipTrimmed moves all cursor entries in the part's range to the first retained offset. In a compacted topic
 // it records the gap in the cursor, so that the reader gets copies of the live records. No Gap is reported if
 // only internal records were skipped. For a reader of part of a range, the reported count is an upper bound.
-func (l *Log) overTrimmed(s *stretch, p *rangePart) {
+func (l *Log) skipTrimmed(s *readResult, p *rangePart) {
 	cr := p.cr
 	to := lineage.Place{Range: cr.ID, Epoch: cr.EpochAt(cr.Start), Offset: cr.Start, Hidden: uint64(cr.Start) - cr.UserBefore}
 	gap := Gap{Reason: GapRetention, Records: cr.UserBefore - min(cr.UserBefore, s.place(p).Users()), Known: p.Whole}
@@ -93,12 +93,12 @@ func (l *Log) overTrimmed(s *stretch, p *rangePart) {
 			if from.Offset == 0 {
 				from.Epoch = min(from.Epoch, l.firstEpoch(cr))
 			}
-			s.next.CrossGap(missing(e.KeyRange, from, to))
+			s.next.CrossGap(newCursorGap(e.KeyRange, from, to))
 		}
 		e.Place = to
 	}
 	if gap.Records > 0 {
-		s.gap = s.gap.plus(&gap)
+		s.gap = s.gap.merge(&gap)
 	}
 }
 
@@ -115,7 +115,7 @@ func (l *Log) firstEpoch(cr *catalog.Range) (first ident.Epoch) {
 }
 
 // merge combines two gaps, either of which may be nil. The result has the reason of the first.
-func (g *Gap) plus(other *Gap) *Gap {
+func (g *Gap) merge(other *Gap) *Gap {
 	switch {
 	case g == nil:
 		return other
@@ -123,19 +123,19 @@ func (g *Gap) plus(other *Gap) *Gap {
 		return g
 	}
 	sum := Gap{Reason: g.Reason, Records: g.Records + other.Records, Known: g.Known && other.Known}
-	if g.boundless() || other.boundless() {
+	if g.sizeUnknown() || other.sizeUnknown() {
 		sum.Records = 0
 	}
 	return &sum
 }
 
 // sizeUnknown reports whether the gap has no record count, not even an upper bound.
-func (g *Gap) boundless() bool { return !g.Known && g.Records == 0 }
+func (g *Gap) sizeUnknown() bool { return !g.Known && g.Records == 0 }
 
 // applyControlBatch removes from the cursor the gaps that a control batch closes. If that would change the gaps
 // of a result that already has records, it returns false and the result must end before the batch. A client may
 // resume after any record of a delivery, and does so with the gaps of the delivery's start cursor.
-func (s *stretch) passes(raw []byte, p *rangePart) (bool, error) {
+func (s *readResult) applyControlBatch(raw []byte, p *rangePart) (bool, error) {
 	if len(s.next.Gaps) == 0 {
 		return true, nil
 	}
@@ -146,7 +146,7 @@ func (s *stretch) passes(raw []byte, p *rangePart) (bool, error) {
 	gaps := keytable.Gaps(s.next.Gaps)
 	for r.Next() {
 		for n := range len(p.More) + 1 {
-			gaps = gaps.Pass(s.next.Entries[p.entry(n)].KeyRange, r.Record())
+			gaps = gaps.AfterControl(s.next.Entries[p.entry(n)].KeyRange, r.Record())
 		}
 	}
 	if r.Err() != nil || len(gaps) == len(s.next.Gaps) && len(gaps) > 0 && &gaps[0] == &s.next.Gaps[0] {

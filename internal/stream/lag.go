@@ -22,16 +22,16 @@ type Lag struct {
 
 // Lag returns the lag of a cursor, counting all records acknowledged before the call.
 func (l *Log) Lag(ctx context.Context, c lineage.Cursor) (lag Lag, err error) {
-	if err := l.topic.Current(ctx); err != nil {
+	if err := l.topic.SyncWatermarks(ctx); err != nil {
 		return lag, err
 	}
-	records, exact := l.usersAhead(c)
+	records, exact := l.countUnreadUser(c)
 	lag.Records, lag.Estimated = records, !exact && records > 0
 	if lag.Records == 0 {
 		return lag, nil
 	}
-	l.eachAhead(c, func(a ahead) {
-		at, e := l.firstWritten(a.cr, a.from, a.to)
+	l.eachUnread(c, func(a unreadSpan) {
+		at, e := l.firstAppendTime(a.cr, a.from, a.to)
 		if err = errors.Join(err, e); at > 0 && (lag.Oldest == 0 || at < lag.Oldest) {
 			lag.Oldest = at
 		}
@@ -41,19 +41,19 @@ func (l *Log) Lag(ctx context.Context, c lineage.Cursor) (lag Lag, err error) {
 
 // LagRecords returns the number of unread user records for each cursor, counting all records acknowledged
 // before the call.
-func (l *Log) Behind(ctx context.Context, readers []lineage.Cursor) ([]uint64, error) {
-	if err := l.topic.Current(ctx); err != nil {
+func (l *Log) LagRecords(ctx context.Context, readers []lineage.Cursor) ([]uint64, error) {
+	if err := l.topic.SyncWatermarks(ctx); err != nil {
 		return nil, err
 	}
 	records := make([]uint64, len(readers))
 	for i, c := range readers {
-		records[i], _ = l.usersAhead(c)
+		records[i], _ = l.countUnreadUser(c)
 	}
 	return records, nil
 }
 
 // firstAppendTime returns the append time of the first user record in [from, to), or 0 if there is none.
-func (l *Log) firstWritten(cr *catalog.Range, from, to ident.Offset) (ident.Timestamp, error) {
+func (l *Log) firstAppendTime(cr *catalog.Range, from, to ident.Offset) (ident.Timestamp, error) {
 	for _, open := range cr.All() {
 		seg := l.Segment(cr, &open)
 		for b, err := range seg.Scan(max(from, open.Base), min(to, seg.End)) {
@@ -88,6 +88,6 @@ func (l *Log) Normalize(c lineage.Cursor) (lineage.Cursor, error) {
 
 // EachUnread calls f with the start of each run of records that the cursor has yet to read. A range can occur
 // more than once.
-func (l *Log) EachAhead(c lineage.Cursor, f func(cr *catalog.Range, from ident.Offset)) {
-	l.eachAhead(c, func(a ahead) { f(a.cr, a.from) })
+func (l *Log) EachUnread(c lineage.Cursor, f func(cr *catalog.Range, from ident.Offset)) {
+	l.eachUnread(c, func(a unreadSpan) { f(a.cr, a.from) })
 }

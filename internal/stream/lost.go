@@ -23,7 +23,7 @@ func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 		return nil
 	}
 	if !open.OnlyOn(l.host.Self()) {
-		return l.lostEverywhere(cr, open.ID, offset)
+		return l.lostReplicatedTail(cr, open.ID, offset)
 	}
 	seg, there := l.host.Local(open.ID)
 	if !there || seg.Lost() == 0 {
@@ -40,7 +40,7 @@ func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 }
 
 // allReplicasLost reports whether every node that had a replica of the segment is marked as permanently lost.
-func (l *Log) goneForEver(g *catalog.OpenSegment) bool {
+func (l *Log) allReplicasLost(g *catalog.OpenSegment) bool {
 	gone := false
 	l.host.View(func(s *catalog.Catalog) {
 		gone = !slices.ContainsFunc(g.Replicas, func(store ident.StoreID) bool {
@@ -51,7 +51,7 @@ func (l *Log) goneForEver(g *catalog.OpenSegment) bool {
 	return gone
 }
 
-func (l *Log) lostEverywhere(cr *catalog.Range, id ident.SegmentID, offset ident.Offset) *lostGap {
+func (l *Log) lostReplicatedTail(cr *catalog.Range, id ident.SegmentID, offset ident.Offset) *lostGap {
 	from, lost := l.lost.Load(id)
 	i := slices.IndexFunc(cr.Segments, func(g catalog.SealedSegment) bool { return g.ID == id })
 	if !lost || i < 0 || offset < from.(ident.Offset) {

@@ -18,18 +18,18 @@ import (
 // A key map lets a read of one key skip most of a segment, in topics with a key index. A leader builds the maps
 // while it appends or recovers, and other brokers build them when they first read a segment. At the size limit
 // the least recently used map is evicted, to be rebuilt by a later read.
-type Maps struct {
+type Cache struct {
 	limit  int64
-	passes passes
+	shared sharedBatchCache
 
 	mu    sync.Mutex
 	maps  map[ident.SegmentID]*segmentMap
 	bytes int64
-	turn  uint64
+	clock uint64
 }
 
 // NewCache returns a Cache whose key maps use at most limit bytes.
-func NewMaps(limit int64) *Maps { return &Maps{limit: limit} }
+func NewCache(limit int64) *Cache { return &Cache{limit: limit} }
 
 type segmentMap struct {
 	used uint64 // Cache.clock at last use; used and size are protected by Cache.mu
@@ -41,7 +41,7 @@ type segmentMap struct {
 }
 
 // getOrCreate returns the key map of a segment whose first offset is base, and marks it as recently used.
-func (h *Maps) of(id ident.SegmentID, base ident.Offset) *segmentMap {
+func (h *Cache) getOrCreate(id ident.SegmentID, base ident.Offset) *segmentMap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	m := h.maps[id]
@@ -52,21 +52,21 @@ func (h *Maps) of(id ident.SegmentID, base ident.Offset) *segmentMap {
 		}
 		h.maps[id] = m
 	}
-	h.turn++
-	m.used = h.turn
+	h.clock++
+	m.used = h.clock
 	return m
 }
 
 // Begin creates the key map for a new segment, so that Append can extend it.
-func (h *Maps) Begin(id ident.SegmentID, base ident.Offset) { h.of(id, base) }
+func (h *Cache) Begin(id ident.SegmentID, base ident.Offset) { h.getOrCreate(id, base) }
 
 // Append adds a newly appended batch to the segment's key map. It does nothing if the map is not cached.
-func (h *Maps) Append(id ident.SegmentID, b []byte) error {
+func (h *Cache) Append(id ident.SegmentID, b []byte) error {
 	h.mu.Lock()
 	m := h.maps[id]
 	if m != nil {
-		h.turn++
-		m.used = h.turn
+		h.clock++
+		m.used = h.clock
 	}
 	h.mu.Unlock()
 	if m == nil {
@@ -77,7 +77,7 @@ func (h *Maps) Append(id ident.SegmentID, b []byte) error {
 
 // add extends a key map and evicts maps if the cache is over its limit. Batches that do not start at the map's
 // end are ignored.
-func (h *Maps) add(id ident.SegmentID, m *segmentMap, batches ...[]byte) error {
+func (h *Cache) add(id ident.SegmentID, m *segmentMap, batches ...[]byte) error {
 	size, err := m.add(batches)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -87,7 +87,7 @@ func (h *Maps) add(id ident.SegmentID, m *segmentMap, batches ...[]byte) error {
 	h.bytes += size - m.size
 	m.size = size
 	for h.bytes > h.limit && len(h.maps) > 1 {
-		h.forget()
+		h.evictOldest()
 	}
 	return err
 }
@@ -110,7 +110,7 @@ func (m *segmentMap) add(batches [][]byte) (size int64, err error) {
 }
 
 // evictOldest removes the least recently used key map. The caller must hold h.mu.
-func (h *Maps) forget() {
+func (h *Cache) evictOldest() {
 	var least ident.SegmentID
 	for id, m := range h.maps {
 		if old := h.maps[least]; old == nil || m.used < old.used {
@@ -122,20 +122,20 @@ func (h *Maps) forget() {
 }
 
 // Cut rolls back a segment's key map after the log was truncated at from.
-func (h *Maps) Cut(id ident.SegmentID, from ident.Offset) {
+func (h *Cache) Cut(id ident.SegmentID, from ident.Offset) {
 	h.mu.Lock()
 	m := h.maps[id]
 	h.mu.Unlock()
 	if m != nil {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.Cut(from)
+		m.Truncate(from)
 	}
 }
 
 // indexedKey returns the position of the filter's key, or nil unless the filter selects one key and the topic
 // has a key index.
-func (l *Log) sought(f Filter) *ident.Position {
+func (l *Log) indexedKey(f Filter) *ident.Position {
 	if f.Key == nil || !l.info().Settings.KeyIndex {
 		return nil
 	}
@@ -145,21 +145,21 @@ func (l *Log) sought(f Filter) *ident.Position {
 
 // readOrSkip reads the batches at the given place. If a single key is being read and the key map shows that it
 // is not there, it reads nothing, advances at to the next candidate, and sets moved.
-func (l *Log) readSought(cr *catalog.Range, s *stretch, at *lineage.Place, limit segment.Limit) (list segment.Batches, moved bool, err error) {
+func (l *Log) readOrSkip(cr *catalog.Range, s *readResult, at *lineage.Place, limit segment.Limit) (list segment.Batches, moved bool, err error) {
 	open, ok := cr.Find(at.Offset)
-	if s.sought == nil || !ok {
+	if s.indexedKey == nil || !ok {
 		list, err = l.ReadRange(cr, at.Offset, limit)
 		return list, false, err
 	}
-	m, end := l.maps.of(open.ID, open.Base), l.Segment(cr, &open).End
+	m, end := l.maps.getOrCreate(open.ID, open.Base), l.Segment(cr, &open).End
 	m.mu.Lock()
-	to, more := m.Next(history.Point{Offset: at.Offset, Hidden: at.Hidden}, end, *s.sought)
+	to, more := m.Next(history.Point{Offset: at.Offset, Hidden: at.Hidden}, end, *s.indexedKey)
 	if to.Offset < m.End() {
-		limit.Bytes = min(limit.Bytes, history.StretchBytes)
+		limit.Bytes = min(limit.Bytes, history.BlockBytes)
 	}
 	m.mu.Unlock()
 	if to.Offset > at.Offset || more {
-		s.passed += uint64(to.Offset - at.Offset)
+		s.advanced += uint64(to.Offset - at.Offset)
 		at.Epoch, at.Offset, at.Hidden = open.Epoch, to.Offset, to.Hidden
 		return list, true, nil
 	}

@@ -8,14 +8,14 @@ import (
 )
 
 // Notifier broadcasts changes to waiting goroutines. The zero value is ready to use.
-type News struct {
+type Notifier struct {
 	mu      sync.Mutex
 	changed chan struct{}
 	watched atomic.Bool
 }
 
 // Notify wakes all waiters. It costs one atomic load if there are none.
-func (n *News) Tell() {
+func (n *Notifier) Notify() {
 	if !n.watched.Load() {
 		return
 	}
@@ -30,7 +30,7 @@ func (n *News) Tell() {
 
 // Watch returns a channel that is closed by the next Notify. Call it before checking the state, so that no
 // change is missed.
-func (n *News) Watch() <-chan struct{} {
+func (n *Notifier) Watch() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.changed == nil {
@@ -41,7 +41,7 @@ func (n *News) Watch() <-chan struct{} {
 }
 
 // HasWaiters reports whether Watch has been called since the last Notify.
-func (n *News) Watched() bool { return n.watched.Load() }
+func (n *Notifier) HasWaiters() bool { return n.watched.Load() }
 
 // HighWatermark is the committed end of a range's open segment. Readers do not see records at or after End.
 type HighWatermark struct {

@@ -36,17 +36,17 @@ func (s *State) parts(g *lineage.Graph, c *lineage.Cursor) []rangePart {
 }
 
 // place returns the current location of a part, which is stored in its first cursor entry.
-func (s *stretch) place(p *rangePart) *lineage.Place { return &s.next.Entries[p.Entry].Place }
+func (s *readResult) place(p *rangePart) *lineage.Place { return &s.next.Entries[p.Entry].Place }
 
 // syncEntries copies the location of a part's first entry to its other entries.
-func (s *stretch) join(p *rangePart) {
+func (s *readResult) syncEntries(p *rangePart) {
 	for _, i := range p.More {
 		s.next.Entries[i].Place = *s.place(p)
 	}
 }
 
 // entryOf returns the index, within the part, of the entry that covers a record, or -1 if none does.
-func (s *stretch) entryOf(p *rangePart, key []byte, offset ident.Offset) int {
+func (s *readResult) entryOf(p *rangePart, key []byte, offset ident.Offset) int {
 	if p.Whole {
 		return 0
 	}
@@ -54,7 +54,7 @@ func (s *stretch) entryOf(p *rangePart, key []byte, offset ident.Offset) int {
 }
 
 // entryAt is like entryOf for a key position. It relies on the entries being sorted.
-func (s *stretch) entryAt(p *rangePart, at ident.Position) int {
+func (s *readResult) entryAt(p *rangePart, at ident.Position) int {
 	n := sort.Search(len(p.More)+1, func(n int) bool { return at <= s.next.Entries[p.entry(n)].KeyRange.Last })
 	if n <= len(p.More) && s.next.Entries[p.entry(n)].KeyRange.Contains(at) {
 		return n

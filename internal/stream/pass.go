@@ -19,43 +19,43 @@ import (
 
 const (
 	// maxSharedBytes is the memory limit of the cache.
-	passBytes = 32 << 20
+	maxSharedBytes = 32 << 20
 	// sharedExpiryInterval is how often unused batches are evicted.
-	passFor = 5 * time.Second
+	sharedExpiryInterval = 5 * time.Second
 )
 
 // sharedBatchCache caches unpacked batches for concurrent readers of a range. The zero value is ready to use.
-type passes struct {
+type sharedBatchCache struct {
 	mu     sync.Mutex
-	ranges map[passedRange][]*passed
+	ranges map[rangeKey][]*sharedBatch
 	// order lists all cached batches in insertion order, which is also the eviction order.
-	order []*passed
+	order []*sharedBatch
 	bytes int
 	// inFlight has a channel for each offset that is being loaded. It is closed when the load finishes.
-	reading map[passedPlace]chan struct{}
+	inFlight map[offsetKey]chan struct{}
 	// expiring is set while the expiry timer is running.
 	expiring bool
 }
 
-type passedRange struct {
+type rangeKey struct {
 	topic ident.TopicID
 	id    ident.RangeID
 }
 
-type passedPlace struct {
-	in passedRange
+type offsetKey struct {
+	in rangeKey
 	at ident.Offset
 }
 
 // sharedBatch is a cached batch. Unpacked is nil unless the batch holds user records.
-type passed struct {
-	in     passedRange
+type sharedBatch struct {
+	in     rangeKey
 	header batch.Header
 	*batch.Unpacked
 	used bool
 }
 
-func (p *passed) size() int {
+func (p *sharedBatch) size() int {
 	if p.Unpacked == nil {
 		return batch.HeaderSize
 	}
@@ -64,13 +64,13 @@ func (p *passed) size() int {
 
 // getOrLoad returns the batch that contains an offset, or nil at the end of the range. On a miss it waits for a
 // concurrent load of the same offset, or calls read, which returns that batch and the following ones.
-func (p *passes) batch(in passedRange, at ident.Offset, read func() ([]*passed, error)) (*passed, error) {
-	place := passedPlace{in, at}
-	found, others := p.look(place)
+func (p *sharedBatchCache) getOrLoad(in rangeKey, at ident.Offset, read func() ([]*sharedBatch, error)) (*sharedBatch, error) {
+	place := offsetKey{in, at}
+	found, others := p.lookup(place)
 	if others != nil {
 		<-others
 		// The other load may have failed or found nothing.
-		found, _ = p.look(place)
+		found, _ = p.lookup(place)
 	}
 	if found != nil {
 		return found, nil
@@ -78,12 +78,12 @@ func (p *passes) batch(in passedRange, at ident.Offset, read func() ([]*passed, 
 	list, err := read()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if reading := p.reading[place]; reading != nil {
-		delete(p.reading, place)
+	if reading := p.inFlight[place]; reading != nil {
+		delete(p.inFlight, place)
 		close(reading)
 	}
 	for _, b := range list {
-		p.keep(b)
+		p.insert(b)
 	}
 	if len(list) == 0 {
 		return nil, err
@@ -94,7 +94,7 @@ func (p *passes) batch(in passedRange, at ident.Offset, read func() ([]*passed, 
 // lookup returns the cached batch that contains an offset. If another goroutine is loading it, lookup returns a
 // channel that is closed when that load finishes. If both results are nil, the caller is registered as the
 // loader.
-func (p *passes) look(at passedPlace) (found *passed, others <-chan struct{}) {
+func (p *sharedBatchCache) lookup(at offsetKey) (found *sharedBatch, others <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	list := p.ranges[at.in]
@@ -103,43 +103,43 @@ func (p *passes) look(at passedPlace) (found *passed, others <-chan struct{}) {
 		list[i].used = true
 		return list[i], nil
 	}
-	if reading := p.reading[at]; reading != nil {
+	if reading := p.inFlight[at]; reading != nil {
 		return nil, reading
 	}
-	if p.reading == nil {
-		p.reading = map[passedPlace]chan struct{}{}
+	if p.inFlight == nil {
+		p.inFlight = map[offsetKey]chan struct{}{}
 	}
-	p.reading[at] = make(chan struct{})
+	p.inFlight[at] = make(chan struct{})
 	return nil, nil
 }
 
 // insert adds a batch and evicts the oldest ones if the cache is over its limit. The caller must hold p.mu.
-func (p *passes) keep(b *passed) {
+func (p *sharedBatchCache) insert(b *sharedBatch) {
 	list := p.ranges[b.in]
 	i := sort.Search(len(list), func(i int) bool { return list[i].header.End() > b.header.Base })
 	if i < len(list) && list[i].header.Base < b.header.End() {
 		return // already added by a concurrent load
 	}
 	if p.ranges == nil {
-		p.ranges = map[passedRange][]*passed{}
+		p.ranges = map[rangeKey][]*sharedBatch{}
 	}
 	p.ranges[b.in] = slices.Insert(list, i, b)
 	p.order = append(p.order, b)
 	p.bytes += b.size()
 	n := 0
-	for p.bytes > passBytes {
-		p.drop(p.order[n])
+	for p.bytes > maxSharedBytes {
+		p.remove(p.order[n])
 		n++
 	}
 	p.order = slices.Delete(p.order, 0, n)
 	if !p.expiring {
 		p.expiring = true
-		time.AfterFunc(passFor, p.expire)
+		time.AfterFunc(sharedExpiryInterval, p.expire)
 	}
 }
 
 // remove removes a batch from p.ranges. The caller must hold p.mu and remove the batch from p.order.
-func (p *passes) drop(b *passed) {
+func (p *sharedBatchCache) remove(b *sharedBatch) {
 	list := p.ranges[b.in]
 	i := sort.Search(len(list), func(i int) bool { return list[i].header.Base >= b.header.Base })
 	if p.ranges[b.in] = slices.Delete(list, i, i+1); len(list) == 1 {
@@ -149,32 +149,32 @@ func (p *passes) drop(b *passed) {
 }
 
 // expire evicts the batches that were not used since the previous call.
-func (p *passes) expire() {
+func (p *sharedBatchCache) expire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.order = slices.DeleteFunc(p.order, func(b *passed) bool {
+	p.order = slices.DeleteFunc(p.order, func(b *sharedBatch) bool {
 		used := b.used
 		if b.used = false; !used {
-			p.drop(b)
+			p.remove(b)
 		}
 		return !used
 	})
 	if p.expiring = len(p.order) > 0; p.expiring {
-		time.AfterFunc(passFor, p.expire)
+		time.AfterFunc(sharedExpiryInterval, p.expire)
 	}
 }
 
 // canShareRead reports whether a part should be read through the shared cache. Topics that do not fsync every
 // write are excluded: a crash can lose their committed records, and the offsets are then reused for different
 // ones.
-func (l *Log) readsTogether(s *stretch, p *rangePart) bool {
+func (l *Log) canShareRead(s *readResult, p *rangePart) bool {
 	return !p.Whole && s.match == nil && len(s.next.Gaps) == 0 && !l.info().Settings.Weak()
 }
 
 // readShared is the variant of readNext that uses the shared cache.
-func (l *Log) readShared(s *stretch, p *rangePart, b bounds) (some, done bool, err error) {
+func (l *Log) readShared(s *readResult, p *rangePart, b readLimits) (some, done bool, err error) {
 	at := s.place(p).Offset
-	next, err := l.maps.passes.batch(passedRange{l.id, p.cr.ID}, at, func() ([]*passed, error) { return l.unpack(p.cr, at) })
+	next, err := l.maps.shared.getOrLoad(rangeKey{l.id, p.cr.ID}, at, func() ([]*sharedBatch, error) { return l.unpack(p.cr, at) })
 	if next == nil || err != nil {
 		return false, false, err
 	}
@@ -182,32 +182,32 @@ func (l *Log) readShared(s *stretch, p *rangePart, b bounds) (some, done bool, e
 	skip, n := s.span(h, p)
 	passed := n
 	if next.Unpacked != nil {
-		picked := s.room(p)
-		passed = next.Pick(skip, n, batch.Room{Records: b.records - s.records, Bytes: maxAnswer - s.bytes}, picked, func(at ident.Position) int {
+		picked := s.pickBuffers(p)
+		passed = next.Pick(skip, n, batch.Budget{Records: b.records - s.records, Bytes: maxResponseBytes - s.bytes}, picked, func(at ident.Position) int {
 			return s.entryAt(p, at)
 		})
-		s.givePicked(p, picked)
+		s.addPicked(p, picked)
 	}
 	s.scanned += int(h.RawSize)
 	s.shared += int(h.RawSize)
-	return true, s.pass(h, p, skip, passed, n, b), nil
+	return true, s.advance(h, p, skip, passed, n, b), nil
 }
 
 // unpack reads and unpacks batches of a range for the shared cache, starting at the given offset.
-func (l *Log) unpack(cr *catalog.Range, at ident.Offset) ([]*passed, error) {
-	batches, err := l.ReadRange(cr, at, segment.Limit{Bytes: pickBytes})
+func (l *Log) unpack(cr *catalog.Range, at ident.Offset) ([]*sharedBatch, error) {
+	batches, err := l.ReadRange(cr, at, segment.Limit{Bytes: filterReadBytes})
 	if err != nil {
 		return nil, err
 	}
 	defer batches.Release()
-	var list []*passed
+	var list []*sharedBatch
 	size := 0
 	for _, raw := range batches.List {
 		h, err := batch.ParseHeader(raw)
 		if err != nil {
 			return nil, err
 		}
-		b := &passed{in: passedRange{l.id, cr.ID}, header: h}
+		b := &sharedBatch{in: rangeKey{l.id, cr.ID}, header: h}
 		if h.Kind == batch.Data {
 			b.Unpacked, err = batch.Unpack(raw, func(v *batch.View) ident.Position { return lineage.Position(cr.KeyRange, v.Key, v.Offset) })
 			if err != nil {
@@ -216,7 +216,7 @@ func (l *Log) unpack(cr *catalog.Range, at ident.Offset) ([]*passed, error) {
 		}
 		list = append(list, b)
 		l.metrics.Scanned.Add(float64(max(len(raw), int(h.RawSize))))
-		if size += b.size(); size >= maxUnpacked {
+		if size += b.size(); size >= maxUnpackedBytes {
 			break
 		}
 	}

@@ -42,7 +42,7 @@ func (l *Log) CommittedAt(ctx context.Context, p keytable.Place) (segment.Batche
 	if err != nil || len(list.List) > 0 {
 		return list, err
 	}
-	if err := l.topic.Current(ctx); err != nil {
+	if err := l.topic.SyncWatermarks(ctx); err != nil {
 		return list, err
 	}
 	return l.BatchAt(p)
@@ -65,7 +65,7 @@ func ReadAt(r *batch.Reader, list segment.Batches, p keytable.Place) error {
 func (l *Log) RecordsAt(ctx context.Context, places []keytable.Place, f func(i int, h *batch.Header, v *batch.View)) error {
 	l.topic.Refresh()
 	for i, p := range places {
-		list, err := l.knownAt(ctx, p)
+		list, err := l.existingBatchAt(ctx, p)
 		if errors.Is(err, ErrCompacted) {
 			continue
 		}
@@ -86,7 +86,7 @@ func (l *Log) RecordsAt(ctx context.Context, places []keytable.Place, f func(i i
 
 // existingBatchAt is like CommittedAt, but returns ErrCompacted only if the catalog confirms that the record
 // was trimmed. If the reachable replicas merely lack it, the error is unavailable.
-func (l *Log) knownAt(ctx context.Context, p keytable.Place) (segment.Batches, error) {
+func (l *Log) existingBatchAt(ctx context.Context, p keytable.Place) (segment.Batches, error) {
 	list, err := l.CommittedAt(ctx, p)
 	if errors.Is(err, ErrCompacted) && !l.Trimmed(p.Range, p.Offset) {
 		err = status.New(status.Unavailable, "the record at %v of range %v cannot be reached", p.Offset, p.Range)

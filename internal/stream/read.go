@@ -19,21 +19,21 @@ const (
 	MaxFetchBytes = 8 << 20
 	// A response ends once its batches uncompress to maxUnpackedBytes. maxResponseBytes is the hard limit on
 	// its size, including the last batch, so that it fits into a frame.
-	maxUnpacked = MaxFetchBytes
-	maxAnswer   = 15 << 20
+	maxUnpackedBytes = MaxFetchBytes
+	maxResponseBytes = 15 << 20
 	// maxScanBytes limits the uncompressed bytes that one fetch scans, in case a filter matches nothing.
-	maxScan = 64 << 20
+	maxScanBytes = 64 << 20
 	// filterReadBytes is the size of one segment read when only some of the records are wanted.
-	pickBytes = 1 << 20
+	filterReadBytes = 1 << 20
 	// minPartBytes is the minimum byte budget of each part in a read of several ranges.
-	leastShare = 64 << 10
+	minPartBytes = 64 << 10
 )
 
 // readLimits are the maximum number of records and bytes of one read.
-type bounds struct{ records, bytes int }
+type readLimits struct{ records, bytes int }
 
 // readResult accumulates the records, the gap and the new cursor of one read.
-type stretch struct {
+type readResult struct {
 	slices   []Slice
 	memory   []segment.Batches // buffers that slices point into
 	records  int
@@ -41,23 +41,23 @@ type stretch struct {
 	unpacked int    // uncompressed size of the slices
 	scanned  int    // bytes examined
 	shared   int    // part of scanned that came from the shared cache, which counts it in the metrics
-	passed   uint64 // records moved past, including those that were filtered out
+	advanced uint64 // records moved past, including those that were filtered out
 	// from is the cursor after the gap and before the first record.
 	from lineage.Cursor
 	next lineage.Cursor
 	gap  *Gap
 	// match, if not nil, filters records by key. indexedKey, if not nil, is the position of the single key
 	// being read from a topic with a key index.
-	match  matcher
-	sought *ident.Position
-	picked []batch.Picked // scratch space for copyMatching
-	atEnd  bool
+	match      matcher
+	indexedKey *ident.Position
+	picked     []batch.Picked // scratch space for copyMatching
+	atEnd      bool
 	// unconfirmed is set instead of atEnd when the read reaches the end that this broker knows of, but no
 	// leader has confirmed that end.
 	unconfirmed bool
 }
 
-func (l *Log) delivery(s *stretch) Delivery {
+func (l *Log) delivery(s *readResult) Delivery {
 	d := Delivery{Slices: s.slices, memory: s.memory, Cursor: s.next.Encode(), Gap: s.gap, AtEnd: s.atEnd}
 	if len(s.slices) > 0 || s.gap != nil {
 		d.Start = s.from.Encode()
@@ -91,8 +91,8 @@ func (g GapReason) String() string {
 // Each iteration normalizes the cursor, which moves it from finished ranges to their children, skips any gaps,
 // and reads the parts that are now readable. It stops as soon as it has records, so a gap can only come before
 // the first record of a result.
-func (l *Log) read(at lineage.Cursor, b bounds, f Filter) (stretch, error) {
-	s := stretch{next: at, match: f.match(), sought: l.sought(f)}
+func (l *Log) read(at lineage.Cursor, b readLimits, f Filter) (readResult, error) {
+	s := readResult{next: at, match: f.match(), indexedKey: l.indexedKey(f)}
 	defer func() { l.metrics.Scanned.Add(float64(s.scanned - s.shared)) }()
 	for {
 		state := l.topic.State()
@@ -102,20 +102,20 @@ func (l *Log) read(at lineage.Cursor, b bounds, f Filter) (stretch, error) {
 			return s, err
 		}
 		if f.Forgotten {
-			s.gap = s.gap.plus(&Gap{Reason: GapRetention})
-			l.missesForgotten(s.next.Entries, &f.Cursor)
+			s.gap = s.gap.merge(&Gap{Reason: GapRetention})
+			l.addForgottenGaps(s.next.Entries, &f.Cursor)
 		}
 		s.next = f.Cursor
 		parts := state.parts(graph, &s.next)
-		if l.overGaps(&s, parts) {
+		if l.skipGaps(&s, parts) {
 			continue // normalize again, since entries may now be at the same place
 		}
 		s.from = lineage.Cursor{Topic: l.id, Entries: slices.Clone(s.next.Entries), Gaps: s.next.Gaps}
-		went, err := l.round(parts, &s, b)
+		went, err := l.readRoundRobin(parts, &s, b)
 		if err != nil {
 			return s, err
 		}
-		if s.records > 0 || s.scanned >= maxScan || s.atEnd && !l.topic.Refresh() || !s.atEnd && !went {
+		if s.records > 0 || s.scanned >= maxScanBytes || s.atEnd && !l.topic.Refresh() || !s.atEnd && !went {
 			break
 		}
 	}
@@ -124,7 +124,7 @@ func (l *Log) read(at lineage.Cursor, b bounds, f Filter) (stretch, error) {
 		s.from.Entries, s.from.Gaps = slices.Clone(s.next.Entries), s.next.Gaps
 	}
 	if s.atEnd && s.records == 0 {
-		return s, l.topic.Over()
+		return s, l.topic.Err()
 	}
 	return s, nil
 }
@@ -132,15 +132,15 @@ func (l *Log) read(at lineage.Cursor, b bounds, f Filter) (stretch, error) {
 // readRoundRobin reads from all parts fairly, starting with a different one on each call. The first pass gives
 // each part an equal share of the byte limit, and the second distributes what is left. It reports whether any
 // part advanced, and sets s.atEnd if all parts have reached the end of an open range.
-func (l *Log) round(parts []rangePart, s *stretch, b bounds) (went bool, err error) {
+func (l *Log) readRoundRobin(parts []rangePart, s *readResult, b readLimits) (progressed bool, err error) {
 	n := len(parts)
 	if s.atEnd = n == 0; s.atEnd {
 		return false, nil // the keys belong to other readers, or wait for them to finish a parent range
 	}
-	first := int(l.turn.Add(1) % uint64(n))
+	first := int(l.roundRobin.Add(1) % uint64(n))
 	share := b.bytes
 	if n > 1 {
-		share = max(b.bytes/n, leastShare)
+		share = max(b.bytes/n, minPartBytes)
 	}
 	ended := 0
 	for pass := range 2 {
@@ -148,16 +148,16 @@ func (l *Log) round(parts []rangePart, s *stretch, b bounds) (went bool, err err
 		for k := range n {
 			p := &parts[(first+k)%n]
 			before := s.place(p).Offset
-			end, err := l.readPart(s, p, bounds{b.records, min(b.bytes, s.bytes+share)})
+			end, err := l.readPart(s, p, readLimits{b.records, min(b.bytes, s.bytes+share)})
 			if err != nil {
-				return went, err
+				return progressed, err
 			}
-			went = went || s.place(p).Offset != before
+			progressed = progressed || s.place(p).Offset != before
 			if end && !p.cr.Sealed() {
 				ended++
 			}
 			if s.full(b) {
-				return went, nil
+				return progressed, nil
 			}
 		}
 		if share >= b.bytes || pass == 0 && ended == n {
@@ -166,17 +166,17 @@ func (l *Log) round(parts []rangePart, s *stretch, b bounds) (went bool, err err
 		share = b.bytes
 	}
 	s.atEnd = ended == n
-	return went, nil
+	return progressed, nil
 }
 
 // full reports whether the result has reached one of its limits.
-func (s *stretch) full(b bounds) bool {
-	return s.records >= b.records || s.records > 0 && (s.bytes >= b.bytes || s.unpacked >= maxUnpacked) || s.scanned >= maxScan
+func (s *readResult) full(b readLimits) bool {
+	return s.records >= b.records || s.records > 0 && (s.bytes >= b.bytes || s.unpacked >= maxUnpackedBytes) || s.scanned >= maxScanBytes
 }
 
 // readPart reads one part until it reaches the limits, a gap, p.Until (the offset of other cursor entries in
 // the range), or the committed end. It reports whether it reached the committed end.
-func (l *Log) readPart(s *stretch, p *rangePart, b bounds) (end bool, err error) {
+func (l *Log) readPart(s *readResult, p *rangePart, b readLimits) (end bool, err error) {
 	const attempts = 10
 	stale := 0
 	at := s.place(p)
@@ -198,13 +198,13 @@ func (l *Log) readPart(s *stretch, p *rangePart, b bounds) (end bool, err error)
 			continue
 		case errors.Is(err, errLost):
 			open, ok := p.cr.Find(at.Offset)
-			if !ok || !l.info().Settings.Weak() && !l.goneForEver(&open) {
+			if !ok || !l.info().Settings.Weak() && !l.allReplicasLost(&open) {
 				return false, err
 			}
 			l.lost.Store(open.ID, at.Offset)
 			return false, nil // the gap is reported by the next read
 		case err != nil:
-			return false, cmp.Or(l.topic.Over(), err) // deleting a topic also deletes its files, so report the deletion
+			return false, cmp.Or(l.topic.Err(), err) // deleting a topic also deletes its files, so report the deletion
 		case !some:
 			return true, nil
 		case done:
@@ -216,23 +216,23 @@ func (l *Log) readPart(s *stretch, p *rangePart, b bounds) (end bool, err error)
 
 // readNext reads the next batches of a part's range and adds the part's records to s. some is false at the end
 // of the range. done is true if the limits or p.Until were reached.
-func (l *Log) readNext(s *stretch, p *rangePart, b bounds) (some, done bool, err error) {
-	if l.readsTogether(s, p) {
+func (l *Log) readNext(s *readResult, p *rangePart, b readLimits) (some, done bool, err error) {
+	if l.canShareRead(s, p) {
 		return l.readShared(s, p, b)
 	}
 	limit := segment.Limit{Bytes: b.bytes - s.bytes, Records: b.records - s.records}
 	whole := p.Whole && s.match == nil
 	if !whole {
-		limit.Bytes = min(limit.Bytes, pickBytes)
+		limit.Bytes = min(limit.Bytes, filterReadBytes)
 	}
-	batches, moved, err := l.readSought(p.cr, s, s.place(p), limit)
+	batches, moved, err := l.readOrSkip(p.cr, s, s.place(p), limit)
 	if moved {
-		s.join(p)
+		s.syncEntries(p)
 	}
 	if moved || err != nil || len(batches.List) == 0 {
 		return moved, false, err
 	}
-	done, err = s.take(batches.List, p, b)
+	done, err = s.addBatches(batches.List, p, b)
 	if whole {
 		s.memory = append(s.memory, batches)
 	} else {

@@ -22,7 +22,7 @@ func (l *Log) resolve(ctx context.Context, s Start) (lineage.Cursor, *Gap, error
 		c, err := l.start()
 		return c, nil, err
 	case StartEnd:
-		if err := l.topic.Current(ctx); err != nil {
+		if err := l.topic.SyncWatermarks(ctx); err != nil {
 			return lineage.Cursor{}, nil, err
 		}
 		return l.end(), nil, nil
@@ -41,7 +41,7 @@ func (l *Log) resolve(ctx context.Context, s Start) (lineage.Cursor, *Gap, error
 // leaders it succeeds only if it finds such a record in every range: at an unconfirmed end, older
 // records could still follow.
 func (l *Log) resolveTime(ctx context.Context, at ident.Timestamp) (lineage.Cursor, error) {
-	unconfirmed := l.topic.Current(ctx)
+	unconfirmed := l.topic.SyncWatermarks(ctx)
 	if unconfirmed != nil {
 		l.topic.LearnFromReplicas()
 	}
@@ -49,7 +49,7 @@ func (l *Log) resolveTime(ctx context.Context, at ident.Timestamp) (lineage.Curs
 	if unconfirmed != nil && (err != nil || slices.ContainsFunc(c.Entries, l.atOpenEnd)) {
 		return c, unconfirmed
 	}
-	l.missesStart(&c)
+	l.addStartGaps(&c)
 	return c, err
 }
 
@@ -64,8 +64,8 @@ func (l *Log) atOpenEnd(e lineage.Entry) bool {
 func (l *Log) start() (lineage.Cursor, error) {
 	state := l.topic.State()
 	graph := l.graph(state)
-	s := stretch{next: graph.Start(l.id)}
-	l.missesStart(&s.next)
+	s := readResult{next: graph.Start(l.id)}
+	l.addStartGaps(&s.next)
 	for moved := true; moved; {
 		f, err := graph.Normalize(s.next)
 		if err != nil {
@@ -75,7 +75,7 @@ func (l *Log) start() (lineage.Cursor, error) {
 		parts := state.parts(graph, &s.next)
 		for i := range parts {
 			if p := &parts[i]; s.place(p).Offset < p.cr.Start {
-				l.overTrimmed(&s, p)
+				l.skipTrimmed(&s, p)
 				moved = true
 			}
 		}
@@ -196,9 +196,9 @@ func (l *Log) resolveCursor(ctx context.Context, token string) (lineage.Cursor, 
 		if err := l.host.Barrier(ctx); err != nil {
 			return c, nil, err
 		}
-		return c, nil, foreignCursor(l.host, c.Topic, l.name)
+		return c, nil, foreignCursorError(l.host, c.Topic, l.name)
 	}
-	return l.locate(ctx, func() (lineage.Cursor, *Gap, error) { return l.places(c) })
+	return l.locate(ctx, func() (lineage.Cursor, *Gap, error) { return l.validateCursor(c) })
 }
 
 // locate calls find, and retries it with newer knowledge of the topic as long as it returns cursor_invalid:
@@ -215,7 +215,7 @@ func (l *Log) locate(ctx context.Context, find func() (lineage.Cursor, *Gap, err
 	if err := l.host.BarrierOf(ctx, l.name); err != nil {
 		return c, nil, err
 	}
-	if err := l.topic.Current(ctx); err != nil {
+	if err := l.topic.SyncWatermarks(ctx); err != nil {
 		return c, nil, err
 	}
 	return find()
@@ -223,7 +223,7 @@ func (l *Log) locate(ctx context.Context, find func() (lineage.Cursor, *Gap, err
 
 // validateCursor checks each entry of a cursor of this topic. It returns a copy of the cursor that is corrected
 // for lost records.
-func (l *Log) places(c lineage.Cursor) (lineage.Cursor, *Gap, error) {
+func (l *Log) validateCursor(c lineage.Cursor) (lineage.Cursor, *Gap, error) {
 	c.Entries = slices.Clone(c.Entries)
 	state := l.topic.State()
 	if state.Graph.Behind(c) {
@@ -236,18 +236,18 @@ func (l *Log) places(c lineage.Cursor) (lineage.Cursor, *Gap, error) {
 		if !ok {
 			continue // no longer in the catalog; the read reports the gap
 		}
-		lost, err := l.checkPlace(cr, e)
+		lost, err := l.validatePlace(cr, e)
 		if err != nil {
 			return c, nil, err
 		}
-		gap = gap.plus(lost)
+		gap = gap.merge(lost)
 	}
 	return c, gap, nil
 }
 
 // validatePlace rejects a location that the range never had. If the location was in an unsynced tail that was
 // lost in a crash, it moves the entry back to the end of its epoch and returns the gap.
-func (l *Log) checkPlace(cr *catalog.Range, e *lineage.Entry) (*Gap, error) {
+func (l *Log) validatePlace(cr *catalog.Range, e *lineage.Entry) (*Gap, error) {
 	if both, ok := e.KeyRange.Intersect(cr.KeyRange); !ok || both != e.KeyRange {
 		return nil, status.New(status.CursorInvalid, "the cursor names a place that topic %q never had", l.name.Short())
 	}
@@ -287,14 +287,14 @@ func decodeCursor(token string) (lineage.Cursor, error) {
 
 // foreignCursorError returns the error for a cursor whose topic ID is not the requested topic's. It
 // distinguishes other topics, deleted topics and unknown ones.
-func foreignCursor(host Host, id ident.TopicID, name catalog.Name) error {
+func foreignCursorError(host Host, id ident.TopicID, name catalog.Name) error {
 	var other *catalog.Topic
 	var grave catalog.Tombstone
 	var gone, forgetful bool
 	host.View(func(s *catalog.Catalog) {
 		other, _ = s.Topic(id)
 		grave, gone = s.Deleted(id)
-		forgetful = s.Forgetful()
+		forgetful = s.HasDroppedTombstones()
 	})
 	switch {
 	case other != nil:
@@ -310,7 +310,7 @@ func foreignCursor(host Host, id ident.TopicID, name catalog.Name) error {
 
 // RefineNotFound replaces a topic_not_found error with cursor_topic_gone if s is a cursor of a deleted topic.
 // It returns other errors unchanged.
-func (s Start) Outlives(host Host, err error) error {
+func (s Start) RefineNotFound(host Host, err error) error {
 	if s.Kind != StartCursor || status.CodeOf(err) != status.TopicNotFound {
 		return err
 	}
@@ -318,7 +318,7 @@ func (s Start) Outlives(host Host, err error) error {
 	if derr != nil {
 		return err
 	}
-	if ferr := foreignCursor(host, c.Topic, catalog.Name{}); status.CodeOf(ferr) == status.CursorTopicGone {
+	if ferr := foreignCursorError(host, c.Topic, catalog.Name{}); status.CodeOf(ferr) == status.CursorTopicGone {
 		return ferr
 	}
 	return err

@@ -19,11 +19,11 @@ type Segment struct {
 	open *catalog.OpenSegment
 	End  ident.Offset
 	// RemoteOnly excludes the local replica.
-	Elsewhere bool
+	RemoteOnly bool
 }
 
 // Replica is one store's replica of a segment.
-type Copy interface {
+type Replica interface {
 	// Read returns batches starting at an offset, like segment.Segment.Read.
 	Read(ident.Offset, segment.Limit) (segment.Batches, error)
 	// SeekTime returns the offset of the first record appended at or after t. It fails if the replica ends
@@ -39,13 +39,13 @@ func (r *Segment) Read(from ident.Offset, l segment.Limit) (out segment.Batches,
 	if from >= r.End {
 		return out, nil
 	}
-	err = r.try(func(c Copy) error {
+	err = r.tryReplicas(func(c Replica) error {
 		list, err := c.Read(from, l)
 		if err == nil {
-			list.List, err = before(list.List, r.End)
+			list.List, err = truncateBatches(list.List, r.End)
 		}
 		if err == nil && len(list.List) == 0 {
-			err = ErrShort
+			err = ErrShortReplica
 		}
 		out = list
 		return err
@@ -58,7 +58,7 @@ func (r *Segment) SeekTime(t ident.Timestamp) (at ident.Offset, err error) {
 	if r.End <= r.open.Base {
 		return r.open.Base, nil
 	}
-	err = r.try(func(c Copy) (err error) {
+	err = r.tryReplicas(func(c Replica) (err error) {
 		at, err = c.SeekTime(t, r.End)
 		return err
 	})
@@ -70,7 +70,7 @@ func (r *Segment) UserBefore(at ident.Offset) (n uint64, err error) {
 	if at <= r.open.Base {
 		return r.open.UserBefore, nil
 	}
-	err = r.try(func(c Copy) (err error) {
+	err = r.tryReplicas(func(c Replica) (err error) {
 		n, err = c.UserBefore(at)
 		return err
 	})
@@ -78,22 +78,22 @@ func (r *Segment) UserBefore(at ident.Offset) (n uint64, err error) {
 }
 
 // ErrShortReplica means that a replica ends before the requested offset.
-var ErrShort = errors.New("the copy of the segment ends before that")
+var ErrShortReplica = errors.New("the copy of the segment ends before that")
 
 // tryReplicas calls f for one replica after another until it succeeds: first the local one, then the live
 // remote ones in round-robin order. The error wraps errLost if all replicas are too short or permanently lost.
-func (r *Segment) try(f func(Copy) error) error {
+func (r *Segment) tryReplicas(f func(Replica) error) error {
 	var first error
 	short := 0
-	if seg, here := r.l.host.Local(r.open.ID); here && !r.Elsewhere {
-		if first = f(LocalCopy{seg}); first == nil || r.open.OnlyOn(r.l.host.Self()) {
+	if seg, here := r.l.host.Local(r.open.ID); here && !r.RemoteOnly {
+		if first = f(LocalReplica{seg}); first == nil || r.open.OnlyOn(r.l.host.Self()) {
 			return first
 		}
-		if errors.Is(first, ErrShort) {
+		if errors.Is(first, ErrShortReplica) {
 			short++
 		}
 	}
-	turn := int(r.l.turn.Add(1))
+	turn := int(r.l.roundRobin.Add(1))
 	for i := range r.open.Replicas {
 		s := r.open.Replicas[(turn+i)%len(r.open.Replicas)]
 		if s.IsZero() || s == r.l.host.Self() || !r.l.host.Alive(s) {
@@ -103,16 +103,16 @@ func (r *Segment) try(f func(Copy) error) error {
 		if err == nil {
 			return nil
 		}
-		if errors.Is(err, ErrShort) {
+		if errors.Is(err, ErrShortReplica) {
 			short++
 		}
 		first = cmp.Or(first, err)
 	}
-	if short == len(r.open.Replicas) || r.l.goneForEver(r.open) {
+	if short == len(r.open.Replicas) || r.l.allReplicasLost(r.open) {
 		return status.New(status.DataCorrupt, "segment %v: %w", r.open.ID, errLost)
 	}
-	if first == nil || errors.Is(first, ErrShort) {
-		return errNoCopy(r.open.ID)
+	if first == nil || errors.Is(first, ErrShortReplica) {
+		return errNoReplica(r.open.ID)
 	}
 	return first
 }
@@ -120,7 +120,7 @@ func (r *Segment) try(f func(Copy) error) error {
 // errLost means that no replica has the requested records any more.
 var errLost = errors.New("no copy has what was sealed")
 
-func errNoCopy(id ident.SegmentID) *status.Error {
+func errNoReplica(id ident.SegmentID) *status.Error {
 	return status.New(status.Unavailable, "no store that has segment %v can be reached", id)
 }
 
@@ -149,7 +149,7 @@ func (r *Segment) Windows(from, to ident.Offset) iter.Seq2[[][]byte, error] {
 		for from < to {
 			list, err := r.Read(from, segment.Limit{Bytes: window, Records: int(to - from)})
 			if err == nil && len(list.List) == 0 {
-				err = ErrShort
+				err = ErrShortReplica
 			}
 			n := 0
 			for ; err == nil && n < len(list.List) && from < to; n++ {
@@ -168,10 +168,10 @@ func (r *Segment) Windows(from, to ident.Offset) iter.Seq2[[][]byte, error] {
 
 // SurvivingWindows is like Windows, but ends without an error if all nodes that had the segment are permanently
 // lost.
-func (r *Segment) Left(from, to ident.Offset) iter.Seq2[[][]byte, error] {
+func (r *Segment) SurvivingWindows(from, to ident.Offset) iter.Seq2[[][]byte, error] {
 	return func(yield func([][]byte, error) bool) {
 		for list, err := range r.Windows(from, to) {
-			if errors.Is(err, errLost) && r.l.goneForEver(r.open) || !yield(list, err) {
+			if errors.Is(err, errLost) && r.l.allReplicasLost(r.open) || !yield(list, err) {
 				return
 			}
 		}
@@ -179,7 +179,7 @@ func (r *Segment) Left(from, to ident.Offset) iter.Seq2[[][]byte, error] {
 }
 
 // truncateBatches drops the batches after end, which must be a batch boundary.
-func before(list [][]byte, end ident.Offset) ([][]byte, error) {
+func truncateBatches(list [][]byte, end ident.Offset) ([][]byte, error) {
 	for i := len(list); i > 0; i-- {
 		h, err := batch.ParseHeader(list[i-1])
 		if err != nil {
@@ -193,20 +193,20 @@ func before(list [][]byte, end ident.Offset) ([][]byte, error) {
 }
 
 // LocalReplica implements Replica for a segment in the local store.
-type LocalCopy struct{ *segment.Segment }
+type LocalReplica struct{ *segment.Segment }
 
 // SeekTime implements Replica.
-func (c LocalCopy) SeekTime(t ident.Timestamp, end ident.Offset) (ident.Offset, error) {
+func (c LocalReplica) SeekTime(t ident.Timestamp, end ident.Offset) (ident.Offset, error) {
 	if info := c.Info(); info.End() < end {
-		return 0, ErrShort
+		return 0, ErrShortReplica
 	}
 	return c.Segment.SeekTime(t)
 }
 
 // UserBefore implements Replica.
-func (c LocalCopy) UserBefore(at ident.Offset) (uint64, error) {
+func (c LocalReplica) UserBefore(at ident.Offset) (uint64, error) {
 	if info := c.Info(); info.End() < at {
-		return 0, ErrShort
+		return 0, ErrShortReplica
 	}
 	return c.Segment.UserBefore(at)
 }

@@ -49,7 +49,7 @@ type Host interface {
 	Alive(ident.StoreID) bool
 	// Local returns the local replica of a segment, and Remote a client for another store's replica.
 	Local(ident.SegmentID) (*segment.Segment, bool)
-	Remote(ident.SegmentID, ident.StoreID) Copy
+	Remote(ident.SegmentID, ident.StoreID) Replica
 	// Level returns the feature level that all nodes support.
 	Level() int
 	// View runs a function on the local catalog. Barrier blocks until that catalog includes all changes
@@ -69,19 +69,19 @@ type Topic interface {
 	State() *State
 	Refresh() bool
 	// Err returns an error if the topic was deleted, and nil otherwise.
-	Over() error
+	Err() error
 	// HighWatermark returns the locally known high watermark of a range's open segment. SyncWatermarks blocks
 	// until all high watermarks include every append acknowledged before the call.
 	HighWatermark(*catalog.Range) HighWatermark
-	Current(context.Context) error
+	SyncWatermarks(context.Context) error
 	// SyncWatermarksIn is like SyncWatermarks for the ranges that overlap the given key ranges.
-	CurrentIn(context.Context, []keyspace.KeyRange) error
+	SyncWatermarksIn(context.Context, []keyspace.KeyRange) error
 	// LeasedIn reports, without blocking, whether the high watermarks of those ranges are current already.
 	LeasedIn([]keyspace.KeyRange) bool
 	// LearnFromReplicas raises the high watermarks to the commit offsets of the local replicas.
 	LearnFromReplicas()
 	// WatchLeaders subscribes to high watermark updates from the remote leaders of the topic's ranges.
-	Follow()
+	WatchLeaders()
 }
 
 // State is an immutable snapshot of a topic, derived from one version of its catalog entry.
@@ -106,19 +106,19 @@ type Log struct {
 	name    catalog.Name
 	host    Host
 	topic   Topic
-	maps    *Maps
+	maps    *Cache
 	metrics *Metrics
 
 	// Notifier wakes the readers that are waiting for new records.
-	News News
+	Notifier Notifier
 	// roundRobin rotates the range and the remote replica that a read starts with.
-	turn atomic.Uint64
+	roundRobin atomic.Uint64
 	// lost maps the ID of each segment whose tail no replica has to the first lost offset.
 	lost sync.Map
 }
 
 // New returns a reader for a topic's log.
-func New(info *catalog.Topic, host Host, topic Topic, maps *Maps, metrics *Metrics) *Log {
+func New(info *catalog.Topic, host Host, topic Topic, maps *Cache, metrics *Metrics) *Log {
 	return &Log{id: info.ID, name: info.Name, host: host, topic: topic, maps: maps, metrics: metrics}
 }
 
@@ -152,7 +152,7 @@ func (s *State) readable(e *lineage.Entry) *catalog.Range {
 }
 
 // barrierTimeout limits a best-effort catalog sync.
-const barrierLimit = time.Second
+const barrierTimeout = time.Second
 
 // Trimmed reports whether an offset of a range has been trimmed. It may sync the catalog, so it is meant for
 // diagnosing a failed read.
@@ -166,7 +166,7 @@ func (l *Log) Trimmed(id ident.RangeID, at ident.Offset) bool {
 		return true
 	}
 	// Other stores may have applied the trim and deleted their replicas before this one learned of it.
-	ctx, cancel := context.WithTimeout(context.Background(), barrierLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), barrierTimeout)
 	defer cancel()
 	return l.host.BarrierOf(ctx, l.name) == nil && gone()
 }

@@ -21,18 +21,18 @@ const (
 // buffered in memory: it is simply the part of the log after the cursor. If the backlog exceeds its limit while
 // the reader has no credit, the overflow policy applies.
 type Subscription struct {
-	l        *Log
-	filter   Filter
-	overflow Overflow
-	queue    uint64
+	l          *Log
+	filter     Filter
+	overflow   Overflow
+	maxBacklog uint64
 
 	// Owned by the caller of Next.
 	at  lineage.Cursor
 	gap *Gap
 	// stalled is set when Next finds no credit, and cleared when the overflow policy is applied.
-	shut bool
+	stalled bool
 	// dropped is the span that OverflowDropNewest will skip when the reader reaches it.
-	dropped *hole
+	dropped *pendingSkip
 	// current records that the leaders have confirmed an end since the subscription began.
 	current bool
 
@@ -46,7 +46,7 @@ type Subscription struct {
 }
 
 // pendingSkip is a scheduled jump: after that many more records, the reader continues at to.
-type hole struct {
+type pendingSkip struct {
 	after uint64
 	to    lineage.Cursor
 }
@@ -65,7 +65,7 @@ func (l *Log) Subscribe(ctx context.Context, req SubscribeRequest) (*Subscriptio
 		return nil, err
 	}
 	return &Subscription{
-		l: l, filter: req.Filter, overflow: req.Overflow, queue: uint64(bounded(req.QueueRecords, maxQueue)),
+		l: l, filter: req.Filter, overflow: req.Overflow, maxBacklog: uint64(clampLimit(req.QueueRecords, maxQueue)),
 		at: at, gap: gap, granted: make(chan struct{}, 1), closed: make(chan struct{}),
 	}, nil
 }
@@ -84,13 +84,13 @@ func (s *Subscription) Grant(records, bytes uint64) {
 }
 
 // credit returns the limits for the next delivery, or zero if the credit is exhausted.
-func (s *Subscription) credit() bounds {
+func (s *Subscription) credit() readLimits {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.records <= 0 || s.bytes <= 0 {
-		return bounds{}
+		return readLimits{}
 	}
-	return bounds{int(min(s.records, maxFetchRecords)), int(min(s.bytes, pushBytes))}
+	return readLimits{int(min(s.records, maxFetchRecords)), int(min(s.bytes, pushBytes))}
 }
 
 // spend deducts a delivery from the credit. Batches are delivered whole, so the byte credit may go negative.
@@ -106,10 +106,10 @@ func (s *Subscription) spend(records, bytes int) {
 // OverflowDisconnect, and cursor_topic_gone if the topic is deleted.
 func (s *Subscription) Next(ctx context.Context) (Delivery, error) {
 	for {
-		changed := s.l.News.Watch()
+		changed := s.l.Notifier.Watch()
 		room := s.credit()
 		if room.records == 0 {
-			if err := s.windowShut(); err != nil {
+			if err := s.onStall(); err != nil {
 				return Delivery{}, err
 			}
 		} else {
@@ -121,7 +121,7 @@ func (s *Subscription) Next(ctx context.Context) (Delivery, error) {
 				continue
 			}
 		}
-		s.l.topic.Follow()
+		s.l.topic.WatchLeaders()
 		select {
 		case <-changed:
 		case <-s.granted:
@@ -137,24 +137,24 @@ func (s *Subscription) Next(ctx context.Context) (Delivery, error) {
 
 // onStall records that the reader has no credit. Under OverflowDisconnect it returns slow_consumer if the
 // backlog is over its limit.
-func (s *Subscription) windowShut() error {
-	if err := s.l.topic.Over(); err != nil {
+func (s *Subscription) onStall() error {
+	if err := s.l.topic.Err(); err != nil {
 		return err
 	}
-	s.shut = true
-	if s.overflow == OverflowDisconnect && s.waiting() > s.queue {
-		return status.New(status.SlowConsumer, "more than %d records waited for the subscriber", s.queue)
+	s.stalled = true
+	if s.overflow == OverflowDisconnect && s.backlog() > s.maxBacklog {
+		return status.New(status.SlowConsumer, "more than %d records waited for the subscriber", s.maxBacklog)
 	}
 	return nil
 }
 
-func (s *Subscription) waiting() uint64 { return s.l.ahead(s.at) }
+func (s *Subscription) backlog() uint64 { return s.l.countUnread(s.at) }
 
 // push reads one delivery within the given limits. If a filter rejected everything that was scanned but the log
 // has more, the delivery is empty and more is true.
-func (s *Subscription) push(ctx context.Context, room bounds) (d Delivery, more bool, err error) {
+func (s *Subscription) push(ctx context.Context, room readLimits) (d Delivery, more bool, err error) {
 	began := time.Now()
-	s.drop()
+	s.applyOverflowPolicy()
 	if s.dropped != nil {
 		if s.dropped.after > 0 {
 			room.records = int(min(uint64(room.records), s.dropped.after))
@@ -169,9 +169,9 @@ func (s *Subscription) push(ctx context.Context, room bounds) (d Delivery, more 
 	}
 	s.at = st.next
 	if s.dropped != nil {
-		s.dropped.after -= min(s.dropped.after, st.passed)
+		s.dropped.after -= min(s.dropped.after, st.advanced)
 	}
-	st.gap = s.gap.plus(st.gap)
+	st.gap = s.gap.merge(st.gap)
 	if st.records == 0 && st.gap == nil {
 		return Delivery{}, !st.atEnd && !st.unconfirmed && st.scanned > 0, nil
 	}
@@ -182,21 +182,21 @@ func (s *Subscription) push(ctx context.Context, room bounds) (d Delivery, more 
 }
 
 // applyOverflowPolicy drops excess backlog when a stalled reader gets credit again.
-func (s *Subscription) drop() {
-	if !s.shut {
+func (s *Subscription) applyOverflowPolicy() {
+	if !s.stalled {
 		return
 	}
-	s.shut = false
+	s.stalled = false
 	s.l.topic.Refresh()
-	if s.waiting() <= s.queue {
+	if s.backlog() <= s.maxBacklog {
 		return
 	}
 	switch s.overflow {
 	case OverflowDropOldest:
-		s.skipTo(s.l.newest(s.queue))
+		s.skipTo(s.l.newest(s.maxBacklog))
 	case OverflowDropNewest:
 		if s.dropped == nil {
-			s.dropped = &hole{after: s.queue}
+			s.dropped = &pendingSkip{after: s.maxBacklog}
 		}
 		s.dropped.to = s.l.end()
 	}
@@ -204,13 +204,13 @@ func (s *Subscription) drop() {
 
 // skipTo advances the cursor and records the skipped records as an overflow gap.
 func (s *Subscription) skipTo(to lineage.Cursor) {
-	if s.l.ahead(s.at) <= s.l.ahead(to) {
+	if s.l.countUnread(s.at) <= s.l.countUnread(to) {
 		return
 	}
 	to.Gaps = s.at.Gaps
-	before, ok := s.l.usersAhead(s.at)
-	after, ok2 := s.l.usersAhead(to)
-	s.gap = s.gap.plus(&Gap{Reason: GapOverflow, Records: before - min(before, after), Known: ok && ok2})
+	before, ok := s.l.countUnreadUser(s.at)
+	after, ok2 := s.l.countUnreadUser(to)
+	s.gap = s.gap.merge(&Gap{Reason: GapOverflow, Records: before - min(before, after), Known: ok && ok2})
 	s.at = to
 }
 

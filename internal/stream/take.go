@@ -8,7 +8,7 @@ import (
 
 // addBatches adds the part's records from stored batches to the result. It returns true if the limits or
 // p.Until were reached.
-func (s *stretch) take(batches [][]byte, p *rangePart, b bounds) (bool, error) {
+func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (bool, error) {
 	for _, raw := range batches {
 		h, err := batch.ParseHeader(raw)
 		if err != nil {
@@ -18,23 +18,23 @@ func (s *stretch) take(batches [][]byte, p *rangePart, b bounds) (bool, error) {
 		passed := n
 		switch {
 		case h.Kind == batch.Control:
-			if ok, err := s.passes(raw, p); !ok || err != nil {
+			if ok, err := s.applyControlBatch(raw, p); !ok || err != nil {
 				return true, err
 			}
 		case h.Kind == batch.Restated && len(s.next.Gaps) == 0:
-		case h.Kind == batch.Data && p.Whole && s.match == nil && !few(&h, min(n, b.records-s.records)):
-			if s.records > 0 && s.bytes+len(raw) > maxAnswer {
+		case h.Kind == batch.Data && p.Whole && s.match == nil && !shouldCopy(&h, min(n, b.records-s.records)):
+			if s.records > 0 && s.bytes+len(raw) > maxResponseBytes {
 				return true, nil
 			}
 			passed = min(n, b.records-s.records)
-			s.give(Slice{Batch: raw, Skip: skip, Take: passed, Entry: p.Entry})
+			s.addSlice(Slice{Batch: raw, Skip: skip, Take: passed, Entry: p.Entry})
 			s.unpacked += int(h.RawSize)
 		default:
-			if passed, err = s.pick(raw, &h, skip, n, p, b.records-s.records); err != nil {
+			if passed, err = s.copyMatching(raw, &h, skip, n, p, b.records-s.records); err != nil {
 				return true, err
 			}
 		}
-		if s.scanned += max(len(raw), int(h.RawSize)); s.pass(&h, p, skip, passed, n, b) {
+		if s.scanned += max(len(raw), int(h.RawSize)); s.advance(&h, p, skip, passed, n, b) {
 			return true, nil
 		}
 	}
@@ -42,7 +42,7 @@ func (s *stretch) take(batches [][]byte, p *rangePart, b bounds) (bool, error) {
 }
 
 // span returns how many records of a batch precede the part's offset, and how many follow it before p.Until.
-func (s *stretch) span(h *batch.Header, p *rangePart) (skip, n int) {
+func (s *readResult) span(h *batch.Header, p *rangePart) (skip, n int) {
 	if at := s.place(p).Offset; at > h.Base {
 		skip = int(at - h.Base)
 	}
@@ -55,20 +55,22 @@ func (s *stretch) span(h *batch.Header, p *rangePart) (skip, n int) {
 
 // advance moves the part past the first passed of the n available records of a batch. It returns true if the
 // limits or p.Until were reached.
-func (s *stretch) pass(h *batch.Header, p *rangePart, skip, passed, n int, b bounds) bool {
+func (s *readResult) advance(h *batch.Header, p *rangePart, skip, passed, n int, b readLimits) bool {
 	at := s.place(p)
-	s.passed += uint64(h.Base + ident.Offset(skip+passed) - at.Offset)
+	s.advanced += uint64(h.Base + ident.Offset(skip+passed) - at.Offset)
 	at.Epoch, at.Offset = h.Epoch, h.Base+ident.Offset(skip+passed)
 	at.Hidden = h.Hidden(at.Offset)
-	s.join(p)
+	s.syncEntries(p)
 	return passed < n || p.Until > 0 && at.Offset >= p.Until || s.full(b)
 }
 
 // shouldCopy reports whether the wanted records are a small fraction of a large batch. Copying them avoids
 // sending the whole batch repeatedly to a reader that fetches a few records at a time.
-func few(h *batch.Header, records int) bool { return h.Size > leastShare && records < int(h.Count)/4 }
+func shouldCopy(h *batch.Header, records int) bool {
+	return h.Size > minPartBytes && records < int(h.Count)/4
+}
 
-func (s *stretch) give(slice Slice) {
+func (s *readResult) addSlice(slice Slice) {
 	s.slices = append(s.slices, slice)
 	s.records += slice.Take
 	s.bytes += len(slice.Batch)
@@ -76,31 +78,31 @@ func (s *stretch) give(slice Slice) {
 
 // copyMatching copies the records of a batch that the reader should see, and returns the number of records
 // examined. The byte limit applies to the uncompressed size, which can be much larger than the stored batch.
-func (s *stretch) pick(raw []byte, h *batch.Header, skip, n int, p *rangePart, records int) (passed int, err error) {
-	picked, gaps := s.room(p), keytable.Gaps(s.next.Gaps)
-	room := batch.Room{Records: records, Bytes: maxAnswer - s.bytes}
+func (s *readResult) copyMatching(raw []byte, h *batch.Header, skip, n int, p *rangePart, records int) (passed int, err error) {
+	picked, gaps := s.pickBuffers(p), keytable.Gaps(s.next.Gaps)
+	room := batch.Budget{Records: records, Bytes: maxResponseBytes - s.bytes}
 	passed, err = batch.Pick(raw, skip, n, room, picked, func(v *batch.View) int {
-		if s.match != nil && !s.match(v.Key, v.Key != nil) || !gaps.Shows(h, v) {
+		if s.match != nil && !s.match(v.Key, v.Key != nil) || !gaps.Visible(h, v) {
 			return -1
 		}
 		return s.entryOf(p, v.Key, v.Offset)
 	})
-	s.givePicked(p, picked)
+	s.addPicked(p, picked)
 	return passed, err
 }
 
 // pickBuffers returns one reusable output buffer for each entry of a part.
-func (s *stretch) room(p *rangePart) []batch.Picked {
+func (s *readResult) pickBuffers(p *rangePart) []batch.Picked {
 	for len(s.picked) <= len(p.More) {
 		s.picked = append(s.picked, batch.Picked{})
 	}
 	return s.picked[:len(p.More)+1]
 }
 
-func (s *stretch) givePicked(p *rangePart, picked []batch.Picked) {
+func (s *readResult) addPicked(p *rangePart, picked []batch.Picked) {
 	for i := range picked {
 		if picked[i].Count > 0 {
-			s.give(Slice{Batch: picked[i].Batch, Take: picked[i].Count, Entry: p.entry(i)})
+			s.addSlice(Slice{Batch: picked[i].Batch, Take: picked[i].Count, Entry: p.entry(i)})
 		}
 	}
 }

@@ -2,7 +2,7 @@ package tasks
 
 import "testing"
 
-func TestACountdownEndsOnce(t *testing.T) {
+func TestCountdownFiresOnce(t *testing.T) {
 	ended := 0
 	step := Countdown(3, func() { ended++ })
 	for n := range 5 {

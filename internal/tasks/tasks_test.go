@@ -2,7 +2,7 @@ package tasks
 
 import "testing"
 
-func TestNothingStartsAfterTheEnd(t *testing.T) {
+func TestGroupStartsNothingAfterStop(t *testing.T) {
 	var g Group
 	ended := false
 	if !g.Go(func() { ended = true }) {

@@ -12,17 +12,17 @@ import (
 
 // watchState returns a channel that is closed at the next change of the range's leadership state. The caller
 // must hold the range lock.
-func (r *Range) whenMoved() <-chan struct{} {
-	if r.moved == nil {
-		r.moved = make(chan struct{})
+func (r *Range) watchState() <-chan struct{} {
+	if r.stateChanged == nil {
+		r.stateChanged = make(chan struct{})
 	}
-	return r.moved
+	return r.stateChanged
 }
 
 // WaitForChange blocks until the channel is closed or one retry interval has passed; a nil channel waits for
 // the full interval. It returns an error if ctx is done or the broker is closed.
-func (r *Range) Await(ctx context.Context, moved <-chan struct{}) error {
-	timer := time.NewTimer(leader.Retry)
+func (r *Range) WaitForChange(ctx context.Context, moved <-chan struct{}) error {
+	timer := time.NewTimer(leader.RetryInterval)
 	defer timer.Stop()
 	select {
 	case <-moved:
@@ -31,7 +31,7 @@ func (r *Range) Await(ctx context.Context, moved <-chan struct{}) error {
 		if r.b.cluster == nil && errors.Is(context.Cause(ctx), leader.ErrNoLeader) {
 			return errLoading
 		}
-		return gaveUp(ctx)
+		return waitError(ctx)
 	case <-r.b.ctx.Done():
 		return errClosed
 	}
@@ -43,7 +43,7 @@ var errLoading = status.New(status.Unavailable, "the range is not ready yet: the
 
 // waitError returns the error for a wait that was ended by ctx: leader.ErrNoLeader if that is the cause, and
 // canceled otherwise.
-func gaveUp(ctx context.Context) error {
+func waitError(ctx context.Context) error {
 	if cause := context.Cause(ctx); errors.Is(cause, leader.ErrNoLeader) {
 		return leader.ErrNoLeader
 	}
@@ -52,45 +52,45 @@ func gaveUp(ctx context.Context) error {
 
 // ensureLeader blocks until this process leads the range and accepts appends, taking leadership from another
 // broker if necessary. Splits, merges and forced rolls need this.
-func (r *Range) serve(ctx context.Context) error {
+func (r *Range) ensureLeader(ctx context.Context) error {
 	for {
 		part := r.lock()
 		if err := r.Ended(); err != nil || r.Serves() {
-			part.Unlock()
+			part.FlushAndUnlock()
 			return err
 		}
-		moved := r.whenMoved()
-		r.Claim()
-		part.Unlock()
-		if err := r.Await(ctx, moved); err != nil {
+		moved := r.watchState()
+		r.AcquireLeadership()
+		part.FlushAndUnlock()
+		if err := r.WaitForChange(ctx, moved); err != nil {
 			return err
 		}
 	}
 }
 
 // EnsureLeader acquires leadership of the range, if necessary, and blocks until this process accepts appends.
-func (r *Range) Lead(ctx context.Context) error { return r.serve(ctx) }
+func (r *Range) EnsureLeader(ctx context.Context) error { return r.ensureLeader(ctx) }
 
 // lockServing waits until this process leads the range and accepts appends, and returns with the range lock
 // held. It returns leader.ErrNotLeader if the leader is remote. Unlike ensureLeader it never takes the range
 // from another broker, which may be about to merge it.
-func (r *Range) served(ctx context.Context) (*replica.Range, error) {
+func (r *Range) lockServing(ctx context.Context) (*replica.Driver, error) {
 	for {
 		part := r.lock()
 		if err := r.Ended(); err != nil {
-			part.Unlock()
+			part.FlushAndUnlock()
 			return nil, err
 		}
 		if r.Serves() {
 			return part, nil
 		}
-		moved := r.whenMoved()
-		r.Find()
-		part.Unlock()
-		if !r.Elsewhere().IsZero() {
+		moved := r.watchState()
+		r.DispatchQueued()
+		part.FlushAndUnlock()
+		if !r.RemoteLeader().IsZero() {
 			return nil, leader.ErrNotLeader
 		}
-		if err := r.Await(ctx, moved); err != nil {
+		if err := r.WaitForChange(ctx, moved); err != nil {
 			return nil, err
 		}
 	}

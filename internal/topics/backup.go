@@ -9,16 +9,16 @@ import (
 
 // SyncRange blocks until this broker's view of a range includes every append acknowledged before the call. For
 // a range that was split or merged, it only brings the catalog up to date.
-func (t *Topic) CurrentRange(ctx context.Context, id ident.RangeID) error {
+func (t *Topic) SyncRange(ctx context.Context, id ident.RangeID) error {
 	if t.Refresh(); t.b.cluster == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, CurrentLimit, leader.ErrNoLeader)
+	ctx, cancel := context.WithTimeoutCause(ctx, LeaderReadTimeout, leader.ErrNoLeader)
 	defer cancel()
 	for asked := false; ; asked = true {
 		for _, r := range t.ActiveRanges() {
 			if r.id == id {
-				return r.current(ctx)
+				return r.syncWatermark(ctx)
 			}
 		}
 		if asked {

@@ -73,7 +73,7 @@ type Config struct {
 	Log     *slog.Logger
 	Metrics *metrics.Metrics
 	// RetentionHolds reports which records retention should keep for groups and queues.
-	Needs Needs
+	RetentionHolds RetentionHoldFunc
 
 	// These limits are documented in node.Config.
 	MaxTopics           int
@@ -87,11 +87,11 @@ type Config struct {
 
 // RetentionHoldFunc returns the records that the groups and queues of a topic have yet to process: everything
 // after any of the cursors, and the individual records at the given places.
-type Needs func(ctx context.Context, topic ident.TopicID) (behind []lineage.Cursor, open []keytable.Place, err error)
+type RetentionHoldFunc func(ctx context.Context, topic ident.TopicID) (behind []lineage.Cursor, open []keytable.Place, err error)
 
 // Manager owns the topics of a broker, their shared resources and their background loops. It is safe for
 // concurrent use.
-type Base struct {
+type Manager struct {
 	cfg     Config
 	owner   catalog.Owner
 	store   *segment.Store
@@ -106,7 +106,7 @@ type Base struct {
 	replicas *replica.Host
 
 	// queueBudget limits the total size of the appends that are queued waiting for an open segment.
-	waiting *leader.Budget
+	queueBudget *leader.Budget
 	// keyMemory is the estimated size of all key indexes, in bytes.
 	keyMemory atomic.Int64
 
@@ -115,48 +115,48 @@ type Base struct {
 	// names maps topic names, as spelled in requests, to topics. It avoids parsing the name for each request.
 	names map[string]*Topic
 
-	strays strays
+	ambiguousProducers ambiguousProducers
 	// fenced has the producer sessions that this node has fenced in all ranges of their topic.
 	fenced fenceCache
 	// written holds the topics with new writes, and needsMaintenance the topics to visit on the next
 	// maintenance tick.
-	written, restless notes
+	written, needsMaintenance topicSet
 	// maps caches the per-segment key filters of logs with a key index.
-	maps *stream.Maps
+	maps *stream.Cache
 	// compactionSem allows one compaction job at a time on this broker.
-	compacting *semaphore.Weighted
-	changes    changes
-	retrying   retrying
-	retired    chan struct{}
-	ctx        context.Context
-	stop       context.CancelFunc
-	tasks      tasks.Group
+	compactionSem *semaphore.Weighted
+	changes       pendingChanges
+	retrySet      retrySet
+	retired       chan struct{}
+	ctx           context.Context
+	stop          context.CancelFunc
+	tasks         tasks.Group
 }
 
 // New returns a Manager. Call SetControlPlane and then Serve to start it.
-func New(cfg Config) *Base {
-	b := &Base{
+func New(cfg Config) *Manager {
+	b := &Manager{
 		cfg: cfg, owner: cfg.Owner, store: cfg.Store, members: cfg.Members, clock: cfg.Clock, log: cfg.Log, metrics: cfg.Metrics,
-		waiting: leader.NewBudget(cfg.WaitingBytes), maps: stream.NewMaps(cfg.HistoryBytes),
+		queueBudget: leader.NewBudget(cfg.WaitingBytes), maps: stream.NewCache(cfg.HistoryBytes),
 		topics: map[ident.TopicID]*Topic{}, names: map[string]*Topic{}, retired: make(chan struct{}, 1),
-		retrying:   retrying{ranges: map[*Range]struct{}{}, wake: make(chan struct{}, 1)},
-		changes:    changes{topics: map[ident.TopicID]struct{}{}, wake: make(chan struct{}, 1)},
-		compacting: semaphore.NewWeighted(1),
-		written:    notes{in: func(t *Topic) *atomic.Bool { return &t.written }},
-		restless:   notes{in: func(t *Topic) *atomic.Bool { return &t.restless }},
+		retrySet:         retrySet{ranges: map[*Range]struct{}{}, wake: make(chan struct{}, 1)},
+		changes:          pendingChanges{topics: map[ident.TopicID]struct{}{}, wake: make(chan struct{}, 1)},
+		compactionSem:    semaphore.NewWeighted(1),
+		written:          topicSet{flag: func(t *Topic) *atomic.Bool { return &t.written }},
+		needsMaintenance: topicSet{flag: func(t *Topic) *atomic.Bool { return &t.needsMaintenance }},
 	}
 	b.ctx, b.stop = context.WithCancel(context.Background())
 	return b
 }
 
 // Catalog returns the interface through which the local replicas use the control plane.
-func (b *Base) Catalog() replica.Catalog { return ranges{b} }
+func (b *Manager) Catalog() replica.Catalog { return catalogAdapter{b} }
 
 // SetControlPlane sets the control plane. It must be called before any method that uses the catalog.
-func (b *Base) Plane(c *control.Control) { b.control = c }
+func (b *Manager) SetControlPlane(c *control.Control) { b.control = c }
 
 // Serve loads the topics from the catalog, starts the background loops, and returns the number of topics.
-func (b *Base) Serve(replicas *replica.Host, cluster *membership.Cluster) int {
+func (b *Manager) Serve(replicas *replica.Host, cluster *membership.Cluster) int {
 	b.replicas, b.cluster = replicas, cluster
 	b.control.View(func(s *catalog.Catalog) {
 		for _, t := range s.Topics() {
@@ -164,19 +164,19 @@ func (b *Base) Serve(replicas *replica.Host, cluster *membership.Cluster) int {
 		}
 	})
 	topics := len(b.topics) // read before other goroutines can access the map
-	b.metrics.Watch(b.store, func() int {
+	b.metrics.RegisterGauges(b.store, func() int {
 		b.mu.RLock()
 		defer b.mu.RUnlock()
 		return len(b.topics)
 	})
-	for _, task := range []func(){b.maintain, b.calm, b.follow, b.deleteRetired, b.saveCommits} {
+	for _, task := range []func(){b.maintenanceLoop, b.retryLoop, b.catalogLoop, b.deleteRetired, b.saveCommits} {
 		b.tasks.Go(task)
 	}
 	return topics
 }
 
 // Stream returns the reader of a topic's log, or nil if the topic is deleted or not yet known to this broker.
-func (b *Base) Stream(id ident.TopicID) *stream.Log {
+func (b *Manager) Stream(id ident.TopicID) *stream.Log {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	if t := b.topics[id]; t != nil {
@@ -186,10 +186,10 @@ func (b *Base) Stream(id ident.TopicID) *stream.Log {
 }
 
 // Context returns a context that is canceled when the broker is closed.
-func (b *Base) Context() context.Context { return b.ctx }
+func (b *Manager) Context() context.Context { return b.ctx }
 
 // Stop stops the background goroutines and waits for them. Queued and future appends are rejected.
-func (b *Base) Stop() {
+func (b *Manager) Stop() {
 	b.mu.Lock()
 	b.stop()
 	b.mu.Unlock()
@@ -198,17 +198,17 @@ func (b *Base) Stop() {
 }
 
 // FailRanges fails all outstanding appends with err, and makes the ranges reject further ones.
-func (b *Base) End(err error) { b.eachRange(func(r *Range) { r.end(err) }) }
+func (b *Manager) FailRanges(err error) { b.eachRange(func(r *Range) { r.end(err) }) }
 
 var errClosed = membership.ErrClosed
 
 // eachRange calls f for each active range that is attached to its local replica.
-func (b *Base) eachRange(f func(*Range)) {
+func (b *Manager) eachRange(f func(*Range)) {
 	var list []*Range
 	b.mu.RLock()
 	for _, t := range b.topics {
 		for _, r := range t.state.Load().activeRanges {
-			if r.part.Load() != nil {
+			if r.localReplica.Load() != nil {
 				list = append(list, r)
 			}
 		}
@@ -220,10 +220,10 @@ func (b *Base) eachRange(f func(*Range)) {
 }
 
 // LedRanges returns the ranges that this process currently serves as leader.
-func (b *Base) Led() (led []*Range) {
+func (b *Manager) LedRanges() (led []*Range) {
 	b.eachRange(func(r *Range) {
 		part := r.lock()
-		defer part.Unlock()
+		defer part.FlushAndUnlock()
 		if part.State() == quorum.Serving {
 			led = append(led, r)
 		}
@@ -233,7 +233,7 @@ func (b *Base) Led() (led []*Range) {
 
 // OwnedRanges returns the ranges that the catalog assigns to this store, including idle ones whose leadership
 // this process has not acquired yet.
-func (b *Base) Owned() (owned []*Range) {
+func (b *Manager) OwnedRanges() (owned []*Range) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	for _, t := range b.topics {
@@ -247,14 +247,14 @@ func (b *Base) Owned() (owned []*Range) {
 }
 
 // AllTopics returns all topics known to this broker, in no particular order.
-func (b *Base) Served() []*Topic {
+func (b *Manager) AllTopics() []*Topic {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	return slices.Collect(maps.Values(b.topics))
 }
 
 // Lookup returns the topic that currently has the given name, or topic_not_found.
-func (b *Base) Lookup(name string) (*Topic, error) {
+func (b *Manager) Lookup(name string) (*Topic, error) {
 	b.mu.RLock()
 	t := b.names[name]
 	b.mu.RUnlock()
@@ -277,7 +277,7 @@ func (b *Base) Lookup(name string) (*Topic, error) {
 
 // LookupName is like Lookup for a parsed name. It syncs the catalog before it reports that a topic does not
 // exist.
-func (b *Base) LookupName(n catalog.Name) (*Topic, error) {
+func (b *Manager) LookupName(n catalog.Name) (*Topic, error) {
 	var found *catalog.Topic
 	look := func(s *catalog.Catalog) { found, _ = s.Lookup(n) }
 	if b.control.View(look); found == nil {
@@ -291,18 +291,18 @@ func (b *Base) LookupName(n catalog.Name) (*Topic, error) {
 	if found == nil {
 		return nil, status.New(status.TopicNotFound, "there is no topic %q", n.Short())
 	}
-	t, _ := b.adopt(found)
+	t, _ := b.getOrAddTopic(found)
 	return t, nil
 }
 
 // fullScanTicks is the number of maintenance ticks between two scans of all topics. Idle topics are only
 // visited by these scans.
-const restTicks = 10
+const fullScanTicks = 10
 
 // maintenanceLoop periodically checks the clock for jumps and runs Topic.maintain. Most ticks visit only the
 // topics in needsMaintenance. All topics are visited every fullScanTicks ticks, and whenever the state of the
 // nodes has changed.
-func (b *Base) maintain() {
+func (b *Manager) maintenanceLoop() {
 	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
 	defer ticker.Stop()
 	for tick, turn := 0, uint64(0); ; tick++ {
@@ -313,28 +313,28 @@ func (b *Base) maintain() {
 			return
 		case <-ticker.C:
 		}
-		now, sound := b.clock.Check()
-		if !sound {
+		now, clockOK := b.clock.Check()
+		if !clockOK {
 			b.metrics.Limit("clock_jump")
 		}
-		topics := b.restless.take()
-		nodes := b.members.Turn()
-		all := tick%restTicks == 0 || nodes != turn
+		topics := b.needsMaintenance.drain()
+		nodes := b.members.Generation()
+		all := tick%fullScanTicks == 0 || nodes != turn
 		if turn = nodes; all {
-			topics = b.Served()
+			topics = b.AllTopics()
 		}
 		for _, t := range topics {
-			t.maintain(now, sound)
+			t.maintain(now, clockOK)
 		}
 		if all {
-			b.sumKeys(topics)
+			b.recomputeKeyMemory(topics)
 		}
 	}
 }
 
 // deleteRetired is the background loop that deletes local segments once a committed catalog command has retired
 // them, and confirms the deletion in the catalog.
-func (b *Base) deleteRetired() {
+func (b *Manager) deleteRetired() {
 	for {
 		deleted := false
 		for _, v := range b.control.Vnodes() {
@@ -361,7 +361,7 @@ func (b *Base) deleteRetired() {
 	}
 }
 
-func (b *Base) deleteSegments(list []catalog.Retired) error {
+func (b *Manager) deleteSegments(list []catalog.Retired) error {
 	ids := make([]ident.SegmentID, len(list))
 	for i := range list {
 		ids[i] = list[i].Segment
@@ -375,7 +375,7 @@ func (b *Base) deleteSegments(list []catalog.Retired) error {
 }
 
 // wakeDeleter notifies deleteRetired that there are newly retired segments. It does not block.
-func (b *Base) wakeDeleter() {
+func (b *Manager) wakeDeleter() {
 	select {
 	case b.retired <- struct{}{}:
 	default:
@@ -384,7 +384,7 @@ func (b *Base) wakeDeleter() {
 
 // Propose submits a command to the catalog and waits for its result. It triggers the deletion of any segments
 // that the command retired.
-func (b *Base) Propose(ctx context.Context, cmd catalog.Command) (catalog.Result, error) {
+func (b *Manager) Propose(ctx context.Context, cmd catalog.Command) (catalog.Result, error) {
 	res, err := b.control.Propose(ctx, cmd)
 	if len(res.Retired) > 0 {
 		b.wakeDeleter()
@@ -396,28 +396,28 @@ func (b *Base) Propose(ctx context.Context, cmd catalog.Command) (catalog.Result
 }
 
 // Cluster returns the broker's cluster, or nil on a single-node broker.
-func (b *Base) Cluster() *membership.Cluster { return b.cluster }
+func (b *Manager) Cluster() *membership.Cluster { return b.cluster }
 
 // Clock returns the broker's wall clock.
-func (b *Base) Clock() *membership.Clock { return b.clock }
+func (b *Manager) Clock() *membership.Clock { return b.clock }
 
 // Elapsed returns the current time of the monotonic clock.
-func (b *Base) Elapsed() quorum.Instant { return b.replicas.Now() }
+func (b *Manager) Elapsed() quorum.Instant { return b.replicas.Now() }
 
 // Nodes returns the nodes registered in the catalog.
-func (b *Base) Nodes() []*catalog.Node { return b.control.Nodes() }
+func (b *Manager) Nodes() []*catalog.Node { return b.control.Nodes() }
 
 // placeReplicas chooses the stores for the next segment of a range whose key range starts at from.
-func (b *Base) place(t *catalog.Topic, id ident.RangeID, version uint64, from ident.Position) []ident.StoreID {
+func (b *Manager) placeReplicas(t *catalog.Topic, id ident.RangeID, version uint64, from ident.Position) []ident.StoreID {
 	return b.members.Place(b.Nodes(), t, id, version, from, b.owner.Store)
 }
 
 // SpawnOr is like Spawn, but calls otherwise instead of f if the broker is closed.
-func (b *Base) SpawnOr(f, otherwise func()) {
+func (b *Manager) SpawnOr(f, otherwise func()) {
 	if !b.Spawn(f) {
 		otherwise()
 	}
 }
 
 // Spawn runs f in a goroutine that Stop waits for. If the broker is closed, it returns false without running f.
-func (b *Base) Spawn(f func()) bool { return b.tasks.Go(f) }
+func (b *Manager) Spawn(f func()) bool { return b.tasks.Go(f) }

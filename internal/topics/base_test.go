@@ -18,7 +18,7 @@ import (
 )
 
 // newManager returns the Manager of a single-node broker on an in-memory disk.
-func newBase(t *testing.T) *Base {
+func newManager(t *testing.T) *Manager {
 	t.Helper()
 	store, err := segment.Open(vfs.NewMem(), "d", segment.Config{JournalFileBytes: 256 << 10, BallastReserve: -1, MinFreeBytes: -1})
 	if err != nil {
@@ -30,12 +30,12 @@ func newBase(t *testing.T) *Base {
 		Metrics: metrics.New(prometheus.NewRegistry(), log), MaxTopics: 10, WaitingBytes: 1 << 20, SnapshotBytes: 1 << 20,
 		KeyIndexBytes: 1 << 20, CompactRate: 1 << 20, MaintenanceInterval: time.Hour, // tests call maintain themselves
 	})
-	plane, err := control.Open(store, control.Config{Clock: time.Now, Log: log, Changed: b.Changed, Voters: []ident.StoreID{owner.Store}})
+	plane, err := control.Open(store, control.Config{Clock: time.Now, Log: log, Changed: b.OnCatalogChange, Voters: []ident.StoreID{owner.Store}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.Plane(plane)
-	replicas, err := replica.Open(replica.Config{Store: store, Self: owner, Clock: time.Now, Catalog: b.Catalog(), Alone: true, Log: log})
+	b.SetControlPlane(plane)
+	replicas, err := replica.Open(replica.Config{Store: store, Self: owner, Clock: time.Now, Catalog: b.Catalog(), SingleNode: true, Log: log})
 	if err != nil {
 		t.Fatal(err)
 	}

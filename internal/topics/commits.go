@@ -19,7 +19,7 @@ const (
 )
 
 // saveCommits saves the commit offsets periodically, and once more when the broker stops.
-func (b *Base) saveCommits() {
+func (b *Manager) saveCommits() {
 	if b.cluster == nil {
 		return
 	}
@@ -49,7 +49,7 @@ func (b *Base) saveCommits() {
 }
 
 // commits returns the best known commit offset of each open segment in the store that has committed records.
-func (b *Base) commits() segment.Commits {
+func (b *Manager) commits() segment.Commits {
 	saved, now := b.store.SavedCommits(), segment.Commits{}
 	for _, info := range b.store.Segments() {
 		if info.Sealed {
@@ -64,7 +64,7 @@ func (b *Base) commits() segment.Commits {
 }
 
 // savedCommit returns the saved commit offset of a segment, limited to the records that the store has.
-func (b *Base) savedCommit(id ident.SegmentID) ident.Offset {
+func (b *Manager) savedCommit(id ident.SegmentID) ident.Offset {
 	seg, ok := b.store.Segment(id)
 	if !ok {
 		return 0

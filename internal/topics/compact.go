@@ -29,21 +29,21 @@ import (
 
 const (
 	// compactionReadBytes is the approximate size of one read from a segment being compacted.
-	readBytes = 256 << 10
+	compactionReadBytes = 256 << 10
 	// copyWindowDuration limits the uncommitted copies to this much time's worth of the compaction rate, so
 	// that a put in the same group commit is not delayed for long. The window is at least two batches of copies
 	// and at most maxCopyWindow bytes.
-	copyTime      = 2500 * time.Microsecond
-	maxCopyWindow = 1 << 20
+	copyWindowDuration = 2500 * time.Microsecond
+	maxCopyWindow      = 1 << 20
 )
 
 // compaction is the state of a range's background compaction job. It is protected by the range lock.
 type compaction struct {
 	running bool
 	// rerun is set if a full compaction was requested while a job was running.
-	again bool
+	rerun bool
 	// lastWarning is when a failure was last logged.
-	warned time.Time
+	lastWarning time.Time
 }
 
 // maintainKeys starts a sweep, trim or compaction if the range needs one. It reports whether any such work is
@@ -57,9 +57,9 @@ func (r *Range) maintainKeys(t *catalog.Topic) bool {
 		return false
 	case leader.Grace: // checked again on the next tick
 	case leader.SweepKeys:
-		r.background(r.sweepKeys)
-	case leader.LetGo:
-		r.background(func(ctx context.Context) error { return r.compactThrough(ctx, 0) })
+		r.runCompactionJob(r.sweepKeys)
+	case leader.TrimSegments:
+		r.runCompactionJob(func(ctx context.Context) error { return r.compactThrough(ctx, 0) })
 	case leader.Compact:
 		r.compact(false)
 	case leader.CompactOpen:
@@ -74,7 +74,7 @@ func (r *Range) sweepKeys(context.Context) error {
 	for more := true; more; {
 		part := r.lock()
 		more = r.Sweep()
-		part.Unlock()
+		part.FlushAndUnlock()
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (r *Range) sweepKeys(context.Context) error {
 // compact starts a background compaction. If roll is set, the open segment is sealed first so that it is
 // included. The caller must hold the range lock.
 func (r *Range) compact(roll bool) {
-	r.background(func(ctx context.Context) error {
+	r.runCompactionJob(func(ctx context.Context) error {
 		if roll {
 			if err := r.rollOpen(ctx); err != nil {
 				return err
@@ -95,13 +95,13 @@ func (r *Range) compact(roll bool) {
 // compactNow starts a background compaction of the whole range that skips the grace period for readers. The
 // caller must hold the range lock.
 func (r *Range) compactNow() {
-	r.background(func(ctx context.Context) error {
+	r.runCompactionJob(func(ctx context.Context) error {
 		if err := r.rollOpen(ctx); err != nil {
 			return err
 		}
 		part := r.lock()
 		r.SkipGrace()
-		part.Unlock()
+		part.FlushAndUnlock()
 		return r.compactThrough(ctx, r.id)
 	})
 }
@@ -109,48 +109,48 @@ func (r *Range) compactNow() {
 // rollOpen seals the open segment unless it is empty. Unlike rollNow, it does not reacquire leadership if
 // another process has taken over.
 func (r *Range) rollOpen(ctx context.Context) error {
-	part, err := r.lockOpen(ctx, 0)
+	part, err := r.lockWritable(ctx, 0)
 	if err != nil {
 		return err
 	}
 	open, tail, _ := part.Committed()
 	for now := open; now.ID == open.ID && tail.End > open.Base; now, _, _ = part.Committed() {
-		moved := r.whenMoved()
-		r.Succeed(leader.Full)
-		part.Unlock()
-		if err := r.Await(ctx, moved); err != nil {
+		moved := r.watchState()
+		r.RollSegment(leader.Full)
+		part.FlushAndUnlock()
+		if err := r.WaitForChange(ctx, moved); err != nil {
 			return err
 		}
-		if part, err = r.lockOpen(ctx, 0); err != nil {
+		if part, err = r.lockWritable(ctx, 0); err != nil {
 			return err
 		}
 	}
-	part.Unlock()
+	part.FlushAndUnlock()
 	return nil
 }
 
 // runCompactionJob runs work in a goroutine, unless the range already has a job. Jobs of different ranges are
 // serialized by compactionSem. The caller must hold the range lock.
-func (r *Range) background(work func(context.Context) error) {
+func (r *Range) runCompactionJob(work func(context.Context) error) {
 	if r.compaction.running {
 		return
 	}
 	r.compaction.running = r.b.Spawn(func() {
-		err := r.b.compacting.Acquire(r.b.ctx, 1)
+		err := r.b.compactionSem.Acquire(r.b.ctx, 1)
 		if err == nil {
 			err = work(r.b.ctx)
-			r.b.compacting.Release(1)
+			r.b.compactionSem.Release(1)
 		}
 		part := r.lock()
-		defer part.Unlock()
-		if r.compaction.running = false; r.compaction.again {
-			r.compaction.again = false
+		defer part.FlushAndUnlock()
+		if r.compaction.running = false; r.compaction.rerun {
+			r.compaction.rerun = false
 			r.compactNow()
 		}
 		expected := err == nil || errors.Is(err, leader.ErrInterrupted) || errors.Is(err, leader.ErrMoved) ||
 			r.t.gone.Load() != nil || r.b.ctx.Err() != nil
-		if !expected && time.Since(r.compaction.warned) > time.Minute {
-			r.compaction.warned = time.Now()
+		if !expected && time.Since(r.compaction.lastWarning) > time.Minute {
+			r.compaction.lastWarning = time.Now()
 			r.b.log.Warn("a log is not compacted yet", "topic", r.t.name, "range", r.id, "err", err)
 		}
 	})
@@ -159,19 +159,19 @@ func (r *Range) background(work func(context.Context) error) {
 // lockWritable waits until the range accepts appends and has a key index, and returns with the range lock held.
 // It returns leader.ErrInterrupted if this process is no longer the leader, if epoch is nonzero and not the
 // current one, or after a timeout, because other ranges are waiting to be compacted.
-func (r *Range) lockOpen(ctx context.Context, epoch ident.Epoch) (*replica.Range, error) {
-	for began := time.Now(); time.Since(began) < leader.Patience; {
+func (r *Range) lockWritable(ctx context.Context, epoch ident.Epoch) (*replica.Driver, error) {
+	for began := time.Now(); time.Since(began) < leader.AppendTimeout; {
 		part := r.lock()
 		switch state := part.State(); {
 		case r.Ended() != nil, state == quorum.Idle, state == quorum.Ended, epoch != 0 && part.Epoch() != epoch:
-			part.Unlock()
+			part.FlushAndUnlock()
 			return nil, leader.ErrInterrupted
 		case r.Serves() && r.Keys() != nil:
 			return part, nil
 		}
-		moved := r.whenMoved()
-		part.Unlock()
-		if err := r.Await(ctx, moved); err != nil {
+		moved := r.watchState()
+		part.FlushAndUnlock()
+		if err := r.WaitForChange(ctx, moved); err != nil {
 			return nil, err
 		}
 	}
@@ -187,19 +187,19 @@ type compactor struct {
 	epoch  ident.Epoch
 	window *semaphore.Weighted // limits the bytes of uncommitted copies
 
-	sources []keytable.Source // readers for the batches being copied; reused
-	began   time.Time         // earliest time that the rate limit allows for the next read
+	sources    []keytable.Source // readers for the batches being copied; reused
+	nextReadAt time.Time         // earliest time that the rate limit allows for the next read
 }
 
 // compactThrough copies the live records out of the sealed segments of the range's ancestors and the range
 // itself, up to and including range last, and trims the emptied segments. If last is 0, it copies nothing.
 func (r *Range) compactThrough(ctx context.Context, last ident.RangeID) error {
-	part, err := r.lockOpen(ctx, 0)
+	part, err := r.lockWritable(ctx, 0)
 	if err != nil {
 		return err
 	}
-	c := compactor{Compaction: r.Compact(last), r: r, epoch: part.Epoch(), window: semaphore.NewWeighted(r.b.copyWindow()), began: time.Now()}
-	part.Unlock()
+	c := compactor{Compaction: r.Compact(last), r: r, epoch: part.Epoch(), window: semaphore.NewWeighted(r.b.copyWindow()), nextReadAt: time.Now()}
+	part.FlushAndUnlock()
 	c.ctx, c.fail = context.WithCancelCause(ctx)
 	defer c.fail(nil)
 	for {
@@ -215,7 +215,7 @@ func (r *Range) compactThrough(ctx context.Context, last ident.RangeID) error {
 
 // step executes the next step of the compaction. It returns false when the compaction is finished.
 func (c *compactor) step() (bool, error) {
-	part, err := c.r.lockOpen(c.ctx, c.epoch)
+	part, err := c.r.lockWritable(c.ctx, c.epoch)
 	if err != nil {
 		return false, err
 	}
@@ -224,7 +224,7 @@ func (c *compactor) step() (bool, error) {
 	if err == nil && next.Do == leader.Commit {
 		c.r.OnceCommitted(func(err error) { committed <- err })
 	}
-	part.Unlock()
+	part.FlushAndUnlock()
 	if err != nil {
 		return false, err
 	}
@@ -243,13 +243,13 @@ func (c *compactor) step() (bool, error) {
 
 // copy reads one chunk of a sealed segment and appends copies of its live records.
 func (c *compactor) copy(next *leader.Step) error {
-	log, err := c.sealed(next)
+	log, err := c.sealedSegment(next)
 	if err != nil {
 		return err
 	}
-	list, err := log.Read(next.From, segment.Limit{Bytes: readBytes, Records: int(next.To - next.From)})
+	list, err := log.Read(next.From, segment.Limit{Bytes: compactionReadBytes, Records: int(next.To - next.From)})
 	if err == nil && len(list.List) == 0 {
-		err = stream.ErrShort
+		err = stream.ErrShortReplica
 	}
 	if err != nil {
 		return err
@@ -266,25 +266,25 @@ func (c *compactor) copy(next *leader.Step) error {
 		read += len(b)
 	}
 	for left := c.sources[:len(list.List)]; len(left) > 0; {
-		if left, err = c.restate(left); err != nil {
+		if left, err = c.appendCopies(left); err != nil {
 			return err
 		}
 	}
-	c.began = c.r.b.pace(c.began, read)
+	c.nextReadAt = c.r.b.throttleCompaction(c.nextReadAt, read)
 	return nil
 }
 
 // appendCopies waits for space in the window, appends one batch of copies, and returns the sources that still
 // have records.
-func (c *compactor) restate(left []keytable.Source) ([]keytable.Source, error) {
+func (c *compactor) appendCopies(left []keytable.Source) ([]keytable.Source, error) {
 	if err := c.window.Acquire(c.ctx, leader.CopyBytes); err != nil {
 		return nil, err
 	}
-	part, err := c.r.lockOpen(c.ctx, c.epoch)
+	part, err := c.r.lockWritable(c.ctx, c.epoch)
 	if err != nil {
 		return nil, err
 	}
-	defer part.Unlock()
+	defer part.FlushAndUnlock()
 	left, some, err := c.Copy(left, func(err error) {
 		if err != nil {
 			c.fail(err)
@@ -299,7 +299,7 @@ func (c *compactor) restate(left []keytable.Source) ([]keytable.Source, error) {
 
 // sealedSegment returns a reader for the step's segment. If the local catalog does not show the segment as
 // sealed yet, its end is unknown, so the catalog is synced first.
-func (c *compactor) sealed(next *leader.Step) (*stream.Segment, error) {
+func (c *compactor) sealedSegment(next *leader.Step) (*stream.Segment, error) {
 	for asked := false; ; asked = true {
 		c.r.t.Refresh()
 		cr, ok := c.r.t.Info().Range(next.Range)
@@ -318,13 +318,13 @@ func (c *compactor) sealed(next *leader.Step) (*stream.Segment, error) {
 }
 
 // copyWindow returns the approximate limit on uncommitted copies, in bytes.
-func (b *Base) copyWindow() int64 {
-	return min(max(b.cfg.CompactRate/int64(time.Second/copyTime), 2*leader.CopyBytes), maxCopyWindow)
+func (b *Manager) copyWindow() int64 {
+	return min(max(b.cfg.CompactRate/int64(time.Second/copyWindowDuration), 2*leader.CopyBytes), maxCopyWindow)
 }
 
 // throttleCompaction accounts for bytes read since began and sleeps as needed to keep to Config.CompactRate. It
 // returns the start time for the next chunk.
-func (b *Base) pace(began time.Time, bytes int) time.Time {
+func (b *Manager) throttleCompaction(began time.Time, bytes int) time.Time {
 	b.metrics.Compacted.Add(float64(bytes))
 	next := began.Add(time.Duration(float64(bytes) / float64(b.cfg.CompactRate) * float64(time.Second)))
 	if early := time.Until(next); early > time.Millisecond {
@@ -341,7 +341,7 @@ func (b *Base) pace(began time.Time, bytes int) time.Time {
 func (r *Range) ForgetTrimmed() {
 	r.t.Refresh()
 	part := r.lock()
-	defer part.Unlock()
+	defer part.FlushAndUnlock()
 	if keys := r.Keys(); keys != nil {
 		keys.Forget(r.t.Info())
 	}

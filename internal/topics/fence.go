@@ -14,7 +14,7 @@ import (
 
 const (
 	// fenceInterval is how often an active session's fence is renewed. It is well below
-	// producers.ChosenLifetime, after which a range that the session does not write to forgets it.
+	// producers.NamedLifetime, after which a range that the session does not write to forgets it.
 	fenceInterval = 24 * time.Hour
 	// maxFenced bounds the cache of completed fences. A miss only costs one more fence.
 	maxFenced = 100_000
@@ -30,12 +30,12 @@ func (t *Topic) AppendFenced(a leader.Append) {
 	}
 	t.b.SpawnOr(func() {
 		if err := t.fence(p.ID, p.Session); err != nil {
-			t.b.Refuse(&a, err)
+			t.b.RejectAppend(&a, err)
 			return
 		}
 		a.Began = t.b.replicas.Now()
 		t.Append(a)
-	}, func() { t.b.Refuse(&a, errClosed) })
+	}, func() { t.b.RejectAppend(&a, errClosed) })
 }
 
 // needsFence reports whether a session may have predecessors that this node has not fenced lately.
@@ -44,7 +44,7 @@ func (t *Topic) needsFence(id batch.ProducerID, session uint64) bool {
 	if session == producers.UploadSession {
 		return t.b.Level() >= producers.Level
 	}
-	return session > 1 && !producers.Drawn(id) && t.b.Level() >= producers.Level &&
+	return session > 1 && !producers.IsRandomID(id) && t.b.Level() >= producers.Level &&
 		!t.b.fenced.has(fencedSession{t.id, id, session}, t.b.replicas.Now())
 }
 
@@ -75,7 +75,7 @@ func (t *Topic) fence(id batch.ProducerID, session uint64) error {
 			return nil
 		case status.CodeOf(failed) != status.RangeMoved:
 			return failed
-		case now >= began.Add(leader.Patience):
+		case now >= began.Add(leader.AppendTimeout):
 			return leader.ErrNoLeader
 		}
 	}

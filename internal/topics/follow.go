@@ -10,7 +10,7 @@ import (
 )
 
 // pendingChanges accumulates the catalog changes that catalogLoop has not processed yet.
-type changes struct {
+type pendingChanges struct {
 	mu     sync.Mutex
 	topics map[ident.TopicID]struct{}
 	nodes  bool
@@ -20,7 +20,7 @@ type changes struct {
 
 // add records a change and wakes catalogLoop. It must be fast, because the control plane calls it
 // synchronously.
-func (c *changes) note(x control.Change) {
+func (c *pendingChanges) add(x control.Change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !x.Topic.IsZero() {
@@ -33,7 +33,7 @@ func (c *changes) note(x control.Change) {
 	}
 }
 
-func (c *changes) take() (topics []ident.TopicID, nodes, all bool) {
+func (c *pendingChanges) drain() (topics []ident.TopicID, nodes, all bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for id := range c.topics {
@@ -47,28 +47,28 @@ func (c *changes) take() (topics []ident.TopicID, nodes, all bool) {
 
 // OnCatalogChange must be called after each command that changes the catalog. The change is processed
 // asynchronously.
-func (b *Base) Changed(x control.Change) {
+func (b *Manager) OnCatalogChange(x control.Change) {
 	if x.Retired || x.All {
 		b.wakeDeleter()
 	}
-	b.changes.note(x)
+	b.changes.add(x)
 }
 
 // catalogLoop applies catalog changes to this broker's topics and cluster state, regardless of which broker
 // proposed them.
-func (b *Base) follow() {
+func (b *Manager) catalogLoop() {
 	for {
 		select {
 		case <-b.ctx.Done():
 			return
 		case <-b.changes.wake:
 		}
-		topics, nodes, all := b.changes.take()
+		topics, nodes, all := b.changes.drain()
 		if all {
-			topics = b.everyTopic()
+			topics = b.allTopicIDs()
 		}
 		for _, id := range topics {
-			b.followTopic(id)
+			b.syncTopic(id)
 		}
 		if (nodes || all) && b.cluster != nil {
 			b.cluster.Follow()
@@ -78,7 +78,7 @@ func (b *Base) follow() {
 
 // allTopicIDs returns the IDs of the topics in the catalog and of the topics that this broker serves. It may
 // contain duplicates.
-func (b *Base) everyTopic() []ident.TopicID {
+func (b *Manager) allTopicIDs() []ident.TopicID {
 	var ids []ident.TopicID
 	for _, t := range b.control.Topics() {
 		ids = append(ids, t.ID)
@@ -91,12 +91,12 @@ func (b *Base) everyTopic() []ident.TopicID {
 	return ids
 }
 
-func (b *Base) followTopic(id ident.TopicID) {
+func (b *Manager) syncTopic(id ident.TopicID) {
 	var info *catalog.Topic
 	b.control.View(func(s *catalog.Catalog) { info, _ = s.Topic(id) })
 	if info != nil {
-		if t, added := b.adopt(info); !added {
-			t.altered()
+		if t, added := b.getOrAddTopic(info); !added {
+			t.onTopicChanged()
 		}
 		return
 	}
@@ -104,12 +104,12 @@ func (b *Base) followTopic(id ident.TopicID) {
 	t := b.topics[id]
 	b.mu.RUnlock()
 	if t != nil {
-		b.bury(t)
+		b.markDeleted(t)
 	}
 }
 
 // getOrAddTopic returns the Topic for a catalog entry, and reports whether it had to be created.
-func (b *Base) adopt(info *catalog.Topic) (t *Topic, added bool) {
+func (b *Manager) getOrAddTopic(info *catalog.Topic) (t *Topic, added bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if t = b.topics[info.ID]; t == nil {
@@ -120,7 +120,7 @@ func (b *Base) adopt(info *catalog.Topic) (t *Topic, added bool) {
 }
 
 // markDeleted removes a deleted topic from the broker, fails its outstanding appends, and wakes its readers.
-func (b *Base) bury(t *Topic) {
+func (b *Manager) markDeleted(t *Topic) {
 	t.gone.CompareAndSwap(nil, status.New(status.CursorTopicGone, "topic %q was deleted", t.name.Short()))
 	b.mu.Lock()
 	delete(b.topics, t.id)
@@ -134,5 +134,5 @@ func (b *Base) bury(t *Topic) {
 		r.end(status.New(status.TopicNotFound, "topic %q was deleted", t.name.Short()))
 		b.replicas.Drop(r.id)
 	}
-	t.log.News.Tell()
+	t.log.Notifier.Notify()
 }

@@ -26,12 +26,12 @@ func (r *Range) trimRange(ctx context.Context, id ident.RangeID, to ident.Offset
 	if !ok {
 		return false, nil
 	}
-	to, err := r.agreed(ctx, info, id, to)
+	to, err := r.safeTrimOffset(ctx, info, id, to)
 	if err != nil {
 		return false, err
 	}
-	n := leader.Before(cr, to)
-	if n == 0 || n == len(cr.Segments) && !r.t.remembers(info, cr) {
+	n := leader.SegmentsBefore(cr, to)
+	if n == 0 || n == len(cr.Segments) && !r.t.producerStateSurvivesTrim(info, cr) {
 		return false, nil // a later attempt may succeed
 	}
 	res, err := r.b.Propose(ctx, catalog.Trim{Topic: info.ID, TopicVersion: info.Version, Range: id, Through: cr.Segments[n-1].ID})
@@ -43,7 +43,7 @@ func (r *Range) trimRange(ctx context.Context, id ident.RangeID, to ident.Offset
 		return false, err
 	case !res.Repeated:
 		for i := range cr.Segments[:n] {
-			r.b.metrics.GivenBack.Add(float64(cr.Segments[i].Bytes))
+			r.b.metrics.ReclaimedBytes.Add(float64(cr.Segments[i].Bytes))
 		}
 	}
 	return true, nil
@@ -52,8 +52,8 @@ func (r *Range) trimRange(ctx context.Context, id ident.RangeID, to ident.Offset
 // safeTrimOffset returns the offset, at most to, below which no other descendant of range id needs that range's
 // log. Asking a descendant also makes it copy the records that it still needs, and the last one to finish trims
 // the log.
-func (r *Range) agreed(ctx context.Context, info *catalog.Topic, id ident.RangeID, to ident.Offset) (ident.Offset, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallLimit)
+func (r *Range) safeTrimOffset(ctx context.Context, info *catalog.Topic, id ident.RangeID, to ident.Offset) (ident.Offset, error) {
+	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
 	defer cancel()
 	activeRanges := r.t.state.Load().activeRanges
 	for _, other := range r.Sharers(info, id) {
@@ -61,7 +61,7 @@ func (r *Range) agreed(ctx context.Context, info *catalog.Topic, id ident.RangeI
 		if i < 0 {
 			return 0, leader.ErrInterrupted // the range was split or merged
 		}
-		res, err := activeRanges[i].askToCompact(ctx, &peerpb.CompactRequest{Ancestor: uint64(id), Offset: uint64(to)})
+		res, err := activeRanges[i].requestCompaction(ctx, &peerpb.CompactRequest{Ancestor: uint64(id), Offset: uint64(to)})
 		if err != nil {
 			return 0, err
 		}
@@ -71,11 +71,11 @@ func (r *Range) agreed(ctx context.Context, info *catalog.Topic, id ident.RangeI
 }
 
 // requestCompaction sends q to the range's leader, which may be this process.
-func (r *Range) askToCompact(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
+func (r *Range) requestCompaction(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
 	q.Topic, q.Range = r.t.id[:], uint64(r.id)
-	to := r.Elsewhere()
+	to := r.RemoteLeader()
 	if to.IsZero() {
-		return r.compactHere(ctx, q)
+		return r.handleCompact(ctx, q)
 	}
 	var res peerpb.CompactResponse
 	_, err := r.b.cluster.Call(ctx, to, peer.Small, membership.TypeCompact, q, &res)
@@ -85,12 +85,12 @@ func (r *Range) askToCompact(ctx context.Context, q *peerpb.CompactRequest) (*pe
 // handleCompact handles a compaction request on the leader. The response always has the range's space usage. If
 // q.Begin is set, it starts a full compaction. If q.Ancestor is set, it reports how much of that ancestor's log
 // may be trimmed, and starts copying if that is less than q.Offset.
-func (r *Range) compactHere(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
-	part, err := r.served(ctx)
+func (r *Range) handleCompact(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
+	part, err := r.lockServing(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer part.Unlock()
+	defer part.FlushAndUnlock()
 	if r.Keys() == nil {
 		return nil, leader.ErrNotLeader
 	}
@@ -100,12 +100,12 @@ func (r *Range) compactHere(ctx context.Context, q *peerpb.CompactRequest) (*pee
 	ancestor := ident.RangeID(q.Ancestor)
 	switch {
 	case q.Begin && r.compaction.running:
-		r.compaction.again = true
+		r.compaction.rerun = true
 	case q.Begin:
 		r.compactNow()
 	case ancestor != 0:
 		if res.Free = uint64(r.FreeOf(ancestor)); res.Free < q.Offset {
-			r.background(func(ctx context.Context) error { return r.compactThrough(ctx, ancestor) })
+			r.runCompactionJob(func(ctx context.Context) error { return r.compactThrough(ctx, ancestor) })
 		}
 	}
 	return res, nil
@@ -113,7 +113,7 @@ func (r *Range) compactHere(ctx context.Context, q *peerpb.CompactRequest) (*pee
 
 // CompactTopic starts a compaction of a cache or counter, however little space it would reclaim. The errors are
 // topic_not_found, wrong_topic_type and unavailable.
-func (b *Base) CompactTopic(ctx context.Context, name string) error {
+func (b *Manager) CompactTopic(ctx context.Context, name string) error {
 	t, err := b.Lookup(name)
 	if err != nil {
 		return err
@@ -122,7 +122,7 @@ func (b *Base) CompactTopic(ctx context.Context, name string) error {
 		return status.New(status.WrongTopicType, "topic %q is of type %v, and only caches and counters are compacted", name, typ)
 	}
 	for _, r := range t.state.Load().activeRanges {
-		if _, err := r.askToCompact(ctx, &peerpb.CompactRequest{Begin: true}); err != nil && !errors.Is(err, leader.ErrMoved) {
+		if _, err := r.requestCompaction(ctx, &peerpb.CompactRequest{Begin: true}); err != nil && !errors.Is(err, leader.ErrMoved) {
 			return err
 		}
 	}
@@ -135,14 +135,14 @@ func (t *Topic) keyUsage(ctx context.Context, all uint64) *KeyUsage {
 	if !t.Info().Type.Compacts() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, CallLimit)
+	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
 	defer cancel()
 	var live, open atomic.Uint64
 	var asked errgroup.Group
 	asked.SetLimit(16)
 	for _, r := range t.state.Load().activeRanges {
 		asked.Go(func() error {
-			res, err := r.askToCompact(ctx, &peerpb.CompactRequest{})
+			res, err := r.requestCompaction(ctx, &peerpb.CompactRequest{})
 			if err == nil {
 				live.Add(res.LiveBytes)
 				open.Add(res.OpenDeadBytes)

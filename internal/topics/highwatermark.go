@@ -31,16 +31,16 @@ type highWatermark struct {
 
 // updateFromLeader advances the high watermark to the local leader's commit offset, and reports whether it
 // moved.
-func (x *highWatermark) follow(p *replica.Range) (more bool) {
+func (x *highWatermark) updateFromLeader(p *replica.Driver) (more bool) {
 	open, t, ok := p.Committed()
 	if !ok {
 		return false
 	}
-	return x.learn(stream.HighWatermark{Open: open.ID, End: t.End, Users: open.UserBefore + t.Users, Bytes: t.Bytes})
+	return x.advance(stream.HighWatermark{Open: open.ID, End: t.End, Users: open.UserBefore + t.Users, Bytes: t.Bytes})
 }
 
 // advance sets the high watermark unless a newer one is known, and reports whether it moved forward.
-func (x *highWatermark) learn(now stream.HighWatermark) (more bool) {
+func (x *highWatermark) advance(now stream.HighWatermark) (more bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if now.Open < x.Open || now.Open == x.Open && now.End < x.End {
@@ -58,14 +58,14 @@ func (x *highWatermark) learn(now stream.HighWatermark) (more bool) {
 	return more
 }
 
-func (x *highWatermark) count() uint64 {
+func (x *highWatermark) writtenBytes() uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.written
 }
 
 // forSegment returns the known high watermark of an open segment, or the segment's start if none is known.
-func (x *highWatermark) of(open *catalog.OpenSegment) stream.HighWatermark {
+func (x *highWatermark) forSegment(open *catalog.OpenSegment) stream.HighWatermark {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.Open == open.ID {
@@ -75,7 +75,7 @@ func (x *highWatermark) of(open *catalog.OpenSegment) stream.HighWatermark {
 }
 
 // completeRead delivers the quorum's response to the read that is waiting for it.
-func (x *highWatermark) confirmed(read quorum.Read) {
+func (x *highWatermark) completeRead(read quorum.Read) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if ch := x.reads[read.ID]; ch != nil {
@@ -86,7 +86,7 @@ func (x *highWatermark) confirmed(read quorum.Read) {
 
 // registerRead registers a read that needs confirmation by a quorum. It returns the read's ID and the channel
 // for the result.
-func (x *highWatermark) ask() (id uint64, answer <-chan bool) {
+func (x *highWatermark) registerRead() (id uint64, answer <-chan bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.reads == nil {
@@ -109,33 +109,33 @@ func (t *Topic) highWatermarkOf(cr *catalog.Range) stream.HighWatermark {
 		return stream.HighWatermark{Open: open.ID, End: open.Base, Users: open.UserBefore}
 	}
 	if r := t.state.Load().activeRange(cr.KeyRange.First); r.id == cr.ID {
-		return r.highWatermark.of(open)
+		return r.highWatermark.forSegment(open)
 	}
 	return stream.HighWatermark{Open: open.ID, End: open.Base, Users: open.UserBefore}
 }
 
 // LeaderReadTimeout is how long a linearizable read waits for the leaders of its ranges.
-const CurrentLimit = 4 * time.Second
+const LeaderReadTimeout = 4 * time.Second
 
 // partitionedReadTimeout replaces LeaderReadTimeout while this broker cannot reach the control plane. A leader
 // that still has its majority responds well within it, and no new leader can be elected from here.
-const cutOffLimit = 500 * time.Millisecond
+const partitionedReadTimeout = 500 * time.Millisecond
 
 // syncWatermarks blocks until the high watermarks of all ranges include every append acknowledged before the
 // call. A read that follows it is linearizable.
-func (t *Topic) current(ctx context.Context) error {
-	return t.currentIn(ctx, []keyspace.KeyRange{keyspace.Full()})
+func (t *Topic) syncWatermarks(ctx context.Context) error {
+	return t.syncWatermarksIn(ctx, []keyspace.KeyRange{keyspace.Full()})
 }
 
 // syncWatermarksIn is like syncWatermarks, but contacts only the leaders of ranges that overlap the key ranges.
-func (t *Topic) currentIn(ctx context.Context, keyRanges []keyspace.KeyRange) error {
+func (t *Topic) syncWatermarksIn(ctx context.Context, keyRanges []keyspace.KeyRange) error {
 	t.Refresh()
 	if t.b.cluster == nil {
 		return nil
 	}
-	limit := CurrentLimit
+	limit := LeaderReadTimeout
 	if t.b.members.CutOff() {
-		limit = cutOffLimit
+		limit = partitionedReadTimeout
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, leader.ErrNoLeader)
 	defer cancel()
@@ -144,7 +144,7 @@ func (t *Topic) currentIn(ctx context.Context, keyRanges []keyspace.KeyRange) er
 		var asked errgroup.Group
 		for _, r := range activeRanges {
 			if r.replicatedIn(keyRanges) {
-				asked.Go(func() error { return r.current(ctx) })
+				asked.Go(func() error { return r.syncWatermark(ctx) })
 			}
 		}
 		if err := asked.Wait(); err != nil {
@@ -188,13 +188,13 @@ func (r *Range) replicatedIn(keyRanges []keyspace.KeyRange) bool {
 
 // leased reports whether this process leads the range under a valid lease, in the open segment that readers see.
 func (r *Range) leased() bool {
-	part := r.part.Load()
+	part := r.localReplica.Load()
 	if part == nil {
 		return false
 	}
 	seen := r.catalogRange().Open
 	part.Lock()
-	defer part.Leave()
+	defer part.Unlock()
 	open, _, serving := part.Committed()
 	return serving && seen != nil && seen.ID == open.ID && part.Leased()
 }
@@ -205,12 +205,12 @@ func (r *Range) leased() bool {
 func (t *Topic) learnFromReplicas() {
 	moved := false
 	for _, r := range t.state.Load().activeRanges {
-		if now, ok := r.replicaWatermark(); ok && r.highWatermark.learn(now) {
+		if now, ok := r.replicaWatermark(); ok && r.highWatermark.advance(now) {
 			moved = true
 		}
 	}
 	if moved {
-		t.log.News.Tell()
+		t.log.Notifier.Notify()
 	}
 }
 
@@ -225,11 +225,11 @@ func (r *Range) replicaWatermark() (now stream.HighWatermark, ok bool) {
 	if !ok {
 		return now, false
 	}
-	end, ok := r.readable(cr)
-	if !ok || end <= r.highWatermark.of(cr.Open).End {
+	end, ok := r.followerCommit(cr)
+	if !ok || end <= r.highWatermark.forSegment(cr.Open).End {
 		return now, false
 	}
-	users, err := stream.LocalCopy{Segment: seg}.UserBefore(end)
+	users, err := stream.LocalReplica{Segment: seg}.UserBefore(end)
 	now = stream.HighWatermark{Open: cr.Open.ID, End: end, Users: users}
 	if info := seg.Info(); info.End() == end {
 		now.Bytes = info.BatchBytes()
@@ -239,26 +239,26 @@ func (r *Range) replicaWatermark() (now stream.HighWatermark, ok bool) {
 
 // IsLedLocally reports whether the range still accepts appends and no other broker is its leader. A forwarded
 // request is retried only while that holds; after a split or merge, its sender must route it again.
-func (r *Range) LedHere() bool {
+func (r *Range) IsLedLocally() bool {
 	r.t.Refresh()
 	cr := r.catalogRange()
-	return cr.Open != nil && !r.t.Gone() && r.elsewhereOf(cr).IsZero()
+	return cr.Open != nil && !r.t.Gone() && r.remoteLeaderOf(cr).IsZero()
 }
 
 // watchLeaders starts long-polling the remote leaders of the topic's ranges for new high watermarks.
-func (t *Topic) follow() {
+func (t *Topic) watchLeaders() {
 	if t.b.cluster == nil {
 		return
 	}
 	for _, r := range t.state.Load().activeRanges {
-		if cr := r.catalogRange(); cr.Open != nil && !cr.Open.OnlyOn(t.b.owner.Store) && !r.elsewhereOf(cr).IsZero() {
-			r.follow()
+		if cr := r.catalogRange(); cr.Open != nil && !cr.Open.OnlyOn(t.b.owner.Store) && !r.remoteLeaderOf(cr).IsZero() {
+			r.watchLeader()
 		}
 	}
 }
 
 // syncWatermark blocks until the range's high watermark includes every append acknowledged before the call.
-func (r *Range) current(ctx context.Context) error {
+func (r *Range) syncWatermark(ctx context.Context) error {
 	for {
 		cr := r.catalogRange()
 		if cr.Open == nil || cr.Open.OnlyOn(r.b.owner.Store) {
@@ -266,10 +266,10 @@ func (r *Range) current(ctx context.Context) error {
 		}
 		var ok bool
 		var err error
-		if to := r.elsewhereOf(cr); to.IsZero() {
-			ok, err = r.confirm(ctx)
+		if to := r.remoteLeaderOf(cr); to.IsZero() {
+			ok, err = r.confirmLeadership(ctx)
 		} else {
-			ok, err = r.askHighWatermark(ctx, to)
+			ok, err = r.fetchHighWatermark(ctx, to)
 		}
 		if ok || err != nil {
 			return err
@@ -280,7 +280,9 @@ func (r *Range) current(ctx context.Context) error {
 
 // confirmLeadership reports whether this process is still the leader. If it should be the leader but is not
 // yet, it starts to acquire leadership. After a false result the caller should refresh the topic and retry.
-func (r *Range) confirm(ctx context.Context) (bool, error) { return r.Vouch(ctx, r.lock(), ByLease) }
+func (r *Range) confirmLeadership(ctx context.Context) (bool, error) {
+	return r.ConfirmReadAndUnlock(ctx, r.lock(), ByLease)
+}
 
 // ConfirmReadAndUnlock reports whether a lookup that the caller made under the range lock is linearizable,
 // using the lease or a quorum round trip. It always releases the lock. After a false result the caller must
@@ -288,28 +290,28 @@ func (r *Range) confirm(ctx context.Context) (bool, error) { return r.Vouch(ctx,
 //
 // The lock must be held continuously from the lookup to this call. Otherwise leadership could move to another
 // process and back in between, and a stale result would be confirmed.
-func (r *Range) Vouch(ctx context.Context, part *replica.Range, by Freshness) (bool, error) {
-	switch r.Currency(by == ByQuorum) {
+func (r *Range) ConfirmReadAndUnlock(ctx context.Context, part *replica.Driver, by Freshness) (bool, error) {
+	switch r.CheckRead(by == ByQuorum) {
 	case leader.NotLeading:
-		moved := r.whenMoved()
-		r.Find()
-		part.Unlock()
-		return false, r.Await(ctx, moved)
-	case leader.Current:
-		part.Unlock()
+		moved := r.watchState()
+		r.DispatchQueued()
+		part.FlushAndUnlock()
+		return false, r.WaitForChange(ctx, moved)
+	case leader.Linearizable:
+		part.FlushAndUnlock()
 		return true, nil
 	}
-	id, answer := r.highWatermark.ask()
+	id, answer := r.highWatermark.registerRead()
 	err := part.Confirm(id)
-	part.Unlock()
+	part.FlushAndUnlock()
 	if err != nil {
-		return false, r.Await(ctx, nil)
+		return false, r.WaitForChange(ctx, nil)
 	}
 	select {
 	case ok := <-answer:
 		return ok, nil
 	case <-ctx.Done():
-		return false, gaveUp(ctx)
+		return false, waitError(ctx)
 	case <-r.b.ctx.Done():
 		return false, errClosed
 	}
@@ -331,17 +333,17 @@ const (
 
 // LockForRead locks the range if this process is the leader and its key index is ready. Otherwise it waits
 // briefly and returns nil without the lock, and the caller should retry unless there is an error.
-func (r *Range) Reading(ctx context.Context) (*replica.Range, error) {
+func (r *Range) LockForRead(ctx context.Context) (*replica.Driver, error) {
 	part := r.lock()
 	if r.Keys() != nil && r.Ended() == nil {
 		if _, _, serving := part.Committed(); serving {
 			return part, nil
 		}
 	}
-	moved := r.whenMoved()
-	r.Find()
-	part.Unlock()
-	return nil, r.Await(ctx, moved)
+	moved := r.watchState()
+	r.DispatchQueued()
+	part.FlushAndUnlock()
+	return nil, r.WaitForChange(ctx, moved)
 }
 
 // TickAndWait appends a record that advances the log clock to the current time, calls unlock, and waits for the
@@ -351,12 +353,12 @@ func (r *Range) TickAndWait(ctx context.Context, unlock func()) error {
 	err := r.Tick(func(err error) { done <- err })
 	unlock()
 	if err != nil {
-		return r.Await(ctx, nil)
+		return r.WaitForChange(ctx, nil)
 	}
 	select {
 	case <-done:
 		return nil // the caller retries whether or not the append succeeded
 	case <-ctx.Done():
-		return gaveUp(ctx)
+		return waitError(ctx)
 	}
 }

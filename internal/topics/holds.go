@@ -8,8 +8,8 @@ import (
 
 // applyRetentionHolds reduces gone, the expired segments, to those that may be deleted. A segment is kept while
 // a group or queue needs it, unless it is also in over, the segments that exceed the hold limit.
-func (t *Topic) unneeded(info *catalog.Topic, gone, over []reconcile.Expiry) ([]reconcile.Expiry, error) {
-	behind, open, err := t.b.cfg.Needs(t.b.ctx, t.id)
+func (t *Topic) applyRetentionHolds(info *catalog.Topic, gone, over []reconcile.Expiry) ([]reconcile.Expiry, error) {
+	behind, open, err := t.b.cfg.RetentionHolds(t.b.ctx, t.id)
 	if err != nil {
 		return nil, err
 	}
@@ -20,7 +20,7 @@ func (t *Topic) unneeded(info *catalog.Topic, gone, over []reconcile.Expiry) ([]
 		}
 	}
 	for _, c := range behind {
-		t.log.EachAhead(c, func(cr *catalog.Range, from ident.Offset) { need(cr.ID, from) })
+		t.log.EachUnread(c, func(cr *catalog.Range, from ident.Offset) { need(cr.ID, from) })
 	}
 	for _, p := range open {
 		need(p.Range, p.Offset)

@@ -11,10 +11,10 @@ import (
 )
 
 // Host returns the interface through which package stream uses this broker.
-func (b *Base) Host() stream.Host { return host{b} }
+func (b *Manager) Host() stream.Host { return host{b} }
 
 // host implements stream.Host.
-type host struct{ b *Base }
+type host struct{ b *Manager }
 
 func (h host) Self() ident.StoreID                               { return h.b.owner.Store }
 func (h host) Alive(s ident.StoreID) bool                        { return h.b.members.Alive(s) }
@@ -31,23 +31,23 @@ func (h host) BarrierOf(ctx context.Context, n catalog.Name) error {
 }
 
 // Remote implements stream.Host.
-func (h host) Remote(id ident.SegmentID, s ident.StoreID) stream.Copy {
-	return &distantCopy{h.b, id, s}
+func (h host) Remote(id ident.SegmentID, s ident.StoreID) stream.Replica {
+	return &remoteReplica{h.b, id, s}
 }
 
 // streamTopic implements stream.Topic.
-type asStream struct{ t *Topic }
+type streamTopic struct{ t *Topic }
 
-func (s asStream) State() *stream.State { return s.t.state.Load().State }
-func (s asStream) Refresh() bool        { return s.t.Refresh() }
-func (s asStream) Over() error          { return s.t.over() }
-func (s asStream) HighWatermark(cr *catalog.Range) stream.HighWatermark {
+func (s streamTopic) State() *stream.State { return s.t.state.Load().State }
+func (s streamTopic) Refresh() bool        { return s.t.Refresh() }
+func (s streamTopic) Err() error           { return s.t.deletedErr() }
+func (s streamTopic) HighWatermark(cr *catalog.Range) stream.HighWatermark {
 	return s.t.highWatermarkOf(cr)
 }
-func (s asStream) Current(ctx context.Context) error   { return s.t.current(ctx) }
-func (s asStream) Follow()                             { s.t.follow() }
-func (s asStream) LearnFromReplicas()                  { s.t.learnFromReplicas() }
-func (s asStream) LeasedIn(k []keyspace.KeyRange) bool { return s.t.leasedIn(k) }
-func (s asStream) CurrentIn(ctx context.Context, k []keyspace.KeyRange) error {
-	return s.t.currentIn(ctx, k)
+func (s streamTopic) SyncWatermarks(ctx context.Context) error { return s.t.syncWatermarks(ctx) }
+func (s streamTopic) WatchLeaders()                            { s.t.watchLeaders() }
+func (s streamTopic) LearnFromReplicas()                       { s.t.learnFromReplicas() }
+func (s streamTopic) LeasedIn(k []keyspace.KeyRange) bool      { return s.t.leasedIn(k) }
+func (s streamTopic) SyncWatermarksIn(ctx context.Context, k []keyspace.KeyRange) error {
+	return s.t.syncWatermarksIn(ctx, k)
 }

@@ -13,8 +13,8 @@ import (
 )
 
 // An idle range is maintained once, and then only when something changes or becomes due.
-func TestIdleRangesAreLeftAlone(t *testing.T) {
-	b := newBase(t)
+func TestIdleRangeSkipsMaintenance(t *testing.T) {
+	b := newManager(t)
 	if _, err := b.CreateTopic(context.Background(), "t", catalog.Log, map[string]string{"segment-age": "1h"}); err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func TestIdleRangesAreLeftAlone(t *testing.T) {
 	}
 	now := b.clock.Timestamp()
 	idle := func(after time.Duration) bool {
-		return topic.state.Load().activeRanges[0].idle(topic.Info(), now+ident.Timestamp(after.Microseconds()))
+		return topic.state.Load().activeRanges[0].isIdle(topic.Info(), now+ident.Timestamp(after.Microseconds()))
 	}
 	maintained := func(what string) {
 		t.Helper()
@@ -59,6 +59,6 @@ func TestIdleRangesAreLeftAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	maintained("with other settings")
-	b.members.See([]ident.StoreID{b.owner.Store, {1}})
+	b.members.SetLive([]ident.StoreID{b.owner.Store, {1}})
 	maintained("with another node")
 }

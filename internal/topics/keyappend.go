@@ -17,7 +17,7 @@ import (
 // This file forwards key writes to a remote leader, and handles them there.
 
 // keyWriteToPB encodes a key write for forwarding.
-func requestOf(r *Range, w *leader.KeyWrite) *peerpb.WriteKeyRequest {
+func keyWriteToPB(r *Range, w *leader.KeyWrite) *peerpb.WriteKeyRequest {
 	m := &peerpb.WriteKeyRequest{
 		Topic: r.t.id[:], Range: uint64(r.id), Key: w.Key, Change: uint32(w.Change), Value: w.Value, TtlUs: w.TTL.Microseconds(),
 		IfAbsent: w.IfAbsent, IfVersion: w.IfVersion, Delta: w.Delta, KeepTtl: w.KeepTTL,
@@ -35,7 +35,7 @@ func requestOf(r *Range, w *leader.KeyWrite) *peerpb.WriteKeyRequest {
 }
 
 // handleWriteKey handles a key write forwarded by another broker.
-func (b *Base) writeKey(m *peer.Message, answer func(peer.Message, error)) {
+func (b *Manager) handleWriteKey(m *peer.Message, answer func(peer.Message, error)) {
 	var q peerpb.WriteKeyRequest
 	if err := q.UnmarshalVT(m.Body); err != nil {
 		answer(peer.Message{}, err)
@@ -59,23 +59,23 @@ func (b *Base) writeKey(m *peer.Message, answer func(peer.Message, error)) {
 	a := w.Append(b.replicas.Now(), func(res leader.Result, err error) {
 		body, merr := membership.Marshal(&peerpb.WriteKeyResponse{
 			Epoch: uint64(res.Version.Epoch), Offset: uint64(res.Version.Offset), Sum: res.Sum,
-			Repeated: res.Repeated, ShortWindowUs: res.ShortWindow.Microseconds(),
+			Repeated: res.Duplicate, ShortWindowUs: res.ShortWindow.Microseconds(),
 		})
 		answer(peer.Message{Type: membership.TypeWriteKey, Body: body}, errors.Join(err, merr))
 	})
 	if err = w.Check(info.Type, &info.Settings); err == nil {
-		err = r.TakeFor(a)
+		err = r.SubmitFromPeer(a)
 	}
 	if err != nil {
-		b.Refuse(&a, err)
+		b.RejectAppend(&a, err)
 	}
 }
 
 // parseWriteKeyResponse decodes the response to a forwarded key write.
-func written(m *peer.Message) (res leader.Result, err error) {
+func parseWriteKeyResponse(m *peer.Message) (res leader.Result, err error) {
 	var a peerpb.WriteKeyResponse
 	err = a.UnmarshalVT(m.Body)
 	res.Version = keytable.Version{Epoch: ident.Epoch(a.Epoch), Offset: ident.Offset(a.Offset)}
-	res.Sum, res.Repeated, res.ShortWindow = a.Sum, a.Repeated, time.Duration(a.ShortWindowUs)*time.Microsecond
+	res.Sum, res.Duplicate, res.ShortWindow = a.Sum, a.Repeated, time.Duration(a.ShortWindowUs)*time.Microsecond
 	return res, err
 }

@@ -5,11 +5,11 @@ package topics
 // are rejected and no new follower index is built in the background.
 
 // recomputeKeyMemory sets the total size of the key indexes from the per-range sizes, and updates the metric.
-func (b *Base) sumKeys(topics []*Topic) {
+func (b *Manager) recomputeKeyMemory(topics []*Topic) {
 	sum := int64(0)
 	for _, t := range topics {
 		for _, r := range t.state.Load().activeRanges {
-			sum += r.keyMemory.Load() + r.shadow.memory.Load()
+			sum += r.keyMemory.Load() + r.followerIndex.memory.Load()
 		}
 	}
 	b.keyMemory.Store(sum)
@@ -17,7 +17,7 @@ func (b *Base) sumKeys(topics []*Topic) {
 }
 
 // keyMemoryFull reports whether the key indexes have reached Config.KeyIndexBytes.
-func (b *Base) keysFull() bool { return b.keyMemory.Load() >= b.cfg.KeyIndexBytes }
+func (b *Manager) keyMemoryFull() bool { return b.keyMemory.Load() >= b.cfg.KeyIndexBytes }
 
 // measureKeys records the current size of the range's key index. The caller must hold the range lock.
 func (r *Range) measureKeys() {

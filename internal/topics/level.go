@@ -6,11 +6,11 @@ import (
 
 // Level returns the highest feature level that all nodes support. Features of higher levels must not be stored
 // or sent to other nodes. A single-node broker has the latest level.
-func (b *Base) Level() int { return b.members.Level() }
+func (b *Manager) Level() int { return b.members.Level() }
 
 // RequireFeatureLevel returns not_supported unless all nodes support the given level. what names the feature in
 // the error message.
-func (b *Base) Needs(level int, what string) error {
+func (b *Manager) RequireFeatureLevel(level int, what string) error {
 	if b.Level() >= level {
 		return nil
 	}

@@ -20,8 +20,8 @@ type Load struct {
 }
 
 // DrainWrittenTopics returns the topics in which this broker has observed writes since the previous call.
-func (b *Base) Written() []*Topic {
-	return b.written.take()
+func (b *Manager) DrainWrittenTopics() []*Topic {
+	return b.written.drain()
 }
 
 // Load returns the last measured load, or the zero Load if there is none.
@@ -40,10 +40,10 @@ func (r *Range) SetLoad(l Load) {
 }
 
 // WrittenBytes returns the total number of bytes that this broker has seen committed to the range.
-func (r *Range) Written() uint64 { return r.highWatermark.count() }
+func (r *Range) WrittenBytes() uint64 { return r.highWatermark.writtenBytes() }
 
 // RefreshLoad fetches the high watermark and the load from the range's leader.
-func (r *Range) Ask(ctx context.Context) error { return r.current(ctx) }
+func (r *Range) RefreshLoad(ctx context.Context) error { return r.syncWatermark(ctx) }
 
 // Catalog returns the range's catalog entry.
 func (r *Range) Catalog() *catalog.Range { return r.catalogRange() }
@@ -73,7 +73,7 @@ func (t *Topic) SplitByLoad(ctx context.Context, r *Range) (hotKey []byte, perce
 
 // MergeWithNext merges r with the next range in key order.
 func (t *Topic) MergeWithNext(ctx context.Context, r *Range) error {
-	return t.mergeSome(ctx, func(s *topicState) []*Range {
+	return t.mergePair(ctx, func(s *topicState) []*Range {
 		for i, first := range s.activeRanges[:len(s.activeRanges)-1] {
 			if first == r {
 				return s.activeRanges[i : i+2]

@@ -6,17 +6,17 @@ import (
 )
 
 // topicSet is a set of topics that need processing. It lets background loops skip idle topics entirely.
-type notes struct {
+type topicSet struct {
 	// flag returns the topic's membership flag for this set.
-	in func(*Topic) *atomic.Bool
+	flag func(*Topic) *atomic.Bool
 
 	mu     sync.Mutex
 	topics []*Topic
 }
 
 // add adds a topic. A busy topic is almost always a member already, which costs only an atomic load.
-func (n *notes) note(t *Topic) {
-	if in := n.in(t); in.Load() || in.Swap(true) {
+func (n *topicSet) add(t *Topic) {
+	if in := n.flag(t); in.Load() || in.Swap(true) {
 		return
 	}
 	n.mu.Lock()
@@ -25,13 +25,13 @@ func (n *notes) note(t *Topic) {
 }
 
 // drain removes and returns all topics.
-func (n *notes) take() []*Topic {
+func (n *topicSet) drain() []*Topic {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	list := n.topics
 	n.topics = nil
 	for _, t := range list {
-		n.in(t).Store(false)
+		n.flag(t).Store(false)
 	}
 	return list
 }

@@ -19,7 +19,7 @@ import (
 //
 // A batch from an idempotent producer can also fail the deduplication checks of package producers, or fail with
 // range_moved. Such errors may carry details for the retry, such as the new range boundaries.
-func (b *Base) Produce(req ProduceRequest, done func(leader.Result, error)) {
+func (b *Manager) Produce(req ProduceRequest, done func(leader.Result, error)) {
 	t, err := b.Lookup(req.Topic)
 	if err != nil {
 		b.metrics.ProduceErrors.Inc()
@@ -28,10 +28,10 @@ func (b *Base) Produce(req ProduceRequest, done func(leader.Result, error)) {
 	}
 	a, err := t.Accept(req.Batch, done)
 	if err == nil {
-		err = a.Demand(t.Info(), req.If)
+		err = a.SetCondition(t.Info(), req.If)
 	}
 	if err != nil {
-		b.Refuse(&a, err)
+		b.RejectAppend(&a, err)
 		return
 	}
 	routes := &t.state.Load().routes
@@ -52,20 +52,20 @@ func (b *Base) Produce(req ProduceRequest, done func(leader.Result, error)) {
 // BatchWrites calls f, which submits writes, and flushes those writes together. On a single-node broker it also
 // runs the group commit on the calling goroutine. In a cluster it does not, because a hung local disk must not
 // block the caller when the other replicas can commit without it.
-func (b *Base) LeadAlone(f func()) {
+func (b *Manager) BatchWrites(f func()) {
 	if b.cluster != nil {
-		b.replicas.Gather(f)
+		b.replicas.Coalesce(f)
 		return
 	}
-	b.store.Lead(func() { b.replicas.Gather(f) })
+	b.store.Lead(func() { b.replicas.Coalesce(f) })
 }
 
 // Accept validates an encoded batch and returns an append for it, ready for routing.
 func (t *Topic) Accept(raw []byte, done func(leader.Result, error)) (leader.Append, error) {
 	state := t.state.Load()
 	a, err := leader.Accept(state.Info, len(state.activeRanges) > 1, raw, t.b.replicas.Now(), done)
-	if err == nil && a.Messages() {
-		err = t.b.Needs(2, "a message with an identity")
+	if err == nil && a.HasMessageIDs() {
+		err = t.b.RequireFeatureLevel(2, "a message with an identity")
 	}
 	return a, err
 }
@@ -80,11 +80,11 @@ func (t *Topic) Append(a leader.Append) {
 	}
 	turn := uint64(0)
 	if !a.Span.Valid() {
-		turn = t.turn.Add(1)
+		turn = t.roundRobin.Add(1)
 	}
 	parts, err := state.routes.Route(&a, turn)
 	if err != nil {
-		t.b.Refuse(&a, err)
+		t.b.RejectAppend(&a, err)
 		return
 	}
 	for i := range parts {
@@ -95,14 +95,14 @@ func (t *Topic) Append(a leader.Append) {
 func (t *Topic) appendPart(r *Range, a *leader.Append) {
 	part := r.lock()
 	err := r.Append(*a)
-	part.UnlockAppended()
+	part.UnlockAfterAppend()
 	switch {
 	case errors.Is(err, leader.ErrMoved):
 		// The range was split or merged after it was chosen. Route the append to its children.
 		t.Refresh()
 		t.Append(*a)
 	case err != nil:
-		t.b.Refuse(a, err)
+		t.b.RejectAppend(a, err)
 	}
 }
 
@@ -110,60 +110,60 @@ func (t *Topic) appendPart(r *Range, a *leader.Append) {
 // writes that were not included.
 func (r *Range) AppendGroup(writes []*leader.GroupWrite, done func([]*leader.GroupWrite, leader.Result, error)) (left []*leader.GroupWrite) {
 	part := r.lock()
-	defer part.Unlock()
-	return r.Range.AppendGroup(writes, done)
+	defer part.FlushAndUnlock()
+	return r.Leader.AppendGroup(writes, done)
 }
 
 // retryAppend queues an append again, to be retried once the range has a leader.
-func (r *Range) again(a leader.Append) {
+func (r *Range) retryAppend(a leader.Append) {
 	part := r.lock()
-	err := r.Wait(a)
-	part.Unlock()
+	err := r.QueueForRetry(a)
+	part.FlushAndUnlock()
 	switch {
 	case errors.Is(err, leader.ErrMoved):
 		r.t.Refresh()
 		r.t.Append(a)
 	case err != nil:
-		r.b.Refuse(&a, err)
+		r.b.RejectAppend(&a, err)
 	}
 }
 
 // migrateQueuedAppends moves the queued appends of ranges that were split or merged to their children, in
 // order. It must be called before next is published, so that no new append can overtake them. The caller must
 // call the returned function after publishing next, to dispatch the appends and wake readers.
-func (t *Topic) handOver(before, next *topicState) (then func()) {
+func (t *Topic) migrateQueuedAppends(before, next *topicState) (then func()) {
 	var refused []func()
-	begun := t.inherit(before, next)
+	toDispatch := t.inheritState(before, next)
 	for _, r := range before.activeRanges {
 		if cr, ok := next.Info.Range(r.id); ok && !cr.Sealed() {
 			continue
 		}
 		part := r.lock()
 		waiting := r.Moved()
-		part.Unlock()
+		part.FlushAndUnlock()
 		for _, a := range waiting {
 			parts, err := next.routes.Route(&a, 0)
 			if err != nil {
-				refused = append(refused, func() { t.b.Refuse(&a, err) })
+				refused = append(refused, func() { t.b.RejectAppend(&a, err) })
 				continue
 			}
 			for i := range parts {
 				to := next.activeRanges[parts[i].To]
-				to.Follow(parts[i].Append)
-				begun[to] = true
+				to.QueueFromParent(parts[i].Append)
+				toDispatch[to] = true
 			}
 		}
 	}
 	return func() {
-		for r := range begun {
+		for r := range toDispatch {
 			part := r.lock()
-			r.Find()
-			part.Unlock()
+			r.DispatchQueued()
+			part.FlushAndUnlock()
 		}
 		for _, f := range refused {
 			f()
 		}
-		t.log.News.Tell()
+		t.log.Notifier.Notify()
 	}
 }
 
@@ -171,8 +171,8 @@ func (t *Topic) handOver(before, next *topicState) (then func()) {
 // returns the children that were initialized this way. Any other child recovers its state from the log. Only
 // the last leader of a parent has its complete state, and that process is also the children's first leader. The
 // parents must be sealed, and next must not be published yet.
-func (t *Topic) inherit(before, next *topicState) (begun map[*Range]bool) {
-	begun = map[*Range]bool{}
+func (t *Topic) inheritState(before, next *topicState) (initialized map[*Range]bool) {
+	initialized = map[*Range]bool{}
 	ended := map[ident.RangeID]*Range{}
 	for _, r := range before.activeRanges {
 		ended[r.id] = r
@@ -187,15 +187,15 @@ func (t *Topic) inherit(before, next *topicState) (begun map[*Range]bool) {
 			parent, ok := next.Info.Range(id)
 			if p := ended[id]; ok && p != nil {
 				part := p.lock()
-				p.Leave(&known, parent)
-				part.Unlock()
+				p.ExportState(&known, parent)
+				part.FlushAndUnlock()
 			}
 		}
 		if r.Inherit(&known, cr) {
-			begun[r] = true
+			initialized[r] = true
 		}
 	}
-	return begun
+	return initialized
 }
 
 // waitFor returns the error received from done, or canceled if ctx is done first.

@@ -19,43 +19,43 @@ import (
 // leader is and makes the leader's decisions, and Range executes them. See the package comment for the locking
 // protocol.
 type Range struct {
-	*leader.Range
-	b        *Base
+	*leader.Leader
+	b        *Manager
 	t        *Topic
 	id       ident.RangeID
 	keyRange keyspace.KeyRange
 
 	// localReplica is this store's replica of the range, attached on first use. Its mutex is the range lock,
 	// which protects the embedded state machine and the fields below that have no synchronization of their own.
-	part atomic.Pointer[replica.Range]
+	localReplica atomic.Pointer[replica.Driver]
 
-	healed     time.Time // last roll to move to a better replica set
-	compaction compaction
+	lastHealRoll time.Time // last roll to move to a better replica set
+	compaction   compaction
 	// stateChanged is closed at the next change of leadership state. It is nil if no goroutine is waiting.
-	moved chan struct{}
+	stateChanged chan struct{}
 
 	// idleState is non-nil while the range needs no maintenance. Each unlock replaces it with pendingIdle,
 	// which only markIdle sets.
-	idleState atomic.Pointer[idleState]
-	settled   *idleState
+	idleState   atomic.Pointer[idleState]
+	pendingIdle *idleState
 
 	// highWatermark is the known committed end of the range. watchingLeader is set while a goroutine long-polls
 	// the remote leader to advance it.
-	highWatermark highWatermark
-	following     atomic.Bool
+	highWatermark  highWatermark
+	watchingLeader atomic.Bool
 	// load is the most recently measured load.
-	load   atomic.Pointer[Load]
-	shadow shadow
+	load          atomic.Pointer[Load]
+	followerIndex followerIndex
 	// keyMemory is the estimated size of the leader's key index at the last maintenance.
 	keyMemory atomic.Int64
 }
 
 func newRange(t *Topic, cr *catalog.Range) *Range {
 	r := &Range{b: t.b, t: t, id: cr.ID, keyRange: cr.KeyRange}
-	r.shadow.all = &t.b.keyMemory
-	r.Range = leader.New(leader.Config{
-		Range: cr.ID, KeyRange: cr.KeyRange, Self: t.b.owner, Alone: t.b.cluster == nil, World: surroundings{r},
-		Maps: t.b.maps, Waiting: t.b.waiting, SnapshotBytes: t.b.cfg.SnapshotBytes,
+	r.followerIndex.totalMemory = &t.b.keyMemory
+	r.Leader = leader.New(leader.Config{
+		Range: cr.ID, KeyRange: cr.KeyRange, Self: t.b.owner, SingleNode: t.b.cluster == nil, Env: leaderEnv{r},
+		Maps: t.b.maps, QueueBudget: t.b.queueBudget, SnapshotBytes: t.b.cfg.SnapshotBytes,
 	})
 	return r
 }
@@ -67,22 +67,22 @@ func (r *Range) ID() ident.RangeID { return r.id }
 func (r *Range) Topic() *Topic { return r.t }
 
 // LocalReplica returns this store's replica of the range, or nil if the range has never been locked.
-func (r *Range) Part() *replica.Range { return r.part.Load() }
+func (r *Range) LocalReplica() *replica.Driver { return r.localReplica.Load() }
 
 // lock acquires the range lock and returns the local replica, through which the caller unlocks. The first call
 // attaches the leader state machine to the replica.
-func (r *Range) lock() *replica.Range {
-	p := r.part.Load()
+func (r *Range) lock() *replica.Driver {
+	p := r.localReplica.Load()
 	if p != nil {
 		p.Lock()
 		return p
 	}
 	p = r.b.replicas.Range(r.id)
 	p.Lock()
-	if r.part.Load() == nil {
-		p.Serve(r)
+	if r.localReplica.Load() == nil {
+		p.SetPrimary(r)
 		r.Attach(p)
-		r.part.Store(p)
+		r.localReplica.Store(p)
 	}
 	return p
 }
@@ -98,42 +98,42 @@ func (r *Range) catalogRange() *catalog.Range {
 }
 
 // leaderEnv implements leader.Env, the interface through which the leader state machine observes the broker.
-type surroundings struct{ r *Range }
+type leaderEnv struct{ r *Range }
 
 // Topic returns the topic's current catalog snapshot.
-func (s surroundings) Topic() *catalog.Topic { return s.r.t.Info() }
+func (s leaderEnv) Topic() *catalog.Topic { return s.r.t.Info() }
 
 // Present reads the range directly from the local catalog, which may be newer than the topic's snapshot.
-func (s surroundings) Present() *catalog.Range { return s.r.b.catalogRange(s.r.t.id, s.r.id) }
+func (s leaderEnv) Present() *catalog.Range { return s.r.b.catalogRange(s.r.t.id, s.r.id) }
 
 // Now returns the wall-clock time.
-func (s surroundings) Now() ident.Timestamp { return s.r.b.clock.Timestamp() }
+func (s leaderEnv) Now() ident.Timestamp { return s.r.b.clock.Timestamp() }
 
 // Elapsed returns the monotonic time.
-func (s surroundings) Elapsed() quorum.Instant { return s.r.b.replicas.Now() }
+func (s leaderEnv) Elapsed() quorum.Instant { return s.r.b.replicas.Now() }
 
 // Alive reports whether a store's node is considered alive.
-func (s surroundings) Alive(id ident.StoreID) bool { return s.r.b.members.Alive(id) }
+func (s leaderEnv) Alive(id ident.StoreID) bool { return s.r.b.members.Alive(id) }
 
 // Room returns an error if a majority of the replicas is out of disk space. A full local disk alone is an error
 // only if the range has no other live replica that could lead it.
-func (s surroundings) Room(bytes int) error {
+func (s leaderEnv) Room(bytes int) error {
 	b := s.r.b
 	if b.members.SomeFull() {
-		if err := b.members.NoRoom(b.Nodes(), s.r.catalogRange().Open); err != nil {
+		if err := b.members.CheckSpace(b.Nodes(), s.r.catalogRange().Open); err != nil {
 			return err
 		}
 	}
-	if err := b.store.Room(bytes); err != nil && !s.r.Shared() {
+	if err := b.store.CheckQueueSpace(bytes); err != nil && !s.r.HasLiveReplica() {
 		return err
 	}
 	return nil
 }
 
 // RoomForKeys returns limit_reached once the key indexes have reached their memory limit.
-func (s surroundings) RoomForKeys() error {
+func (s leaderEnv) RoomForKeys() error {
 	b := s.r.b
-	if !b.keysFull() {
+	if !b.keyMemoryFull() {
 		return nil
 	}
 	b.metrics.Limit("key_index_bytes")
@@ -142,27 +142,27 @@ func (s surroundings) RoomForKeys() error {
 }
 
 // Outdated reports whether a local segment's fsync policy differs from the topic's current setting.
-func (s surroundings) Outdated(id ident.SegmentID) bool {
+func (s leaderEnv) Outdated(id ident.SegmentID) bool {
 	seg, ok := s.r.b.store.Segment(id)
 	return ok && seg.Info().Durability != durabilityOf(s.r.t.Info().Settings)
 }
 
 // Level returns the cluster's feature level.
-func (s surroundings) Level() int { return s.r.b.Level() }
+func (s leaderEnv) Level() int { return s.r.b.Level() }
 
 // Refusal returns the reason why the local replica last rejected a write.
-func (s surroundings) Refusal() error { return s.r.part.Load().Refusal() }
+func (s leaderEnv) Refusal() error { return s.r.localReplica.Load().LastRejection() }
 
 // Failure returns the error that stopped the replica or the store, or errClosed if there is none.
-func (s surroundings) Failure() error {
-	return cmp.Or(s.r.part.Load().Failure(), s.r.b.store.Err(), error(errClosed))
+func (s leaderEnv) Failure() error {
+	return cmp.Or(s.r.localReplica.Load().Failure(), s.r.b.store.Err(), error(errClosed))
 }
 
 // Limit counts a hit of the named limit in the metrics.
-func (s surroundings) Limit(name string) { s.r.b.metrics.Limit(name) }
+func (s leaderEnv) Limit(name string) { s.r.b.metrics.Limit(name) }
 
 // Fault logs an unexpected error of the range.
-func (s surroundings) Fault(what string, err error) {
+func (s leaderEnv) Fault(what string, err error) {
 	s.r.b.log.Error(what, "topic", s.r.t.name, "range", s.r.id, "err", err)
 }
 
@@ -171,20 +171,20 @@ func (s surroundings) Fault(what string, err error) {
 // function, if not nil, must be called after unlocking: it runs the callbacks of completed appends and wakes
 // readers.
 func (r *Range) Release() func() {
-	if r.settled != nil || r.idleState.Load() != nil {
-		r.idleState.Store(r.settled)
-		r.settled = nil
+	if r.pendingIdle != nil || r.idleState.Load() != nil {
+		r.idleState.Store(r.pendingIdle)
+		r.pendingIdle = nil
 	}
 	if r.idleState.Load() == nil {
-		r.b.restless.note(r.t)
+		r.b.needsMaintenance.add(r.t)
 	}
 	if w, some := r.Work(); some {
-		r.begin(&w)
+		r.dispatchWork(&w)
 	}
-	answers := r.Answers()
-	news := r.highWatermark.follow(r.part.Load())
+	answers := r.Completions()
+	news := r.highWatermark.updateFromLeader(r.localReplica.Load())
 	if news {
-		r.b.written.note(r.t)
+		r.b.written.add(r.t)
 	}
 	if len(answers) == 0 && !news {
 		return nil
@@ -192,69 +192,69 @@ func (r *Range) Release() func() {
 	return func() {
 		now := r.b.replicas.Now()
 		for i := range answers {
-			r.b.conclude(&answers[i], now)
+			r.b.completeAppend(&answers[i], now)
 		}
-		leader.Told(answers)
+		leader.RecycleCompletions(answers)
 		if news {
-			r.t.log.News.Tell()
+			r.t.log.Notifier.Notify()
 		}
 	}
 }
 
 // dispatchWork starts the work that the leader state machine requested. Anything that can block runs in another
 // goroutine. The caller must hold the range lock.
-func (r *Range) begin(w *leader.Work) {
-	if w.Changed && r.moved != nil {
-		close(r.moved)
-		r.moved = nil
+func (r *Range) dispatchWork(w *leader.Work) {
+	if w.StateChanged && r.stateChanged != nil {
+		close(r.stateChanged)
+		r.stateChanged = nil
 	}
 	if w.Recover != 0 {
 		r.recover(w.Recover)
 	}
-	if w.Reach && !r.b.Spawn(r.reach) {
-		r.Reached(false)
+	if w.ProbeControlPlane && !r.b.Spawn(r.probeControlPlane) {
+		r.OnControlPlaneProbe(false)
 	}
 	if w.Refresh {
 		r.b.refreshLater(r.t)
 	}
 	if w.Retry {
-		r.b.lookAgain(r)
+		r.b.scheduleRetry(r)
 	}
-	if w.Leave {
-		r.b.leave(r)
+	if w.Yield {
+		r.b.abdicate(r)
 	}
 	for i := range w.Forward {
 		r.forward(w.Forward[i].To, w.Forward[i].Append)
 	}
-	for _, a := range w.Again {
-		r.b.SpawnOr(func() { r.again(a) }, func() { r.b.Refuse(&a, errClosed) })
+	for _, a := range w.Dropped {
+		r.b.SpawnOr(func() { r.retryAppend(a) }, func() { r.b.RejectAppend(&a, errClosed) })
 	}
 }
 
 // probeControlPlane checks whether the control plane is reachable and passes the result to the leader state
 // machine.
-func (r *Range) reach() {
+func (r *Range) probeControlPlane() {
 	err := r.t.barrier(r.b.ctx)
 	part := r.lock()
-	defer part.Unlock()
-	r.Reached(err == nil)
+	defer part.FlushAndUnlock()
+	r.OnControlPlaneProbe(err == nil)
 }
 
 // Confirmed is called by the local replica with the result of a quorum check for a read.
-func (r *Range) Confirmed(read quorum.Read) { r.highWatermark.confirmed(read) }
+func (r *Range) Confirmed(read quorum.Read) { r.highWatermark.completeRead(read) }
 
 // completeAppend updates the produce metrics and calls the append's callback, unless the append has already
 // been completed.
-func (b *Base) conclude(a *leader.Answer, now quorum.Instant) {
+func (b *Manager) completeAppend(a *leader.Completion, now quorum.Instant) {
 	m := b.metrics
-	res, err, due := a.Conclude()
+	res, err, due := a.Finish()
 	switch {
 	case !due:
 		return
-	case a.Own && a.Records == 0, a.Fences:
+	case a.Internal && a.Records == 0, a.Fences:
 	case err != nil:
 		m.ProduceErrors.Inc()
-	case res.Repeated:
+	case res.Duplicate:
 		m.ProduceRepeated.Inc()
 	default:
 		m.Produce.Observe(time.Duration(now - a.Began).Seconds())
@@ -265,23 +265,23 @@ func (b *Base) conclude(a *leader.Answer, now quorum.Instant) {
 }
 
 // RejectAppend completes an append that was never written, with the given error.
-func (b *Base) Refuse(a *leader.Append, err error) {
-	refused := leader.Refuse(a, err)
-	b.conclude(&refused, b.replicas.Now())
+func (b *Manager) RejectAppend(a *leader.Append, err error) {
+	refused := leader.Reject(a, err)
+	b.completeAppend(&refused, b.replicas.Now())
 }
 
 // TransferLeadership hands the range to another process, and blocks until this process is no longer the leader.
-func (r *Range) HandOver(ctx context.Context, to catalog.Owner) error {
+func (r *Range) TransferLeadership(ctx context.Context, to catalog.Owner) error {
 	for {
 		part := r.lock()
 		if s := part.State(); s != quorum.Serving && s != quorum.Frozen {
-			part.Unlock()
+			part.FlushAndUnlock()
 			return nil
 		}
-		r.Range.HandOver(to) // no effect during another state change, hence the loop
-		moved := r.whenMoved()
-		part.Unlock()
-		if err := r.Await(ctx, moved); err != nil {
+		r.Leader.TransferLeadership(to) // no effect during another state change, hence the loop
+		moved := r.watchState()
+		part.FlushAndUnlock()
+		if err := r.WaitForChange(ctx, moved); err != nil {
 			return err
 		}
 	}
@@ -291,7 +291,7 @@ func (r *Range) HandOver(ctx context.Context, to catalog.Owner) error {
 // closed.
 func (r *Range) end(err error) {
 	part := r.lock()
-	defer part.Unlock()
+	defer part.FlushAndUnlock()
 	r.End(err)
 }
 
@@ -299,6 +299,6 @@ func (r *Range) end(err error) {
 // closed.
 func (r *Range) close(err error) {
 	part := r.lock()
-	defer part.Unlock()
+	defer part.FlushAndUnlock()
 	r.Close(err)
 }

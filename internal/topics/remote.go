@@ -23,14 +23,14 @@ import (
 
 // PeerCallTimeout is the timeout of a call to another broker, in addition to any wait that the request itself
 // specifies.
-const CallLimit = 5 * time.Second
+const PeerCallTimeout = 5 * time.Second
 
 // RemoteLeader returns the store that leads the range or is expected to take it over. It returns zero if that
 // is the local store or if there is no candidate.
-func (r *Range) Elsewhere() ident.StoreID { return r.elsewhereOf(r.catalogRange()) }
+func (r *Range) RemoteLeader() ident.StoreID { return r.remoteLeaderOf(r.catalogRange()) }
 
-func (r *Range) elsewhereOf(cr *catalog.Range) ident.StoreID {
-	if s := leader.Of(cr, r.b.members.Alive); s != r.b.owner.Store {
+func (r *Range) remoteLeaderOf(cr *catalog.Range) ident.StoreID {
+	if s := leader.StoreFor(cr, r.b.members.Alive); s != r.b.owner.Store {
 		return s
 	}
 	return ident.StoreID{}
@@ -42,7 +42,7 @@ func (r *Range) forward(to ident.StoreID, a leader.Append) {
 	req := wire.Message(produce)
 	switch {
 	case a.Write != nil:
-		typ, req = membership.TypeWriteKey, requestOf(r, a.Write)
+		typ, req = membership.TypeWriteKey, keyWriteToPB(r, a.Write)
 	case a.Fences:
 		produce.FenceProducer, produce.FenceSession = a.Producer().ID[:], a.Producer().Session
 	default:
@@ -50,83 +50,83 @@ func (r *Range) forward(to ident.StoreID, a leader.Append) {
 	}
 	body, err := membership.Marshal(req)
 	if err != nil {
-		r.b.SpawnOr(func() { r.b.Refuse(&a, err) }, func() { r.b.Refuse(&a, errClosed) })
+		r.b.SpawnOr(func() { r.b.RejectAppend(&a, err) }, func() { r.b.RejectAppend(&a, errClosed) })
 		return
 	}
 	// The leader modifies only its own copy of the batch, so a.Batch can be sent again.
 	r.b.cluster.Start(to, peer.Bulk, peer.Message{Type: typ, Body: body, Payload: a.Batch},
-		func(m peer.Message, err error) { r.forwarded(a, m, err) })
+		func(m peer.Message, err error) { r.onForwardResponse(a, m, err) })
 }
 
 // onForwardResponse handles the response to a forwarded append. The append is retried if it certainly had no
 // effect, or if its outcome is unknown but a retry would be deduplicated. Otherwise it is completed.
-func (r *Range) forwarded(a leader.Append, m peer.Message, err error) {
-	answer := leader.Answer{Append: a, Err: err}
+func (r *Range) onForwardResponse(a leader.Append, m peer.Message, err error) {
+	answer := leader.Completion{Append: a, Err: err}
 	if err == nil {
-		answer.Result, answer.Err = answered(&a, &m)
+		answer.Result, answer.Err = parseForwardResponse(&a, &m)
 	}
 	code := status.CodeOf(err)
 	if code == status.Unavailable || code == status.Unknown && a.Producer() != nil {
 		if code == status.Unknown {
-			r.b.strays.add(a.Producer().ID)
-			a.Doubtful = true
+			r.b.ambiguousProducers.add(a.Producer().ID)
+			a.Ambiguous = true
 		}
-		r.b.SpawnOr(func() { r.again(a) }, func() { r.b.Refuse(&a, errClosed) })
+		r.b.SpawnOr(func() { r.retryAppend(a) }, func() { r.b.RejectAppend(&a, errClosed) })
 		return
 	}
-	r.b.conclude(&answer, r.b.replicas.Now())
+	r.b.completeAppend(&answer, r.b.replicas.Now())
 }
 
 // parseForwardResponse decodes the leader's response to a forwarded append or key write.
-func answered(a *leader.Append, m *peer.Message) (leader.Result, error) {
+func parseForwardResponse(a *leader.Append, m *peer.Message) (leader.Result, error) {
 	if a.Write != nil {
-		return written(m)
+		return parseWriteKeyResponse(m)
 	}
 	var res peerpb.ProduceResponse
 	err := res.UnmarshalVT(m.Body)
 	if err == nil && res.Code != "" {
-		err = refusalFromPB(&res)
+		err = rejectionFromPB(&res)
 	}
 	version := keytable.Version{Epoch: ident.Epoch(res.Epoch), Offset: ident.Offset(res.Offset)}
 	return leader.Result{
-		AppendTime: ident.Timestamp(res.AppendTimeUs), Repeated: res.Repeated, Version: version,
+		AppendTime: ident.Timestamp(res.AppendTimeUs), Duplicate: res.Repeated, Version: version,
 		ShortWindow: time.Duration(res.ShortWindowUs) * time.Microsecond,
 	}, err
 }
 
 // fetchHighWatermark requests the high watermark from the remote leader. If the call fails, for example because
 // that broker is no longer the leader, it waits for one retry interval and returns false.
-func (r *Range) askHighWatermark(ctx context.Context, to ident.StoreID) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallLimit)
+func (r *Range) fetchHighWatermark(ctx context.Context, to ident.StoreID) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
 	defer cancel()
 	var res peerpb.ReachResponse
 	_, err := r.b.cluster.Call(ctx, to, peer.Small, membership.TypeReach, &peerpb.ReachRequest{Topic: r.t.id[:], Range: uint64(r.id)}, &res)
 	if err != nil {
-		return false, r.Await(ctx, nil)
+		return false, r.WaitForChange(ctx, nil)
 	}
-	return true, r.heard(ctx, &res)
+	return true, r.applyHighWatermark(ctx, &res)
 }
 
 // applyHighWatermark records the high watermark and load from a leader's response. If the response refers to a
 // segment that is not in the local catalog yet, it syncs the catalog first, because the segment cannot be read
 // without its entry.
-func (r *Range) heard(ctx context.Context, m *peerpb.ReachResponse) error {
+func (r *Range) applyHighWatermark(ctx context.Context, m *peerpb.ReachResponse) error {
 	now := stream.HighWatermark{Open: ident.SegmentID(m.Segment), End: ident.Offset(m.End), Users: m.Users, Bytes: m.Bytes}
-	if !r.knows(now.Open) {
+	if !r.catalogHasSegment(now.Open) {
 		if err := r.t.barrier(ctx); err != nil {
 			return err
 		}
 		r.t.Refresh()
 	}
 	r.loadFromPB(m)
-	if r.highWatermark.learn(now) {
-		r.t.log.News.Tell()
+	if r.highWatermark.advance(now) {
+		r.t.log.Notifier.Notify()
 	}
 	return nil
 }
 
 // catalogHasSegment reports whether the local catalog has caught up with the creation of the given segment.
-func (r *Range) knows(id ident.SegmentID) bool {
+func (r *Range) catalogHasSegment(id ident.SegmentID) bool {
 	r.t.Refresh()
 	cr := r.catalogRange()
 	return cr.Open == nil || cr.Open.ID >= id
@@ -134,63 +134,63 @@ func (r *Range) knows(id ident.SegmentID) bool {
 
 // watchLeader starts a goroutine that long-polls the remote leader for new high watermarks, unless one is
 // running. It stops after a few polls during which no reader was waiting on the topic.
-func (r *Range) follow() {
-	if !r.following.CompareAndSwap(false, true) {
+func (r *Range) watchLeader() {
+	if !r.watchingLeader.CompareAndSwap(false, true) {
 		return
 	}
 	started := r.b.Spawn(func() {
-		defer r.following.Store(false)
-		for idle := 0; idle < 3 && r.b.ctx.Err() == nil && r.t.over() == nil; idle++ {
-			if r.t.log.News.Watched() {
+		defer r.watchingLeader.Store(false)
+		for idle := 0; idle < 3 && r.b.ctx.Err() == nil && r.t.deletedErr() == nil; idle++ {
+			if r.t.log.Notifier.HasWaiters() {
 				idle = 0
 			}
-			if !r.listen() {
+			if !r.pollLeader() {
 				return
 			}
 		}
 	})
 	if !started {
-		r.following.Store(false)
+		r.watchingLeader.Store(false)
 	}
 }
 
 // pollLeader makes one long-poll request for a new high watermark. It returns false if the range has no remote
 // leader.
-func (r *Range) listen() bool {
+func (r *Range) pollLeader() bool {
 	const wait = time.Second
 	cr := r.catalogRange()
-	to := r.elsewhereOf(cr)
+	to := r.remoteLeaderOf(cr)
 	if cr.Open == nil || to.IsZero() || cr.Open.OnlyOn(r.b.owner.Store) {
 		return false
 	}
-	known := r.highWatermark.of(cr.Open)
+	known := r.highWatermark.forSegment(cr.Open)
 	req := &peerpb.ReachRequest{
 		Topic: r.t.id[:], Range: uint64(r.id), WaitMs: uint32(wait.Milliseconds()),
 		KnownSegment: uint64(known.Open), KnownEnd: uint64(known.End),
 	}
-	ctx, cancel := context.WithTimeout(r.b.ctx, wait+CallLimit)
+	ctx, cancel := context.WithTimeout(r.b.ctx, wait+PeerCallTimeout)
 	defer cancel()
 	var res peerpb.ReachResponse
 	if _, err := r.b.cluster.Call(ctx, to, peer.Small, membership.TypeReach, req, &res); err != nil {
-		tasks.Pause(r.b.ctx, leader.Retry)
+		tasks.Pause(r.b.ctx, leader.RetryInterval)
 		return true
 	}
-	if r.heard(ctx, &res) != nil {
-		tasks.Pause(r.b.ctx, leader.Retry)
+	if r.applyHighWatermark(ctx, &res) != nil {
+		tasks.Pause(r.b.ctx, leader.RetryInterval)
 	}
 	return true
 }
 
 // remoteReplica reads a segment's replica on another store.
-type distantCopy struct {
-	b     *Base
+type remoteReplica struct {
+	b     *Manager
 	id    ident.SegmentID
 	store ident.StoreID
 }
 
 // Read implements stream.Replica.
-func (c *distantCopy) Read(from ident.Offset, l segment.Limit) (segment.Batches, error) {
-	ctx, cancel := context.WithTimeout(c.b.ctx, CallLimit)
+func (c *remoteReplica) Read(from ident.Offset, l segment.Limit) (segment.Batches, error) {
+	ctx, cancel := context.WithTimeout(c.b.ctx, PeerCallTimeout)
 	defer cancel()
 	var done peerpb.Done
 	payload, err := c.b.cluster.Call(ctx, c.store, peer.Bulk, membership.TypeRead, &peerpb.ReadRequest{
@@ -212,8 +212,8 @@ func (c *distantCopy) Read(from ident.Offset, l segment.Limit) (segment.Batches,
 }
 
 // SeekTime implements stream.Replica.
-func (c *distantCopy) SeekTime(at ident.Timestamp, end ident.Offset) (ident.Offset, error) {
-	ctx, cancel := context.WithTimeout(c.b.ctx, CallLimit)
+func (c *remoteReplica) SeekTime(at ident.Timestamp, end ident.Offset) (ident.Offset, error) {
+	ctx, cancel := context.WithTimeout(c.b.ctx, PeerCallTimeout)
 	defer cancel()
 	var res peerpb.SeekResponse
 	_, err := c.b.cluster.Call(ctx, c.store, peer.Small, membership.TypeSeek, &peerpb.SeekRequest{Segment: uint64(c.id), TimeUs: int64(at), End: uint64(end)}, &res)
@@ -221,8 +221,8 @@ func (c *distantCopy) SeekTime(at ident.Timestamp, end ident.Offset) (ident.Offs
 }
 
 // UserBefore implements stream.Replica.
-func (c *distantCopy) UserBefore(at ident.Offset) (uint64, error) {
-	ctx, cancel := context.WithTimeout(c.b.ctx, CallLimit)
+func (c *remoteReplica) UserBefore(at ident.Offset) (uint64, error) {
+	ctx, cancel := context.WithTimeout(c.b.ctx, PeerCallTimeout)
 	defer cancel()
 	var res peerpb.CountResponse
 	_, err := c.b.cluster.Call(ctx, c.store, peer.Small, membership.TypeCount, &peerpb.CountRequest{Segment: uint64(c.id), Offset: uint64(at)}, &res)
@@ -231,7 +231,7 @@ func (c *distantCopy) UserBefore(at ident.Offset) (uint64, error) {
 
 // abdicate asks the other replicas of the open segment, one at a time, to take over a range that this process
 // can no longer serve, for example because its disk is full (R1).
-func (b *Base) leave(r *Range) {
+func (b *Manager) abdicate(r *Range) {
 	b.Spawn(func() {
 		cr := r.catalogRange()
 		if cr.Open == nil || b.cluster == nil {
@@ -241,7 +241,7 @@ func (b *Base) leave(r *Range) {
 			if s.IsZero() || s == b.owner.Store || !b.members.Alive(s) {
 				continue
 			}
-			ctx, cancel := context.WithTimeout(b.ctx, CallLimit)
+			ctx, cancel := context.WithTimeout(b.ctx, PeerCallTimeout)
 			_, err := b.cluster.Call(ctx, s, peer.Small, membership.TypeTake, &peerpb.TakeRequest{Topic: r.t.id[:], Range: uint64(r.id)}, &peerpb.Done{})
 			cancel()
 			if err == nil {
@@ -252,9 +252,9 @@ func (b *Base) leave(r *Range) {
 }
 
 // rejectionToPB encodes an error together with its retry details. rejectionFromPB decodes it.
-func refusalToPB(err error) *peerpb.ProduceResponse {
+func rejectionToPB(err error) *peerpb.ProduceResponse {
 	m := &peerpb.ProduceResponse{Code: string(status.CodeOf(err)), Message: err.Error()}
-	if r := leader.AsRefusal(err); r != nil {
+	if r := leader.AsRejection(err); r != nil {
 		m.Message, m.Appended = r.Err.Message, r.Appended
 		for _, c := range r.Cuts {
 			m.Cuts = append(m.Cuts, uint64(c))
@@ -263,12 +263,12 @@ func refusalToPB(err error) *peerpb.ProduceResponse {
 	return m
 }
 
-func refusalFromPB(m *peerpb.ProduceResponse) error {
+func rejectionFromPB(m *peerpb.ProduceResponse) error {
 	err := status.New(status.Code(m.Code), "%s", m.Message)
 	if len(m.Cuts)+len(m.Appended) == 0 {
 		return err
 	}
-	r := &leader.Refusal{Err: err, Appended: m.Appended}
+	r := &leader.Rejection{Err: err, Appended: m.Appended}
 	for _, c := range m.Cuts {
 		r.Cuts = append(r.Cuts, ident.Position(c))
 	}

@@ -25,7 +25,7 @@ import (
 // Appends in flight move to the new ranges, and readers continue there once they have finished the old range.
 // The errors are topic_not_found, invalid_argument if the range cannot be split at that position,
 // limit_reached, disk_full, and unavailable if the ranges keep changing.
-func (b *Base) SplitTopic(ctx context.Context, name string, key []byte) error {
+func (b *Manager) SplitTopic(ctx context.Context, name string, key []byte) error {
 	t, err := b.Lookup(name)
 	if err != nil {
 		return err
@@ -34,8 +34,8 @@ func (b *Base) SplitTopic(ctx context.Context, name string, key []byte) error {
 	if key != nil {
 		r = t.state.Load().activeRange(keyspace.PositionOf(key))
 	}
-	if to := r.Elsewhere(); !to.IsZero() {
-		return t.reshapeThere(ctx, to, &peerpb.ReshapeRequest{Topic: name, Change: peerpb.ReshapeRequest_CHANGE_SPLIT, AtKey: key})
+	if to := r.RemoteLeader(); !to.IsZero() {
+		return t.forwardReshape(ctx, to, &peerpb.ReshapeRequest{Topic: name, Change: peerpb.ReshapeRequest_CHANGE_SPLIT, AtKey: key})
 	}
 	return t.split(ctx, key)
 }
@@ -47,7 +47,7 @@ func (t *Topic) split(ctx context.Context, key []byte) error {
 			return state.activeRange(at), at
 		}
 		r := state.largest()
-		return r, t.halving(r)
+		return r, t.splitPoint(r)
 	}, false)
 }
 
@@ -55,14 +55,14 @@ func (t *Topic) split(ctx context.Context, key []byte) error {
 // with leader.ErrMoved.
 func (t *Topic) splitAt(ctx context.Context, where func(*topicState) (*Range, ident.Position), byLoad bool) error {
 	var at ident.Position // chosen before the range is frozen
-	return t.reshape(ctx, func(state *topicState) ([]*Range, error) {
+	return t.splitOrMerge(ctx, func(state *topicState) ([]*Range, error) {
 		var r *Range
 		if r, at = where(state); r == nil {
 			return nil, leader.ErrMoved
 		}
 		return []*Range{r}, nil
 	}, func(ends []catalog.Ending, ranges []*catalog.Range) (catalog.Command, error) {
-		if err := t.Info().RoomToSplit(); err != nil {
+		if err := t.Info().CheckCanSplit(); err != nil {
 			return nil, err
 		}
 		if keyRange := ranges[0].KeyRange; at <= keyRange.First || at > keyRange.Last {
@@ -71,8 +71,8 @@ func (t *Topic) splitAt(ctx context.Context, where func(*topicState) (*Range, id
 		}
 		return catalog.Split{
 			Topic: t.id, Ending: ends[0], At: at,
-			Below:  t.b.place(t.Info(), ranges[0].ID, ends[0].Version, ranges[0].KeyRange.First),
-			Above:  t.b.place(t.Info(), ranges[0].ID, ends[0].Version+1, at),
+			Below:  t.b.placeReplicas(t.Info(), ranges[0].ID, ends[0].Version, ranges[0].KeyRange.First),
+			Above:  t.b.placeReplicas(t.Info(), ranges[0].ID, ends[0].Version+1, at),
 			ByLoad: byLoad,
 		}, nil
 	})
@@ -80,7 +80,7 @@ func (t *Topic) splitAt(ctx context.Context, where func(*topicState) (*Range, id
 
 // MergeTopic merges the two adjacent ranges of a topic that have the smallest combined size. It returns the
 // same errors as SplitTopic.
-func (b *Base) MergeTopic(ctx context.Context, name string) error {
+func (b *Manager) MergeTopic(ctx context.Context, name string) error {
 	t, err := b.Lookup(name)
 	if err != nil {
 		return err
@@ -89,11 +89,11 @@ func (b *Base) MergeTopic(ctx context.Context, name string) error {
 }
 
 // merge merges the smallest pair of adjacent ranges. This process first becomes the leader of both.
-func (t *Topic) merge(ctx context.Context) error { return t.mergeSome(ctx, (*topicState).smallestPair) }
+func (t *Topic) merge(ctx context.Context) error { return t.mergePair(ctx, (*topicState).smallestPair) }
 
 // mergePair merges the two adjacent ranges returned by pair.
-func (t *Topic) mergeSome(ctx context.Context, pair func(*topicState) []*Range) error {
-	return t.reshape(ctx, func(state *topicState) ([]*Range, error) {
+func (t *Topic) mergePair(ctx context.Context, pair func(*topicState) []*Range) error {
+	return t.splitOrMerge(ctx, func(state *topicState) ([]*Range, error) {
 		if len(state.activeRanges) == 1 {
 			return nil, status.New(status.InvalidArgument, "topic %q has one range: there is nothing to merge", t.name.Short())
 		}
@@ -103,21 +103,21 @@ func (t *Topic) mergeSome(ctx context.Context, pair func(*topicState) []*Range) 
 		return nil, leader.ErrMoved
 	}, func(ends []catalog.Ending, ranges []*catalog.Range) (catalog.Command, error) {
 		return catalog.Merge{
-			Topic: t.id, Left: ends[0], Right: ends[1], Replicas: t.b.place(t.Info(), ranges[0].ID, ends[0].Version, ranges[0].KeyRange.First),
+			Topic: t.id, Left: ends[0], Right: ends[1], Replicas: t.b.placeReplicas(t.Info(), ranges[0].ID, ends[0].Version, ranges[0].KeyRange.First),
 		}, nil
 	})
 }
 
 // RestripeTopic rolls the open segment of every active range, so that new records go to the stores chosen by
 // the current placement. Appends in flight wait for the roll. It returns the same errors as SplitTopic.
-func (b *Base) RestripeTopic(ctx context.Context, name string) error {
+func (b *Manager) RestripeTopic(ctx context.Context, name string) error {
 	t, err := b.Lookup(name)
 	if err != nil {
 		return err
 	}
 	for _, r := range t.state.Load().activeRanges {
-		err := r.rollAnywhere(ctx)
-		if errors.Is(err, leader.ErrMoved) && t.over() == nil {
+		err := r.rollOnLeader(ctx)
+		if errors.Is(err, leader.ErrMoved) && t.deletedErr() == nil {
 			continue // the children already have new segments
 		}
 		if err != nil {
@@ -128,9 +128,9 @@ func (b *Base) RestripeTopic(ctx context.Context, name string) error {
 }
 
 // rollOnLeader makes the range's leader, local or remote, roll the open segment.
-func (r *Range) rollAnywhere(ctx context.Context) error {
-	if to := r.Elsewhere(); !to.IsZero() {
-		return r.t.reshapeThere(ctx, to, &peerpb.ReshapeRequest{
+func (r *Range) rollOnLeader(ctx context.Context) error {
+	if to := r.RemoteLeader(); !to.IsZero() {
+		return r.t.forwardReshape(ctx, to, &peerpb.ReshapeRequest{
 			Topic: r.t.name.String(), Change: peerpb.ReshapeRequest_CHANGE_ROLL, Range: uint64(r.id),
 		})
 	}
@@ -138,7 +138,7 @@ func (r *Range) rollAnywhere(ctx context.Context) error {
 }
 
 // forwardReshape asks another broker to split, merge or roll ranges of the topic.
-func (t *Topic) reshapeThere(ctx context.Context, to ident.StoreID, q *peerpb.ReshapeRequest) error {
+func (t *Topic) forwardReshape(ctx context.Context, to ident.StoreID, q *peerpb.ReshapeRequest) error {
 	if _, err := t.b.cluster.Call(ctx, to, peer.Small, membership.TypeReshape, q, &peerpb.Done{}); err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (t *Topic) reshapeThere(ctx context.Context, to ident.StoreID, q *peerpb.Re
 }
 
 // handleReshape handles a split, merge or roll requested by another broker.
-func (b *Base) reshapeHere(ctx context.Context, q *peerpb.ReshapeRequest) error {
+func (b *Manager) handleReshape(ctx context.Context, q *peerpb.ReshapeRequest) error {
 	t, err := b.Lookup(q.Topic)
 	if err != nil {
 		return err
@@ -171,19 +171,19 @@ func (b *Base) reshapeHere(ctx context.Context, q *peerpb.ReshapeRequest) error 
 func (r *Range) rollNow(ctx context.Context) error {
 	open := r.catalogRange().Open
 	for {
-		if err := r.serve(ctx); err != nil {
+		if err := r.ensureLeader(ctx); err != nil {
 			return err
 		}
 		part := r.lock()
 		now, _, serving := part.Committed()
 		if serving && open != nil && now.ID != open.ID {
-			part.Unlock()
+			part.FlushAndUnlock()
 			return nil
 		}
-		moved := r.whenMoved()
-		r.Succeed(leader.Full)
-		part.Unlock()
-		if err := r.Await(ctx, moved); err != nil {
+		moved := r.watchState()
+		r.RollSegment(leader.Full)
+		part.FlushAndUnlock()
+		if err := r.WaitForChange(ctx, moved); err != nil {
 			return err
 		}
 	}
@@ -205,21 +205,21 @@ func (r *Range) rollNow(ctx context.Context) error {
 // applied later (R4).
 //
 // Attempts that conflict with another change are retried.
-func (t *Topic) reshape(
+func (t *Topic) splitOrMerge(
 	ctx context.Context, pick func(*topicState) ([]*Range, error),
 	command func([]catalog.Ending, []*catalog.Range) (catalog.Command, error),
 ) error {
 	const attempts = 20
 	var err error
 	for range attempts {
-		if err := t.over(); err != nil {
+		if err := t.deletedErr(); err != nil {
 			return err
 		}
 		var ranges []*Range
 		if ranges, err = pick(t.state.Load()); err != nil {
 			return err
 		}
-		e := ending{t: t, ranges: ranges, command: command}
+		e := reshapeAttempt{t: t, ranges: ranges, command: command}
 		if err = e.run(ctx); err == nil {
 			return nil
 		}
@@ -232,7 +232,7 @@ func (t *Topic) reshape(
 }
 
 // reshapeAttempt is one attempt of splitOrMerge.
-type ending struct {
+type reshapeAttempt struct {
 	t       *Topic
 	ranges  []*Range
 	command func([]catalog.Ending, []*catalog.Range) (catalog.Command, error)
@@ -241,9 +241,9 @@ type ending struct {
 	proposals []quorum.Proposal
 }
 
-func (e *ending) run(ctx context.Context) error {
+func (e *reshapeAttempt) run(ctx context.Context) error {
 	for _, r := range e.ranges {
-		if err := r.serve(ctx); err != nil {
+		if err := r.ensureLeader(ctx); err != nil {
 			return err
 		}
 	}
@@ -261,17 +261,17 @@ func (e *ending) run(ctx context.Context) error {
 		}
 		e.proposals = append(e.proposals, p)
 	}
-	cmd, err := e.command(e.ends(), e.before)
+	cmd, err := e.command(e.endings(), e.before)
 	if err == nil {
 		_, err = e.t.b.Propose(ctx, cmd)
 	}
-	e.tell(err)
+	e.reportOutcome(err)
 	e.t.Refresh() // moves the queued appends to the children
 	return err
 }
 
 // check validates the command before any range is frozen, and records the ranges' catalog entries.
-func (e *ending) check() error {
+func (e *reshapeAttempt) check() error {
 	info := e.t.Info()
 	for _, r := range e.ranges {
 		cr, ok := info.Range(r.id)
@@ -284,7 +284,7 @@ func (e *ending) check() error {
 	return err
 }
 
-func (e *ending) ends() []catalog.Ending {
+func (e *reshapeAttempt) endings() []catalog.Ending {
 	ends := make([]catalog.Ending, len(e.ranges))
 	for i, p := range e.proposals {
 		ends[i] = catalog.Ending{Range: e.ranges[i].id, Epoch: p.Epoch, Version: p.Version, Open: p.Open, Seal: p.Seal}
@@ -294,18 +294,18 @@ func (e *ending) ends() []catalog.Ending {
 
 // reportOutcome passes the result of the command to the frozen ranges. If the outcome is unknown, they stay
 // frozen until they have read it from the catalog (R4).
-func (e *ending) tell(err error) {
+func (e *reshapeAttempt) reportOutcome(err error) {
 	for i, r := range e.ranges {
 		o := quorum.Outcome{Serial: e.proposals[i].Serial}
 		if cr := e.t.b.catalogRange(e.t.id, r.id); cr != nil && status.CodeOf(err) != status.Unknown {
-			o.Verdict, o.View = quorum.Yes, quorum.View{Range: cr}
+			o.Status, o.View = quorum.ProposalApplied, quorum.View{Range: cr}
 			if err != nil {
-				o.Verdict = quorum.No
+				o.Status = quorum.ProposalRejected
 			}
 		}
 		part := r.lock()
 		part.Outcome(o)
-		part.Unlock()
+		part.FlushAndUnlock()
 	}
 }
 
@@ -314,9 +314,9 @@ func (e *ending) tell(err error) {
 func (r *Range) freeze(ctx context.Context) (p quorum.Proposal, err error) {
 	proposed := make(chan quorum.Proposal, 1)
 	part := r.lock()
-	moved := r.whenMoved()
+	moved := r.watchState()
 	err = r.Freeze(func(p quorum.Proposal) { proposed <- p })
-	part.Unlock()
+	part.FlushAndUnlock()
 	if err != nil {
 		return p, err
 	}
@@ -342,14 +342,14 @@ func (r *Range) freeze(ctx context.Context) (p quorum.Proposal, err error) {
 // thaw unfreezes a range whose proposal was never submitted.
 func (r *Range) thaw() {
 	part := r.lock()
-	defer part.Unlock()
+	defer part.FlushAndUnlock()
 	r.Thaw()
 }
 
 // largest returns the active range with the most bytes. Ties go to the widest key range.
 func (s *topicState) largest() *Range {
 	return slices.MaxFunc(s.activeRanges, func(a, b *Range) int {
-		return cmp.Or(cmp.Compare(a.stored(), b.stored()), cmp.Compare(a.keyRange.Last-a.keyRange.First, b.keyRange.Last-b.keyRange.First))
+		return cmp.Or(cmp.Compare(a.storedBytes(), b.storedBytes()), cmp.Compare(a.keyRange.Last-a.keyRange.First, b.keyRange.Last-b.keyRange.First))
 	})
 }
 
@@ -357,7 +357,7 @@ func (s *topicState) largest() *Range {
 // two ranges.
 func (s *topicState) smallestPair() []*Range {
 	best := 0
-	sum := func(i int) uint64 { return s.activeRanges[i].stored() + s.activeRanges[i+1].stored() }
+	sum := func(i int) uint64 { return s.activeRanges[i].storedBytes() + s.activeRanges[i+1].storedBytes() }
 	for i := 1; i+1 < len(s.activeRanges); i++ {
 		if sum(i) < sum(best) {
 			best = i
@@ -367,7 +367,7 @@ func (s *topicState) smallestPair() []*Range {
 }
 
 // storedBytes returns the size of the range's segments.
-func (r *Range) stored() uint64 {
+func (r *Range) storedBytes() uint64 {
 	cr, ok := r.t.Info().Range(r.id)
 	if !ok {
 		return 0
@@ -377,7 +377,7 @@ func (r *Range) stored() uint64 {
 
 // splitPoint returns the position that halves the bytes recently written to r. It falls back to the middle of
 // the key range if the sample has fewer than two keys or cannot be read.
-func (t *Topic) halving(r *Range) ident.Position {
+func (t *Topic) splitPoint(r *Range) ident.Position {
 	if cr, ok := t.Info().Range(r.id); ok && cr.Open != nil {
 		if at, ok := reconcile.Halve(t.log.RecentLoad(cr).Positions); ok {
 			return at

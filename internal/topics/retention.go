@@ -18,99 +18,99 @@ import (
 
 // maintain runs the periodic maintenance of the topic's ranges and applies retention. Only the leader of the
 // first range trims the topic. If clockOK is false, because the clock has jumped, nothing is deleted by age.
-func (t *Topic) maintain(now ident.Timestamp, sound bool) {
+func (t *Topic) maintain(now ident.Timestamp, clockOK bool) {
 	state := t.state.Load()
 	s := state.Info.Settings
-	soon := now + ident.Timestamp((2 * restTicks * t.b.cfg.MaintenanceInterval).Microseconds())
+	soon := now + ident.Timestamp((2 * fullScanTicks * t.b.cfg.MaintenanceInterval).Microseconds())
 	for _, r := range state.activeRanges {
-		if r.due(soon) {
-			t.b.restless.note(t)
+		if r.expiresBefore(soon) {
+			t.b.needsMaintenance.add(t)
 		}
-		if !r.idle(state.Info, now) && (r.part.Load() != nil || sound && r.leftover(s, now) || r.short(state.Info)) {
-			r.maintain(state.Info, now, sound)
+		if !r.isIdle(state.Info, now) && (r.localReplica.Load() != nil || clockOK && r.hasExpiredOpenSegment(s, now) || r.isUnderReplicated(state.Info)) {
+			r.maintain(state.Info, now, clockOK)
 		}
 		if t.b.cluster != nil && state.Info.Type.Compacts() {
-			r.keepUp()
-			t.b.restless.note(t)
+			r.catchUpFollowerIndex()
+			t.b.needsMaintenance.add(t)
 		}
 	}
 	if s.RetentionBytes == 0 && s.RetentionAge == 0 {
 		return
 	}
-	t.b.restless.note(t)
-	if first := state.activeRanges[0]; first.Elsewhere().IsZero() {
-		t.trim(state.Info, now, sound)
+	t.b.needsMaintenance.add(t)
+	if first := state.activeRanges[0]; first.RemoteLeader().IsZero() {
+		t.trim(state.Info, now, clockOK)
 	}
 }
 
 // maintain times out queued appends and starts compaction if needed. It rolls the open segment if it is too old
 // or a better replica set is available (R5). If there is nothing to do, it marks the range as idle.
-func (r *Range) maintain(t *catalog.Topic, now ident.Timestamp, sound bool) {
-	nodes := r.b.members.Turn()
+func (r *Range) maintain(t *catalog.Topic, now ident.Timestamp, clockOK bool) {
+	nodes := r.b.members.Generation()
 	part := r.lock()
-	defer part.Unlock()
-	r.Expire(r.b.patience())
+	defer part.FlushAndUnlock()
+	r.ExpireAppends(r.b.appendTimeout())
 	r.measureKeys()
-	busy := sound && r.age(part, t.Settings, now)
+	busy := clockOK && r.rollByAge(part, t.Settings, now)
 	busy = t.Type.Compacts() && r.maintainKeys(t) || busy
 	if r.b.cluster != nil && part.State() == quorum.Serving {
-		if time.Since(r.healed) < healEvery {
+		if time.Since(r.lastHealRoll) < minHealInterval {
 			return
 		}
-		if r.b.members.Better(r.b.Nodes(), t, r.id, r.catalogRange()) {
-			r.healed = time.Now()
-			r.Succeed(leader.Full)
+		if r.b.members.PlacementWouldImprove(r.b.Nodes(), t, r.id, r.catalogRange()) {
+			r.lastHealRoll = time.Now()
+			r.RollSegment(leader.Full)
 			return
 		}
 	}
-	if part.State() == quorum.Idle && r.short(t) {
-		r.Find() // acquiring leadership opens a new segment
+	if part.State() == quorum.Idle && r.isUnderReplicated(t) {
+		r.DispatchQueued() // acquiring leadership opens a new segment
 		return
 	}
-	if sound && !busy {
-		r.settleDown(part, t, nodes)
+	if clockOK && !busy {
+		r.markIdle(part, t, nodes)
 	}
 }
 
 // minHealInterval is the minimum time between two rolls of a range to a better replica set.
-const healEvery = 10 * time.Second
+const minHealInterval = 10 * time.Second
 
 // rollByAge rolls the open segment if it is too old, or if all its records have expired, since retention only
 // deletes sealed segments. It acts only on the range's leader, and reports whether a roll was needed. The
 // caller must hold the range lock.
-func (r *Range) age(part *replica.Range, s catalog.Settings, now ident.Timestamp) bool {
+func (r *Range) rollByAge(part *replica.Driver, s catalog.Settings, now ident.Timestamp) bool {
 	_, _, serving := part.Committed()
 	switch {
 	case r.Ended() != nil:
 		return false
 	case serving:
 		return r.RollIfOld(&s, now)
-	case !r.leftover(s, now):
+	case !r.hasExpiredOpenSegment(s, now):
 		return false
 	}
-	r.Find() // acquiring leadership seals the segment
+	r.DispatchQueued() // acquiring leadership seals the segment
 	return true
 }
 
 // isUnderReplicated reports whether this store should lead the range, its open segment has too few replicas,
 // and a better replica set is available. It also works for idle ranges whose leadership has not been acquired.
-func (r *Range) short(t *catalog.Topic) bool {
+func (r *Range) isUnderReplicated(t *catalog.Topic) bool {
 	cr := r.catalogRange()
-	if r.b.cluster == nil || cr.Open == nil || leader.Of(cr, r.b.members.Alive) != r.b.owner.Store {
+	if r.b.cluster == nil || cr.Open == nil || leader.StoreFor(cr, r.b.members.Alive) != r.b.owner.Store {
 		return false
 	}
 	nodes := r.b.Nodes()
-	return reconcile.Short(nodes, t.Settings, cr.Open.Replicas) && r.b.members.Better(nodes, t, r.id, cr)
+	return reconcile.UnderReplicated(nodes, t.Settings, cr.Open.Replicas) && r.b.members.PlacementWouldImprove(nodes, t, r.id, cr)
 }
 
 // hasExpiredOpenSegment reports whether this store should lead the range and all records of its open segment
 // are past the retention age. It detects segments left open by a previous process.
-func (r *Range) leftover(s catalog.Settings, now ident.Timestamp) bool {
+func (r *Range) hasExpiredOpenSegment(s catalog.Settings, now ident.Timestamp) bool {
 	if s.RetentionAge == 0 {
 		return false
 	}
 	cr := r.catalogRange()
-	if cr.Open == nil || leader.Of(cr, r.b.members.Alive) != r.b.owner.Store {
+	if cr.Open == nil || leader.StoreFor(cr, r.b.members.Alive) != r.b.owner.Store {
 		return false
 	}
 	seg, ok := r.b.store.Segment(cr.Open.ID)
@@ -123,9 +123,9 @@ func (r *Range) leftover(s catalog.Settings, now ident.Timestamp) bool {
 
 // trim starts a goroutine that removes the segments that exceed the retention settings, unless one is already
 // running.
-func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, sound bool) {
+func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, clockOK bool) {
 	kept := t.bytes(info)
-	gone := reconcile.Expired(info, info.Settings, kept, now, sound)
+	gone := reconcile.Expired(info, info.Settings, kept, now, clockOK)
 	if len(gone) == 0 || !t.trimming.CompareAndSwap(false, true) {
 		return
 	}
@@ -133,13 +133,13 @@ func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, sound bool) {
 		defer t.trimming.Store(false)
 		if hold := info.Settings.RetentionHoldBytes; hold > 0 {
 			var err error
-			if gone, err = t.unneeded(info, gone, reconcile.Expired(info, catalog.Settings{RetentionBytes: hold}, kept, now, sound)); err != nil {
+			if gone, err = t.applyRetentionHolds(info, gone, reconcile.Expired(info, catalog.Settings{RetentionBytes: hold}, kept, now, clockOK)); err != nil {
 				t.b.log.Warn("retention waits until it is known what groups and queues need", "topic", info.Name.Short(), "err", err)
 				return
 			}
 		}
 		for _, x := range gone {
-			if cr, ok := info.Range(x.Range); !ok || x.Through == cr.Segments[len(cr.Segments)-1].ID && !t.remembers(info, cr) {
+			if cr, ok := info.Range(x.Range); !ok || x.Through == cr.Segments[len(cr.Segments)-1].ID && !t.producerStateSurvivesTrim(info, cr) {
 				return // retry on a later tick
 			}
 			cmd := catalog.Trim{Topic: info.ID, TopicVersion: info.Version, Range: x.Range, Through: x.Through}
@@ -163,9 +163,9 @@ func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, sound bool) {
 
 // producerStateSurvivesTrim reports whether the producer state of cr has a snapshot in a later segment. Until
 // it does, cr's last sealed segment may hold the only copy and must not be trimmed.
-func (t *Topic) remembers(info *catalog.Topic, cr *catalog.Range) bool {
-	for _, keeper := range t.state.Load().activeRanges[0].Keepers(info, cr) {
-		if !t.standsAlone(keeper) {
+func (t *Topic) producerStateSurvivesTrim(info *catalog.Topic, cr *catalog.Range) bool {
+	for _, keeper := range t.state.Load().activeRanges[0].SnapshotHolders(info, cr) {
+		if !t.leaderHasSnapshot(keeper) {
 			return false
 		}
 	}
@@ -174,23 +174,23 @@ func (t *Topic) remembers(info *catalog.Topic, cr *catalog.Range) bool {
 
 // leaderHasSnapshot asks the leader of an active range whether its open segment contains a snapshot of the
 // producer state. It returns false on any error.
-func (t *Topic) standsAlone(cr *catalog.Range) bool {
+func (t *Topic) leaderHasSnapshot(cr *catalog.Range) bool {
 	r := t.state.Load().activeRange(cr.KeyRange.First)
 	if r.id != cr.ID {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(t.b.ctx, CallLimit)
+	ctx, cancel := context.WithTimeout(t.b.ctx, PeerCallTimeout)
 	defer cancel()
-	if to := r.Elsewhere(); !to.IsZero() {
+	if to := r.RemoteLeader(); !to.IsZero() {
 		var res peerpb.ReachResponse
 		_, err := t.b.cluster.Call(ctx, to, peer.Small, membership.TypeReach, &peerpb.ReachRequest{Topic: t.id[:], Range: uint64(r.id)}, &res)
 		return err == nil && res.Carried
 	}
-	part, err := r.served(ctx)
+	part, err := r.lockServing(ctx)
 	if err != nil {
 		return false
 	}
-	part.Unlock()
+	part.FlushAndUnlock()
 	return r.hasSnapshot()
 }
 

@@ -22,28 +22,28 @@ import (
 
 // HandlePeerRequest handles a request from another broker. Appends are submitted on the calling goroutine,
 // without blocking, which preserves their order. Other requests run in their own goroutine.
-func (b *Base) Request(m *peer.Message, answer func(peer.Message, error)) {
+func (b *Manager) HandlePeerRequest(m *peer.Message, answer func(peer.Message, error)) {
 	switch m.Type {
 	case membership.TypeProduce:
-		b.produce(m, answer)
+		b.handleProduce(m, answer)
 		return
 	case membership.TypeWriteKey:
-		b.writeKey(m, answer)
+		b.handleWriteKey(m, answer)
 		return
 	}
-	b.Answer(b.ctx, m, answer, func(ctx context.Context) (wire.Message, []byte, error) { return b.serve(ctx, m) })
+	b.RespondAsync(b.ctx, m, answer, func(ctx context.Context) (wire.Message, []byte, error) { return b.handleBlockingRequest(ctx, m) })
 }
 
 // RespondAsync runs serve in a goroutine, under the leader's append timeout, and sends its result as the
 // response to m.
-func (b *Base) Answer(
+func (b *Manager) RespondAsync(
 	ctx context.Context, m *peer.Message, answer func(peer.Message, error), serve func(context.Context) (wire.Message, []byte, error),
 ) {
 	b.SpawnOr(func() {
-		ctx, cancel := context.WithTimeout(ctx, leader.Patience)
+		ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout)
 		defer cancel()
 		res, payload, err := serve(ctx)
-		if errors.Is(err, stream.ErrShort) {
+		if errors.Is(err, stream.ErrShortReplica) {
 			err = status.New(status.Unavailable, "%w", err)
 		}
 		if err != nil {
@@ -56,55 +56,55 @@ func (b *Base) Answer(
 }
 
 // handleBlockingRequest handles the request types that may block.
-func (b *Base) serve(ctx context.Context, m *peer.Message) (wire.Message, []byte, error) {
+func (b *Manager) handleBlockingRequest(ctx context.Context, m *peer.Message) (wire.Message, []byte, error) {
 	switch m.Type {
 	case membership.TypeReach:
-		return ask(m, &peerpb.ReachRequest{}, func(q *peerpb.ReachRequest) (wire.Message, error) { return b.reach(ctx, q) })
+		return decodeAndHandle(m, &peerpb.ReachRequest{}, func(q *peerpb.ReachRequest) (wire.Message, error) { return b.handleHighWatermark(ctx, q) })
 	case membership.TypeRead:
-		return b.read(m)
+		return b.handleRead(m)
 	case membership.TypeSeek:
-		return ask(m, &peerpb.SeekRequest{}, func(q *peerpb.SeekRequest) (wire.Message, error) {
+		return decodeAndHandle(m, &peerpb.SeekRequest{}, func(q *peerpb.SeekRequest) (wire.Message, error) {
 			seg, err := b.segment(q.Segment)
 			if err != nil {
 				return nil, err
 			}
-			at, err := stream.LocalCopy{Segment: seg}.SeekTime(ident.Timestamp(q.TimeUs), ident.Offset(q.End))
+			at, err := stream.LocalReplica{Segment: seg}.SeekTime(ident.Timestamp(q.TimeUs), ident.Offset(q.End))
 			return &peerpb.SeekResponse{Offset: uint64(at)}, err
 		})
 	case membership.TypeCount:
-		return ask(m, &peerpb.CountRequest{}, func(q *peerpb.CountRequest) (wire.Message, error) {
+		return decodeAndHandle(m, &peerpb.CountRequest{}, func(q *peerpb.CountRequest) (wire.Message, error) {
 			seg, err := b.segment(q.Segment)
 			if err != nil {
 				return nil, err
 			}
-			n, err := stream.LocalCopy{Segment: seg}.UserBefore(ident.Offset(q.Offset))
+			n, err := stream.LocalReplica{Segment: seg}.UserBefore(ident.Offset(q.Offset))
 			return &peerpb.CountResponse{Users: n}, err
 		})
 	case membership.TypeReshape:
-		return ask(m, &peerpb.ReshapeRequest{}, func(q *peerpb.ReshapeRequest) (wire.Message, error) {
-			return &peerpb.Done{}, b.reshapeHere(ctx, q)
+		return decodeAndHandle(m, &peerpb.ReshapeRequest{}, func(q *peerpb.ReshapeRequest) (wire.Message, error) {
+			return &peerpb.Done{}, b.handleReshape(ctx, q)
 		})
 	case membership.TypeCompact:
-		return ask(m, &peerpb.CompactRequest{}, func(q *peerpb.CompactRequest) (wire.Message, error) {
+		return decodeAndHandle(m, &peerpb.CompactRequest{}, func(q *peerpb.CompactRequest) (wire.Message, error) {
 			r, err := b.ActiveRange(q.Topic, q.Range)
-			if err == nil && !r.Elsewhere().IsZero() {
+			if err == nil && !r.RemoteLeader().IsZero() {
 				err = leader.ErrNotLeader
 			}
 			if err != nil {
 				return nil, err
 			}
-			return r.compactHere(ctx, q)
+			return r.handleCompact(ctx, q)
 		})
 	case membership.TypeTake:
-		return ask(m, &peerpb.TakeRequest{}, func(q *peerpb.TakeRequest) (wire.Message, error) {
+		return decodeAndHandle(m, &peerpb.TakeRequest{}, func(q *peerpb.TakeRequest) (wire.Message, error) {
 			r, err := b.ActiveRange(q.Topic, q.Range)
 			if err != nil {
 				return nil, err
 			}
-			return &peerpb.Done{}, r.serve(ctx)
+			return &peerpb.Done{}, r.ensureLeader(ctx)
 		})
 	case membership.TypeCloseProducer:
-		return ask(m, &peerpb.CloseProducerRequest{}, func(q *peerpb.CloseProducerRequest) (wire.Message, error) {
+		return decodeAndHandle(m, &peerpb.CloseProducerRequest{}, func(q *peerpb.CloseProducerRequest) (wire.Message, error) {
 			r, err := b.ActiveRange(q.Topic, q.Range)
 			if err == nil {
 				r.closeProducer(batch.ProducerID(membership.StoreOf(q.Producer)), q.Session)
@@ -116,7 +116,7 @@ func (b *Base) serve(ctx context.Context, m *peer.Message) (wire.Message, []byte
 }
 
 // decodeAndHandle decodes the body of m into q and passes it to f.
-func ask[M wire.Message](m *peer.Message, q M, f func(M) (wire.Message, error)) (wire.Message, []byte, error) {
+func decodeAndHandle[M wire.Message](m *peer.Message, q M, f func(M) (wire.Message, error)) (wire.Message, []byte, error) {
 	if err := q.UnmarshalVT(m.Body); err != nil {
 		return nil, nil, err
 	}
@@ -126,7 +126,7 @@ func ask[M wire.Message](m *peer.Message, q M, f func(M) (wire.Message, error)) 
 
 // ActiveRange returns the active range that a peer request refers to. If the range is unknown, it refreshes the
 // topic once and then returns leader.ErrNotLeader.
-func (b *Base) ActiveRange(topic []byte, id uint64) (*Range, error) {
+func (b *Manager) ActiveRange(topic []byte, id uint64) (*Range, error) {
 	for attempt := 0; ; attempt++ {
 		b.mu.RLock()
 		t := b.topics[membership.StoreOf(topic)]
@@ -148,7 +148,7 @@ func (b *Base) ActiveRange(topic []byte, id uint64) (*Range, error) {
 }
 
 // handleProduce handles an append or producer fence forwarded by another broker.
-func (b *Base) produce(m *peer.Message, answer func(peer.Message, error)) {
+func (b *Manager) handleProduce(m *peer.Message, answer func(peer.Message, error)) {
 	var q peerpb.ProduceRequest
 	if err := q.UnmarshalVT(m.Body); err != nil {
 		answer(peer.Message{}, err)
@@ -161,11 +161,11 @@ func (b *Base) produce(m *peer.Message, answer func(peer.Message, error)) {
 	}
 	done := func(res leader.Result, err error) {
 		out := &peerpb.ProduceResponse{
-			AppendTimeUs: int64(res.AppendTime), Repeated: res.Repeated, ShortWindowUs: res.ShortWindow.Microseconds(),
+			AppendTimeUs: int64(res.AppendTime), Repeated: res.Duplicate, ShortWindowUs: res.ShortWindow.Microseconds(),
 			Epoch: uint64(res.Version.Epoch), Offset: uint64(res.Version.Offset),
 		}
-		if leader.AsRefusal(err) != nil {
-			out, err = refusalToPB(err), nil
+		if leader.AsRejection(err) != nil {
+			out, err = rejectionToPB(err), nil
 		}
 		body, merr := membership.Marshal(out)
 		answer(peer.Message{Type: membership.TypeProduce, Body: body}, errors.Join(err, merr))
@@ -175,33 +175,33 @@ func (b *Base) produce(m *peer.Message, answer func(peer.Message, error)) {
 		a = leader.Fence(batch.ProducerID(membership.StoreOf(q.FenceProducer)), q.FenceSession, r.catalogRange().KeyRange, b.replicas.Now(), done)
 	} else if a, err = r.t.Accept(m.Payload, done); err == nil {
 		a.UploadKey = string(q.UploadKey)
-		err = a.Demand(r.t.Info(), leader.Condition{IfAbsent: q.IfAbsent, IfVersion: q.IfVersion})
+		err = a.SetCondition(r.t.Info(), leader.Condition{IfAbsent: q.IfAbsent, IfVersion: q.IfVersion})
 	}
 	if err == nil {
-		err = r.TakeFor(a)
+		err = r.SubmitFromPeer(a)
 	}
 	if err != nil {
-		b.Refuse(&a, err)
+		b.RejectAppend(&a, err)
 	}
 }
 
 // SubmitFromPeer submits an append forwarded by another broker. It fails unless this broker leads the range or
 // is expected to take it over.
-func (r *Range) TakeFor(a leader.Append) error {
+func (r *Range) SubmitFromPeer(a leader.Append) error {
 	part := r.lock()
-	defer part.Unlock()
-	return r.Take(a)
+	defer part.FlushAndUnlock()
+	return r.AppendForwarded(a)
 }
 
 // hasSnapshot reports whether the open segment of a locally led range contains a snapshot of the producer
 // state.
 func (r *Range) hasSnapshot() bool {
 	part := r.lock()
-	defer part.Unlock()
+	defer part.FlushAndUnlock()
 	return r.HasSnapshot()
 }
 
-func (b *Base) segment(id uint64) (*segment.Segment, error) {
+func (b *Manager) segment(id uint64) (*segment.Segment, error) {
 	seg, ok := b.store.Segment(ident.SegmentID(id))
 	if !ok {
 		return nil, status.New(status.Unavailable, "segment %d is not on this store", id)
@@ -209,7 +209,7 @@ func (b *Base) segment(id uint64) (*segment.Segment, error) {
 	return seg, nil
 }
 
-func (b *Base) read(m *peer.Message) (wire.Message, []byte, error) {
+func (b *Manager) handleRead(m *peer.Message) (wire.Message, []byte, error) {
 	var q peerpb.ReadRequest
 	if err := q.UnmarshalVT(m.Body); err != nil {
 		return nil, nil, err
@@ -228,20 +228,20 @@ func (b *Base) read(m *peer.Message) (wire.Message, []byte, error) {
 
 // handleHighWatermark returns the high watermark of a locally led range to another broker. If q.WaitMs is set,
 // it waits up to that long for the high watermark to pass the one that the caller knows.
-func (b *Base) reach(ctx context.Context, q *peerpb.ReachRequest) (wire.Message, error) {
+func (b *Manager) handleHighWatermark(ctx context.Context, q *peerpb.ReachRequest) (wire.Message, error) {
 	r, err := b.ActiveRange(q.Topic, q.Range)
 	if err != nil {
 		return nil, err
 	}
-	until := time.Now().Add(min(time.Duration(q.WaitMs)*time.Millisecond, leader.Patience))
+	until := time.Now().Add(min(time.Duration(q.WaitMs)*time.Millisecond, leader.AppendTimeout))
 	for {
-		changed := r.t.log.News.Watch()
+		changed := r.t.log.Notifier.Watch()
 		cr := r.catalogRange()
-		if cr.Open == nil || !r.elsewhereOf(cr).IsZero() {
+		if cr.Open == nil || !r.remoteLeaderOf(cr).IsZero() {
 			return nil, leader.ErrNotLeader
 		}
 		// A long poll need not be linearizable, so it proceeds even if leadership is unconfirmed.
-		if ok, err := r.confirm(ctx); err != nil || !ok && q.WaitMs == 0 {
+		if ok, err := r.confirmLeadership(ctx); err != nil || !ok && q.WaitMs == 0 {
 			return nil, errors.Join(err, leader.ErrNotLeader)
 		}
 		now := r.t.highWatermarkOf(cr)

@@ -16,7 +16,7 @@ import (
 // OpenProducer starts a session of a named producer and returns its ID and the session. From then on
 // every range of the topic rejects the earlier sessions. The errors are topic_not_found, invalid_name,
 // disk_full, limit_reached, and unavailable if too many sessions start at once or a range has no leader.
-func (b *Base) OpenProducer(topic, name string) (id batch.ProducerID, session uint64, err error) {
+func (b *Manager) OpenProducer(topic, name string) (id batch.ProducerID, session uint64, err error) {
 	t, err := b.Lookup(topic)
 	if err != nil {
 		return id, 0, err
@@ -24,7 +24,7 @@ func (b *Base) OpenProducer(topic, name string) (id batch.ProducerID, session ui
 	if name == "" || len(name) > MaxProducerName {
 		return id, 0, status.New(status.InvalidName, "the name of a producer has 1 to %d bytes, not %d", MaxProducerName, len(name))
 	}
-	id = producers.ChosenID(xxh3.HashString128(name).Bytes())
+	id = producers.NamedID(xxh3.HashString128(name).Bytes())
 	if session, err = t.nextSession(); err != nil {
 		return id, 0, err
 	}
@@ -44,7 +44,7 @@ func (t *Topic) nextSession() (session uint64, err error) {
 		var info *catalog.Topic
 		b.control.View(func(s *catalog.Catalog) { info, _ = s.Topic(t.id) })
 		if info == nil {
-			return 0, cmp.Or(t.over(), error(status.New(status.TopicNotFound, "topic %q was deleted", t.name.Short())))
+			return 0, cmp.Or(t.deletedErr(), error(status.New(status.TopicNotFound, "topic %q was deleted", t.name.Short())))
 		}
 		var res catalog.Result
 		if res, err = b.Propose(b.ctx, catalog.OpenSession{Topic: t.id, Sessions: info.Sessions}); err == nil {
@@ -62,12 +62,12 @@ const MaxProducerName = 255
 
 // CloseProducer discards the deduplication state of a producer with a random ID, which must send nothing
 // further. It does not wait for the result, and ignores unknown producers.
-func (b *Base) CloseProducer(topic string, id batch.ProducerID, session uint64) error {
+func (b *Manager) CloseProducer(topic string, id batch.ProducerID, session uint64) error {
 	t, err := b.Lookup(topic)
 	if err != nil {
 		return err
 	}
-	if b.strays.take(id) {
+	if b.ambiguousProducers.remove(id) {
 		return nil // keep its state until it expires
 	}
 	for _, r := range t.state.Load().activeRanges {
@@ -78,25 +78,25 @@ func (b *Base) CloseProducer(topic string, id batch.ProducerID, session uint64) 
 
 // ambiguousProducers holds the producers that had a forwarded batch retried after an unknown outcome. The first
 // attempt may still arrive, so CloseProducer must keep the state that deduplicates it.
-type strays struct {
+type ambiguousProducers struct {
 	mu  sync.Mutex
 	ids map[batch.ProducerID]struct{}
 }
 
 // maxAmbiguousProducers limits the set, which is cleared when it is full. Otherwise producers that are never
 // closed would stay in it forever.
-const maxStrays = 10_000
+const maxAmbiguousProducers = 10_000
 
-func (s *strays) add(id batch.ProducerID) {
+func (s *ambiguousProducers) add(id batch.ProducerID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ids == nil || len(s.ids) >= maxStrays {
+	if s.ids == nil || len(s.ids) >= maxAmbiguousProducers {
 		s.ids = map[batch.ProducerID]struct{}{}
 	}
 	s.ids[id] = struct{}{}
 }
 
-func (s *strays) take(id batch.ProducerID) bool {
+func (s *ambiguousProducers) remove(id batch.ProducerID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, there := s.ids[id]
@@ -105,10 +105,10 @@ func (s *strays) take(id batch.ProducerID) bool {
 }
 
 func (r *Range) closeProducer(id batch.ProducerID, session uint64) {
-	if r.part.Load() == nil {
+	if r.localReplica.Load() == nil {
 		return // the range is not loaded; the state will expire
 	}
 	part := r.lock()
-	defer part.Unlock()
+	defer part.FlushAndUnlock()
 	r.CloseProducer(id, session)
 }

@@ -14,11 +14,11 @@ import (
 
 // followerIndex is a key index built from the local replica while another store leads the range. It serves
 // stale reads, and shortens recovery if this store becomes the leader.
-type shadow struct {
+type followerIndex struct {
 	// memory is the estimated size of the index, in bytes.
 	memory atomic.Int64
 	// totalMemory points to the broker's total for all key indexes.
-	all *atomic.Int64
+	totalMemory *atomic.Int64
 
 	mu sync.Mutex
 	leader.Follower
@@ -27,12 +27,12 @@ type shadow struct {
 // FindStale looks up a key in the follower index, and reports whether the range holds counters. ok is false if
 // the caller must use the leader's index instead: this store is the leader, has no replica of the open segment,
 // or cannot read the log.
-func (r *Range) FindStale(key []byte, version keytable.Version) (f leader.Found, counts, ok bool) {
-	s := &r.shadow
+func (r *Range) FindStale(key []byte, version keytable.Version) (f leader.Found, isCounter, ok bool) {
+	s := &r.followerIndex
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x := r.recovery()
-	end, ok := r.readable(x.Range)
+	end, ok := r.followerCommit(x.Range)
 	if !ok && r.awaitsOpenSegment(x.Range) {
 		end, ok = x.Range.Open.Base, true
 	}
@@ -48,8 +48,8 @@ func (r *Range) FindStale(key []byte, version keytable.Version) (f leader.Found,
 
 // catchUpFollowerIndex applies newly committed records to the follower index in the background. It does nothing
 // on the leader, and drops the index if this store is no longer a replica.
-func (r *Range) keepUp() {
-	s, cr := &r.shadow, r.catalogRange()
+func (r *Range) catchUpFollowerIndex() {
+	s, cr := &r.followerIndex, r.catalogRange()
 	if cr.Open == nil || cr.Owner.Store == r.b.owner.Store || !s.mu.TryLock() {
 		return // not a follower, or the index is in use
 	}
@@ -58,8 +58,8 @@ func (r *Range) keepUp() {
 		s.unlock()
 		return
 	}
-	end, ok := r.readable(cr)
-	if !ok || !s.Behind(cr, end) || !s.Known() && r.b.keysFull() {
+	end, ok := r.followerCommit(cr)
+	if !ok || !s.Behind(cr, end) || !s.Known() && r.b.keyMemoryFull() {
 		s.unlock()
 		return
 	}
@@ -72,37 +72,37 @@ func (r *Range) keepUp() {
 }
 
 // unlock updates the memory accounting and releases s.mu.
-func (s *shadow) unlock() {
+func (s *followerIndex) unlock() {
 	n := s.Memory()
-	s.all.Add(n - s.memory.Swap(n))
+	s.totalMemory.Add(n - s.memory.Swap(n))
 	s.mu.Unlock()
 }
 
 // promote returns the key index for a new leader. It reuses the follower index if possible, and replays the log
 // otherwise.
-func (s *shadow) lead(r *Range, x *leader.Recovery) (*leader.KeyIndex, error) {
+func (s *followerIndex) promote(r *Range, x *leader.Recovery) (*leader.KeyIndex, error) {
 	s.mu.Lock()
 	defer s.unlock()
-	keys, spared, err := s.Lead(x, r.b.maps)
+	keys, spared, err := s.Promote(x, r.b.maps)
 	if keys != nil {
 		from := "log"
 		if spared {
 			from = "memory"
 		}
-		r.b.metrics.Recalled.WithLabelValues(from).Inc()
+		r.b.metrics.KeyIndexRecoveries.WithLabelValues(from).Inc()
 	}
 	return keys, err
 }
 
 // followerCommit returns the offset up to which the local replica of the open segment is known to be committed.
 // It returns false if this process is the leader or has no readable replica.
-func (r *Range) readable(cr *catalog.Range) (ident.Offset, bool) {
+func (r *Range) followerCommit(cr *catalog.Range) (ident.Offset, bool) {
 	if cr.Open == nil {
 		return 0, false
 	}
 	saved := r.b.savedCommit(cr.Open.ID)
 	part := r.lock()
-	defer part.Unlock()
+	defer part.FlushAndUnlock()
 	if _, _, serving := part.Committed(); serving {
 		return 0, false
 	}
@@ -121,7 +121,7 @@ func (r *Range) awaitsOpenSegment(cr *catalog.Range) bool {
 		return false
 	}
 	part := r.lock()
-	defer part.Unlock()
+	defer part.FlushAndUnlock()
 	_, _, serving := part.Committed()
 	return !serving
 }
@@ -129,7 +129,7 @@ func (r *Range) awaitsOpenSegment(cr *catalog.Range) bool {
 // BatchAt reads the batch that contains a record found by FindStale.
 func (r *Range) BatchAt(p keytable.Place) (segment.Batches, error) {
 	cr := r.catalogRange()
-	end, ok := r.readable(cr)
+	end, ok := r.followerCommit(cr)
 	if !ok || p.Range != cr.ID || p.Offset < cr.Open.Base {
 		r.t.Refresh() // the record may be in a segment that was just opened
 		return r.t.log.BatchAt(p)

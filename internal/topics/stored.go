@@ -12,17 +12,17 @@ import (
 
 const (
 	// storedBytesTimeout is how long StoredBytes waits for the leaders of a topic's ranges.
-	storedLimit = 500 * time.Millisecond
+	storedBytesTimeout = 500 * time.Millisecond
 	// storedBytesConcurrency is the number of topics that StoredBytes queries at a time.
-	storedAtOnce = 16
+	storedBytesConcurrency = 16
 )
 
 // StoredBytes returns the total size of the given topics, counting one replica. If the leader of an open
 // segment does not respond in time, its last known size is used.
-func (b *Base) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 {
+func (b *Manager) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 {
 	var sum atomic.Uint64
 	var asked errgroup.Group
-	asked.SetLimit(storedAtOnce)
+	asked.SetLimit(storedBytesConcurrency)
 	for _, info := range list {
 		asked.Go(func() error {
 			if t, err := b.LookupName(info.Name); err == nil { // skip topics deleted in the meantime
@@ -36,9 +36,9 @@ func (b *Base) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 {
 }
 
 func (t *Topic) storedBytes(ctx context.Context) (n uint64) {
-	ctx, cancel := context.WithTimeout(ctx, storedLimit)
+	ctx, cancel := context.WithTimeout(ctx, storedBytesTimeout)
 	defer cancel()
-	_ = t.current(ctx)
+	_ = t.syncWatermarks(ctx)
 	for _, cr := range t.Info().Ranges {
 		for i := range cr.Segments {
 			n += cr.Segments[i].Bytes

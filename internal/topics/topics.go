@@ -17,7 +17,7 @@ import (
 // Topic is this broker's handle for a topic. A topic that is deleted and recreated gets a new ID and a new
 // Topic.
 type Topic struct {
-	b    *Base
+	b    *Manager
 	id   ident.TopicID
 	name catalog.Name
 	// state is the latest catalog snapshot of the topic. Only Refresh replaces it, under refreshMu, so it never
@@ -28,9 +28,9 @@ type Topic struct {
 	// gone is nil while the topic exists. After its deletion, it holds the error for readers.
 	gone atomic.Pointer[status.Error]
 	// roundRobin selects the range for the next batch without keys.
-	turn atomic.Uint64
+	roundRobin atomic.Uint64
 	// written and needsMaintenance record membership in the Manager's sets of the same names.
-	written, restless atomic.Bool
+	written, needsMaintenance atomic.Bool
 	// trimming is set while a retention goroutine is running.
 	trimming atomic.Bool
 	// log serves reads of the topic.
@@ -46,9 +46,9 @@ type topicState struct {
 	routes leader.Routes
 }
 
-func newTopic(b *Base, info *catalog.Topic) *Topic {
+func newTopic(b *Manager, info *catalog.Topic) *Topic {
 	t := &Topic{b: b, id: info.ID, name: info.Name}
-	t.log = stream.New(info, host{b}, asStream{t}, b.maps, &b.metrics.Stream)
+	t.log = stream.New(info, host{b}, streamTopic{t}, b.maps, &b.metrics.Stream)
 	t.state.Store(t.stateOf(info, nil))
 	return t
 }
@@ -75,7 +75,7 @@ func (t *Topic) stateOf(info *catalog.Topic, before []*Range) *topicState {
 func (t *Topic) Info() *catalog.Topic { return t.state.Load().Info }
 
 // deletedErr returns an error if the topic was deleted, and nil otherwise.
-func (t *Topic) over() error {
+func (t *Topic) deletedErr() error {
 	if err := t.gone.Load(); err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (t *Topic) over() error {
 }
 
 // Gone reports whether the topic was deleted.
-func (t *Topic) Gone() bool { return t.over() != nil }
+func (t *Topic) Gone() bool { return t.deletedErr() != nil }
 
 // ActiveRange returns the range that accepts appends for the key position p.
 func (t *Topic) ActiveRange(p ident.Position) *Range { return t.state.Load().activeRange(p) }
@@ -113,7 +113,7 @@ func (t *Topic) describe() TopicInfo {
 // CreateTopic creates a topic. Omitted settings get their defaults. The errors are invalid_name,
 // invalid_argument, topic_exists, not_supported if the cluster cannot provide the type or settings,
 // limit_reached and disk_full.
-func (b *Base) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
+func (b *Manager) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
 	n, err := catalog.ParseName(name)
 	if err != nil {
 		return TopicInfo{}, err
@@ -122,12 +122,12 @@ func (b *Base) CreateTopic(ctx context.Context, name string, typ catalog.TopicTy
 }
 
 // Create is like CreateTopic for a parsed name, and can also create internal topics.
-func (b *Base) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
+func (b *Manager) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
 	parsed, err := catalog.ParseSettings(settings)
 	if err != nil {
 		return TopicInfo{}, err
 	}
-	if err := b.supports(typ, parsed); err != nil {
+	if err := b.validateSettings(typ, parsed); err != nil {
 		return TopicInfo{}, err
 	}
 	cmd := catalog.CreateTopic{
@@ -147,13 +147,13 @@ func (b *Base) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType
 	if err != nil {
 		return TopicInfo{}, err
 	}
-	t, _ := b.adopt(res.Topic)
+	t, _ := b.getOrAddTopic(res.Topic)
 	return t.describe(), nil
 }
 
 // validateSettings rejects settings that the cluster cannot provide or that are invalid for the topic's type.
-func (b *Base) supports(typ catalog.TopicType, s catalog.Settings) error {
-	if err := b.Needs(s.Level(), "the setting duplicate-window, split-rate or split-bytes"); err != nil {
+func (b *Manager) validateSettings(typ catalog.TopicType, s catalog.Settings) error {
+	if err := b.RequireFeatureLevel(s.Level(), "the setting duplicate-window, split-rate or split-bytes"); err != nil {
 		return err
 	}
 	if typ == catalog.Counter && (s.RetentionAge > 0 || s.RetentionBytes > 0) {
@@ -170,12 +170,12 @@ func (b *Base) supports(typ catalog.TopicType, s catalog.Settings) error {
 
 // DescribeTopic returns the operator's view of a topic. If a leader is unreachable, it uses the last known high
 // watermark.
-func (b *Base) DescribeTopic(ctx context.Context, name string) (TopicDescription, error) {
+func (b *Manager) DescribeTopic(ctx context.Context, name string) (TopicDescription, error) {
 	t, err := b.Lookup(name)
 	if err != nil {
 		return TopicDescription{}, err
 	}
-	if err := t.current(ctx); err != nil {
+	if err := t.syncWatermarks(ctx); err != nil {
 		b.log.Warn("a topic is described as far as this broker knows", "topic", t.name, "err", err)
 	}
 	d := TopicDescription{TopicInfo: t.describe(), Ranges: t.describeRanges()}
@@ -185,7 +185,7 @@ func (b *Base) DescribeTopic(ctx context.Context, name string) (TopicDescription
 
 // AlterTopic changes the settings that are named. A changed fsync policy
 // applies from the next segment, which is opened at once.
-func (b *Base) AlterTopic(ctx context.Context, name string, changes map[string]string) (TopicInfo, error) {
+func (b *Manager) AlterTopic(ctx context.Context, name string, changes map[string]string) (TopicInfo, error) {
 	if len(changes) == 0 {
 		return TopicInfo{}, status.New(status.InvalidArgument, "no setting is named")
 	}
@@ -202,7 +202,7 @@ func (b *Base) AlterTopic(ctx context.Context, name string, changes map[string]s
 		if settings, err = info.Settings.With(changes); err != nil {
 			return TopicInfo{}, err
 		}
-		if err = b.supports(info.Type, settings); err != nil {
+		if err = b.validateSettings(info.Type, settings); err != nil {
 			return TopicInfo{}, err
 		}
 		if settings == info.Settings {
@@ -212,7 +212,7 @@ func (b *Base) AlterTopic(ctx context.Context, name string, changes map[string]s
 			Topic: info.ID, Version: info.Version, Token: ident.NewIncarnation(), Settings: settings,
 		})
 		if err == nil {
-			t.altered()
+			t.onTopicChanged()
 			return t.describe(), nil
 		}
 		if !errors.Is(err, catalog.ErrConflict) {
@@ -229,22 +229,22 @@ func (b *Base) AlterTopic(ctx context.Context, name string, changes map[string]s
 // Callers use Refresh rather than installing the result of their own command, because the results of concurrent
 // commands may be processed in a different order than they were applied.
 func (t *Topic) Refresh() bool {
-	if t.present() == t.Info() {
+	if t.latestInfo() == t.Info() {
 		return false
 	}
 	t.refreshMu.Lock()
 	defer t.refreshMu.Unlock()
-	before, info := t.state.Load(), t.present()
+	before, info := t.state.Load(), t.latestInfo()
 	if info == before.Info {
 		return false
 	}
 	next := t.stateOf(info, before.activeRanges)
-	hand := t.handOver(before, next)
+	hand := t.migrateQueuedAppends(before, next)
 	t.state.Store(next)
 	hand()
 	for _, cr := range info.Ranges {
 		if old, ok := before.Info.Range(cr.ID); !ok || old != cr {
-			t.b.replicas.Follow(cr)
+			t.b.replicas.OnCatalogChange(cr)
 		}
 	}
 	for _, old := range before.Info.Ranges {
@@ -256,7 +256,7 @@ func (t *Topic) Refresh() bool {
 }
 
 // latestInfo returns the topic's entry in the local catalog, or the last snapshot if the topic was deleted.
-func (t *Topic) present() *catalog.Topic {
+func (t *Topic) latestInfo() *catalog.Topic {
 	info := t.Info()
 	t.b.control.View(func(s *catalog.Catalog) {
 		if now, ok := s.Of(t.name).Topic(t.id); ok {
@@ -270,15 +270,15 @@ func (t *Topic) present() *catalog.Topic {
 func (t *Topic) barrier(ctx context.Context) error { return t.b.control.BarrierOf(ctx, t.name) }
 
 // onTopicChanged refreshes the topic and applies any changed settings to its ranges.
-func (t *Topic) altered() {
+func (t *Topic) onTopicChanged() {
 	t.Refresh()
 	for _, r := range t.state.Load().activeRanges {
-		r.altered()
+		r.onSettingsChanged()
 	}
 }
 
 // DeleteTopic deletes a topic and all its records.
-func (b *Base) DeleteTopic(ctx context.Context, name string) error {
+func (b *Manager) DeleteTopic(ctx context.Context, name string) error {
 	t, err := b.Lookup(name)
 	if err != nil {
 		return err
@@ -286,6 +286,6 @@ func (b *Base) DeleteTopic(ctx context.Context, name string) error {
 	if _, err := b.Propose(ctx, catalog.DeleteTopic{Topic: t.id, Deleted: b.clock.Timestamp()}); err != nil {
 		return err
 	}
-	b.bury(t)
+	b.markDeleted(t)
 	return nil
 }

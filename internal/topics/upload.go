@@ -58,7 +58,7 @@ func (u *Upload) Append(b []byte) error {
 		sent := u.send(parts)
 		parts = nil
 		for _, p := range sent {
-			retry, failed := u.settle(&p)
+			retry, failed := u.handleOutcome(&p)
 			stored = stored || p.err == nil || status.Lookup(status.CodeOf(p.err)).Outcome != status.No
 			if parts = append(parts, retry...); err == nil {
 				err = failed
@@ -66,7 +66,7 @@ func (u *Upload) Append(b []byte) error {
 		}
 	}
 	if err != nil && stored {
-		return leader.NotNone("some of the records may be in the log, and others were rejected", err)
+		return leader.UnknownOutcome("some of the records may be in the log, and others were rejected", err)
 	}
 	return err
 }
@@ -104,11 +104,11 @@ func (u *Upload) renewalDue() bool {
 }
 
 // handleOutcome processes the outcome of a part, and returns the batches to send in its place.
-func (u *Upload) settle(p *uploadPart) (retry [][]byte, err error) {
-	refusal := leader.AsRefusal(p.err)
+func (u *Upload) handleOutcome(p *uploadPart) (retry [][]byte, err error) {
+	refusal := leader.AsRejection(p.err)
 	switch {
 	case p.err == nil:
-		u.Appended = u.Appended || !p.res.Repeated
+		u.Appended = u.Appended || !p.res.Duplicate
 		u.ShortWindow = leader.Shorter(u.ShortWindow, p.res.ShortWindow)
 		return nil, nil
 	case refusal == nil:

@@ -11,7 +11,7 @@ import (
 )
 
 // maxAcceptBackoff is the longest delay after a failed accept.
-const acceptPause = time.Second
+const maxAcceptBackoff = time.Second
 
 // Accept passes each connection accepted from ln to admit, and retries with backoff after temporary errors.
 // When an accept fails, it returns nil if serving is done, or the error if ln is closed.
@@ -22,7 +22,7 @@ func Accept(serving context.Context, ln net.Listener, log *slog.Logger, admit fu
 		switch {
 		case err == nil:
 			pause = 0
-			admit(Fast(nc))
+			admit(WrapTCP(nc))
 		case serving.Err() != nil:
 			return nil
 		case errors.Is(err, net.ErrClosed):
@@ -30,7 +30,7 @@ func Accept(serving context.Context, ln net.Listener, log *slog.Logger, admit fu
 		default:
 			// The process has most likely run out of file descriptors. Existing connections keep working, and
 			// some will eventually close.
-			pause = min(max(2*pause, 5*time.Millisecond), acceptPause)
+			pause = min(max(2*pause, 5*time.Millisecond), maxAcceptBackoff)
 			log.Error("accept failed", "listener", ln.Addr().String(), "error", err, "retry_in", pause)
 			tasks.Pause(serving, pause)
 		}

@@ -15,7 +15,7 @@ func BenchmarkWrite(b *testing.B) {
 		b.Fatal(err)
 	}
 	c := NewCertificates(time.Now)
-	c.Use(a)
+	c.SetAuthority(a)
 	for _, secure := range []bool{false, true} {
 		b.Run(fmt.Sprintf("tls=%v", secure), func(b *testing.B) {
 			ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -64,7 +64,7 @@ func BenchmarkHandshake(b *testing.B) {
 		b.Fatal(err)
 	}
 	c := NewCertificates(time.Now)
-	c.Use(a)
+	c.SetAuthority(a)
 	cfg, trust := c.Config(), Trust(a.Pin(), time.Now)
 	for b.Loop() {
 		here, there := net.Pipe()

@@ -19,17 +19,17 @@ type Certificates struct {
 	hosts []string
 
 	// external is the certificate loaded from Files, or nil if none is configured.
-	own atomic.Pointer[ownCertificate]
+	external atomic.Pointer[externalCert]
 	// clients is the TLS configuration that verifies client certificates, or nil if they are not enabled.
 	clients atomic.Pointer[tls.Config]
 
 	mu        sync.Mutex
 	authority *Authority
 	// issued caches the current certificates by host list.
-	issued map[string]*issued
+	issued map[string]*issuedCert
 }
 
-type issued struct {
+type issuedCert struct {
 	tls.Certificate
 	renew time.Time
 }
@@ -41,11 +41,11 @@ const maxIssued = 100
 // certificate also covers hosts, because a client does not send the IP address that it dialed, and behind NAT
 // that is not one of the node's addresses.
 func NewCertificates(clock func() time.Time, hosts ...string) *Certificates {
-	return &Certificates{clock: clock, hosts: hosts, issued: map[string]*issued{}}
+	return &Certificates{clock: clock, hosts: hosts, issued: map[string]*issuedCert{}}
 }
 
 // SetAuthority sets the CA that signs certificates from now on, and discards the cached ones.
-func (c *Certificates) Use(a *Authority) {
+func (c *Certificates) SetAuthority(a *Authority) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.authority = a
@@ -65,7 +65,7 @@ func (c *Certificates) Config() *tls.Config {
 var errNoAuthority = errors.New("the cluster has no authority yet")
 
 func (c *Certificates) get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-	if own := c.own.Load(); own != nil && !slices.Contains(hello.SupportedProtos, protocol) {
+	if own := c.external.Load(); own != nil && !slices.Contains(hello.SupportedProtos, protocol) {
 		return &own.Certificate, nil
 	}
 	hosts := []string{"localhost", "127.0.0.1", "::1"}
@@ -97,7 +97,7 @@ func (c *Certificates) certificate(hosts []string) (*tls.Certificate, error) {
 		return nil, err
 	}
 	// Include the CA certificate in the chain, because a client may have only its pin.
-	one := &issued{tls.Certificate{Certificate: [][]byte{leaf.Raw, c.authority.cert.Raw}, PrivateKey: key, Leaf: leaf}, now.Add(RenewAfter)}
+	one := &issuedCert{tls.Certificate{Certificate: [][]byte{leaf.Raw, c.authority.cert.Raw}, PrivateKey: key, Leaf: leaf}, now.Add(RenewAfter)}
 	if len(c.issued) >= maxIssued {
 		clear(c.issued)
 	}

@@ -19,7 +19,7 @@ func (s *Socket) detach(m *Member, join func(*Member, uintptr) bool) (joined boo
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reader = m
-	if !s.readBy.IsZero() || s.raw.Control(func(fd uintptr) { joined = join(m, fd) }) != nil || !joined {
+	if !s.readDeadline.IsZero() || s.raw.Control(func(fd uintptr) { joined = join(m, fd) }) != nil || !joined {
 		s.reader = nil
 		return false
 	}
@@ -47,8 +47,8 @@ func (s *Socket) attachLocked() {
 		s.conn = nc.(*net.TCPConn)
 		_ = file.Close()
 	}
-	s.raw, _ = s.conn.SyscallConn()        // cannot fail: the descriptor is open
-	_ = s.conn.SetWriteDeadline(s.writeBy) // cannot fail: the descriptor is non-blocking
+	s.raw, _ = s.conn.SyscallConn()              // cannot fail: the descriptor is open
+	_ = s.conn.SetWriteDeadline(s.writeDeadline) // cannot fail: the descriptor is non-blocking
 }
 
 // readDetached does a non-blocking read on the event loop's descriptor. It returns 0, nil if the socket has
@@ -63,11 +63,11 @@ func (s *Socket) readDetached(b []byte) (int, error) {
 }
 
 // underlyingSocket returns the Socket beneath a plain or TLS connection, or nil if there is none.
-func socketBelow(nc net.Conn) *Socket {
-	if p := PatientOf(nc); p != nil {
+func underlyingSocket(nc net.Conn) *Socket {
+	if p := StallConnOf(nc); p != nil {
 		nc = p.Conn
 	}
-	if p, ok := nc.(*peeked); ok {
+	if p, ok := nc.(*peekedConn); ok {
 		nc = p.Conn
 	}
 	s, _ := nc.(*Socket)

@@ -28,20 +28,20 @@ const FirstByte = 0x16
 // connections is the server's connection limit, and unauthenticated connections may use at most half of it. The
 // server must call MarkAuthenticated for each connection that logs in.
 func Listen(ln net.Listener, cfg *tls.Config, slow *Throttle, connections int) net.Listener {
-	l := &listener{Listener: ln, cfg: cfg, slow: slow, most: min(MaxHandshakes, max(connections/2, 1)), ready: make(chan accepted)}
+	l := &listener{Listener: ln, cfg: cfg, slow: slow, maxUnauthenticated: min(MaxHandshakes, max(connections/2, 1)), ready: make(chan acceptResult)}
 	l.open, l.shut = context.WithCancel(context.Background())
 	l.tasks.Go(l.accept)
 	return l
 }
 
 // Plain is an accepted connection whose client does not use TLS.
-type Plain struct{ peeked }
+type Plain struct{ peekedConn }
 
 type listener struct {
 	net.Listener
 	cfg   *tls.Config
 	slow  *Throttle
-	ready chan accepted
+	ready chan acceptResult
 	open  context.Context
 	shut  context.CancelFunc
 	tasks sync.WaitGroup
@@ -49,11 +49,11 @@ type listener struct {
 	mu sync.Mutex
 	// unauthenticated lists the connections that have not logged in, oldest first. It holds at most
 	// maxUnauthenticated entries.
-	begun []net.Conn
-	most  int
+	unauthenticated    []net.Conn
+	maxUnauthenticated int
 }
 
-type accepted struct {
+type acceptResult struct {
 	net.Conn
 	err error
 }
@@ -80,26 +80,26 @@ func (l *listener) accept() {
 	for {
 		nc, err := l.Listener.Accept()
 		if err != nil {
-			l.give(accepted{err: err})
+			l.deliver(acceptResult{err: err})
 			if errors.Is(err, net.ErrClosed) || l.open.Err() != nil {
 				return
 			}
 			continue
 		}
-		nc = Fast(nc)
+		nc = WrapTCP(nc)
 		l.mu.Lock()
-		if len(l.begun) >= l.most {
-			_ = l.begun[0].Close()
-			l.begun = slices.Delete(l.begun, 0, 1)
+		if len(l.unauthenticated) >= l.maxUnauthenticated {
+			_ = l.unauthenticated[0].Close()
+			l.unauthenticated = slices.Delete(l.unauthenticated, 0, 1)
 		}
-		l.begun = append(l.begun, nc)
+		l.unauthenticated = append(l.unauthenticated, nc)
 		l.mu.Unlock()
-		l.tasks.Go(func() { l.begin(nc) })
+		l.tasks.Go(func() { l.serveHandshake(nc) })
 	}
 }
 
 // deliver passes a result to Accept. If the listener is closed first, it closes the connection.
-func (l *listener) give(a accepted) {
+func (l *listener) deliver(a acceptResult) {
 	select {
 	case l.ready <- a:
 	case <-l.open.Done():
@@ -109,12 +109,12 @@ func (l *listener) give(a accepted) {
 	}
 }
 
-func (l *listener) begin(nc net.Conn) {
+func (l *listener) serveHandshake(nc net.Conn) {
 	stop := context.AfterFunc(l.open, func() { _ = nc.Close() })
 	ready, err := l.handshake(nc)
 	stop()
 	if err == nil {
-		l.give(accepted{Conn: ready})
+		l.deliver(acceptResult{Conn: ready})
 	} else {
 		_ = nc.Close()
 		l.forget(nc)
@@ -123,9 +123,9 @@ func (l *listener) begin(nc net.Conn) {
 
 // MarkAuthenticated records that the client of an accepted connection has logged in, so that new connections no
 // longer evict it.
-func Welcome(nc net.Conn) {
-	if p := PatientOf(nc); p != nil {
-		if below, ok := p.Conn.(*peeked); ok {
+func MarkAuthenticated(nc net.Conn) {
+	if p := StallConnOf(nc); p != nil {
+		if below, ok := p.Conn.(*peekedConn); ok {
 			below.forget()
 		}
 	}
@@ -134,7 +134,7 @@ func Welcome(nc net.Conn) {
 func (l *listener) forget(nc net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.begun = slices.DeleteFunc(l.begun, func(c net.Conn) bool { return c == nc })
+	l.unauthenticated = slices.DeleteFunc(l.unauthenticated, func(c net.Conn) bool { return c == nc })
 }
 
 var errSlow = errors.New("too many logins from this host were refused")
@@ -155,11 +155,11 @@ func (l *listener) handshake(nc net.Conn) (net.Conn, error) {
 	if _, err := nc.Read(first); err != nil {
 		return nil, err
 	}
-	below := peeked{nc, first, sync.OnceFunc(func() { l.forget(nc) })}
+	below := peekedConn{nc, first, sync.OnceFunc(func() { l.forget(nc) })}
 	if first[0] != FirstByte {
 		return &Plain{below}, nc.SetDeadline(time.Time{})
 	}
-	c := tls.Server(&Patient{Conn: &below}, l.cfg)
+	c := tls.Server(&StallConn{Conn: &below}, l.cfg)
 	if err := c.HandshakeContext(l.open); err != nil {
 		return nil, err
 	}
@@ -168,26 +168,26 @@ func (l *listener) handshake(nc net.Conn) (net.Conn, error) {
 
 // Server returns the server side of a TLS connection over nc. first holds the bytes already read from nc.
 func Server(nc net.Conn, first []byte, cfg *tls.Config) *tls.Conn {
-	return tls.Server(&Patient{Conn: &peeked{nc, first, func() {}}}, cfg)
+	return tls.Server(&StallConn{Conn: &peekedConn{nc, first, func() {}}}, cfg)
 }
 
 // Client returns the client side of a TLS connection over nc.
-func Client(nc net.Conn, cfg *tls.Config) *tls.Conn { return tls.Client(&Patient{Conn: nc}, cfg) }
+func Client(nc net.Conn, cfg *tls.Config) *tls.Conn { return tls.Client(&StallConn{Conn: nc}, cfg) }
 
 // peekedConn is a connection that replays bytes already read from it.
-type peeked struct {
+type peekedConn struct {
 	net.Conn
 	first []byte
 	// forget removes the connection from the listener's unauthenticated list.
 	forget func()
 }
 
-func (p *peeked) Close() error {
+func (p *peekedConn) Close() error {
 	p.forget()
 	return p.Conn.Close()
 }
 
-func (p *peeked) Read(b []byte) (int, error) {
+func (p *peekedConn) Read(b []byte) (int, error) {
 	if len(p.first) > 0 {
 		n := copy(b, p.first)
 		p.first = p.first[n:]
@@ -197,4 +197,4 @@ func (p *peeked) Read(b []byte) (int, error) {
 }
 
 // CloseWrite shuts down the write side, if the connection supports it.
-func (p *peeked) CloseWrite() error { return closeWrite(p.Conn) }
+func (p *peekedConn) CloseWrite() error { return closeWrite(p.Conn) }

@@ -15,13 +15,13 @@ const (
 	// loopSize is the maximum number of connections in one loop.
 	loopSize = 128
 	// lingerBackoff is the number of commits until a loop lingers again after a linger that gained nothing.
-	hurriedCommits = 4
+	lingerBackoff = 4
 	// idleStalls is the interval, in multiples of Loops.Stall, at which idle connections are removed from a
 	// loop.
 	idleStalls = 5
 	// yieldInterval is how often a loop yields to the Go scheduler. It is below the runtime's 10 ms preemption
 	// threshold.
-	yieldEvery = 5 * time.Millisecond
+	yieldInterval = 5 * time.Millisecond
 )
 
 // Loops is a pool of epoll event loops for busy connections. With one goroutine per connection, a small request
@@ -64,7 +64,7 @@ type Loops struct {
 // otherwise block only through its Member, and should return soon after the Member has left the loop. If nc
 // cannot join a loop, for example because all are full or it is not TCP, Run returns without calling serve.
 func (ls *Loops) Run(nc net.Conn, serve func(*Member)) {
-	s := socketBelow(nc)
+	s := underlyingSocket(nc)
 	if s == nil {
 		return
 	}
@@ -132,17 +132,17 @@ type loop struct {
 	// it is running access it.
 	committing []*Member
 	// lingerSkips counts down the commits until the loop lingers again.
-	hurried int
-	spin    spin
+	lingerSkips int
+	spin        spin
 	// lastYield is when the loop last yielded to the Go scheduler.
-	yielded time.Time
+	lastYield time.Time
 
 	mu      sync.Mutex
 	members [loopSize]*Member
 	size    int
 	// due lists the members to resume. spare is a second buffer that is swapped with due.
 	due, spare []*Member
-	turns      int
+	iterations int
 	sleeping   bool
 	ended      bool
 }
@@ -211,7 +211,7 @@ func (l *loop) wake() {
 func (l *loop) run() {
 	defer l.done.Store(true)
 	defer l.poller.close()
-	l.watch(-1, 1)
+	l.watchdog(-1, 1)
 	work := l.work
 	for more := false; l.poll(more) || more; {
 		l.yieldSometimes()
@@ -229,9 +229,9 @@ func (l *loop) run() {
 // loop after 10 ms, and its sysmon thread would then wake every 20 µs for a while, which costs more than
 // yielding.
 func (l *loop) yieldSometimes() {
-	if time.Since(l.yielded) > yieldEvery {
+	if time.Since(l.lastYield) > yieldInterval {
 		runtime.Gosched()
-		l.yielded = time.Now()
+		l.lastYield = time.Now()
 	}
 }
 
@@ -240,9 +240,9 @@ func (l *loop) yieldSometimes() {
 func (l *loop) work() {
 	for done := 0; done < len(l.committing); {
 		for ; done < len(l.committing); done++ {
-			l.with(l.committing[done], (*Member).doWork)
+			l.runMember(l.committing[done], (*Member).doWork)
 		}
-		if !l.allCommit() {
+		if !l.allCommitting() {
 			l.poll(true)
 			l.resumeDue()
 		}
@@ -264,20 +264,20 @@ func (l *loop) release() {
 // linger keeps serving members until all have submitted work and expect no more, or until lingerFor elapses. It
 // busy-polls because the wait is too short to sleep. If no member joins, the next few commits skip lingering.
 func (l *loop) linger() {
-	if l.hurried = max(l.hurried-1, 0); l.hurried > 0 || l.lingerFor == 0 || l.allCommit() {
+	if l.lingerSkips = max(l.lingerSkips-1, 0); l.lingerSkips > 0 || l.lingerFor == 0 || l.allCommitting() {
 		return
 	}
 	before := len(l.committing)
-	for began := time.Now(); !l.allCommit() && time.Since(began) < l.lingerFor; l.resumeDue() {
+	for began := time.Now(); !l.allCommitting() && time.Since(began) < l.lingerFor; l.resumeDue() {
 		yieldProcessor()
 		l.poll(true)
 	}
-	if len(l.committing) == before && !l.allCommit() {
-		l.hurried = hurriedCommits
+	if len(l.committing) == before && !l.allCommitting() {
+		l.lingerSkips = lingerBackoff
 	}
 }
 
-func (l *loop) allCommit() bool {
+func (l *loop) allCommitting() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.committing) >= l.size && !slices.ContainsFunc(l.committing, func(m *Member) bool { return m.expects })
@@ -299,7 +299,7 @@ func (l *loop) poll(busy bool) bool {
 	}
 	l.mu.Lock()
 	l.sleeping = false
-	l.turns++
+	l.iterations++
 	for i := range n {
 		switch slot, ended := l.poller.event(i); {
 		case slot < 0 || l.members[slot] == nil:
@@ -322,14 +322,14 @@ func (l *loop) resumeDue() {
 	}
 	l.mu.Unlock()
 	for _, m := range due {
-		l.with(m, func(m *Member) { m.resume() })
+		l.runMember(m, func(m *Member) { m.resume() })
 	}
 	clear(due)
 }
 
 // runMember calls f(m) unless m has been removed. If m is removed during the call, its goroutine is released
 // only after f returns.
-func (l *loop) with(m *Member, f func(*Member)) {
+func (l *loop) runMember(m *Member, f func(*Member)) {
 	l.mu.Lock()
 	if m.removed {
 		l.mu.Unlock()
@@ -348,13 +348,13 @@ func (l *loop) with(m *Member, f func(*Member)) {
 // watchdog schedules the next stall check. If the loop is awake and still in iteration seen at that time, all
 // members are removed, which ends the loop. Every idleStalls ticks, it also removes the members that have been
 // idle since the previous sweep.
-func (l *loop) watch(seen, tick int) {
+func (l *loop) watchdog(seen, tick int) {
 	time.AfterFunc(l.stall, func() {
 		if l.done.Load() {
 			return
 		}
 		l.mu.Lock()
-		turns, stalled, sweep := l.turns, l.turns == seen && !l.sleeping, tick%idleStalls == 0
+		turns, stalled, sweep := l.iterations, l.iterations == seen && !l.sleeping, tick%idleStalls == 0
 		for _, m := range l.members {
 			switch {
 			case m == nil:
@@ -368,6 +368,6 @@ func (l *loop) watch(seen, tick int) {
 		for more := stalled && !l.reads(); more; {
 			more = l.commit(func() {}) // do not let submitted work wait for the stalled loop
 		}
-		l.watch(turns, tick+1)
+		l.watchdog(turns, tick+1)
 	})
 }

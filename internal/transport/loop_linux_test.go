@@ -22,7 +22,7 @@ import (
 func eachKind(t *testing.T, test func(t *testing.T, pair func() (client, server net.Conn))) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	a, certificates := authority(t), NewCertificates(time.Now)
-	certificates.Use(a)
+	certificates.SetAuthority(a)
 	for _, kind := range []string{"plain", "TLS"} {
 		t.Run(kind, func(t *testing.T) {
 			ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -41,8 +41,8 @@ func eachKind(t *testing.T, test func(t *testing.T, pair func() (client, server 
 				check(t, client.SetDeadline(time.Now().Add(time.Minute)))
 				server, err = ln.Accept()
 				check(t, err)
-				server = Fast(server)
-				t.Cleanup(func() { _, _ = Cut(server), client.Close() })
+				server = WrapTCP(server)
+				t.Cleanup(func() { _, _ = Abort(server), client.Close() })
 				return client, server
 			})
 		})
@@ -85,13 +85,13 @@ func echo(ls *Loops, nc net.Conn, work func(read []byte)) (ended <-chan error) {
 	return done
 }
 
-func say(t *testing.T, nc net.Conn, text string) {
+func send(t *testing.T, nc net.Conn, text string) {
 	t.Helper()
 	_, err := io.WriteString(nc, text)
 	check(t, err)
 }
 
-func hear(t *testing.T, nc net.Conn, want string) {
+func expectRead(t *testing.T, nc net.Conn, want string) {
 	t.Helper()
 	got := make([]byte, len(want))
 	if _, err := io.ReadFull(nc, got); err != nil || string(got) != want {
@@ -100,7 +100,7 @@ func hear(t *testing.T, nc net.Conn, want string) {
 }
 
 // waitDelivered waits until the socket's send queue is empty.
-func arrived(t *testing.T, nc net.Conn) {
+func waitDelivered(t *testing.T, nc net.Conn) {
 	t.Helper()
 	if c, ok := nc.(*tls.Conn); ok {
 		nc = c.NetConn()
@@ -112,7 +112,7 @@ func arrived(t *testing.T, nc net.Conn) {
 	}
 }
 
-func TestWhatComesDuringACommitSharesTheNext(t *testing.T) {
+func TestRequestsDuringCommitShareNextCommit(t *testing.T) {
 	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
 		disk, read := make(chan int), 0
 		ls := &Loops{Stall: time.Hour, Commit: func(work func()) bool {
@@ -128,23 +128,23 @@ func TestWhatComesDuringACommitSharesTheNext(t *testing.T) {
 			clients = append(clients, client)
 			echo(ls, server, func(b []byte) { read += len(b) })
 		}
-		say(t, clients[0], "first")
+		send(t, clients[0], "first")
 		<-disk
 		for _, client := range clients[1:] {
-			say(t, client, "ab")
-			say(t, client, "c")
-			arrived(t, client)
+			send(t, client, "ab")
+			send(t, client, "c")
+			waitDelivered(t, client)
 		}
 		disk <- 0
 		if n := <-disk; n != 4*3 {
 			t.Fatalf("the commit has %d of 12 bytes", n)
 		}
 		disk <- 0
-		hear(t, clients[4], "abc")
+		expectRead(t, clients[4], "abc")
 	})
 }
 
-func TestALoopLingersForTheOthers(t *testing.T) {
+func TestLoopLingersForOtherMembers(t *testing.T) {
 	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
 		var commits atomic.Int32
 		ls := &Loops{Stall: time.Hour, Linger: time.Minute, Commit: func(work func()) bool { commits.Add(1); return atOnce(work) }}
@@ -158,15 +158,15 @@ func TestALoopLingersForTheOthers(t *testing.T) {
 			_, _ = a.Write([]byte("a"))
 		})
 		<-waits
-		say(t, late, "b")
-		hear(t, early, "a")
-		if hear(t, late, "b"); commits.Load() != 1 {
+		send(t, late, "b")
+		expectRead(t, early, "a")
+		if expectRead(t, late, "b"); commits.Load() != 1 {
 			t.Errorf("%d commits", commits.Load())
 		}
 	})
 }
 
-func TestWhoExpectsMoreReadsOnBeforeTheCommit(t *testing.T) {
+func TestOfferKeepsReadingBeforeCommit(t *testing.T) {
 	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
 		ls := &Loops{Stall: time.Hour, Linger: time.Minute, Commit: atOnce}
 		client, server := pair()
@@ -184,10 +184,10 @@ func TestWhoExpectsMoreReadsOnBeforeTheCommit(t *testing.T) {
 			}
 		})
 		for _, text := range []string{"a", "b", "c"} {
-			say(t, client, text)
-			hear(t, client, "+")
+			send(t, client, text)
+			expectRead(t, client, "+")
 		}
-		hear(t, client, "abc")
+		expectRead(t, client, "abc")
 	})
 }
 
@@ -198,8 +198,8 @@ func TestReadersAreSpreadOverLoops(t *testing.T) {
 		for range 6 {
 			client, server := pair()
 			echo(ls, server, func([]byte) {})
-			say(t, client, "read")
-			hear(t, client, "read")
+			send(t, client, "read")
+			expectRead(t, client, "read")
 		}
 		var sizes []int
 		for _, l := range ls.loops {
@@ -211,7 +211,7 @@ func TestReadersAreSpreadOverLoops(t *testing.T) {
 	})
 }
 
-func TestNobodyStaysInALoopThatHangs(t *testing.T) {
+func TestStalledLoopReleasesMembers(t *testing.T) {
 	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
 		hangs := make(chan struct{})
 		defer close(hangs)
@@ -219,15 +219,15 @@ func TestNobodyStaysInALoopThatHangs(t *testing.T) {
 		client, server := pair()
 		var worked atomic.Int32
 		ended := echo(ls, server, func([]byte) { worked.Add(1) })
-		say(t, client, "hello")
-		hear(t, client, "hello")
+		send(t, client, "hello")
+		expectRead(t, client, "hello")
 		if check(t, <-ended); worked.Load() != 1 {
 			t.Errorf("the work was done %d times", worked.Load())
 		}
 	})
 }
 
-func TestWhatHasMoreToCommitIsCalledAgain(t *testing.T) {
+func TestCommitIsRepeatedWhileWorkRemains(t *testing.T) {
 	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
 		left, done := 3, make(chan struct{}, 1)
 		var member *Member
@@ -244,11 +244,11 @@ func TestWhatHasMoreToCommitIsCalledAgain(t *testing.T) {
 			m.Await(done)
 			_, _ = server.Write([]byte("done"))
 		})
-		hear(t, client, "done")
+		expectRead(t, client, "done")
 	})
 }
 
-func TestAnIdleConnectionLeavesItsLoop(t *testing.T) {
+func TestIdleConnectionLeavesLoop(t *testing.T) {
 	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
 		client, server := pair()
 		go (&Loops{Stall: time.Millisecond, Commit: atOnce}).Run(server, func(m *Member) {
@@ -257,21 +257,21 @@ func TestAnIdleConnectionLeavesItsLoop(t *testing.T) {
 			}
 			_, _ = server.Write([]byte("left"))
 		})
-		hear(t, client, "left")
+		expectRead(t, client, "left")
 	})
 }
 
-func TestAReadInALoopEndsAsAnyOther(t *testing.T) {
+func TestLoopReadReturnsStandardErrors(t *testing.T) {
 	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
 		for want, cause := range map[error]func(client, server net.Conn) error{
 			io.EOF:                 func(client, _ net.Conn) error { return client.Close() },
-			net.ErrClosed:          func(_, server net.Conn) error { return Cut(server) },
+			net.ErrClosed:          func(_, server net.Conn) error { return Abort(server) },
 			os.ErrDeadlineExceeded: func(_, server net.Conn) error { return server.SetReadDeadline(time.Unix(1, 0)) },
 		} {
 			client, server := pair()
 			ended := echo(&Loops{Stall: time.Hour, Commit: atOnce}, server, func([]byte) {})
-			say(t, client, "hello")
-			hear(t, client, "hello")
+			send(t, client, "hello")
+			expectRead(t, client, "hello")
 			check(t, cause(client, server))
 			if err := <-ended; !errors.Is(err, want) {
 				t.Errorf("got %v, want %v", err, want)
@@ -314,7 +314,7 @@ func TestEachByteIsReadOnceWhileConnectionsJoinAndLeave(t *testing.T) {
 	})
 }
 
-func TestWhatWasTriedComesBeforeWhatIsWritten(t *testing.T) {
+func TestTryWritePrecedesLaterWrite(t *testing.T) {
 	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
 		client, server := pair()
 		var sent []byte
@@ -327,11 +327,11 @@ func TestWhatWasTriedComesBeforeWhatIsWritten(t *testing.T) {
 			t.Fatal("nothing was taken")
 		}
 		go func() { _, _ = server.Write([]byte("end")) }()
-		hear(t, client, string(sent)+"end")
+		expectRead(t, client, string(sent)+"end")
 	})
 }
 
-func TestWhatComesDuringTheWorkOfATurnSharesItsCommit(t *testing.T) {
+func TestRequestDuringWorkJoinsCurrentCommit(t *testing.T) {
 	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
 		var commits atomic.Int32
 		ls := &Loops{Stall: time.Hour, Commit: func(work func()) bool {
@@ -344,13 +344,13 @@ func TestWhatComesDuringTheWorkOfATurnSharesItsCommit(t *testing.T) {
 		working := make(chan struct{})
 		echo(ls, a, func([]byte) { working <- struct{}{}; <-working })
 		echo(ls, b, func([]byte) {})
-		say(t, early, "a")
+		send(t, early, "a")
 		<-working
-		say(t, late, "b")
-		arrived(t, late)
+		send(t, late, "b")
+		waitDelivered(t, late)
 		working <- struct{}{}
-		hear(t, early, "a")
-		if hear(t, late, "b"); commits.Load() != 1 {
+		expectRead(t, early, "a")
+		if expectRead(t, late, "b"); commits.Load() != 1 {
 			t.Errorf("%d commits", commits.Load())
 		}
 	})

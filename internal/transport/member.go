@@ -158,7 +158,7 @@ func (m *Member) read(b []byte) (int, error) {
 // returns one record at a time, which would cost one commit per record. In a loop, this reader returns all
 // records that have arrived.
 func ReaderOf(nc net.Conn) io.Reader {
-	if s := socketBelow(nc); s != nil && PatientOf(nc) != nil {
+	if s := underlyingSocket(nc); s != nil && StallConnOf(nc) != nil {
 		return drainer{nc, s}
 	}
 	return nc

@@ -21,7 +21,7 @@ type Files struct {
 }
 
 // externalCert is a certificate loaded from Files, with the file contents for detecting changes.
-type ownCertificate struct {
+type externalCert struct {
 	tls.Certificate
 	read []byte
 }
@@ -29,9 +29,9 @@ type ownCertificate struct {
 const (
 	// reloadInterval is how often the files are reread. They are polled because Kubernetes updates them by
 	// swapping symlinks, which file notifications miss.
-	lookAgain = 10 * time.Second
+	reloadInterval = 10 * time.Second
 	// expiryWarningPeriod is how long before a certificate's expiry the daily warnings start.
-	warnBefore = 14 * 24 * time.Hour
+	expiryWarningPeriod = 14 * 24 * time.Hour
 )
 
 // Load reads the certificate files. If the server certificate cannot be loaded, the previous one stays in use.
@@ -61,20 +61,20 @@ func (c *Certificates) Load(f Files) error {
 		return status.New(status.UsageError, "cannot read tls-key: %w", err)
 	}
 	read := append(append(cert, '\n'), key...)
-	if now := c.own.Load(); now != nil && bytes.Equal(now.read, read) {
+	if now := c.external.Load(); now != nil && bytes.Equal(now.read, read) {
 		return nil
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
 		return status.New(status.UsageError, "tls-cert %s and tls-key %s do not fit: %w", f.Cert, f.Key, err)
 	}
-	c.own.Store(&ownCertificate{pair, read})
+	c.external.Store(&externalCert{pair, read})
 	return nil
 }
 
 // Expires returns the expiry time of the external certificate, or the zero time if there is none.
 func (c *Certificates) Expires() time.Time {
-	if own := c.own.Load(); own != nil {
+	if own := c.external.Load(); own != nil {
 		return own.Leaf.NotAfter
 	}
 	return time.Time{}
@@ -82,27 +82,27 @@ func (c *Certificates) Expires() time.Time {
 
 // validityWarning returns a warning if the external certificate is not yet valid, has expired or expires soon,
 // and "" otherwise.
-func (c *Certificates) fault() string {
-	switch own, now := c.own.Load(), c.clock(); {
+func (c *Certificates) validityWarning() string {
+	switch own, now := c.external.Load(), c.clock(); {
 	case own == nil:
 	case now.Before(own.Leaf.NotBefore):
 		return "the certificate is not valid yet, and clients refuse it"
 	case now.After(own.Leaf.NotAfter):
 		return "the certificate has expired, and clients refuse it"
-	case now.Add(warnBefore).After(own.Leaf.NotAfter):
+	case now.Add(expiryWarningPeriod).After(own.Leaf.NotAfter):
 		return "the certificate ends soon, and clients will not take it any more"
 	}
 	return ""
 }
 
 // Watch reloads the files periodically until ctx is done, and logs load errors and expiry warnings.
-func (c *Certificates) Follow(ctx context.Context, f Files, log *slog.Logger) {
-	ticker := time.NewTicker(lookAgain)
+func (c *Certificates) Watch(ctx context.Context, f Files, log *slog.Logger) {
+	ticker := time.NewTicker(reloadInterval)
 	defer ticker.Stop()
 	var told string
 	var warned time.Time
 	for {
-		if fault := c.fault(); fault != "" && c.clock().Sub(warned) >= 24*time.Hour {
+		if fault := c.validityWarning(); fault != "" && c.clock().Sub(warned) >= 24*time.Hour {
 			warned = c.clock()
 			log.Warn(fault, "file", f.Cert, "ends", c.Expires())
 		}
@@ -111,13 +111,13 @@ func (c *Certificates) Follow(ctx context.Context, f Files, log *slog.Logger) {
 			return
 		case <-ticker.C:
 		}
-		before := c.own.Load()
+		before := c.external.Load()
 		err := c.Load(f)
 		switch {
 		case err != nil && err.Error() != told:
 			told = err.Error()
 			log.Warn("the certificates of today stay in use", "err", err)
-		case err == nil && c.own.Load() != before:
+		case err == nil && c.external.Load() != before:
 			told = ""
 			log.Info("there is a new certificate", "file", f.Cert, "ends", c.Expires())
 		}
@@ -125,7 +125,7 @@ func (c *Certificates) Follow(ctx context.Context, f Files, log *slog.Logger) {
 }
 
 // Credentials holds the information used to authenticate a client.
-type Claim struct {
+type Credentials struct {
 	// Login is NAME.TOKEN, or empty.
 	Login string
 	// ReadToken replaces Login and Names if it is set. Only the HTTP server accepts one.

@@ -57,7 +57,7 @@ func write(t *testing.T, path string, b []byte) {
 }
 
 // Certificates are reloaded after the directory's symlink is swapped, which is how Kubernetes updates a secret.
-func TestACertificateOfOnesOwnIsReplacedWhileRunning(t *testing.T) {
+func TestExternalCertificateIsReloaded(t *testing.T) {
 	a, acme, dir := authority(t), company{authority(t), t}, t.TempDir()
 	files := Files{Cert: filepath.Join(dir, "now", "tls.crt"), Key: filepath.Join(dir, "now", "tls.key")}
 	put := func(version string, cert, key []byte) {
@@ -75,7 +75,7 @@ func TestACertificateOfOnesOwnIsReplacedWhileRunning(t *testing.T) {
 		}
 	}
 	c := NewCertificates(time.Now)
-	c.Use(a)
+	c.SetAuthority(a)
 	if err := c.Load(files); status.CodeOf(err) != status.UsageError {
 		t.Errorf("there are no files: %v", err)
 	}
@@ -119,12 +119,12 @@ func TestACertificateOfOnesOwnIsReplacedWhileRunning(t *testing.T) {
 	}
 }
 
-func TestOnlyCertificatesOfTheClientsAuthorityHaveNames(t *testing.T) {
+func TestNamesRequireCertificateFromClientCA(t *testing.T) {
 	a, acme, other := authority(t), company{authority(t), t}, company{authority(t), t}
 	path := filepath.Join(t.TempDir(), "ca.pem")
 	write(t, path, acme.Certificate())
 	c := NewCertificates(time.Now)
-	c.Use(a)
+	c.SetAuthority(a)
 	if err := c.Load(Files{ClientCA: path}); err != nil {
 		t.Fatal(err)
 	}

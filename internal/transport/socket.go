@@ -16,16 +16,16 @@ import (
 // call itself.
 type Socket struct {
 	local, remote net.Addr
-	in, out       attempt
+	in, out       ioCall
 	// reader is the event loop member that reads the socket, if any. Only the reading goroutine accesses it.
 	reader *Member
 
 	mu sync.Mutex
 	// conn and raw are closed while member is set, that is, while the socket is in an event loop. See detach.
-	conn            stream
-	raw             syscall.RawConn
-	member          *Member
-	readBy, writeBy time.Time
+	conn                        stream
+	raw                         syscall.RawConn
+	member                      *Member
+	readDeadline, writeDeadline time.Time
 }
 
 // stream is a descriptor registered with Go's network poller.
@@ -37,7 +37,7 @@ type stream interface {
 }
 
 // ioCall holds the arguments and results of a read or write system call. It is reused to avoid allocations.
-type attempt struct {
+type ioCall struct {
 	mu   sync.Mutex
 	call func(fd uintptr) (done bool)
 	b    []byte
@@ -47,11 +47,11 @@ type attempt struct {
 
 // maxRawIOBytes is the largest read or write that uses a raw system call, because the garbage collector has to
 // wait for such a call to return.
-const smallIO = 64 << 10
+const maxRawIOBytes = 64 << 10
 
 // WrapTCP wraps a TCP connection in a *Socket, on systems that support it. It returns any other connection
 // unchanged.
-func Fast(nc net.Conn) net.Conn {
+func WrapTCP(nc net.Conn) net.Conn {
 	tcp, ok := nc.(*net.TCPConn)
 	if !ok || !hasSockets {
 		return nc
@@ -75,12 +75,12 @@ func Fast(nc net.Conn) net.Conn {
 // Read implements net.Conn and returns the same errors as net.TCPConn.
 func (s *Socket) Read(b []byte) (int, error) {
 	if s.reader != nil && len(b) > 0 {
-		if n, err := s.reader.read(b[:min(len(b), smallIO)]); n > 0 || err != nil {
+		if n, err := s.reader.read(b[:min(len(b), maxRawIOBytes)]); n > 0 || err != nil {
 			return n, err
 		}
 	}
 	conn, raw := s.attach()
-	if len(b) == 0 || len(b) > smallIO {
+	if len(b) == 0 || len(b) > maxRawIOBytes {
 		return conn.Read(b)
 	}
 	in := &s.in
@@ -110,7 +110,7 @@ func (s *Socket) readError(err error) error {
 func (s *Socket) Write(b []byte) (int, error) {
 	s.out.mu.Lock()
 	defer s.out.mu.Unlock()
-	n := s.try(b)
+	n := s.tryWriteLocked(b)
 	if n == len(b) {
 		return n, nil
 	}
@@ -137,11 +137,11 @@ func (s *Socket) TryWrite(b []byte) int {
 	}
 	s.out.mu.Lock()
 	defer s.out.mu.Unlock()
-	return s.try(b)
+	return s.tryWriteLocked(b)
 }
 
-func (s *Socket) try(b []byte) int {
-	if len(b) == 0 || len(b) > smallIO {
+func (s *Socket) tryWriteLocked(b []byte) int {
+	if len(b) == 0 || len(b) > maxRawIOBytes {
 		return 0
 	}
 	s.mu.Lock()
@@ -193,7 +193,7 @@ func (s *Socket) SetReadDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.attachLocked()
-	s.readBy = t
+	s.readDeadline = t
 	return s.conn.SetReadDeadline(t)
 }
 
@@ -202,7 +202,7 @@ func (s *Socket) SetReadDeadline(t time.Time) error {
 func (s *Socket) SetWriteDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.writeBy = t; s.member != nil {
+	if s.writeDeadline = t; s.member != nil {
 		return nil
 	}
 	return s.conn.SetWriteDeadline(t)
@@ -210,6 +210,6 @@ func (s *Socket) SetWriteDeadline(t time.Time) error {
 
 // SocketOf returns nc as a *Socket, or nil if it is not a plain TCP connection.
 func SocketOf(nc net.Conn) *Socket {
-	s, _ := Fast(nc).(*Socket)
+	s, _ := WrapTCP(nc).(*Socket)
 	return s
 }

@@ -37,7 +37,7 @@ func sockets(t *testing.T) (here, there *transport.Socket) {
 }
 
 // TryWrite stops when the kernel's buffer is full, whereas Write blocks. Each byte arrives exactly once.
-func TestASocketWritesWhatTheKernelTakes(t *testing.T) {
+func TestSocketTryWriteStopsAtFullBuffer(t *testing.T) {
 	here, there := sockets(t)
 	all := make([]byte, 32<<20)
 	_, _ = rand.Read(all)
@@ -62,7 +62,7 @@ func TestASocketWritesWhatTheKernelTakes(t *testing.T) {
 	}
 }
 
-func TestASocketFailsAsAConnectionDoes(t *testing.T) {
+func TestSocketReturnsStandardErrors(t *testing.T) {
 	for want, cause := range map[error]func(here, there *transport.Socket) error{
 		io.EOF:                 func(_, there *transport.Socket) error { return there.Close() },
 		net.ErrClosed:          func(here, _ *transport.Socket) error { return here.Close() },
@@ -83,11 +83,11 @@ func TestASocketFailsAsAConnectionDoes(t *testing.T) {
 	}
 }
 
-func TestAPipeIsNoSocket(t *testing.T) {
+func TestPipeIsNotWrappedAsSocket(t *testing.T) {
 	here, there := net.Pipe()
 	defer there.Close()
 	defer here.Close()
-	if transport.Fast(here) != here || transport.SocketOf(here).TryWrite([]byte{1}) != 0 {
+	if transport.WrapTCP(here) != here || transport.SocketOf(here).TryWrite([]byte{1}) != 0 {
 		t.Error("a pipe is taken for a socket")
 	}
 }

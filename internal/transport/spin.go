@@ -7,7 +7,7 @@ import "time"
 
 const (
 	// spinDuration is how long a loop busy-polls before it sleeps.
-	spinFor = 100 * time.Microsecond
+	spinDuration = 100 * time.Microsecond
 	// maxSkipped is the maximum number of waits that skip spinning after repeated unsuccessful spins.
 	maxSkipped = 4096
 )
@@ -27,7 +27,7 @@ func (s *spin) until(ready func() bool) bool {
 		return false
 	}
 	done, soon := false, true
-	for began := time.Now(); soon && !done; soon = time.Since(began) < spinFor {
+	for began := time.Now(); soon && !done; soon = time.Since(began) < spinDuration {
 		if done = ready(); !done {
 			yieldProcessor()
 		}

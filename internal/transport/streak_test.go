@@ -2,7 +2,7 @@ package transport
 
 import "testing"
 
-func TestAConnectionThatHasLeftALoopIsSlowerToJoin(t *testing.T) {
+func TestRejoiningLoopNeedsLongerStreak(t *testing.T) {
 	var s Streak
 	reads, writes := &Loops{}, &Loops{}
 	for _, want := range []int{firstStreak, LongStreak, LongStreak} {

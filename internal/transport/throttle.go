@@ -13,13 +13,13 @@ import (
 const (
 	// allowedLoginFailures is the burst and the rate per second of failed logins allowed before a host is
 	// throttled.
-	refusalsForgiven = 20
+	allowedLoginFailures = 20
 	// slowHandshakes is the number of handshakes per second allowed for a throttled host.
 	slowHandshakes = 20
 	// RejectionDelay is how long the response to each excess failed login is delayed.
-	SlowRefusal = time.Second
+	RejectionDelay = time.Second
 	// throttleDuration is how long a host stays throttled after its last excess failure.
-	slowFor = 10 * time.Second
+	throttleDuration = 10 * time.Second
 	// maxThrottled limits the number of tracked hosts.
 	maxThrottled = 10_000
 )
@@ -28,37 +28,37 @@ const (
 // use.
 type Throttle struct {
 	mu    sync.Mutex
-	hosts map[string]*throttled
+	hosts map[string]*hostThrottle
 }
 
-type throttled struct {
-	refusals, handshakes *rate.Limiter
+type hostThrottle struct {
+	failures, handshakes *rate.Limiter
 	until                time.Time
 }
 
 // RecordFailure records a failed login from addr and returns how long to delay the response. The delay is
 // needed because a client that keeps its connection can retry without a new handshake.
-func (t *Throttle) Refused(addr string, now time.Time) time.Duration {
+func (t *Throttle) RecordFailure(addr string, now time.Time) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	host := hostOf(addr)
 	h := t.hosts[host]
 	if h == nil {
 		if t.hosts == nil || len(t.hosts) >= maxThrottled {
-			t.hosts = map[string]*throttled{}
+			t.hosts = map[string]*hostThrottle{}
 		}
-		h = &throttled{refusals: rate.NewLimiter(refusalsForgiven, refusalsForgiven), handshakes: rate.NewLimiter(slowHandshakes, 1)}
+		h = &hostThrottle{failures: rate.NewLimiter(allowedLoginFailures, allowedLoginFailures), handshakes: rate.NewLimiter(slowHandshakes, 1)}
 		t.hosts[host] = h
 	}
-	if !h.refusals.AllowN(now, 1) {
-		h.until = now.Add(slowFor)
-		return SlowRefusal
+	if !h.failures.AllowN(now, 1) {
+		h.until = now.Add(throttleDuration)
+		return RejectionDelay
 	}
 	return 0
 }
 
 // IsThrottled reports whether the host of addr has had too many failed logins recently.
-func (t *Throttle) Slowed(addr string, now time.Time) bool {
+func (t *Throttle) IsThrottled(addr string, now time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	h := t.hosts[hostOf(addr)]

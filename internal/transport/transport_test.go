@@ -48,14 +48,14 @@ func shake(t *testing.T, server, client *tls.Config) error {
 	return tls.Client(here, client).Handshake()
 }
 
-func TestACertificateIsRenewedBeforeItExpires(t *testing.T) {
+func TestCertificateIsRenewedBeforeExpiry(t *testing.T) {
 	a, now := authority(t), time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	clock := func() time.Time { return now }
 	c := NewCertificates(clock)
 	if err := shake(t, c.Config(), Trust(a.Pin(), clock)); err == nil {
 		t.Error("there is a certificate without an authority")
 	}
-	c.Use(a)
+	c.SetAuthority(a)
 	// A client connects weekly for ten years to a node that never restarts.
 	for range 520 {
 		if err := shake(t, c.Config(), Trust(a.Pin(), clock)); err != nil {
@@ -65,13 +65,13 @@ func TestACertificateIsRenewedBeforeItExpires(t *testing.T) {
 	}
 }
 
-func TestWhoeverIsNotOfTheClusterIsRefused(t *testing.T) {
+func TestTrustRejectsForeignCertificates(t *testing.T) {
 	a, other := authority(t), authority(t)
 	now := time.Now()
 	at := func(d time.Duration) func() time.Time { return func() time.Time { return now.Add(d) } }
 	of := func(a *Authority, d time.Duration) *tls.Config {
 		c := NewCertificates(at(d))
-		c.Use(a)
+		c.SetAuthority(a)
 		return c.Config()
 	}
 	self := selfSigned(t, a)
@@ -124,7 +124,7 @@ func selfSigned(t *testing.T, a *Authority) *tls.Config {
 	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der, a.cert.Raw}, PrivateKey: key}}}
 }
 
-func TestDamagedPinsAndAuthoritiesAreRefused(t *testing.T) {
+func TestMalformedPinsAndAuthoritiesAreRejected(t *testing.T) {
 	a := authority(t)
 	for _, pin := range []string{"", a.Pin()[1:], a.Pin() + "x", "%%%"} {
 		if CheckPin(pin) == nil {
@@ -154,10 +154,10 @@ func listen(t *testing.T, cfg *tls.Config) (net.Listener, string) {
 	return l, below.Addr().String()
 }
 
-func TestTheFirstByteTellsTLS(t *testing.T) {
+func TestListenerDetectsTLSByFirstByte(t *testing.T) {
 	a := authority(t)
 	c := NewCertificates(time.Now)
-	c.Use(a)
+	c.SetAuthority(a)
 	l, addr := listen(t, c.Config())
 	go func() {
 		if nc, err := tls.Dial("tcp", addr, Trust(a.Pin(), time.Now)); err == nil {
@@ -169,7 +169,7 @@ func TestTheFirstByteTellsTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := make([]byte, 6)
-	if _, err := io.ReadFull(nc, b); err != nil || string(b) != "secret" || PatientOf(nc) == nil {
+	if _, err := io.ReadFull(nc, b); err != nil || string(b) != "secret" || StallConnOf(nc) == nil {
 		t.Errorf("%q, %v, %T", b, err, nc)
 	}
 	go func() {
@@ -210,13 +210,13 @@ func (p *pipes) Close() error   { close(p.done); return nil }
 func (p *pipes) Addr() net.Addr { return &net.TCPAddr{} }
 
 // Connections that send nothing do not block other clients, and are closed after the handshake timeout.
-func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
+func TestSilentConnectionsDoNotBlockClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// The synctest clock starts in 2000, before the CA is valid.
 		clock := func() time.Time { return time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC) }
 		a := authority(t)
 		c := NewCertificates(clock)
-		c.Use(a)
+		c.SetAuthority(a)
 		below := &pipes{make(chan net.Conn), make(chan struct{})}
 		l := Listen(below, c.Config(), nil, 10_000)
 		defer l.Close()
@@ -230,7 +230,7 @@ func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 		below.conns <- there
 		go func() { _, _ = io.Copy(io.Discard, tls.Client(here, Trust(a.Pin(), clock))) }()
 		nc, err := l.Accept()
-		if err != nil || PatientOf(nc) == nil {
+		if err != nil || StallConnOf(nc) == nil {
 			t.Fatalf("%T, %v", nc, err)
 		}
 		defer nc.Close()
@@ -248,11 +248,11 @@ func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 
 // Connections that complete the handshake, or send one non-TLS byte, but never log in cannot fill up the
 // server.
-func TestConnectionsWithoutALoginMakeRoom(t *testing.T) {
+func TestUnauthenticatedConnectionsAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := func() time.Time { return time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC) }
 		a, c := authority(t), NewCertificates(clock)
-		c.Use(a)
+		c.SetAuthority(a)
 		below := &pipes{make(chan net.Conn), make(chan struct{})}
 		l := Listen(below, c.Config(), nil, 4)
 		defer l.Close()
@@ -273,7 +273,7 @@ func TestConnectionsWithoutALoginMakeRoom(t *testing.T) {
 				t.Fatal(err)
 			}
 			if all = append(all, nc); i == 0 {
-				Welcome(nc)
+				MarkAuthenticated(nc)
 			}
 		}
 		for i, nc := range all {
@@ -284,11 +284,11 @@ func TestConnectionsWithoutALoginMakeRoom(t *testing.T) {
 	})
 }
 
-func TestRefusalsTooManyAreHeldBack(t *testing.T) {
+func TestExcessLoginFailuresAreDelayed(t *testing.T) {
 	var slow Throttle
 	now := time.Now()
-	for i := range 2 * refusalsForgiven {
-		if held := slow.Refused("192.0.2.1:1", now) > 0; held != (i >= refusalsForgiven) {
+	for i := range 2 * allowedLoginFailures {
+		if held := slow.RecordFailure("192.0.2.1:1", now) > 0; held != (i >= allowedLoginFailures) {
 			t.Errorf("refusal %d is held back: %v", i, held)
 		}
 	}
@@ -301,7 +301,7 @@ func FuzzServerName(f *testing.F) {
 		f.Fatal(err)
 	}
 	c := NewCertificates(time.Now)
-	c.Use(a)
+	c.SetAuthority(a)
 	f.Add("broker-1.example.com")
 	f.Add("::ffff:1.2.3.4")
 	f.Fuzz(func(t *testing.T, name string) {
@@ -332,10 +332,10 @@ type errTimeout struct{}
 func (errTimeout) Error() string   { return "i/o timeout" }
 func (errTimeout) Is(e error) bool { return e.Error() == "i/o timeout" }
 
-func TestASlowLineGetsItsTimeAndADeadOneDoesNot(t *testing.T) {
+func TestStallConnFailsOnlyStalledWrites(t *testing.T) {
 	text := strings.Repeat("0123456789", 10)
 	below := &slowConn{max: 7}
-	p := &Patient{Conn: below, Tick: time.Second, Waited: func(stalled time.Duration) error {
+	p := &StallConn{Conn: below, Tick: time.Second, OnStall: func(stalled time.Duration) error {
 		if stalled >= 3*time.Second {
 			return errTimeout{}
 		}
@@ -350,7 +350,7 @@ func TestASlowLineGetsItsTimeAndADeadOneDoesNot(t *testing.T) {
 	}
 }
 
-func TestWhoeverIsRefusedAgainAndAgainGetsFewHandshakes(t *testing.T) {
+func TestRepeatedLoginFailuresThrottleHandshakes(t *testing.T) {
 	var slow Throttle
 	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	shaken := 0
@@ -359,7 +359,7 @@ func TestWhoeverIsRefusedAgainAndAgainGetsFewHandshakes(t *testing.T) {
 		if slow.Delay("192.0.2.1:1", now) == 0 {
 			shaken++
 		}
-		slow.Refused("192.0.2.1:2", now)
+		slow.RecordFailure("192.0.2.1:2", now)
 		if d := slow.Delay("192.0.2.2:1", now); d != 0 {
 			t.Fatalf("another host waits for %v", d)
 		}
@@ -370,15 +370,15 @@ func TestWhoeverIsRefusedAgainAndAgainGetsFewHandshakes(t *testing.T) {
 	if d := slow.Delay("192.0.2.1:1", now); d < HandshakeTimeout {
 		t.Errorf("one more has to wait for %v only", d)
 	}
-	if d := slow.Delay("192.0.2.1:1", now.Add(slowFor+1)); d != 0 {
+	if d := slow.Delay("192.0.2.1:1", now.Add(throttleDuration+1)); d != 0 {
 		t.Errorf("it is remembered for too long: %v", d)
 	}
-	slow.Refused("[2001:db8::1]:1", now)
+	slow.RecordFailure("[2001:db8::1]:1", now)
 	if d := slow.Delay("[2001:db8::1]:1", now); d != 0 {
 		t.Errorf("one mistake has a consequence: %v", d)
 	}
 	for i := range 3 * maxThrottled {
-		slow.Refused(fmt.Sprint(i), now)
+		slow.RecordFailure(fmt.Sprint(i), now)
 	}
 	if len(slow.hosts) > maxThrottled {
 		t.Errorf("%d hosts are remembered", len(slow.hosts))
@@ -400,7 +400,7 @@ func (c *countedConn) Read(b []byte) (int, error) {
 func TestManyRecordsAreReadWithFewCalls(t *testing.T) {
 	want := bytes.Repeat([]byte("0123456"), 150_000)
 	nc := &countedConn{rest: bytes.NewReader(want)}
-	p := &Patient{Conn: nc}
+	p := &StallConn{Conn: nc}
 	var got bytes.Buffer
 	if _, err := io.CopyBuffer(struct{ io.Writer }{&got}, p, make([]byte, 16<<10)); err != nil || !bytes.Equal(got.Bytes(), want) {
 		t.Fatalf("%d bytes of %d: %v", got.Len(), len(want), err)

@@ -6,7 +6,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestDifferencesComeBack(t *testing.T) {
+func TestDifferenceRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		x, base := rapid.Uint64().Draw(t, "x"), rapid.Uint64().Draw(t, "base")
 		s := Scanner{Rest: AppendDifference(nil, x, base)}
@@ -16,7 +16,7 @@ func TestDifferencesComeBack(t *testing.T) {
 	})
 }
 
-func TestWhatIsNotThereOrLongerThanItNeedsIsBad(t *testing.T) {
+func TestScannerRejectsTruncatedAndOverlongValues(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"nothing": {}, "a cut one": {0x80}, "a needless byte": {0x82, 0}, "over 64 bits": {255, 255, 255, 255, 255, 255, 255, 255, 255, 2},
 	} {

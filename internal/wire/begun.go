@@ -3,7 +3,7 @@ package wire
 import "context"
 
 // PendingResponse is the response to a request that has taken effect in memory but may not be durable yet.
-type Begun struct {
+type PendingResponse struct {
 	// Save, if not nil, must be called promptly. It makes the request durable, together with any started since,
 	// and waits for that.
 	Save func()

@@ -48,7 +48,7 @@ func TestErrorTextIsShortAndValidUTF8(t *testing.T) {
 	}
 }
 
-func TestErrorOfANewerBrokerKeepsItsCode(t *testing.T) {
+func TestUnknownErrorCodeIsPreserved(t *testing.T) {
 	if got := StatusError(&quirev1.Error{Code: "tomorrow"}); got.Code != "tomorrow" || got.Message == "" {
 		t.Errorf("%v", got)
 	}

@@ -56,7 +56,7 @@ func TestDocumentAgreesWithTheCode(t *testing.T) {
 	}
 }
 
-func TestFramesAreReadAsTheyWereWritten(t *testing.T) {
+func TestFrameRoundTrip(t *testing.T) {
 	large := bytes.Repeat([]byte("0123456789abcdef"), 64<<10)
 	stream := bytes.Join([][]byte{
 		frame(t, TypeProduceRequest, 1, &quirev1.ProduceRequest{Topic: "a"}, large[:1000], large),
@@ -114,7 +114,7 @@ func TestEncodeDoesNotCopyThePayload(t *testing.T) {
 	}
 }
 
-func TestEncodeRefusesAFrameOverTheLimit(t *testing.T) {
+func TestEncodeRejectsOversizeFrame(t *testing.T) {
 	_, err := Encode(TypeProduceRequest, 1, &quirev1.ProduceRequest{}, make([]byte, MaxFrame))
 	if status.CodeOf(err) != status.FrameTooLarge {
 		t.Errorf("got %v, want frame_too_large", err)
@@ -134,7 +134,7 @@ func TestTruncatedFrameIsUnexpectedEOFAtEveryByte(t *testing.T) {
 	}
 }
 
-func TestOversizeFrameIsNamedAndNotRead(t *testing.T) {
+func TestOversizeFrameIsReportedAndNotRead(t *testing.T) {
 	whole := frame(t, TypeProduceRequest, 9, &quirev1.ProduceRequest{}, make([]byte, 1000))
 	r := NewReader(bytes.NewReader(whole), 1015)
 	f, err := r.Next()
@@ -148,7 +148,7 @@ func TestOversizeFrameIsNamedAndNotRead(t *testing.T) {
 	}
 }
 
-func TestGarbageIsAProtocolViolation(t *testing.T) {
+func TestGarbageIsProtocolViolation(t *testing.T) {
 	good := frame(t, TypeProduceRequest, 1, &quirev1.ProduceRequest{Topic: "orders"})
 	with := func(at int, b byte) []byte {
 		g := bytes.Clone(good)
@@ -173,7 +173,7 @@ func TestGarbageIsAProtocolViolation(t *testing.T) {
 	}
 }
 
-func TestMalformedMessageIsAProtocolViolation(t *testing.T) {
+func TestMalformedMessageIsProtocolViolation(t *testing.T) {
 	f := Frame{Type: TypeProduceRequest, Message: []byte{0x0a, 0x7f}}
 	err := f.Unmarshal(&quirev1.ProduceRequest{})
 	if status.CodeOf(err) != status.ProtocolViolation || !strings.Contains(err.Error(), "ProduceRequest") {
@@ -198,7 +198,7 @@ func TestQueuedFramesAreReadInFewCalls(t *testing.T) {
 }
 
 // A large payload is read directly into its own buffer, bypassing the shared one.
-func TestLargePayloadIsReadIntoItsPlace(t *testing.T) {
+func TestLargePayloadBypassesBuffer(t *testing.T) {
 	whole := frame(t, TypeProduceRequest, 1, &quirev1.ProduceRequest{}, make([]byte, 1<<20))
 	src := &countingReader{r: bytes.NewReader(whole)}
 	if _, err := NewReader(src, MaxFrame).Next(); err != nil {

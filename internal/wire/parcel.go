@@ -4,7 +4,7 @@ import "net"
 
 // WriteBuffer collects frames to be written together. Small data is copied into one buffer, while large slices
 // are referenced without copying. The zero value is an empty buffer.
-type Parcel struct {
+type WriteBuffer struct {
 	// Buf holds the copied data. Callers append to it directly.
 	Buf   []byte
 	large []large
@@ -24,7 +24,7 @@ type large struct {
 const keptLarge = 64
 
 // Refer appends b without copying it. b must not change until it has been written.
-func (p *Parcel) Refer(b []byte) {
+func (p *WriteBuffer) Refer(b []byte) {
 	if len(b) > 0 {
 		p.large = append(p.large, large{len(p.Buf), b})
 		p.size += len(b)
@@ -32,21 +32,21 @@ func (p *Parcel) Refer(b []byte) {
 }
 
 // Size returns the total number of bytes, copied and referenced.
-func (p *Parcel) Size() int { return len(p.Buf) + p.size }
+func (p *WriteBuffer) Size() int { return len(p.Buf) + p.size }
 
 // Plain reports whether all data is in Buf.
-func (p *Parcel) Plain() bool { return len(p.large) == 0 }
+func (p *WriteBuffer) Plain() bool { return len(p.large) == 0 }
 
 // Next appends the next slices to write, at most limit bytes in total, to list. It returns the list and the
 // number of bytes added, which is 0 at the end.
-func (p *Parcel) Next(list net.Buffers, most int) (net.Buffers, int) {
+func (p *WriteBuffer) Next(list net.Buffers, limit int) (net.Buffers, int) {
 	size := 0
-	for size < most {
+	for size < limit {
 		var b []byte
 		switch {
 		case p.given < len(p.large) && p.large[p.given].at == p.at:
 			b = p.large[p.given].b[p.part:]
-			b = b[:min(len(b), most-size)]
+			b = b[:min(len(b), limit-size)]
 			if p.part += len(b); p.part == len(p.large[p.given].b) {
 				p.given, p.part = p.given+1, 0
 			}
@@ -55,7 +55,7 @@ func (p *Parcel) Next(list net.Buffers, most int) (net.Buffers, int) {
 			if p.given < len(p.large) {
 				end = p.large[p.given].at
 			}
-			b = p.Buf[p.at:min(end, p.at+most-size)]
+			b = p.Buf[p.at:min(end, p.at+limit-size)]
 			p.at += len(b)
 		default:
 			return list, size
@@ -67,14 +67,14 @@ func (p *Parcel) Next(list net.Buffers, most int) (net.Buffers, int) {
 }
 
 // Drop removes the first n bytes after they have been written. The buffer must be Plain.
-func (p *Parcel) Drop(n int) { p.Buf = append(p.Buf[:0], p.Buf[n:]...) }
+func (p *WriteBuffer) Drop(n int) { p.Buf = append(p.Buf[:0], p.Buf[n:]...) }
 
 // Reset empties the buffer. It retains the memory for reuse unless the capacity exceeds keep bytes.
-func (p *Parcel) Reset(keep int) {
+func (p *WriteBuffer) Reset(keep int) {
 	if cap(p.Buf) > keep || cap(p.large) > keptLarge {
-		*p = Parcel{}
+		*p = WriteBuffer{}
 		return
 	}
 	clear(p.large)
-	*p = Parcel{Buf: p.Buf[:0], large: p.large[:0]}
+	*p = WriteBuffer{Buf: p.Buf[:0], large: p.large[:0]}
 }

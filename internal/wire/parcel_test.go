@@ -8,9 +8,9 @@ import (
 )
 
 // A WriteBuffer returns its bytes in the order in which they were added, for any write size.
-func TestParcelGivesItsBytesInOrder(t *testing.T) {
+func TestWriteBufferPreservesOrder(t *testing.T) {
 	for _, most := range []int{1, 2, 3, 7, 100} {
-		var p Parcel
+		var p WriteBuffer
 		var want []byte
 		for i, n := range []int{3, 0, 1, 9, 4} {
 			small, large := bytes.Repeat([]byte{byte(i)}, 2), bytes.Repeat([]byte{byte(100 + i)}, n)
@@ -42,8 +42,8 @@ func TestParcelGivesItsBytesInOrder(t *testing.T) {
 	}
 }
 
-func TestParcelKeepsOnlySmallMemory(t *testing.T) {
-	p := Parcel{Buf: make([]byte, 10, 100)}
+func TestWriteBufferRetainsOnlySmallBuffers(t *testing.T) {
+	p := WriteBuffer{Buf: make([]byte, 10, 100)}
 	p.Drop(4)
 	if p.Size() != 6 {
 		t.Errorf("%d bytes are left of 10 behind 4", p.Size())

@@ -40,7 +40,7 @@ var methods = []string{
 func (r *Reader) ReadPreface() error {
 	b, err := r.buf.Peek(len(Preface))
 	if len(b) > 0 && !bytes.HasPrefix([]byte(Preface), b) {
-		return refusal(b)
+		return prefaceError(b)
 	}
 	switch {
 	case errors.Is(err, io.EOF) && len(b) == 0:
@@ -53,7 +53,7 @@ func (r *Reader) ReadPreface() error {
 }
 
 // prefaceError returns an error that describes what was received instead of the preface.
-func refusal(b []byte) error {
+func prefaceError(b []byte) error {
 	if len(b) >= 2 && b[0] == tlsHandshake && b[1] == tlsMajor {
 		return violation(ErrTLS, "the client speaks TLS, and this port does not: connect without it")
 	}

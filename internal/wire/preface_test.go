@@ -44,7 +44,7 @@ func TestPrefaceOfAnotherProtocolIsRecognised(t *testing.T) {
 	}
 }
 
-func TestPrefaceThatIsCutIsTheEndOfTheStream(t *testing.T) {
+func TestTruncatedPrefaceIsEOF(t *testing.T) {
 	for n := range Preface {
 		want := io.ErrUnexpectedEOF
 		if n == 0 {

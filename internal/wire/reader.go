@@ -35,7 +35,7 @@ type Reader struct {
 	buf     *bufio.Reader
 	limit   int
 	busy    bool // the small buffer has been full at least once
-	begun   bool // at least one frame header has been read
+	started bool // at least one frame header has been read
 	header  Header
 	message []byte
 }
@@ -98,14 +98,14 @@ func (r *Reader) Header() (Header, error) {
 	b, err := r.buf.Peek(HeaderSize)
 	r.grow()
 	if err != nil {
-		return Header{}, r.cut(b, err)
+		return Header{}, r.shortHeaderError(b, err)
 	}
 	h, err := parseHeader(b, r.limit)
 	if err != nil {
 		return h, err
 	}
 	_, _ = r.buf.Discard(HeaderSize) // cannot fail after Peek
-	r.header, r.begun = h, true
+	r.header, r.started = h, true
 	return h, nil
 }
 
@@ -121,8 +121,8 @@ func (r *Reader) Peek() (h Header, whole bool) {
 }
 
 // shortHeaderError returns the error for a stream that ended after the partial header b.
-func (r *Reader) cut(b []byte, err error) error {
-	if !r.begun && len(b) >= 2 && b[0] == tlsAlert && b[1] == tlsMajor {
+func (r *Reader) shortHeaderError(b []byte, err error) error {
+	if !r.started && len(b) >= 2 && b[0] == tlsAlert && b[1] == tlsMajor {
 		return violation(ErrTLS, "the answer is TLS, and this connection is not")
 	}
 	return unexpected(err)

@@ -45,9 +45,9 @@ func isLines(contentType string) bool {
 
 // appendValue appends the body as the value of one record. indexed is set if the topic has a key index, in
 // which case the response includes the record's version.
-func (q *request) appendValue(most int, indexed bool) error {
+func (q *request) appendValue(maxBytes int, indexed bool) error {
 	rec := record.Record{Time: time.Now()}
-	err := q.describe(&rec)
+	err := q.parseRecordParams(&rec)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (q *request) appendValue(most int, indexed bool) error {
 	if err != nil {
 		return err
 	}
-	value, release, err := q.value(most)
+	value, release, err := q.readBody(maxBytes)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (q *request) appendValue(most int, indexed bool) error {
 	rec.Value = value
 	var res leader.Result
 	err = q.writeIf(rec.Key, func(cond leader.Condition) error {
-		b, err := one(&rec, by)
+		b, err := singleRecordBatch(&rec, by)
 		if err == nil {
 			res, err = q.produce(topics.ProduceRequest{Topic: q.topic, Batch: b, If: cond, Fence: true})
 		}
@@ -80,7 +80,7 @@ func (q *request) appendValue(most int, indexed bool) error {
 		return err
 	}
 	line := jsonl.AppendTime([]byte(`{"records":1,"append_time":`), res.AppendTime.Time())
-	if res.Repeated {
+	if res.Duplicate {
 		line = append(line, `,"repeated":true`...)
 	}
 	if indexed && res.Version.Epoch > 0 {
@@ -88,13 +88,13 @@ func (q *request) appendValue(most int, indexed bool) error {
 		q.w.Header().Set("ETag", tagOf(version))
 		line = jsonl.AppendString(append(line, `,"version":`...), version)
 	}
-	q.reportDeduplication(res.Repeated, res.ShortWindow)
-	return q.json(append(appendWindowWarning(line, res.ShortWindow), '}', '\n'))
+	q.reportDeduplication(res.Duplicate, res.ShortWindow)
+	return q.writeJSONBytes(append(appendWindowWarning(line, res.ShortWindow), '}', '\n'))
 }
 
 // singleRecordBatch encodes rec as a batch. If by is not nil, the batch carries its producer ID and sequence
 // number.
-func one(rec *record.Record, by *batch.Producer) ([]byte, error) {
+func singleRecordBatch(rec *record.Record, by *batch.Producer) ([]byte, error) {
 	b := builders.Get().(*batch.Builder)
 	defer builders.Put(b)
 	b.Reset(batch.Options{Producer: by})
@@ -102,14 +102,14 @@ func one(rec *record.Record, by *batch.Producer) ([]byte, error) {
 	if by != nil {
 		sequence = by.First
 	}
-	if err := b.AddNumbered(rec, sequence); err != nil {
-		return nil, refusedRecord(err)
+	if err := b.AddSequenced(rec, sequence); err != nil {
+		return nil, encodingError(err)
 	}
 	return b.Finish(), nil
 }
 
 // parseRecordParams sets the key, headers, time and delay of rec from the query.
-func (q *request) describe(rec *record.Record) (err error) {
+func (q *request) parseRecordParams(rec *record.Record) (err error) {
 	if rec.Key, err = q.key(); err != nil {
 		return err
 	}
@@ -134,19 +134,19 @@ func (q *request) describe(rec *record.Record) (err error) {
 
 // readBody reads the whole request body, which must not exceed maxBytes. The body counts against the server's
 // memory budget until the caller calls release.
-func (q *request) value(most int) (value []byte, release func(), err error) {
-	if err := q.plain(); err != nil {
+func (q *request) readBody(maxBytes int) (value []byte, release func(), err error) {
+	if err := q.rejectCompressed(); err != nil {
 		return nil, nil, err
 	}
-	tooLarge := status.New(status.RecordTooLarge, "the value has more than the %d bytes that the topic takes", most)
-	if q.ContentLength > int64(most) {
+	tooLarge := status.New(status.RecordTooLarge, "the value has more than the %d bytes that the topic takes", maxBytes)
+	if q.ContentLength > int64(maxBytes) {
 		return nil, nil, tooLarge
 	}
 	room := q.ContentLength
 	if room < 0 {
-		room = int64(most)
+		room = int64(maxBytes)
 	}
-	if release, err = q.borrow(room); err != nil {
+	if release, err = q.reserveMemory(room); err != nil {
 		return nil, nil, err
 	}
 	_ = q.w.control.SetReadDeadline(time.Now().Add(BodyTimeout))
@@ -159,21 +159,21 @@ func (q *request) value(most int) (value []byte, release func(), err error) {
 		if errors.Is(err, io.EOF) {
 			err = nil
 		}
-	} else if value, err = io.ReadAll(io.LimitReader(q.Body, int64(most)+1)); len(value) > most {
+	} else if value, err = io.ReadAll(io.LimitReader(q.Body, int64(maxBytes)+1)); len(value) > maxBytes {
 		err = tooLarge
 	}
 	if err != nil {
 		release()
-		return nil, nil, cutOff(err)
+		return nil, nil, bodyReadError(err)
 	}
 	_ = q.w.control.SetReadDeadline(time.Time{})
 	return value, release, nil
 }
 
 // rejectCompressed returns an error for a compressed body, because its decompressed size would be unbounded.
-func (q *request) plain() error {
+func (q *request) rejectCompressed() error {
 	if coding := q.Header.Get("Content-Encoding"); coding != "" && coding != "identity" {
-		return &refusal{
+		return &httpError{
 			status: http.StatusUnsupportedMediaType, err: invalid("the body is compressed (%s)", coding),
 			hint: "send it as it is, without Content-Encoding",
 		}
@@ -183,11 +183,11 @@ func (q *request) plain() error {
 
 // bodyReadError converts an error from reading the body into a client error, unless it already has a status
 // code.
-func cutOff(err error) error {
+func bodyReadError(err error) error {
 	if coded := (*status.Error)(nil); errors.As(err, &coded) {
 		return err
 	}
-	return &refusal{err: invalid("the body was cut off: %w", err), hint: "send it again"}
+	return &httpError{err: invalid("the body was cut off: %w", err), hint: "send it again"}
 }
 
 // produce submits a batch and waits for the result or for the request to be canceled.
@@ -202,12 +202,12 @@ func (q *request) produce(req topics.ProduceRequest) (leader.Result, error) {
 	case a := <-done:
 		return a.res, a.err
 	case <-q.Context().Done():
-		return leader.Result{}, q.left()
+		return leader.Result{}, q.clientGoneError()
 	}
 }
 
 // encodingError converts an error from encoding a record into a status error.
-func refusedRecord(err error) error {
+func encodingError(err error) error {
 	if errors.Is(err, batch.ErrTooLarge) {
 		return status.New(status.RecordTooLarge, "%w", err)
 	}
@@ -215,7 +215,7 @@ func refusedRecord(err error) error {
 }
 
 // writeJSONBytes sends body, which is already encoded, as a JSON response.
-func (q *request) json(body []byte) error {
+func (q *request) writeJSONBytes(body []byte) error {
 	q.w.Header().Set("Content-Type", "application/json")
 	_, _ = q.w.Write(body) // fails only if the client has disconnected
 	return nil

@@ -18,7 +18,7 @@ type Broker interface {
 	Ready() error
 	// RequireFeatureLevel returns an error if the cluster has not reached a feature level. what names the
 	// feature in the error.
-	Needs(level int, what string) error
+	RequireFeatureLevel(level int, what string) error
 	records
 	administration
 }
@@ -63,5 +63,5 @@ type administration interface {
 // Coordinator serves requests for consumer groups and queues. It answers a request of wire type t with the
 // matching response message.
 type Coordinator interface {
-	Ask(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
+	Handle(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
 }

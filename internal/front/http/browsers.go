@@ -20,16 +20,16 @@ import (
 //     could otherwise read the responses (DNS rebinding).
 //
 // The origins in Config.Origins are exempt from the cross-origin checks.
-type browsers struct {
+type browserGuard struct {
 	cross   *http.CrossOriginProtection
 	origins []string
 	hosts   []string
 	// authRequired disables the Host check, because a third-party page cannot authenticate.
-	strangers bool
+	authRequired bool
 }
 
-func newBrowsers(hosts, origins []string) (*browsers, error) {
-	b := &browsers{cross: http.NewCrossOriginProtection(), origins: origins}
+func newBrowserGuard(hosts, origins []string) (*browserGuard, error) {
+	b := &browserGuard{cross: http.NewCrossOriginProtection(), origins: origins}
 	for _, h := range hosts {
 		if strings.ContainsAny(h, "/*") || h == "" {
 			return nil, status.New(status.UsageError, "http-host has %q, which is no host name such as broker-1.example.com", h)
@@ -42,23 +42,23 @@ func newBrowsers(hosts, origins []string) (*browsers, error) {
 			return nil, status.New(status.UsageError, "http-cors has %q, which is no origin such as https://console.example.com", o)
 		}
 	}
-	b.cross.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { tell(w, r, errOrigin) }))
+	b.cross.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { writeError(w, r, errOrigin) }))
 	return b, nil
 }
 
 var (
-	errOrigin = &refusal{
+	errOrigin = &httpError{
 		status: http.StatusForbidden, err: status.New(status.InvalidArgument, "the request comes from a web page of another origin"),
 		hint: "start the broker with --http-cors ORIGIN if that page is yours",
 	}
-	errHost = &refusal{
+	errHost = &httpError{
 		status: http.StatusForbidden, err: status.New(status.InvalidArgument, "the request names a host that this broker does not know as its own"),
 		hint: "use its address, or start the broker with --http-host NAME",
 	}
 )
 
 // guard wraps next with the cross-origin and Host checks, and answers CORS preflight requests.
-func (b *browsers) guard(next http.Handler) http.Handler {
+func (b *browserGuard) guard(next http.Handler) http.Handler {
 	checked := b.cross.Handler(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(r.URL.Path, "/v1/") {
@@ -71,15 +71,15 @@ func (b *browsers) guard(next http.Handler) http.Handler {
 			w.Header().Add("Vary", "Origin")
 		}
 		if known {
-			allow(w.Header(), origin)
+			setCORSHeaders(w.Header(), origin)
 		}
 		switch {
-		case !b.strangers && !b.own(r.Host):
-			tell(w, r, errHost)
+		case !b.authRequired && !b.isOwnHost(r.Host):
+			writeError(w, r, errHost)
 		case known && r.Method == http.MethodOptions:
 			w.WriteHeader(http.StatusNoContent)
-		case !known && foreign(r):
-			tell(w, r, errOrigin)
+		case !known && isCrossOriginFetch(r):
+			writeError(w, r, errOrigin)
 		default:
 			checked.ServeHTTP(w, r)
 		}
@@ -87,7 +87,7 @@ func (b *browsers) guard(next http.Handler) http.Handler {
 }
 
 // setCORSHeaders allows pages from origin to send any API request and read the response.
-func allow(h http.Header, origin string) {
+func setCORSHeaders(h http.Header, origin string) {
 	h.Set("Access-Control-Allow-Origin", origin)
 	h.Set("Access-Control-Allow-Methods", "GET, HEAD, POST, PUT, PATCH, DELETE")
 	h.Set("Access-Control-Allow-Headers",
@@ -102,14 +102,14 @@ func allow(h http.Header, origin string) {
 
 // isCrossOriginFetch reports whether a page of another origin sent the request in the background. Navigation,
 // such as following a link, does not count.
-func foreign(r *http.Request) bool {
+func isCrossOriginFetch(r *http.Request) bool {
 	site := r.Header.Get("Sec-Fetch-Site")
 	return (site == "cross-site" || site == "same-site") && r.Header.Get("Sec-Fetch-Mode") != "navigate"
 }
 
 // isOwnHost reports whether a Host header names this broker. A configured name that starts with a dot matches
 // all subdomains. IP addresses are always accepted, because DNS rebinding does not apply to them.
-func (b *browsers) own(host string) bool {
+func (b *browserGuard) isOwnHost(host string) bool {
 	host = strings.ToLower(strings.TrimSuffix(hostOf(host), "."))
 	known := func(name string) bool { return host == name || name[0] == '.' && strings.HasSuffix(host, name) }
 	if host == "" || host == "localhost" || known(".localhost") || slices.ContainsFunc(b.hosts, known) {

@@ -8,7 +8,7 @@ import (
 )
 
 // A third-party web page can neither read from nor write to a broker on the same host.
-func TestAPageOfAnotherOriginIsRefused(t *testing.T) {
+func TestCrossOriginRequestIsRejected(t *testing.T) {
 	const records = "/v1/topics/log/records"
 	s := open(t, func(c *Config) {
 		c.Origins, c.Hosts = []string{"https://console.example.com"}, []string{"broker-1.example.com", ".svc"}
@@ -33,7 +33,7 @@ func TestAPageOfAnotherOriginIsRefused(t *testing.T) {
 		{"the page that was set", "POST", []string{"Origin", "https://console.example.com", "Sec-Fetch-Site", "cross-site"}, 200},
 		{"its question before", "OPTIONS", []string{"Origin", "https://console.example.com", "Sec-Fetch-Site", "cross-site"}, 204},
 	} {
-		r := s.ask(tt.method, records, "", tt.headers...)
+		r := s.do(tt.method, records, "", tt.headers...)
 		if r.StatusCode != tt.want {
 			t.Errorf("%s: %d %s, want %d", tt.what, r.StatusCode, r.text, tt.want)
 		}
@@ -43,12 +43,12 @@ func TestAPageOfAnotherOriginIsRefused(t *testing.T) {
 		}
 	}
 	// Operator routes accept any host name.
-	if r := s.ask("GET", "/healthz", "", "Host", "probe.internal"); r.StatusCode != http.StatusOK {
+	if r := s.do("GET", "/healthz", "", "Host", "probe.internal"); r.StatusCode != http.StatusOK {
 		t.Errorf("health: %d %s", r.StatusCode, r.text)
 	}
 }
 
-func TestASettingThatIsNoOriginOrNoHostIsRefused(t *testing.T) {
+func TestMalformedOriginOrHostIsRejected(t *testing.T) {
 	for _, cfg := range []Config{
 		{Origins: []string{"*"}},
 		{Origins: []string{"console.example.com"}},

@@ -70,7 +70,7 @@ type reply struct {
 }
 
 // do sends a request. headers alternates between names and values.
-func (s *site) ask(method, path, body string, headers ...string) reply {
+func (s *site) do(method, path, body string, headers ...string) reply {
 	s.t.Helper()
 	req, err := http.NewRequestWithContext(s.t.Context(), method, s.url+path, strings.NewReader(body))
 	if err != nil {
@@ -97,7 +97,7 @@ func (s *site) ask(method, path, body string, headers ...string) reply {
 // must is like do, but fails the test unless the request succeeds.
 func (s *site) must(method, path, body string, headers ...string) reply {
 	s.t.Helper()
-	r := s.ask(method, path, body, headers...)
+	r := s.do(method, path, body, headers...)
 	if r.StatusCode >= 300 {
 		s.t.Fatalf("%s %s: %d %s", method, path, r.StatusCode, r.text)
 	}
@@ -106,9 +106,9 @@ func (s *site) must(method, path, body string, headers ...string) reply {
 
 // expectProblem sends a request, checks that it fails with the given status and code, and returns the problem
 // document.
-func (s *site) refused(status int, code, method, path, body string, headers ...string) map[string]any {
+func (s *site) expectProblem(status int, code, method, path, body string, headers ...string) map[string]any {
 	s.t.Helper()
-	r := s.ask(method, path, body, headers...)
+	r := s.do(method, path, body, headers...)
 	var p map[string]any
 	if err := json.Unmarshal([]byte(r.text), &p); err != nil || r.Header.Get("Content-Type") != "application/problem+json" {
 		s.t.Fatalf("%s %s: %d %s is no problem: %v", method, path, r.StatusCode, r.text, err)

@@ -46,19 +46,19 @@ func (q *request) describeCluster() error {
 			Zones: h.Zones, ZonesWanted: h.ZonesWanted,
 		})
 	}
-	return q.tell(out)
+	return q.writeJSON(out)
 }
 
 func (q *request) removeNode() error {
-	return q.done(q.broker.RemoveNode(q.Context(), q.part("node")))
+	return q.noContent(q.broker.RemoveNode(q.Context(), q.pathValue("node")))
 }
 
 func (q *request) drainNode() error {
-	return q.done(q.broker.DrainNode(q.Context(), q.part("node"), true))
+	return q.noContent(q.broker.DrainNode(q.Context(), q.pathValue("node"), true))
 }
 
-func (q *request) fillNode() error {
-	return q.done(q.broker.DrainNode(q.Context(), q.part("node"), false))
+func (q *request) undrainNode() error {
+	return q.noContent(q.broker.DrainNode(q.Context(), q.pathValue("node"), false))
 }
 
 func (q *request) rebalance() error {
@@ -66,7 +66,7 @@ func (q *request) rebalance() error {
 	if err != nil {
 		return err
 	}
-	return q.done(q.broker.Rebalance(q.Context(), !stop))
+	return q.noContent(q.broker.Rebalance(q.Context(), !stop))
 }
 
 func (q *request) growVnodes() error {
@@ -74,13 +74,13 @@ func (q *request) growVnodes() error {
 	if err != nil {
 		return err
 	}
-	return q.done(q.broker.GrowVnodes(q.Context(), to))
+	return q.noContent(q.broker.GrowVnodes(q.Context(), to))
 }
 
 func (q *request) splitVnode() error {
-	number, err := strconv.Atoi(q.part("vnode"))
+	number, err := strconv.Atoi(q.pathValue("vnode"))
 	if err != nil {
-		return status.New(status.InvalidArgument, "%q is not the number of a vnode: /v1/cluster lists them", q.part("vnode"))
+		return status.New(status.InvalidArgument, "%q is not the number of a vnode: /v1/cluster lists them", q.pathValue("vnode"))
 	}
-	return q.done(q.broker.SplitVnode(q.Context(), number))
+	return q.noContent(q.broker.SplitVnode(q.Context(), number))
 }

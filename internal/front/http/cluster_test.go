@@ -68,7 +68,7 @@ func startCluster(t *testing.T, n int) *brokers {
 
 // do sends a request to a broker and returns the body. It retries network errors and retryable problems for up
 // to a minute.
-func (c *brokers) ask(node int, method, path, body string, headers ...string) string {
+func (c *brokers) do(node int, method, path, body string, headers ...string) string {
 	c.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; {
 		req, err := http.NewRequestWithContext(c.t.Context(), method, c.urls[node]+path, strings.NewReader(body))
@@ -95,20 +95,20 @@ func (c *brokers) ask(node int, method, path, body string, headers ...string) st
 
 // No client state is local to one broker, so each request can go to a different one, even after the previous
 // broker has stopped.
-func TestAnyBrokerTakesTheNextRequest(t *testing.T) {
+func TestAnyBrokerServesNextRequest(t *testing.T) {
 	c := startCluster(t, 3)
-	c.ask(0, "PUT", "/v1/topics/orders", `{"settings":{"replicas":"3"}}`)
+	c.do(0, "PUT", "/v1/topics/orders", `{"settings":{"replicas":"3"}}`)
 	for i := range 9 {
 		for node := range 2 { // retry on another node, as if the first response were lost
-			c.ask((i+node)%3, "POST", "/v1/topics/orders/records", fmt.Sprint(i), "Idempotency-Key", fmt.Sprint("order-", i))
+			c.do((i+node)%3, "POST", "/v1/topics/orders/records", fmt.Sprint(i), "Idempotency-Key", fmt.Sprint("order-", i))
 		}
 	}
-	job := c.ask(1, "POST", "/v1/topics/orders/queues/mail/claim?wait=20s", "")
+	job := c.do(1, "POST", "/v1/topics/orders/queues/mail/claim?wait=20s", "")
 	var claimed struct{ Receipt string }
 	if err := json.Unmarshal([]byte(job), &claimed); err != nil {
 		t.Fatalf("claimed %s: %v", job, err)
 	}
-	c.ask(2, "POST", "/v1/topics/orders/queues/mail/settle", fmt.Sprintf(`{"ack":[%q]}`, claimed.Receipt))
+	c.do(2, "POST", "/v1/topics/orders/queues/mail/settle", fmt.Sprintf(`{"ack":[%q]}`, claimed.Receipt))
 
 	read, done := map[string]int{}, ""
 	for i := 0; len(read) < 9; i++ {
@@ -119,7 +119,7 @@ func TestAnyBrokerTakesTheNextRequest(t *testing.T) {
 		if i >= 2 {
 			node = 1 + i%2
 		}
-		answer := c.ask(node, "POST", "/v1/topics/orders/groups/audit/next", fmt.Sprintf(`{"done":%q,"max":2,"wait":"5s","session":"1m"}`, done))
+		answer := c.do(node, "POST", "/v1/topics/orders/groups/audit/next", fmt.Sprintf(`{"done":%q,"max":2,"wait":"5s","session":"1m"}`, done))
 		for line := range strings.Lines(answer) {
 			var o struct{ Type, Value, Cursor string }
 			if err := json.Unmarshal([]byte(line), &o); err != nil {

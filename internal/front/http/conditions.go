@@ -40,7 +40,7 @@ var (
 )
 
 func preconditionFailed() error {
-	return &refusal{
+	return &httpError{
 		status: http.StatusPreconditionFailed,
 		err:    status.New(status.ConditionFailed, "the condition in If-Match or If-None-Match does not hold"),
 		hint:   "read the current state and decide again; only keys and streams have an ETag",
@@ -54,7 +54,7 @@ func parsePreconditions(h http.Header) (p preconditions, err error) {
 		return p, err
 	}
 	if len(h["If-Unmodified-Since"]) > 0 && !p.match.present {
-		return p, &refusal{err: invalid("If-Unmodified-Since is not supported: nothing here has a Last-Modified date"), hint: "use If-Match with an ETag"}
+		return p, &httpError{err: invalid("If-Unmodified-Since is not supported: nothing here has a Last-Modified date"), hint: "use If-Match with an ETag"}
 	}
 	p.noneMatch, err = parseTagList(h, "If-None-Match")
 	return p, err
@@ -133,12 +133,12 @@ func (q *request) checkPreconditions() (err error) {
 		}
 	}
 	switch {
-	case q.route.path == aTopic && p.hold(true, ""):
+	case q.route.path == topicPath && p.hold(true, ""):
 		return nil // the handler fails if the topic is deleted meanwhile
-	case q.route.path == aTopic, p.match.present && !p.match.any:
+	case q.route.path == topicPath, p.match.present && !p.match.any:
 		return preconditionFailed()
 	}
-	return &refusal{err: invalid("%s %s cannot evaluate the condition *", q.Method, q.route.path), hint: "send the request without If-Match and If-None-Match"}
+	return &httpError{err: invalid("%s %s cannot evaluate the condition *", q.Method, q.route.path), hint: "send the request without If-Match and If-None-Match"}
 }
 
 // maxConditionAttempts limits how often a write is retried because the key changed after its version was read.
@@ -163,7 +163,7 @@ func (q *request) writeIf(key []byte, write func(leader.Condition) error) error 
 	case !p.noneMatch.present && len(p.match.tags) == 1 && isVersion(p.match.tags[0]):
 		return asPrecondition(write(leader.Condition{IfVersion: p.match.tags[0]}))
 	}
-	release, err := q.alone(string(key))
+	release, err := q.lockKey(string(key))
 	if err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (q *request) currentVersion(key []byte) (string, error) {
 // asPrecondition maps a status.ConditionFailed error to HTTP status 412.
 func asPrecondition(err error) error {
 	if coded, ok := errors.AsType[*status.Error](err); ok && coded.Code == status.ConditionFailed {
-		return &refusal{status: http.StatusPreconditionFailed, err: coded}
+		return &httpError{status: http.StatusPreconditionFailed, err: coded}
 	}
 	return err
 }

@@ -9,7 +9,7 @@ import (
 // expectStatus sends a request and checks its status.
 func (s *site) expectStatus(want int, method, path, body string, headers ...string) reply {
 	s.t.Helper()
-	r := s.ask(method, path, body, headers...)
+	r := s.do(method, path, body, headers...)
 	if r.StatusCode != want {
 		s.t.Errorf("%s %s %q: got %d %s, want %d", method, path, headers, r.StatusCode, r.text, want)
 	}
@@ -167,7 +167,7 @@ func TestNoRouteIgnoresFailingCondition(t *testing.T) {
 	fill := strings.NewReplacer("{topic}", "cache", "{key}", "k", "{queue}", "q", "{group}", "g", "{node}", "n", "{code}", "internal", "{stream}", "s")
 	for _, r := range table() {
 		for _, headers := range [][]string{{"If-Match", `"other"`}, {"If-Match", "*", "If-None-Match", "*"}} {
-			if got := s.ask(r.method, fill.Replace(r.path), "", headers...); got.StatusCode < 300 || got.StatusCode >= 500 {
+			if got := s.do(r.method, fill.Replace(r.path), "", headers...); got.StatusCode < 300 || got.StatusCode >= 500 {
 				t.Errorf("%s %s %q: %d", r.method, r.path, headers, got.StatusCode)
 			}
 		}

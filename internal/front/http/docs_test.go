@@ -51,7 +51,7 @@ func commands(page string) (lines []string, prints []string) {
 }
 
 // The commands in docs/http.md run verbatim in one shell, which exits at the first failed request.
-func TestTheCommandsOfThePageWork(t *testing.T) {
+func TestDocumentedCommandsWork(t *testing.T) {
 	if !found(t, "curl") {
 		return
 	}
@@ -77,7 +77,7 @@ func TestTheCommandsOfThePageWork(t *testing.T) {
 }
 
 // Each program in docs/languages.md writes a record and prints it, and then runs until it is killed.
-func TestTheProgramsOfThePageWork(t *testing.T) {
+func TestDocumentedProgramsWork(t *testing.T) {
 	programs := map[string]string{}
 	text := page(t, "languages.md")
 	for {

@@ -20,7 +20,7 @@ import (
 const (
 	// keepAliveInterval is how often a comment is sent on an idle event stream. Proxies typically close a
 	// connection after a minute of silence.
-	eventPause = 15 * time.Second
+	keepAliveInterval = 15 * time.Second
 	// eventBytes is the subscription's flow-control window in bytes. It limits the memory that a slow client
 	// holds.
 	eventBytes = 64 << 10
@@ -53,7 +53,7 @@ func (q *request) lastEventID() string {
 }
 
 // resumeStart returns the position after the client's last event ID if it sent one, and start otherwise.
-func (q *request) resumed(start stream.Start) stream.Start {
+func (q *request) resumeStart(start stream.Start) stream.Start {
 	if id := q.lastEventID(); id != "" {
 		return stream.Start{Kind: stream.StartCursor, Cursor: id}
 	}
@@ -66,7 +66,7 @@ func (q *request) subscribe(ctx context.Context, topic string, start stream.Star
 	if start.Kind == stream.StartEnd || start.Kind == stream.StartTime {
 		d, err := q.broker.Fetch(ctx, stream.FetchRequest{Topic: topic, Start: start, MaxRecords: 1, MaxBytes: 1})
 		if err != nil {
-			return f, told(ctx, err)
+			return f, causeIfDone(ctx, err)
 		}
 		d.Release()
 		start = stream.Start{Kind: stream.StartCursor, Cursor: cmp.Or(d.Start, d.Cursor)}
@@ -74,7 +74,7 @@ func (q *request) subscribe(ctx context.Context, topic string, start stream.Star
 	f.cursor = start.Cursor
 	sub, err := q.broker.Subscribe(ctx, stream.SubscribeRequest{Topic: topic, Start: start, Filter: filter})
 	if err != nil {
-		return f, told(ctx, err)
+		return f, causeIfDone(ctx, err)
 	}
 	f.source = sub
 	f.Grant(eventRecords, eventBytes)
@@ -88,21 +88,21 @@ func (q *request) follow(req stream.FetchRequest) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := q.waiting()
+	ctx, cancel := q.waitContext()
 	defer cancel()
-	f, err := q.subscribe(ctx, q.topic, q.resumed(req.Start), req.Filter)
+	f, err := q.subscribe(ctx, q.topic, q.resumeStart(req.Start), req.Filter)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	return q.events(ctx, &f, nil, func(e *events, d *stream.Delivery) error {
+	return q.streamEvents(ctx, &f, nil, func(e *eventWriter, d *stream.Delivery) error {
 		e.versions, e.raw = req.Filter.Key != nil, raw
 		return e.delivery(d)
 	})
 }
 
 // setEventHeaders sets the headers of an SSE response, and disables caching and buffering in proxies.
-func beginEvents(h http.Header) {
+func setEventHeaders(h http.Header) {
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-cache, no-transform")
 	h.Set("X-Accel-Buffering", "no") // for nginx
@@ -123,20 +123,20 @@ func appendData(dst []byte, field string, value []byte) []byte {
 }
 
 // sender calls write to encode events, and flushes them to the client.
-type sender func(write func(*events) error) error
+type sender func(write func(*eventWriter) error) error
 
 // streamEvents runs an SSE response. It calls begin, if not nil, and then calls encode for each delivery of f.
 // While the feed is idle it sends keep-alive comments.
-func (q *request) events(
-	ctx context.Context, f *feed, begin func(sender) error, tell func(*events, *stream.Delivery) error,
+func (q *request) streamEvents(
+	ctx context.Context, f *feed, begin func(sender) error, encode func(*eventWriter, *stream.Delivery) error,
 ) error {
-	beginEvents(q.w.Header())
+	setEventHeaders(q.w.Header())
 	if q.Method == http.MethodHead {
 		return nil
 	}
-	send := func(write func(*events) error) error {
-		e := &events{lines: newLines(q.w)}
-		defer e.end()
+	send := func(write func(*eventWriter) error) error {
+		e := &eventWriter{lineWriter: newLineWriter(q.w)}
+		defer e.release()
 		err := write(e)
 		if e.flush() != nil || q.w.control.Flush() != nil {
 			return errGone
@@ -144,28 +144,28 @@ func (q *request) events(
 		return err
 	}
 	// Send something at once, so that the browser reports the stream as open even through buffering proxies.
-	if err := send(func(e *events) error { e.text("retry: 2000\n: quire\n\n"); return nil }); err != nil {
+	if err := send(func(e *eventWriter) error { e.text("retry: 2000\n: quire\n\n"); return nil }); err != nil {
 		return err
 	}
 	if begin != nil {
 		if err := begin(send); err != nil {
-			return q.last(ctx, send, err)
+			return q.endEvents(ctx, send, err)
 		}
 	}
 	if f.cursor != "" {
-		if err := send(func(e *events) error { e.position(f.cursor, q.readScope != nil); return nil }); err != nil {
+		if err := send(func(e *eventWriter) error { e.position(f.cursor, q.readScope != nil); return nil }); err != nil {
 			return err
 		}
 	}
 	for {
-		silence, stop := context.WithTimeout(ctx, eventPause)
-		err := q.pass(silence, f, send, tell)
+		silence, stop := context.WithTimeout(ctx, keepAliveInterval)
+		err := q.forwardDeliveries(silence, f, send, encode)
 		silent := silence.Err() != nil && ctx.Err() == nil
 		stop()
 		if !silent || errors.Is(err, errGone) {
-			return q.last(ctx, send, err)
+			return q.endEvents(ctx, send, err)
 		}
-		if err := send(func(e *events) error { e.text(":\n\n"); return nil }); err != nil {
+		if err := send(func(e *eventWriter) error { e.text(":\n\n"); return nil }); err != nil {
 			return err
 		}
 	}
@@ -173,14 +173,14 @@ func (q *request) events(
 
 // endEvents ends an SSE response with an error event. It sends none if the client has disconnected, or if the
 // broker is stopping and the client should simply reconnect.
-func (q *request) last(ctx context.Context, send sender, err error) error {
+func (q *request) endEvents(ctx context.Context, send sender, err error) error {
 	switch {
-	case errors.Is(context.Cause(ctx), errRights): // the client reconnects and logs in again
+	case errors.Is(context.Cause(ctx), errPermissionsChanged): // the client reconnects and logs in again
 		return nil
 	case errors.Is(err, errGone):
 		return err
 	case ctx.Err() == nil:
-		return send(func(e *events) error { e.problem(err); return nil })
+		return send(func(e *eventWriter) error { e.problem(err); return nil })
 	}
 	return nil
 }
@@ -188,8 +188,8 @@ func (q *request) last(ctx context.Context, send sender, err error) error {
 var errGone = status.New(status.Canceled, "the client takes nothing more")
 
 // forwardDeliveries sends the feed's deliveries to the client until the context is done or an error occurs.
-func (q *request) pass(
-	silence context.Context, f *feed, send sender, tell func(*events, *stream.Delivery) error,
+func (q *request) forwardDeliveries(
+	silence context.Context, f *feed, send sender, encode func(*eventWriter, *stream.Delivery) error,
 ) error {
 	for {
 		d, err := f.Next(silence)
@@ -200,7 +200,7 @@ func (q *request) pass(
 		for i := range d.Slices {
 			size += len(d.Slices[i].Batch)
 		}
-		err = send(func(e *events) error { return tell(e, &d) })
+		err = send(func(e *eventWriter) error { return encode(e, &d) })
 		f.Grant(uint64(d.Records()), uint64(size))
 		d.Release()
 		if err != nil {
@@ -210,28 +210,28 @@ func (q *request) pass(
 }
 
 // eventWriter encodes server-sent events.
-type events struct {
-	*lines
+type eventWriter struct {
+	*lineWriter
 	// raw makes each event's data the bare record value instead of a JSON object.
 	raw bool
 	// topic and cursorToID are set if the stream covers several topics. topic is added to each event, and
 	// cursorToID converts the topic's cursor into the combined event ID.
-	topic string
-	place func(cursor string) string
-	at    lineage.Tracker
+	topic      string
+	cursorToID func(cursor string) string
+	at         lineage.Tracker
 	// remaining counts the unwritten records of the current delivery, and endCursor is the cursor after its
 	// last record.
-	left   int
-	behind string
-	long   bool
+	remaining   int
+	endCursor   string
+	longCursors bool
 }
 
-func (e *events) text(s string) { e.buf = append(e.buf, s...) }
+func (e *eventWriter) text(s string) { e.buf = append(e.buf, s...) }
 
 // position writes the ID at which the stream starts. Browsers do not expose an ID that has no data to the page.
 // A page that must open a new EventSource when its token expires needs that ID, so visible sends it as a
 // "cursor" event.
-func (e *events) position(id string, visible bool) {
+func (e *eventWriter) position(id string, visible bool) {
 	if !visible {
 		e.text("id: " + id + "\n\n")
 		return
@@ -242,49 +242,49 @@ func (e *events) position(id string, visible bool) {
 }
 
 // delivery writes the gap, if any, and the records of d as events.
-func (e *events) delivery(d *stream.Delivery) error {
+func (e *eventWriter) delivery(d *stream.Delivery) error {
 	if d.Gap != nil {
 		e.gapEvent(d)
 	}
 	e.begin(d)
 	return d.Each(&e.reader, func(v *batch.View, entry int) error {
-		e.event(e.passed(v, entry), "record")
+		e.event(e.advance(v, entry), "record")
 		e.data(v)
 		e.done()
 		return e.err
 	})
 }
 
-func (e *events) gapEvent(d *stream.Delivery) {
+func (e *eventWriter) gapEvent(d *stream.Delivery) {
 	e.event(d.Start, "gap")
 	e.buf = jsonl.AppendGap(append(e.buf, "data: "...), reasonOf(d.Gap.Reason), d.Gap.Records, d.Gap.Known)
 	e.done()
 }
 
 // begin starts tracking the cursor through the records of d.
-func (e *events) begin(d *stream.Delivery) {
+func (e *eventWriter) begin(d *stream.Delivery) {
 	e.at.Jump(d.Start)
-	e.left, e.behind, e.long = d.Records(), d.Cursor, len(d.Start) > maxEventID
+	e.remaining, e.endCursor, e.longCursors = d.Records(), d.Cursor, len(d.Start) > maxEventID
 }
 
 // advance moves the cursor past record v and returns the record's event ID, or "" if it gets none (see
 // maxEventID).
-func (e *events) passed(v *batch.View, entry int) string {
+func (e *eventWriter) advance(v *batch.View, entry int) string {
 	h := e.reader.Header()
 	e.at.Move(entry, lineage.Step{Epoch: h.Epoch, Next: v.Offset + 1, Hidden: h.Hidden(v.Offset + 1)})
-	switch e.left--; {
-	case e.left == 0:
-		return e.behind
-	case e.long:
+	switch e.remaining--; {
+	case e.remaining == 0:
+		return e.endCursor
+	case e.longCursors:
 		return ""
 	}
 	return e.at.Token()
 }
 
 // event starts an event. If id is empty, the client keeps the previous event's ID.
-func (e *events) event(id, kind string) {
-	if id != "" && e.place != nil {
-		id = e.place(id)
+func (e *eventWriter) event(id, kind string) {
+	if id != "" && e.cursorToID != nil {
+		id = e.cursorToID(id)
 	}
 	if id != "" {
 		e.buf = append(append(append(e.buf, "id: "...), id...), '\n')
@@ -293,7 +293,7 @@ func (e *events) event(id, kind string) {
 }
 
 // data writes a record as the data of the current event.
-func (e *events) data(v *batch.View) {
+func (e *eventWriter) data(v *batch.View) {
 	if !e.raw {
 		e.text("data: ")
 		e.record(v)
@@ -308,17 +308,17 @@ func (e *events) data(v *batch.View) {
 }
 
 // done ends the current event.
-func (e *events) done() {
+func (e *eventWriter) done() {
 	if e.topic != "" { // the data is a JSON object, so add the field before its closing brace
 		e.buf = append(jsonl.AppendString(append(e.buf[:len(e.buf)-1], `,"topic":`...), e.topic), '}')
 	}
 	e.buf = append(e.buf, '\n')
-	e.next()
+	e.endLine()
 }
 
 // problem writes err as an "error" event.
-func (e *events) problem(err error) {
-	_, body := problem(err, &refusal{})
+func (e *eventWriter) problem(err error) {
+	_, body := problem(err, &httpError{})
 	text, _ := json.Marshal(body) // cannot fail for these value types
 	e.event("", "error")
 	e.buf = append(append(e.buf, "data: "...), text...)

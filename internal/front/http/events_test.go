@@ -70,7 +70,7 @@ func (l *listener) next() (e event, ok bool) {
 }
 
 // initialID returns the ID that the server sends before the first event.
-func (l *listener) place() string {
+func (l *listener) initialID() string {
 	l.t.Helper()
 	for l.in.Scan() {
 		if id, ok := strings.CutPrefix(l.in.Text(), "id: "); ok {
@@ -95,7 +95,7 @@ func (l *listener) value() (value, id string) {
 }
 
 // A browser that reconnects with its last event ID gets every record exactly once.
-func TestAStreamGoesOnBehindTheLastEventThatWasSeen(t *testing.T) {
+func TestSSEResumesAfterLastEventID(t *testing.T) {
 	s := open(t)
 	var lines strings.Builder
 	for i := range 10 {
@@ -127,11 +127,11 @@ func TestAStreamGoesOnBehindTheLastEventThatWasSeen(t *testing.T) {
 }
 
 // A browser that disconnects before its first event still gets the records appended in the meantime.
-func TestAStreamFromTheEndGoesOnWhereThatWas(t *testing.T) {
+func TestSSEFromEndResumesAtOriginalPosition(t *testing.T) {
 	s := open(t)
 	s.must("POST", "/v1/topics/log/records", "old")
 	l := s.listen("/v1/topics/log/records?from=end")
-	id := l.place()
+	id := l.initialID()
 	l.leave()
 	s.must("POST", "/v1/topics/log/records", "meanwhile")
 	if value, _ := s.listen("/v1/topics/log/records?from=end", "Last-Event-ID", id).value(); value != "meanwhile" {
@@ -139,7 +139,7 @@ func TestAStreamFromTheEndGoesOnWhereThatWas(t *testing.T) {
 	}
 }
 
-func TestOneStreamFollowsSeveralTopicsAndGoesOnInEach(t *testing.T) {
+func TestMultiTopicSSEResumesEachTopic(t *testing.T) {
 	s := open(t)
 	const both = "/v1/events?topic=log&topic=accounts"
 	for i := range 3 {
@@ -162,12 +162,12 @@ func TestOneStreamFollowsSeveralTopicsAndGoesOnInEach(t *testing.T) {
 	if want := []string{"accounts 0", "accounts 1", "accounts 2", "log 0", "log 1", "log 2"}; !slices.Equal(got, want) {
 		t.Errorf("read %q", got)
 	}
-	s.refused(404, "topic_not_found", "GET", "/v1/events?topic=log&topic=nothing", "")
-	s.refused(400, "invalid_argument", "GET", "/v1/events?topic=log&topic=log", "")
-	s.refused(400, "invalid_argument", "GET", "/v1/events", "")
+	s.expectProblem(404, "topic_not_found", "GET", "/v1/events?topic=log&topic=nothing", "")
+	s.expectProblem(400, "invalid_argument", "GET", "/v1/events?topic=log&topic=log", "")
+	s.expectProblem(400, "invalid_argument", "GET", "/v1/events", "")
 }
 
-func TestAStreamEndsWithItsTopicAndSaysSo(t *testing.T) {
+func TestSSEReportsTopicDeletion(t *testing.T) {
 	s := open(t)
 	l := s.listen("/v1/topics/log/records?from=end")
 	if err := s.broker.DeleteTopic(t.Context(), "log"); err != nil {
@@ -181,11 +181,11 @@ func TestAStreamEndsWithItsTopicAndSaysSo(t *testing.T) {
 		t.Errorf("%+v comes behind it", e)
 	}
 	// A browser that reconnects gets an error status, which stops it from retrying.
-	s.refused(410, "cursor_topic_gone", "GET", "/v1/topics/log/records?from="+s.gone(), "", "Accept", "text/event-stream")
+	s.expectProblem(410, "cursor_topic_gone", "GET", "/v1/topics/log/records?from="+s.deletedTopicCursor(), "", "Accept", "text/event-stream")
 }
 
 // deletedTopicCursor returns a cursor into a topic that has been deleted.
-func (s *site) gone() string {
+func (s *site) deletedTopicCursor() string {
 	s.create("short", catalog.Log, nil)
 	cursor := s.must("GET", "/v1/topics/short/records", "").Header.Get("Quire-Cursor")
 	if err := s.broker.DeleteTopic(s.t.Context(), "short"); err != nil {
@@ -194,11 +194,11 @@ func (s *site) gone() string {
 	return cursor
 }
 
-func TestStreamsAndLongPollsEndWhenTheBrokerStops(t *testing.T) {
+func TestDrainEndsSSEAndLongPolls(t *testing.T) {
 	s := open(t)
 	l := s.listen("/v1/topics/log/records?from=end")
 	polled := make(chan reply)
-	go func() { polled <- s.ask("GET", "/v1/topics/log/records?wait=1m", "") }()
+	go func() { polled <- s.do("GET", "/v1/topics/log/records?wait=1m", "") }()
 	s.server.Drain()
 	if e, ok := l.next(); ok {
 		t.Errorf("the stream goes on with %+v", e)

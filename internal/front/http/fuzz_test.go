@@ -22,7 +22,7 @@ func (onlyReady) Ready() error { return nil }
 func FuzzStranger(f *testing.F) {
 	s, err := New(Config{
 		Broker: onlyReady{}, Metrics: prometheus.NewRegistry(), Origins: []string{"https://example.com"},
-		Login: func(transport.Claim) (Login, error) { return Login{}, access.ErrLogin },
+		Login: func(transport.Credentials) (Login, error) { return Login{}, access.ErrLogin },
 	})
 	if err != nil {
 		f.Fatal(err)

@@ -12,7 +12,7 @@ import (
 )
 
 // nextRequest is the body with which a consumer group member requests its next batch of records.
-type turn struct {
+type nextRequest struct {
 	// Member is the member's display name.
 	Member string `json:"member,omitempty"`
 	// Done is the cursor of the previous response, whose records it commits. If it is empty, the client joins
@@ -28,16 +28,16 @@ type turn struct {
 
 const (
 	// defaultSessionTimeout applies if the request sets no session.
-	defaultSession = 30 * time.Second
+	defaultSessionTimeout = 30 * time.Second
 	// defaultGroupBatch is the default maximum number of records per response. Their keys stay assigned to the
 	// member until it commits.
-	defaultTurn = 100
+	defaultGroupBatch = 100
 )
 
 // next joins the group or commits the member's previous batch, and responds with the next batch.
 func (q *request) next() error {
-	t := turn{Max: defaultTurn, Wait: "0"}
-	if err := q.object(&t); err != nil {
+	t := nextRequest{Max: defaultGroupBatch, Wait: "0"}
+	if err := q.decodeJSON(&t); err != nil {
 		return err
 	}
 	wait, err := durationOf("wait", t.Wait)
@@ -47,17 +47,17 @@ func (q *request) next() error {
 	if t.Max < 1 || t.Max > maxRead {
 		return invalid("max is %d, and has to be from 1 to %d", t.Max, maxRead)
 	}
-	ctx, cancel := q.waiting()
+	ctx, cancel := q.waitContext()
 	defer cancel()
 	until := time.Now().Add(min(wait, maxWait))
-	m := &member{q: q, session: defaultSession}
+	m := &member{q: q, session: defaultSessionTimeout}
 	if t.Done == "" {
 		if t.Session != "" {
 			if m.session, err = durationOf("session", t.Session); err != nil {
 				return err
 			}
 		}
-		from, err := beginning(t.From)
+		from, err := parseGroupStart(t.From)
 		if err != nil {
 			return err
 		}
@@ -65,12 +65,12 @@ func (q *request) next() error {
 			return q.interrupted(m, err)
 		}
 	} else {
-		if m, err = memberOf(q, t.Done); err != nil {
+		if m, err = parseMember(q, t.Done); err != nil {
 			return err
 		}
 		changed, err := m.commit(ctx, false)
 		if err == nil && changed {
-			err = m.followUnlessLate(ctx)
+			err = m.adoptUnlessLate(ctx)
 		}
 		if err != nil {
 			return q.interrupted(m, err)
@@ -81,25 +81,25 @@ func (q *request) next() error {
 		return q.interrupted(m, err)
 	}
 	defer release()
-	return q.given(m, &d)
+	return q.respondBatch(m, &d)
 }
 
 // interrupted ends a next request that failed with err. A late duplicate succeeds, with no records and a token for
 // the member's committed position.
 func (q *request) interrupted(m *member, err error) error {
 	if errors.Is(err, errLate) {
-		return q.given(m, &stream.Delivery{})
+		return q.respondBatch(m, &stream.Delivery{})
 	}
 	return fenced(err)
 }
 
 // respondBatch sends a member's records, followed by the token for its next request.
-func (q *request) given(m *member, d *stream.Delivery) error {
+func (q *request) respondBatch(m *member, d *stream.Delivery) error {
 	token := m.token()
 	q.w.Header().Set("Content-Type", linesType)
-	q.cursor(token)
-	out := newLines(q.w)
-	defer out.end()
+	q.setCursorHeader(token)
+	out := newLineWriter(q.w)
+	defer out.release()
 	out.ids = true
 	if err := out.delivery(d); err != nil {
 		return err
@@ -109,11 +109,11 @@ func (q *request) given(m *member, d *stream.Delivery) error {
 }
 
 // parseGroupStart parses a start position for a group. It returns nil for an empty string.
-func beginning(text string) (*quirev1.Start, error) {
+func parseGroupStart(text string) (*quirev1.Start, error) {
 	if text == "" {
 		return nil, nil
 	}
-	s, err := startOf(text)
+	s, err := parseStart(text)
 	switch {
 	case err != nil:
 		return nil, err
@@ -128,7 +128,7 @@ func beginning(text string) (*quirev1.Start, error) {
 }
 
 // leaveRequest is the body of a request to leave a group.
-type farewell struct {
+type leaveRequest struct {
 	Done string `json:"done"`
 	// Commit, if false, leaves the records of the previous response uncommitted.
 	Commit *bool `json:"commit,omitempty"`
@@ -137,16 +137,16 @@ type farewell struct {
 // leave commits the member's last batch and removes it from the group, so that its keys are reassigned
 // immediately.
 func (q *request) leave() error {
-	var f farewell
-	if err := q.object(&f); err != nil {
+	var f leaveRequest
+	if err := q.decodeJSON(&f); err != nil {
 		return err
 	}
-	m, err := memberOf(q, f.Done)
+	m, err := parseMember(q, f.Done)
 	if err != nil {
 		return err
 	}
 	if f.Commit != nil && !*f.Commit {
-		m.unsaid = false
+		m.uncommitted = false
 	}
 	if _, err := m.commit(q.Context(), true); err != nil {
 		return fenced(err)
@@ -164,14 +164,14 @@ type heartbeat struct {
 // heartbeat renews a member's session while it processes a batch. It commits nothing.
 func (q *request) heartbeat() error {
 	var h heartbeat
-	if err := q.object(&h); err != nil {
+	if err := q.decodeJSON(&h); err != nil {
 		return err
 	}
-	m, err := memberOf(q, h.Done)
+	m, err := parseMember(q, h.Done)
 	if err != nil {
 		return err
 	}
-	if _, err := m.alive(q.Context(), 0); err != nil {
+	if _, err := m.keepAlive(q.Context(), 0); err != nil {
 		return fenced(err)
 	}
 	q.w.WriteHeader(http.StatusNoContent)
@@ -181,7 +181,7 @@ func (q *request) heartbeat() error {
 func (q *request) groups() error { return q.readers(false) }
 
 func (q *request) deleteGroup() error {
-	return q.forget(&quirev1.DeleteReaderRequest{Topic: q.topic, Group: q.part("group")})
+	return q.deleteReader(&quirev1.DeleteReaderRequest{Topic: q.topic, Group: q.pathValue("group")})
 }
 
 // lag is the consumer lag of a group or member.
@@ -205,8 +205,8 @@ type groupInfo struct {
 func lagOf(l *quirev1.Lag) lag { return lag{l.GetRecords(), since(l.GetOldestUs())} }
 
 func (q *request) describeGroup() error {
-	d, err := ask[*quirev1.DescribeGroupResponse](q.Context(), q, wire.TypeDescribeGroupRequest, &quirev1.DescribeGroupRequest{
-		Topic: q.topic, Group: q.part("group"),
+	d, err := callCoordinator[*quirev1.DescribeGroupResponse](q.Context(), q, wire.TypeDescribeGroupRequest, &quirev1.DescribeGroupRequest{
+		Topic: q.topic, Group: q.pathValue("group"),
 	})
 	if err != nil {
 		return err
@@ -219,34 +219,34 @@ func (q *request) describeGroup() error {
 		}
 		out.Members = append(out.Members, memberInfo{shown, m.Parts, lagOf(m.Lag)})
 	}
-	return q.tell(out)
+	return q.writeJSON(out)
 }
 
 // resetRequest is the body of a request that moves a group to a new position.
-type place struct {
+type resetRequest struct {
 	To string `json:"to"`
 }
 
 func (q *request) resetGroup() error {
-	var p place
-	if err := q.object(&p); err != nil {
+	var p resetRequest
+	if err := q.decodeJSON(&p); err != nil {
 		return err
 	}
 	if p.To == "" {
 		return invalid("the body does not say where the group is to go on: to is start, end, a time or a cursor")
 	}
-	start, err := beginning(p.To)
+	start, err := parseGroupStart(p.To)
 	if err != nil {
 		return err
 	}
-	res, err := ask[*quirev1.ResetGroupResponse](q.Context(), q, wire.TypeResetGroupRequest, &quirev1.ResetGroupRequest{
-		Topic: q.topic, Group: q.part("group"), Start: start,
+	res, err := callCoordinator[*quirev1.ResetGroupResponse](q.Context(), q, wire.TypeResetGroupRequest, &quirev1.ResetGroupRequest{
+		Topic: q.topic, Group: q.pathValue("group"), Start: start,
 	})
 	if err != nil {
 		return err
 	}
-	out := newLines(q.w)
-	defer out.end()
+	out := newLineWriter(q.w)
+	defer out.release()
 	q.w.Header().Set("Content-Type", "application/json")
 	out.cursor(res.Cursor, false)
 	return out.flush()

@@ -16,7 +16,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestARequestThatIsNotRightIsToldWhy(t *testing.T) {
+func TestInvalidRequestReturnsProblem(t *testing.T) {
 	s := open(t)
 	const records = "/v1/topics/log/records"
 	long := strings.Repeat("k", 5000)
@@ -51,16 +51,16 @@ func TestARequestThatIsNotRightIsToldWhy(t *testing.T) {
 		{409, "wrong_topic_type", "POST", "/v1/topics/counter/records?key=a"},
 		{400, "invalid_argument", "POST", "/v1/topics/cache/records"},
 	} {
-		s.refused(tt.status, tt.code, tt.method, tt.path, "")
+		s.expectProblem(tt.status, tt.code, tt.method, tt.path, "")
 	}
-	if r := s.ask("PUT", records, ""); r.Header.Get("Allow") != "POST, GET" {
+	if r := s.do("PUT", records, ""); r.Header.Get("Allow") != "POST, GET" {
 		t.Errorf("allowed are %q", r.Header.Get("Allow"))
 	}
-	s.refused(413, "record_too_large", "POST", records, strings.Repeat("v", 1<<20+1))
+	s.expectProblem(413, "record_too_large", "POST", records, strings.Repeat("v", 1<<20+1))
 	for _, contentType := range []string{"text/plain", linesType} {
-		s.refused(415, "invalid_argument", "POST", records, "x", "Content-Encoding", "gzip", "Content-Type", contentType)
+		s.expectProblem(415, "invalid_argument", "POST", records, "x", "Content-Encoding", "gzip", "Content-Type", contentType)
 	}
-	if r := s.ask("GET", records, "", "X-Long", strings.Repeat("x", MaxHeaderBytes+8<<10)); r.StatusCode != http.StatusRequestHeaderFieldsTooLarge {
+	if r := s.do("GET", records, "", "X-Long", strings.Repeat("x", MaxHeaderBytes+8<<10)); r.StatusCode != http.StatusRequestHeaderFieldsTooLarge {
 		t.Errorf("a header that is too long: %d %s", r.StatusCode, r.text)
 	}
 	if values, _ := s.must("GET", records, "").values(t); len(values) > 0 {
@@ -94,7 +94,7 @@ func (s *site) wire(text string) reply {
 	return reply{resp, string(body)}
 }
 
-func TestABodyThatIsCutOffIsNotTakenForWhole(t *testing.T) {
+func TestTruncatedBodyIsRejected(t *testing.T) {
 	s := open(t)
 	const head = "POST /v1/topics/log/records HTTP/1.1\r\nHost: localhost\r\n"
 	if r := s.wire(head + "Content-Length: 10\r\n\r\nhalf"); r.StatusCode != http.StatusBadRequest || !strings.Contains(r.text, "cut off") {
@@ -118,7 +118,7 @@ func TestABodyThatIsCutOffIsNotTakenForWhole(t *testing.T) {
 }
 
 // Arbitrary requests always get a response, and never status 500.
-func TestAnyRequestHasAnAnswer(t *testing.T) {
+func TestRandomRequestsCauseNoInternalError(t *testing.T) {
 	s := open(t)
 	odd := []string{"", "0", "1", "-1", "a", "..", "%", "é", "\x00", "\"", "9999999999999999999", "7d", "1ms", "end", "true", "m.", "c" + strings.Repeat("A", 40), "{}", "[1]", `{"done":"m."}`}
 	text := rapid.OneOf(rapid.SampledFrom(odd), rapid.String())

@@ -22,7 +22,7 @@ import (
 
 // getKeys handles a GET on the keys of a cache or counter topic. It gets one key if the query names it, and
 // otherwise watches or lists the keys.
-func (q *request) keysOf() error {
+func (q *request) getKeys() error {
 	if q.query.Has("key") || q.query.Has("key64") {
 		return q.get()
 	}
@@ -37,7 +37,7 @@ func (q *request) get() error {
 	if q.accepts("text/event-stream") {
 		return q.watch()
 	}
-	key, err := q.someKey()
+	key, err := q.requiredKey()
 	if err != nil {
 		return err
 	}
@@ -71,16 +71,16 @@ func (q *request) get() error {
 	switch {
 	case asObject:
 		v.Key = key
-		return q.json(append(valueObject(nil, "", &v, asked.Sum), '\n'))
+		return q.writeJSONBytes(append(valueObject(nil, "", &v, asked.Sum), '\n'))
 	case asked.Sum:
-		return q.json(append(strconv.AppendInt(nil, v.Sum, 10), '\n'))
+		return q.writeJSONBytes(append(strconv.AppendInt(nil, v.Sum, 10), '\n'))
 	}
 	h.Set("Quire-Written", jsonl.Time(v.Written.Time()))
-	return q.raw(v.Value)
+	return q.writeRaw(v.Value)
 }
 
 // writeRaw sends value unchanged, with headers that stop a browser from running it as a page of this origin.
-func (q *request) raw(value []byte) error {
+func (q *request) writeRaw(value []byte) error {
 	h := q.w.Header()
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("Content-Security-Policy", "default-src 'none'; sandbox")
@@ -126,7 +126,7 @@ func (q *request) put() error {
 	if w.KeepTTL, err = q.flag("keep-ttl"); err != nil {
 		return err
 	}
-	value, release, err := q.value(int(t.Info().Settings.MaxValueBytes))
+	value, release, err := q.readBody(int(t.Info().Settings.MaxValueBytes))
 	if err != nil {
 		return err
 	}
@@ -136,13 +136,13 @@ func (q *request) put() error {
 	if err != nil {
 		return err
 	}
-	return q.version(res.Version)
+	return q.writeVersion(res.Version)
 }
 
 // writeVersion sends a key's version as the body and as the ETag.
-func (q *request) version(version string) error {
+func (q *request) writeVersion(version string) error {
 	q.w.Header().Set("ETag", tagOf(version))
-	return q.json(fmt.Appendf(nil, "{\"version\":%q}\n", version))
+	return q.writeJSONBytes(fmt.Appendf(nil, "{\"version\":%q}\n", version))
 }
 
 // remove deletes a cache entry or a counter.
@@ -167,7 +167,7 @@ func (q *request) touch() error {
 	if err != nil {
 		return err
 	}
-	return q.version(res.Version)
+	return q.writeVersion(res.Version)
 }
 
 // add increments a counter and responds with its new sum.
@@ -189,17 +189,17 @@ func (q *request) add() error {
 	if err != nil {
 		return err
 	}
-	return q.json(append(strconv.AppendInt(nil, res.Sum, 10), '\n'))
+	return q.writeJSONBytes(append(strconv.AppendInt(nil, res.Sum, 10), '\n'))
 }
 
 // write applies w to the key that the request names, with the request's deduplication and conditional headers,
 // and waits for the result.
 func (q *request) write(w leader.KeyWrite) (res keys.KeyResult, err error) {
 	w.Topic = q.topic
-	if w.Key, err = q.someKey(); err != nil {
+	if w.Key, err = q.requiredKey(); err != nil {
 		return res, err
 	}
-	if err = q.identify(&w); err != nil {
+	if err = q.setDeduplication(&w); err != nil {
 		return res, err
 	}
 	err = q.writeIf(w.Key, func(c leader.Condition) (err error) {
@@ -228,7 +228,7 @@ func (q *request) submitKeyWrite(w leader.KeyWrite) (res keys.KeyResult, err err
 	case a := <-done:
 		return a.res, a.err
 	case <-q.Context().Done():
-		return res, q.left()
+		return res, q.clientGoneError()
 	}
 }
 
@@ -246,16 +246,16 @@ func (q *request) scan() error {
 		Topic: q.topic, Prefix: []byte(q.query.Get("prefix")), Limit: most, Sums: t.Info().Type == catalog.Counter,
 	}
 	if from := q.query.Get("from"); from != "" {
-		if ask.After, err = afterOf(&ask, from); err != nil {
+		if ask.After, err = parseScanCursor(&ask, from); err != nil {
 			return err
 		}
 	}
-	release, err := q.borrow(4 * readBytes)
+	release, err := q.reserveMemory(4 * readBytes)
 	if err != nil {
 		return err
 	}
 	defer release()
-	until := time.Now().Add(searchTime)
+	until := time.Now().Add(searchTimeout)
 	page, err := q.broker.ScanKeys(q.Context(), ask)
 	for err == nil && len(page.Items) == 0 && page.Next != nil && time.Now().Before(until) {
 		ask.After = page.Next
@@ -266,18 +266,18 @@ func (q *request) scan() error {
 	}
 	q.w.Header().Set("Content-Type", linesType)
 	q.w.Header().Set("Cache-Control", "no-store")
-	out := newLines(q.w)
-	defer out.end()
+	out := newLineWriter(q.w)
+	defer out.release()
 	cursor := ""
 	if page.Next != nil {
 		cursor = scanCursor(&ask, page.Next)
-		q.cursor(cursor)
+		q.setCursorHeader(cursor)
 	}
 	for i := range page.Items {
 		v := &page.Items[i]
 		v.Key = append([]byte{}, v.Key...) // non-nil, so that an empty key is not encoded as a missing one
 		out.buf = valueObject(out.buf, "", v, ask.Sums)
-		out.next()
+		out.endLine()
 	}
 	if cursor != "" {
 		out.cursor(cursor, false)
@@ -293,7 +293,7 @@ func scanCursor(s *keys.KeyScan, after []byte) string {
 }
 
 // parseScanCursor verifies a cursor from scanCursor and returns its key.
-func afterOf(s *keys.KeyScan, cursor string) ([]byte, error) {
+func parseScanCursor(s *keys.KeyScan, cursor string) ([]byte, error) {
 	b, err := base64.RawURLEncoding.DecodeString(cursor[1:])
 	if err == nil && len(b) >= 4 && scanCursor(s, b[:len(b)-4]) == cursor {
 		return b[:len(b)-4], nil

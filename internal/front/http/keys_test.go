@@ -8,22 +8,22 @@ import (
 	"testing"
 )
 
-func TestAKeyOfACacheHasItsValueAndItsVersionAsETag(t *testing.T) {
+func TestCacheKeyVersionIsETag(t *testing.T) {
 	s := open(t)
 	const ada = "/v1/topics/cache/keys/ada"
-	s.refused(404, "key_not_found", "GET", ada, "")
+	s.expectProblem(404, "key_not_found", "GET", ada, "")
 	first := s.must("PUT", ada+"?ttl=30m", "\x00\xff").Header.Get("ETag")
 	r := s.must("GET", ada, "")
 	if r.text != "\x00\xff" || r.Header.Get("ETag") != first || r.Header.Get("Quire-Expires") == "" {
 		t.Errorf("read %q %v", r.text, r.Header)
 	}
-	if r := s.ask("GET", ada, "", "If-None-Match", `"other", `+first); r.StatusCode != 304 || r.text != "" {
+	if r := s.do("GET", ada, "", "If-None-Match", `"other", `+first); r.StatusCode != 304 || r.text != "" {
 		t.Errorf("unchanged: %d %q", r.StatusCode, r.text)
 	}
-	s.refused(412, "condition_failed", "PUT", ada, "x", "If-None-Match", "*")
+	s.expectProblem(412, "condition_failed", "PUT", ada, "x", "If-None-Match", "*")
 	second := s.must("PUT", ada, "new", "If-Match", first).Header.Get("ETag")
-	s.refused(412, "condition_failed", "PUT", ada, "x", "If-Match", first)
-	s.refused(412, "condition_failed", "DELETE", ada, "", "If-Match", first)
+	s.expectProblem(412, "condition_failed", "PUT", ada, "x", "If-Match", first)
+	s.expectProblem(412, "condition_failed", "DELETE", ada, "", "If-Match", first)
 	if r := s.must("GET", ada+"?json", ""); r.objects(t)[0]["value"] != "new" || r.objects(t)[0]["expires"] != nil {
 		t.Errorf("as an object: %s", r.text)
 	}
@@ -34,15 +34,15 @@ func TestAKeyOfACacheHasItsValueAndItsVersionAsETag(t *testing.T) {
 	if r := s.must("DELETE", ada, ""); r.StatusCode != 204 {
 		t.Errorf("deleted: %d", r.StatusCode)
 	}
-	s.refused(404, "key_not_found", "GET", ada, "")
-	s.refused(400, "invalid_argument", "POST", ada+"/touch", "")
-	s.refused(412, "condition_failed", "PUT", ada, "x", "If-Match", `"nonsense"`)
-	s.refused(409, "wrong_topic_type", "PUT", "/v1/topics/counter/keys/a", "x")
-	s.refused(409, "wrong_topic_type", "GET", "/v1/topics/log/keys/a", "")
+	s.expectProblem(404, "key_not_found", "GET", ada, "")
+	s.expectProblem(400, "invalid_argument", "POST", ada+"/touch", "")
+	s.expectProblem(412, "condition_failed", "PUT", ada, "x", "If-Match", `"nonsense"`)
+	s.expectProblem(409, "wrong_topic_type", "PUT", "/v1/topics/counter/keys/a", "x")
+	s.expectProblem(409, "wrong_topic_type", "GET", "/v1/topics/log/keys/a", "")
 }
 
 // Any byte string can be a key, and no key makes a request address another key or the topic.
-func TestAnyKeyCanBeNamed(t *testing.T) {
+func TestArbitraryKeysAreAddressable(t *testing.T) {
 	s := open(t)
 	keys := []string{"a/b", "a b+c", "%2F", "é", "\xff\x00", "..", ".", "", "add", "a?b#c", strings.Repeat("k", 4096)}
 	for i, key := range keys {
@@ -53,7 +53,7 @@ func TestAnyKeyCanBeNamed(t *testing.T) {
 			inPath = "/v1/topics/cache/keys?key64="
 		}
 		for _, path := range []string{query, inPath} {
-			if r := s.ask("GET", path, ""); r.text != fmt.Sprint(i) {
+			if r := s.do("GET", path, ""); r.text != fmt.Sprint(i) {
 				t.Errorf("%.80s: %d %s, want %d", path, r.StatusCode, r.text, i)
 			}
 		}
@@ -62,9 +62,9 @@ func TestAnyKeyCanBeNamed(t *testing.T) {
 		t.Errorf("in base64: %s", got)
 	}
 	for _, path := range []string{"/v1/topics/cache/keys/..", "/v1/topics/cache/keys/.", "/v1/topics/cache/keys/", "/v1/topics/cache/keys/a//b"} {
-		s.refused(400, "invalid_argument", "DELETE", path, "")
+		s.expectProblem(400, "invalid_argument", "DELETE", path, "")
 	}
-	s.refused(413, "record_too_large", "GET", "/v1/topics/cache/keys/"+strings.Repeat("k", 4097), "")
+	s.expectProblem(413, "record_too_large", "GET", "/v1/topics/cache/keys/"+strings.Repeat("k", 4097), "")
 	var listed []string
 	cursor := ""
 	for page := "/v1/topics/cache/keys?max=3"; ; page = "/v1/topics/cache/keys?max=3&from=" + cursor {
@@ -81,10 +81,10 @@ func TestAnyKeyCanBeNamed(t *testing.T) {
 	if slices.Sort(listed); len(listed) != len(keys) || len(slices.Compact(listed)) != len(keys) {
 		t.Errorf("the scan has %q", listed)
 	}
-	s.refused(400, "cursor_invalid", "GET", "/v1/topics/cache/keys?from=s&prefix=a", "")
+	s.expectProblem(400, "cursor_invalid", "GET", "/v1/topics/cache/keys?from=s&prefix=a", "")
 }
 
-func TestACounterAddsOnceWhatIsSentAgain(t *testing.T) {
+func TestCounterAddRetryIsDeduplicated(t *testing.T) {
 	s := open(t)
 	const home = "/v1/topics/counter/keys/home"
 	for i, want := range []string{"2\n", "2\n", "1\n"} {
@@ -100,16 +100,16 @@ func TestACounterAddsOnceWhatIsSentAgain(t *testing.T) {
 		t.Errorf("the sum is %s", r.text)
 	}
 	s.must("POST", home+"/add?delta=9223372036854775800", "")
-	s.refused(422, "sum_overflow", "POST", home+"/add?delta=100", "")
+	s.expectProblem(422, "sum_overflow", "POST", home+"/add?delta=100", "")
 	for _, delta := range []string{"9223372036854775808", "1.5", "1e3", "x"} {
-		s.refused(400, "invalid_argument", "POST", home+"/add?delta="+delta, "")
+		s.expectProblem(400, "invalid_argument", "POST", home+"/add?delta="+delta, "")
 	}
 	if r := s.must("GET", "/v1/topics/counter/keys?prefix=h", ""); r.text != "{\"key\":\"home\",\"sum\":9223372036854775803}\n" {
 		t.Errorf("listed %s", r.text)
 	}
 }
 
-func TestARecordThatIsSentAgainIsThereOnce(t *testing.T) {
+func TestProducerRetryIsDeduplicated(t *testing.T) {
 	s := open(t)
 	const log = "/v1/topics/log/records"
 	for _, headers := range [][]string{
@@ -124,33 +124,33 @@ func TestARecordThatIsSentAgainIsThereOnce(t *testing.T) {
 			t.Errorf("%v again: %s", headers, r.text)
 		}
 	}
-	s.refused(409, "producer_fenced", "POST", log, "x", "Producer-Id", "shop", "Producer-Seq", "8")
+	s.expectProblem(409, "producer_fenced", "POST", log, "x", "Producer-Id", "shop", "Producer-Seq", "8")
 	for range 2 {
 		s.must("POST", log, "{\"key\":\"a\",\"value\":\"1\"}\n{\"value\":\"2\"}\n", "Content-Type", linesType, "Idempotency-Key", "upload-1")
 	}
 	if values, _ := s.must("GET", log, "").values(t); len(values) != 5 {
 		t.Errorf("%q are there", values)
 	}
-	s.refused(400, "invalid_argument", "POST", log, "x", "Producer-Id", "shop")
-	s.refused(400, "invalid_argument", "POST", log, "x", "Producer-Id", "shop", "Producer-Seq", "-1")
-	s.refused(400, "invalid_argument", "POST", log, "x", "Idempotency-Key", strings.Repeat("k", 256))
+	s.expectProblem(400, "invalid_argument", "POST", log, "x", "Producer-Id", "shop")
+	s.expectProblem(400, "invalid_argument", "POST", log, "x", "Producer-Id", "shop", "Producer-Seq", "-1")
+	s.expectProblem(400, "invalid_argument", "POST", log, "x", "Idempotency-Key", strings.Repeat("k", 256))
 }
 
 // A log with a key index supports conditional appends, so that concurrent writers detect conflicts.
-func TestAppendsToALogThatFindsItsKeysHaveConditions(t *testing.T) {
+func TestIndexedLogSupportsConditionalAppend(t *testing.T) {
 	s := open(t)
 	const ada = "/v1/topics/accounts/records?key=ada"
 	first := s.must("POST", ada, "opened", "If-None-Match", "*").Header.Get("ETag")
-	s.refused(412, "condition_failed", "POST", ada, "opened", "If-None-Match", "*")
+	s.expectProblem(412, "condition_failed", "POST", ada, "opened", "If-None-Match", "*")
 	second := s.must("POST", ada, "paid", "If-Match", first).Header.Get("ETag")
-	s.refused(412, "condition_failed", "POST", ada, "paid", "If-Match", first)
+	s.expectProblem(412, "condition_failed", "POST", ada, "paid", "If-Match", first)
 	if last := s.must("GET", ada, "").objects(t)[1]; `"`+last["version"].(string)+`"` != second {
 		t.Errorf("the last record is %v, and was answered with %s", last, second)
 	}
-	s.refused(409, "no_key_index", "POST", "/v1/topics/log/records?key=a", "x", "If-None-Match", "*")
+	s.expectProblem(409, "no_key_index", "POST", "/v1/topics/log/records?key=a", "x", "If-None-Match", "*")
 }
 
-func TestAWatchTellsWhatIsThereAndThenWhatChanges(t *testing.T) {
+func TestWatchSendsSnapshotThenChanges(t *testing.T) {
 	s := open(t)
 	const keys = "/v1/topics/cache/keys"
 	s.must("PUT", keys+"/a1", "old")
@@ -180,7 +180,7 @@ func TestAWatchTellsWhatIsThereAndThenWhatChanges(t *testing.T) {
 	expect("resync-begin", "resync-end")
 	s.must("POST", "/v1/topics/counter/keys/home/add?delta=5", "")
 	expect(`{"key":"home","sum":5}`)
-	s.refused(400, "invalid_argument", "GET", "/v1/topics/log/keys", "", "Accept", "text/event-stream")
+	s.expectProblem(400, "invalid_argument", "GET", "/v1/topics/log/keys", "", "Accept", "text/event-stream")
 }
 
 func TestRepeatedAddReturnsFirstSum(t *testing.T) {

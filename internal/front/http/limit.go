@@ -30,7 +30,7 @@ func (l *limited) Accept() (net.Conn, error) {
 		<-l.slots
 		return nil, err
 	}
-	return &limitedConn{Conn: transport.Fast(c), release: sync.OnceFunc(func() { <-l.slots })}, nil
+	return &limitedConn{Conn: transport.WrapTCP(c), release: sync.OnceFunc(func() { <-l.slots })}, nil
 }
 
 func (l *limited) Close() error {

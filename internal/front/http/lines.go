@@ -20,12 +20,12 @@ const (
 	// writeBytes is the buffer size at which a response is flushed.
 	writeBytes = 32 << 10
 	// maxPooledBytes is the capacity of the largest buffer that is returned to the pool.
-	keepBytes = 128 << 10
+	maxPooledBytes = 128 << 10
 )
 
 // lineWriter is a buffered writer of records and other objects as JSON Lines. It blocks if the client does not
 // read, and fails after Config.Stall.
-type lines struct {
+type lineWriter struct {
 	w io.Writer
 	// versions adds each record's version. It is set when reading a single key.
 	versions bool
@@ -37,24 +37,24 @@ type lines struct {
 }
 
 // linesPool pools lineWriters so that their buffers are reused.
-var linesPool = sync.Pool{New: func() any { return &lines{buf: make([]byte, 0, writeBytes+8<<10)} }}
+var linesPool = sync.Pool{New: func() any { return &lineWriter{buf: make([]byte, 0, writeBytes+8<<10)} }}
 
-func newLines(w io.Writer) *lines {
-	l := linesPool.Get().(*lines)
+func newLineWriter(w io.Writer) *lineWriter {
+	l := linesPool.Get().(*lineWriter)
 	l.w = w
 	return l
 }
 
 // release returns l to the pool without flushing it. l must not be used afterwards.
-func (l *lines) end() {
-	if cap(l.buf) <= keepBytes {
-		*l = lines{buf: l.buf[:0]}
+func (l *lineWriter) release() {
+	if cap(l.buf) <= maxPooledBytes {
+		*l = lineWriter{buf: l.buf[:0]}
 		linesPool.Put(l)
 	}
 }
 
 // delivery writes the gap, if any, and the records of d.
-func (l *lines) delivery(d *stream.Delivery) error {
+func (l *lineWriter) delivery(d *stream.Delivery) error {
 	if d.Gap != nil {
 		l.gap(d.Gap)
 	}
@@ -72,13 +72,13 @@ func (l *lines) delivery(d *stream.Delivery) error {
 			l.buf = append(l.buf[:len(l.buf)-1], `,"record_id":`...)
 			l.buf = append(jsonl.AppendString(l.buf, queue.RecordID(begin.Topic, at, v.AppendTime)), '}')
 		}
-		l.next()
+		l.endLine()
 		return l.err
 	})
 }
 
 // record appends v, the current record of l.reader, as a JSON object.
-func (l *lines) record(v *batch.View) {
+func (l *lineWriter) record(v *batch.View) {
 	rec, version := v.Shared(), ""
 	if l.versions {
 		version = keytable.VersionOf(l.reader.Header(), v).String()
@@ -93,30 +93,30 @@ func (l *lines) record(v *batch.View) {
 // isCounterChange reports whether the value of a record is an encoded number. Only counters have these kinds.
 func isCounterChange(v *batch.View) bool { return v.Kind == batch.Delta || v.Kind == batch.Checkpoint }
 
-func (l *lines) gap(g *stream.Gap) {
+func (l *lineWriter) gap(g *stream.Gap) {
 	l.buf = jsonl.AppendGap(l.buf, reasonOf(g.Reason), g.Records, g.Known)
-	l.next()
+	l.endLine()
 }
 
 // cursor writes the line with the cursor to resume from. atEnd is set if no records followed it.
-func (l *lines) cursor(cursor string, atEnd bool) {
+func (l *lineWriter) cursor(cursor string, atEnd bool) {
 	l.buf = jsonl.AppendString(append(l.buf, `{"type":"cursor","cursor":`...), cursor)
 	if atEnd {
 		l.buf = append(l.buf, `,"at_end":true`...)
 	}
 	l.buf = append(l.buf, '}')
-	l.next()
+	l.endLine()
 }
 
 // endLine terminates the current line and flushes the buffer if it is full.
-func (l *lines) next() {
+func (l *lineWriter) endLine() {
 	if l.buf = append(l.buf, '\n'); len(l.buf) >= writeBytes {
 		_ = l.flush() // the error is kept in l.err
 	}
 }
 
 // flush writes out the buffer and returns the first write error so far.
-func (l *lines) flush() error {
+func (l *lineWriter) flush() error {
 	if l.err == nil && len(l.buf) > 0 {
 		if _, err := l.w.Write(l.buf); err != nil {
 			l.err = status.New(status.Canceled, "the client does not take the answer: %w", err)

@@ -42,7 +42,7 @@ func memory() uint64 {
 	return m.HeapInuse + m.StackInuse
 }
 
-func TestAStreamTakesLittleMemoryAndNothingWhenItHasEnded(t *testing.T) {
+func TestSSEMemoryIsBoundedAndReleased(t *testing.T) {
 	s := open(t)
 	const streams, most = 300, 64 << 10
 	s.must("POST", "/v1/topics/log/records", "x")
@@ -80,7 +80,7 @@ func TestAStreamTakesLittleMemoryAndNothingWhenItHasEnded(t *testing.T) {
 }
 
 // A client that does not read its response is disconnected, which frees the memory held for it.
-func TestAClientThatReadsNothingIsCutOff(t *testing.T) {
+func TestStalledClientIsDisconnected(t *testing.T) {
 	s := open(t, func(c *Config) { c.Stall = 200 * time.Millisecond })
 	for range 30 {
 		s.must("POST", "/v1/topics/log/records", strings.Repeat("x", 1<<20))

@@ -36,8 +36,8 @@ type Login struct {
 }
 
 var (
-	errRights = status.New(status.Unavailable, "the client's rights have changed")
-	errPlain  = &refusal{
+	errPermissionsChanged = status.New(status.Unavailable, "the client's rights have changed")
+	errPlain              = &httpError{
 		status: http.StatusBadRequest, err: status.New(status.LoginNeeded, "this port speaks HTTPS, and the request came without TLS"),
 		hint: "begin the URL with https://, and give the client the authority of the cluster, see `quire access ca`. If a token was sent, revoke it",
 	}
@@ -50,7 +50,7 @@ func (q *request) login() (leave func(), err error) {
 	if q.s.logins == nil {
 		return func() {}, nil
 	}
-	l, err := q.s.identify(q.Request)
+	l, err := q.s.authenticate(q.Request)
 	if err != nil {
 		return func() {}, err
 	}
@@ -59,7 +59,7 @@ func (q *request) login() (leave func(), err error) {
 		q.w.Header().Set("Referrer-Policy", "no-referrer") // the URL may contain the token
 	}
 	ctx, cancel := context.WithCancelCause(q.Context())
-	stop := context.AfterFunc(l.Over, func() { cancel(errRights) })
+	stop := context.AfterFunc(l.Over, func() { cancel(errPermissionsChanged) })
 	q.Request = q.WithContext(ctx)
 	q.Body = sessionBody{q.Body, l.Over}
 	return func() {
@@ -79,28 +79,28 @@ type sessionBody struct {
 func (b sessionBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if b.over.Err() != nil {
-		return 0, errRights
+		return 0, errPermissionsChanged
 	}
 	return n, err
 }
 
 // authenticate verifies the request's credentials: a read token, an Authorization header or a TLS client
 // certificate.
-func (s *Server) identify(r *http.Request) (Login, error) {
+func (s *Server) authenticate(r *http.Request) (Login, error) {
 	if s.tls != nil && r.TLS == nil {
 		return Login{}, errPlain
 	}
-	claim := transport.Claim{Login: loginOf(r.Header), Names: transport.Names(r.TLS), From: r.RemoteAddr}
+	claim := transport.Credentials{Login: loginOf(r.Header), Names: transport.Names(r.TLS), From: r.RemoteAddr}
 	token, err := readTokenOf(r, claim.Login)
 	if err != nil {
 		return Login{}, err
 	}
 	if token != "" {
-		claim = transport.Claim{ReadToken: token, From: r.RemoteAddr}
+		claim = transport.Credentials{ReadToken: token, From: r.RemoteAddr}
 	}
 	l, err := s.logins(claim)
 	if nc, ok := r.Context().Value(connKey{}).(net.Conn); ok && err == nil {
-		transport.Welcome(nc)
+		transport.MarkAuthenticated(nc)
 	}
 	return l, err
 }
@@ -123,11 +123,11 @@ func loginOf(h http.Header) string {
 
 // authorizeOperator checks access to the operator routes. Health checks are public, profiles require the admin
 // role, and the rest requires the monitor or admin role.
-func (s *Server) admit(r *http.Request) error {
+func (s *Server) authorizeOperator(r *http.Request) error {
 	if s.logins == nil || r.URL.Path == "/healthz" || r.URL.Path == "/readyz" {
 		return nil
 	}
-	l, err := s.identify(r)
+	l, err := s.authenticate(r)
 	if err != nil {
 		return err
 	}

@@ -28,32 +28,32 @@ type member struct {
 	session        time.Duration
 	// cursor is the position after the last records delivered, or empty if the member has no assignment yet.
 	// uncommitted is set until that position has been committed.
-	cursor string
-	unsaid bool
+	cursor      string
+	uncommitted bool
 
-	heard time.Time
+	lastContact time.Time
 }
 
 // generationCheckInterval is how often a member that is waiting for records checks for a new assignment.
-const generationCheck = 2 * time.Second
+const generationCheckInterval = 2 * time.Second
 
 // token encodes the member's state for the client.
 func (m *member) token() string {
 	b := binary.LittleEndian.AppendUint64(nil, m.id)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, m.generation), millis(m.session))
-	if m.unsaid {
+	if m.uncommitted {
 		b = append(b, 1)
 	}
 	return "m" + base64.RawURLEncoding.EncodeToString(b) + "." + m.cursor
 }
 
-var errToken = &refusal{
+var errToken = &httpError{
 	err:  status.New(status.CursorInvalid, "done is not what the last answer of the group had as its cursor"),
 	hint: "give it back exactly as it was, or leave it out to join the group",
 }
 
 // parseMember decodes the output of token.
-func memberOf(q *request, token string) (*member, error) {
+func parseMember(q *request, token string) (*member, error) {
 	head, cursor, ok := strings.Cut(token, ".")
 	b, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(head, "m"))
 	if !ok || err != nil || len(b) < 10 || head[0] != 'm' {
@@ -65,17 +65,17 @@ func memberOf(q *request, token string) (*member, error) {
 	if n <= 0 || k <= 0 || m.id == 0 || session == 0 || session > millis(time.Hour) {
 		return nil, errToken
 	}
-	m.generation, m.session, m.unsaid = generation, time.Duration(session)*time.Millisecond, len(b) > 8+n+k
+	m.generation, m.session, m.uncommitted = generation, time.Duration(session)*time.Millisecond, len(b) > 8+n+k
 	return m, nil
 }
 
 // sync sends req to the group's coordinator on behalf of the member, and records the time of the contact.
 func (m *member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
-	req.Topic, req.Group, req.Member = m.q.topic, m.q.part("group"), m.id
+	req.Topic, req.Group, req.Member = m.q.topic, m.q.pathValue("group"), m.id
 	began := time.Now()
-	res, err := ask[*quirev1.SyncGroupResponse](ctx, m.q, wire.TypeSyncGroupRequest, req)
+	res, err := callCoordinator[*quirev1.SyncGroupResponse](ctx, m.q, wire.TypeSyncGroupRequest, req)
 	if err == nil {
-		m.heard = began
+		m.lastContact = began
 	}
 	return res, err
 }
@@ -91,7 +91,7 @@ func (m *member) checkLate(res *quirev1.SyncGroupResponse) error {
 	if res.Cursor == "" || res.Turn != m.generation {
 		return nil
 	}
-	m.cursor, m.unsaid = res.Cursor, false
+	m.cursor, m.uncommitted = res.Cursor, false
 	return errLate
 }
 
@@ -109,14 +109,14 @@ func (m *member) join(ctx context.Context, name, idempotencyKey string, from *qu
 		err = m.checkLate(res)
 	}
 	if err == nil {
-		err = m.follow(ctx)
+		err = m.adoptAssignment(ctx)
 	}
 	return err
 }
 
 // keepAlive renews the member's session and reports whether its assignment has changed, waiting up to wait for
 // a change.
-func (m *member) alive(ctx context.Context, wait time.Duration) (changed bool, err error) {
+func (m *member) keepAlive(ctx context.Context, wait time.Duration) (changed bool, err error) {
 	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Turn: m.generation, HeardTurn: m.generation, WaitMs: uint32(millis(wait))})
 	return err == nil && res.Cursor != "" && res.Turn != m.generation, err
 }
@@ -125,38 +125,38 @@ func (m *member) alive(ctx context.Context, wait time.Duration) (changed bool, e
 // the assignment has changed.
 func (m *member) commit(ctx context.Context, leave bool) (changed bool, err error) {
 	req := &quirev1.SyncGroupRequest{Turn: m.generation, HeardTurn: m.generation, Leave: leave}
-	if m.unsaid {
+	if m.uncommitted {
 		req.Cursor = m.cursor
 	}
 	res, err := m.sync(ctx, req)
 	if err != nil {
 		return false, err
 	}
-	m.unsaid = false
+	m.uncommitted = false
 	return res.Cursor != "" && res.Turn != m.generation, m.checkLate(res)
 }
 
 // adoptUnlessLate is adoptAssignment for a member that may have a cursor. It first commits the cursor, even if
 // that was already done, to detect whether another request has advanced the member in the meantime.
-func (m *member) followUnlessLate(ctx context.Context) error {
-	if m.unsaid = m.cursor != ""; m.unsaid {
+func (m *member) adoptUnlessLate(ctx context.Context) error {
+	if m.uncommitted = m.cursor != ""; m.uncommitted {
 		if _, err := m.commit(ctx, false); err != nil {
 			return err
 		}
 	}
-	return m.follow(ctx)
+	return m.adoptAssignment(ctx)
 }
 
 // adoptAssignment fetches the member's current assignment and acknowledges it, which releases the member's
 // other keys to the rest of the group. It repeats until the assignment is stable.
-func (m *member) follow(ctx context.Context) error {
+func (m *member) adoptAssignment(ctx context.Context) error {
 	for {
 		res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Turn: m.generation})
 		if err != nil {
 			return err
 		}
-		m.generation, m.cursor, m.unsaid = res.Turn, res.Cursor, false
-		if changed, err := m.alive(ctx, 0); !changed || err != nil {
+		m.generation, m.cursor, m.uncommitted = res.Turn, res.Cursor, false
+		if changed, err := m.keepAlive(ctx, 0); !changed || err != nil {
 			return err
 		}
 	}
@@ -173,31 +173,31 @@ func (m *member) read(ctx context.Context, most int, until time.Time) (d stream.
 				return d, nil, errToken
 			}
 		}
-		wait := min(max(time.Until(until), 0), generationCheck, m.session/3)
+		wait := min(max(time.Until(until), 0), generationCheckInterval, m.session/3)
 		changed := false
 		if len(at.KeyRanges()) == 0 { // the assignment is empty
-			changed, err = m.alive(ctx, wait)
+			changed, err = m.keepAlive(ctx, wait)
 		} else {
 			start := stream.Start{Kind: stream.StartCursor, Cursor: m.cursor}
 			d, release, err = m.q.fetch(ctx, stream.FetchRequest{Topic: m.q.topic, Start: start, MaxRecords: most}, wait)
 			if err != nil {
 				return d, nil, err
 			}
-			if found := len(d.Slices) > 0 || d.Gap != nil; found && time.Since(m.heard) < m.session {
-				m.cursor, m.unsaid = d.Cursor, true
+			if found := len(d.Slices) > 0 || d.Gap != nil; found && time.Since(m.lastContact) < m.session {
+				m.cursor, m.uncommitted = d.Cursor, true
 				return d, release, nil
 			}
 			release()
 			release = func() {}
 			if len(d.Slices) == 0 && d.Gap == nil && d.Cursor != m.cursor {
-				m.cursor, m.unsaid = d.Cursor, true // commit the empty progress too: other members may be waiting for the end of this range
+				m.cursor, m.uncommitted = d.Cursor, true // commit the empty progress too: other members may be waiting for the end of this range
 			}
 			// This fails if the session has expired, in which case the records may belong to another member
 			// now.
 			changed, err = m.commit(ctx, false)
 		}
 		if err == nil && changed {
-			err = m.followUnlessLate(ctx)
+			err = m.adoptUnlessLate(ctx)
 		}
 		if err != nil || time.Until(until) <= 0 {
 			return stream.Delivery{}, release, err
@@ -209,7 +209,7 @@ func (m *member) read(ctx context.Context, most int, until time.Time) (d stream.
 func fenced(err error) error {
 	var coded *status.Error
 	if errors.As(err, &coded) && coded.Code == status.MemberFenced {
-		return &refusal{
+		return &httpError{
 			err:  coded,
 			hint: "leave done out to join again; what was read and not committed comes again. A longer session leaves more time for the work",
 		}

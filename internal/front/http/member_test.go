@@ -29,9 +29,9 @@ func TestLateNextTakesNothingFromMember(t *testing.T) {
 	for _, name := range []string{"with commit", "without commit", "join"} {
 		t.Run(name, func(t *testing.T) {
 			s := open(t)
-			member := &work{s: s}
+			member := &testMember{s: s}
 			_, member.done = s.must("POST", auditGroup+"/next", "{}", "Idempotency-Key", "j").values(t)
-			late := &work{s: s, done: member.done}
+			late := &testMember{s: s, done: member.done}
 			s.appendKeyed(30)
 			member.next(`,"max":1`)
 			if name == "with commit" {
@@ -41,7 +41,7 @@ func TestLateNextTakesNothingFromMember(t *testing.T) {
 			if got := member.next(""); len(got) != 28 {
 				t.Fatalf("member holds %q", got)
 			}
-			other := &work{s: s}
+			other := &testMember{s: s}
 			other.next("") // the first member must now release keys, but only at its own next request
 
 			if name == "join" {
@@ -64,10 +64,10 @@ func TestLateNextTakesNothingFromMember(t *testing.T) {
 func TestRetriedNextSurvivesRebalance(t *testing.T) {
 	s := open(t)
 	s.appendKeyed(30)
-	member, other := &work{s: s}, &work{s: s}
+	member, other := &testMember{s: s}, &testMember{s: s}
 	member.next(`,"max":2`)
 	other.next("")
-	retry := &work{s: s, done: member.done}
+	retry := &testMember{s: s, done: member.done}
 	lost := member.next("") // this request releases half of the keys
 	rest := other.next("")
 	other.next("")
@@ -79,9 +79,9 @@ func TestRetriedNextSurvivesRebalance(t *testing.T) {
 func TestOldTokenResumesAtCommittedPosition(t *testing.T) {
 	s := open(t)
 	s.appendKeyed(3)
-	member := &work{s: s}
+	member := &testMember{s: s}
 	member.next(`,"max":1`)
-	old := &work{s: s, done: member.done}
+	old := &testMember{s: s, done: member.done}
 	member.next(`,"max":1`)
 	member.next(`,"max":1`)
 	if got := append(old.next(""), old.next("")...); !slices.Equal(got, []string{"2"}) {
@@ -105,7 +105,7 @@ func TestRetriedJoinIsSameMember(t *testing.T) {
 func TestLeaveWithoutCommit(t *testing.T) {
 	s := open(t)
 	s.appendKeyed(2)
-	member := &work{s: s}
+	member := &testMember{s: s}
 	member.next("")
 	s.must("POST", auditGroup+"/leave", fmt.Sprintf(`{"done":%q,"commit":false}`, member.done))
 	if info := s.auditInfo(); len(info.Members) != 0 || info.Records != 2 {
@@ -116,7 +116,7 @@ func TestLeaveWithoutCommit(t *testing.T) {
 func TestHeartbeatCommitsNothing(t *testing.T) {
 	s := open(t)
 	s.appendKeyed(2)
-	member := &work{s: s}
+	member := &testMember{s: s}
 	member.next("")
 	body := fmt.Sprintf(`{"done":%q}`, member.done)
 	s.must("POST", auditGroup+"/heartbeat", body)
@@ -124,5 +124,5 @@ func TestHeartbeatCommitsNothing(t *testing.T) {
 		t.Errorf("group is %+v, want one member and a lag of 2", info)
 	}
 	s.must("POST", auditGroup+"/leave", body)
-	s.refused(409, "member_fenced", "POST", auditGroup+"/heartbeat", body)
+	s.expectProblem(409, "member_fenced", "POST", auditGroup+"/heartbeat", body)
 }

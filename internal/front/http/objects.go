@@ -16,12 +16,12 @@ import (
 )
 
 // maxObjectBytes limits the size of a JSON request body.
-const maxObject = 1 << 20
+const maxObjectBytes = 1 << 20
 
 // decodeJSON decodes the body as one JSON object. It ignores Content-Type, because curl labels bodies as forms
 // by default. An empty body counts as an empty object. Unknown and duplicate fields are rejected.
-func (q *request) object(into any) error {
-	body, release, err := q.value(maxObject)
+func (q *request) decodeJSON(into any) error {
+	body, release, err := q.readBody(maxObjectBytes)
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (q *request) object(into any) error {
 		}
 	}
 	if err == nil {
-		err = twice(json.NewDecoder(bytes.NewReader(body)))
+		err = checkDuplicateFields(json.NewDecoder(bytes.NewReader(body)))
 	}
 	if wrong := (*json.UnmarshalTypeError)(nil); errors.As(err, &wrong) && wrong.Field != "" {
 		err = fmt.Errorf("%q is a %s, and has to be %s", wrong.Field, wrong.Value, kindOf(wrong.Type))
@@ -62,7 +62,7 @@ func kindOf(t reflect.Type) string {
 
 // checkDuplicateFields returns an error if any object in the next JSON value repeats a field, ignoring case.
 // encoding/json would silently keep the last one.
-func twice(dec *json.Decoder) error {
+func checkDuplicateFields(dec *json.Decoder) error {
 	t, err := dec.Token()
 	if err != nil {
 		return err
@@ -81,7 +81,7 @@ func twice(dec *json.Decoder) error {
 			}
 			seen[folded] = true
 		}
-		if err := twice(dec); err != nil {
+		if err := checkDuplicateFields(dec); err != nil {
 			return err
 		}
 	}
@@ -92,36 +92,36 @@ func twice(dec *json.Decoder) error {
 }
 
 // writeJSON marshals a value and sends it as the response.
-func (q *request) tell(answer any) error {
+func (q *request) writeJSON(answer any) error {
 	body, err := json.Marshal(answer)
 	if err != nil {
 		return status.New(status.Internal, "%w", err)
 	}
-	return q.json(append(body, '\n'))
+	return q.writeJSONBytes(append(body, '\n'))
 }
 
 // list sends items as JSON Lines.
 func list[T any](q *request, items []T) error {
 	q.w.Header().Set("Content-Type", linesType)
 	q.w.Header().Set("Cache-Control", "no-store")
-	out := newLines(q.w)
-	defer out.end()
+	out := newLineWriter(q.w)
+	defer out.release()
 	for _, item := range items {
 		line, err := json.Marshal(item)
 		if err != nil {
 			return status.New(status.Internal, "%w", err)
 		}
 		out.buf = append(out.buf, line...)
-		out.next()
+		out.endLine()
 	}
 	return out.flush()
 }
 
 // callCoordinator sends a group or queue request to the coordinator and returns its response.
-func ask[T wire.Message](ctx context.Context, q *request, t wire.Type, m wire.Message) (answer T, err error) {
-	a, err := q.coordinator.Ask(ctx, t, m)
+func callCoordinator[T wire.Message](ctx context.Context, q *request, t wire.Type, m wire.Message) (answer T, err error) {
+	a, err := q.coordinator.Handle(ctx, t, m)
 	if err != nil {
-		return answer, told(ctx, err)
+		return answer, causeIfDone(ctx, err)
 	}
 	return a.(T), nil
 }
@@ -135,11 +135,11 @@ func since(us int64) float64 {
 }
 
 // toJSONNames converts setting names from the broker's kebab-case to the snake_case used in JSON.
-func named(values map[string]string) map[string]string {
+func toJSONNames(values map[string]string) map[string]string {
 	return renamed(values, "-", "_")
 }
 
-func plain(values map[string]string) map[string]string { return renamed(values, "_", "-") }
+func fromJSONNames(values map[string]string) map[string]string { return renamed(values, "_", "-") }
 
 func renamed(values map[string]string, from, to string) map[string]string {
 	out := make(map[string]string, len(values))

@@ -12,23 +12,23 @@ import (
 )
 
 // mediaType describes a request or response body that is not a JSON object.
-type medium struct{ contentType, what string }
+type mediaType struct{ contentType, what string }
 
 var (
-	anyValue = medium{"application/octet-stream", "A value, byte for byte. Any other type of content is taken as well, and not looked at."}
-	lineOf   = medium{linesType, "An object in each line."}
-	eventOf  = medium{"text/event-stream", "Server-sent events, whose data are the same objects."}
+	anyValue = mediaType{"application/octet-stream", "A value, byte for byte. Any other type of content is taken as well, and not looked at."}
+	lineOf   = mediaType{linesType, "An object in each line."}
+	eventOf  = mediaType{"text/event-stream", "Server-sent events, whose data are the same objects."}
 )
 
 // These types only provide OpenAPI schemas for responses that are encoded by hand.
 type (
-	appended struct {
+	appendResponse struct {
 		Records    int    `json:"records"`
 		AppendTime string `json:"append_time,omitempty"`
 		Repeated   bool   `json:"repeated,omitempty"`
 		Version    string `json:"version,omitempty"`
 	}
-	versioned struct {
+	versionResponse struct {
 		Version string `json:"version"`
 	}
 	cursorInfo struct {
@@ -40,7 +40,7 @@ type (
 type object = map[string]any
 
 // serveOpenAPI responds with the OpenAPI document.
-func (q *request) describeAll() error { return q.json(document(q.s.routes)) }
+func (q *request) serveOpenAPI() error { return q.writeJSONBytes(document(q.s.routes)) }
 
 // document generates the OpenAPI document from the route table.
 func document(routes []route) []byte {
@@ -90,13 +90,13 @@ func security(schemes ...string) (alternatives []object) {
 func (r *route) operation() object {
 	code := r.status
 	if code == 0 {
-		if code = http.StatusOK; len(r.gives) == 0 {
+		if code = http.StatusOK; len(r.responseBodies) == 0 {
 			code = http.StatusNoContent
 		}
 	}
 	success := object{"description": "Done."}
-	if len(r.gives) > 0 {
-		success["content"] = content(r.gives)
+	if len(r.responseBodies) > 0 {
+		success["content"] = content(r.responseBodies)
 	}
 	if r.deduplicates() {
 		success["headers"] = object{
@@ -108,14 +108,14 @@ func (r *route) operation() object {
 		"application/problem+json": object{"schema": object{"$ref": "#/components/schemas/Problem"}},
 	}}
 	op := object{
-		"summary": r.what + ".", "operationId": r.name(), "x-action": r.does, "parameters": r.parameters(),
+		"summary": r.summary + ".", "operationId": r.name(), "x-action": r.access, "parameters": r.parameters(),
 		"responses": object{strconv.Itoa(code): success, "default": refused},
 	}
 	if r.takesReadToken() {
 		op["security"] = security("bearer", "basic", "readToken")
 	}
-	if len(r.takes) > 0 {
-		op["requestBody"] = object{"content": content(r.takes)}
+	if len(r.requestBodies) > 0 {
+		op["requestBody"] = object{"content": content(r.requestBodies)}
 	}
 	return op
 }
@@ -138,21 +138,21 @@ func (r *route) parameters() []object {
 	}
 	for _, p := range r.query {
 		schema := object{"type": "string"}
-		if p.many {
+		if p.repeatable {
 			schema = object{"type": "array", "items": schema}
 		}
-		list = append(list, object{"name": p.name, "in": "query", "description": p.what + ".", "schema": schema})
+		list = append(list, object{"name": p.name, "in": "query", "description": p.description + ".", "schema": schema})
 	}
 	if r.deduplicates() {
 		for _, p := range []param{
-			{name: "Idempotency-Key", what: "the message ID of the write, or of the whole upload"},
-			{name: "Producer-Id", what: "the name of a producer that numbers its writes"},
-			{name: "Producer-Seq", what: "the sequence of the write, or of the first line of an upload"},
-			{name: "Producer-Epoch", what: "a higher epoch fences the earlier ones of this producer"},
-			{name: "If-Match", what: "write only if the key has one of these ETags, or any for *"},
-			{name: "If-None-Match", what: "write only if the key has none of these ETags, or does not exist for *"},
+			{name: "Idempotency-Key", description: "the message ID of the write, or of the whole upload"},
+			{name: "Producer-Id", description: "the name of a producer that numbers its writes"},
+			{name: "Producer-Seq", description: "the sequence of the write, or of the first line of an upload"},
+			{name: "Producer-Epoch", description: "a higher epoch fences the earlier ones of this producer"},
+			{name: "If-Match", description: "write only if the key has one of these ETags, or any for *"},
+			{name: "If-None-Match", description: "write only if the key has none of these ETags, or does not exist for *"},
 		} {
-			header := stringField(p.what + ".")
+			header := stringField(p.description + ".")
 			header["name"], header["in"] = p.name, "header"
 			list = append(list, header)
 		}
@@ -162,7 +162,7 @@ func (r *route) parameters() []object {
 
 // deduplicates reports whether the route appends records or writes a key.
 func (r *route) deduplicates() bool {
-	return r.does == writes && (r.path == aTopic+"/records" || strings.HasPrefix(r.path, someKeys))
+	return r.access == writes && (r.path == topicPath+"/records" || strings.HasPrefix(r.path, keysPath))
 }
 
 func stringField(description string) object {
@@ -173,7 +173,7 @@ func stringField(description string) object {
 func content(bodies []any) object {
 	out := object{}
 	for _, b := range bodies {
-		if m, ok := b.(medium); ok {
+		if m, ok := b.(mediaType); ok {
 			out[m.contentType] = object{"schema": object{"type": "string", "description": m.what}}
 		} else {
 			out["application/json"] = object{"schema": schemaOf(reflect.TypeOf(b))}

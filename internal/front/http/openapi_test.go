@@ -8,7 +8,7 @@ import (
 )
 
 // The OpenAPI document matches the server: it lists every route, and every listed route responds.
-func TestEveryRouteIsInTheDocumentAndAnswers(t *testing.T) {
+func TestOpenAPIMatchesRoutes(t *testing.T) {
 	s := open(t)
 	var doc struct {
 		OpenAPI string
@@ -46,13 +46,13 @@ func TestEveryRouteIsInTheDocumentAndAnswers(t *testing.T) {
 	}
 	fill := strings.NewReplacer("{topic}", "log", "{key}", "k", "{queue}", "q", "{group}", "g", "{node}", "n", "{code}", "internal")
 	for _, r := range routes {
-		got := s.ask(r.method, fill.Replace(r.path), "")
+		got := s.do(r.method, fill.Replace(r.path), "")
 		if strings.Contains(got.text, "there is no route") || got.StatusCode == 405 || got.StatusCode == 500 {
 			t.Errorf("%s %s: %d %s", r.method, r.path, got.StatusCode, got.text)
 		}
 		// The route must accept every documented parameter.
 		for _, p := range r.query {
-			got := s.ask(r.method, fill.Replace(r.path)+"?"+p.name+"=", "")
+			got := s.do(r.method, fill.Replace(r.path)+"?"+p.name+"=", "")
 			if strings.Contains(got.text, "this route knows") {
 				t.Errorf("%s %s?%s: %s", r.method, r.path, p.name, got.text)
 			}
@@ -72,7 +72,7 @@ func TestOpenAPIDeclaresSecuritySchemes(t *testing.T) {
 	if err := json.Unmarshal(document(table()), &doc); err != nil {
 		t.Fatal(err)
 	}
-	schemes, records := doc.Components.SecuritySchemes, doc.Paths[aTopic+"/records"]
+	schemes, records := doc.Components.SecuritySchemes, doc.Paths[topicPath+"/records"]
 	if schemes["bearer"].Scheme != "bearer" || schemes["readToken"].Name != "access_token" {
 		t.Errorf("schemes: %v", schemes)
 	}
@@ -87,11 +87,11 @@ func TestOpenAPIDeclaresSecuritySchemes(t *testing.T) {
 	}
 }
 
-func TestTheTypeOfAProblemLeadsToItsExplanation(t *testing.T) {
+func TestProblemTypeLinksToExplanation(t *testing.T) {
 	s := open(t)
-	p := s.refused(404, "topic_not_found", "GET", "/v1/topics/nothing", "")
+	p := s.expectProblem(404, "topic_not_found", "GET", "/v1/topics/nothing", "")
 	if row := s.must("GET", p["type"].(string), "").objects(t)[0]; row["title"] != p["title"] || row["status"] != 404.0 {
 		t.Errorf("%v is explained as %v", p, row)
 	}
-	s.refused(404, "invalid_argument", "GET", "/v1/errors/nothing", "")
+	s.expectProblem(404, "invalid_argument", "GET", "/v1/errors/nothing", "")
 }

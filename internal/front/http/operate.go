@@ -23,8 +23,8 @@ func (s *Server) handler(metrics prometheus.Gatherer) http.Handler {
 			s.serve(w, r)
 			return
 		}
-		if err := s.admit(r); err != nil {
-			tell(w, r, err)
+		if err := s.authorizeOperator(r); err != nil {
+			writeError(w, r, err)
 			return
 		}
 		serveIf(operators, w, r)
@@ -39,12 +39,12 @@ func serveIf(h http.Handler, w http.ResponseWriter, r *http.Request) {
 	case !p.present():
 		h.ServeHTTP(w, r)
 	default:
-		a := &answer{ResponseWriter: w, control: http.NewResponseController(w), stall: WriteTimeout, conditions: &p}
+		a := &responseWriter{ResponseWriter: w, control: http.NewResponseController(w), stall: WriteTimeout, conditions: &p}
 		h.ServeHTTP(a, r)
 		err = a.finish(nil)
 	}
 	if err != nil {
-		tell(w, r, err)
+		writeError(w, r, err)
 	}
 }
 

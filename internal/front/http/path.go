@@ -16,7 +16,7 @@ func split(escaped string) ([]string, error) {
 	parts := strings.Split(strings.TrimPrefix(escaped, "/"), "/")
 	for i, part := range parts {
 		if part == "" || part == "." || part == ".." {
-			return nil, &refusal{
+			return nil, &httpError{
 				err:  invalid("the path has an empty part, or . or .. as one, which proxies take out"),
 				hint: "name such a key with ?key= instead, or with ?key64= and its base64",
 			}
@@ -41,7 +41,7 @@ func joinStreamName(parts []string) []string {
 
 // cutScope rewrites /v1/tenants/T/namespaces/N/topics/… to /v1/topics/… and returns the scope "T/N/". Other
 // paths have an empty scope.
-func scoped(parts []string) (scope string, rest []string) {
+func cutScope(parts []string) (scope string, rest []string) {
 	if len(parts) < 6 || parts[1] != "tenants" || parts[3] != "namespaces" || parts[5] != "topics" {
 		return "", parts
 	}
@@ -71,12 +71,12 @@ func (s *Server) find(method string, parts []string) (*route, error) {
 		}
 	}
 	if len(others) > 0 {
-		return nil, &refusal{
+		return nil, &httpError{
 			status: http.StatusMethodNotAllowed, err: invalid("there is no %s of /%s", method, strings.Join(parts, "/")),
 			hint: "it has " + strings.Join(others, ", "), allow: strings.Join(others, ", "),
 		}
 	}
-	return nil, &refusal{
+	return nil, &httpError{
 		status: http.StatusNotFound, err: invalid("there is no route /%s", strings.Join(parts, "/")), hint: "see /v1/openapi.json for those that there are",
 	}
 }

@@ -55,7 +55,7 @@ var statuses = map[status.Code]int{
 
 // httpError adds HTTP-specific details to a status error. A zero status or hint defaults to the one for the
 // error's code.
-type refusal struct {
+type httpError struct {
 	status int
 	err    *status.Error
 	hint   string
@@ -64,11 +64,11 @@ type refusal struct {
 	// headers are additional response headers.
 	headers map[string]string
 	// extra holds additional fields of the problem document, such as the number of a rejected line.
-	more map[string]any
+	extra map[string]any
 }
 
-func (e *refusal) Error() string { return e.err.Error() }
-func (e *refusal) Unwrap() error { return e.err }
+func (e *httpError) Error() string { return e.err.Error() }
+func (e *httpError) Unwrap() error { return e.err }
 
 // invalid returns a status.InvalidArgument error with a formatted message.
 func invalid(format string, args ...any) *status.Error {
@@ -77,7 +77,7 @@ func invalid(format string, args ...any) *status.Error {
 
 // problem returns the HTTP status and the RFC 9457 problem document for err. The fields come from the table of
 // error codes unless own overrides them.
-func problem(err error, own *refusal) (code int, body map[string]any) {
+func problem(err error, own *httpError) (code int, body map[string]any) {
 	var known *status.Error
 	if !errors.As(err, &known) {
 		known = status.New(status.Internal, "%w", err)
@@ -104,15 +104,15 @@ func problem(err error, own *refusal) (code int, body map[string]any) {
 		"type": "/v1/errors/" + string(known.Code), "title": row.What, "status": code, "code": known.Code,
 		"detail": known.Message, "hint": hint, "outcome": outcome, "again": again,
 	}
-	for name, value := range own.more {
+	for name, value := range own.extra {
 		body[name] = value
 	}
 	return code, body
 }
 
 // writeError sends err as a problem document.
-func tell(w http.ResponseWriter, r *http.Request, err error) {
-	own := &refusal{}
+func writeError(w http.ResponseWriter, r *http.Request, err error) {
+	own := &httpError{}
 	_ = errors.As(err, &own)
 	if r.Header.Get("If-Match")+r.Header.Get("If-None-Match") != "" && status.CodeOf(err) == status.ConditionFailed {
 		own.status = http.StatusPreconditionFailed

@@ -11,11 +11,11 @@ import (
 
 func TestFencedMemberIsNotToldToRetry(t *testing.T) {
 	s := open(t)
-	member := &work{s: s}
+	member := &testMember{s: s}
 	member.next("")
 	body := fmt.Sprintf(`{"done":%q}`, member.done)
 	s.must("POST", auditGroup+"/leave", body)
-	if p := s.refused(409, "member_fenced", "POST", auditGroup+"/next", body); p["again"] != false {
+	if p := s.expectProblem(409, "member_fenced", "POST", auditGroup+"/next", body); p["again"] != false {
 		t.Errorf("problem is %v", p)
 	}
 }
@@ -29,7 +29,7 @@ func TestLeaseOfEarlierCoordinatorIsNotToldToRetry(t *testing.T) {
 	s.must("POST", queue+"/settle", fmt.Sprintf(`{"ack":[%q]}`, receipt))
 	earlier := "rAAAAAAAA" + receipt[9:] // a receipt starts with the identity of its coordinator
 
-	p := s.refused(504, "unknown_outcome", "POST", queue+"/settle", fmt.Sprintf(`{"ack":[%q],"nack":[%q]}`, earlier, jobs[1]["receipt"]))
+	p := s.expectProblem(504, "unknown_outcome", "POST", queue+"/settle", fmt.Sprintf(`{"ack":[%q],"nack":[%q]}`, earlier, jobs[1]["receipt"]))
 	if p["again"] != false || p["outcome"] != "unknown" || p["settled"] != 1.0 {
 		t.Errorf("problem is %v, want no retry, an unknown outcome and the nack settled", p)
 	}
@@ -38,7 +38,7 @@ func TestLeaseOfEarlierCoordinatorIsNotToldToRetry(t *testing.T) {
 func TestPermanentLimitHasNoRetryAfter(t *testing.T) {
 	for _, err := range []*status.Error{status.New(status.LimitReached, "busy"), status.NewPermanent(status.LimitReached, "full")} {
 		w := httptest.NewRecorder()
-		tell(w, httptest.NewRequest("PUT", "/v1/topics/t", nil), err)
+		writeError(w, httptest.NewRequest("PUT", "/v1/topics/t", nil), err)
 		again, retryAfter := strings.Contains(w.Body.String(), `"again":true`), w.Header().Get("Retry-After") != ""
 		if again == err.Permanent || retryAfter == err.Permanent {
 			t.Errorf("%v: Retry-After %v, body %s", err, retryAfter, w.Body)

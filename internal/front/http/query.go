@@ -20,7 +20,7 @@ import (
 func (r *route) check(query url.Values) error {
 	for name, values := range query {
 		i := slices.IndexFunc(r.query, func(p param) bool { return p.name == name })
-		if i < 0 && r.open {
+		if i < 0 && r.ignoreUnknownParams {
 			continue
 		}
 		if i < 0 {
@@ -33,7 +33,7 @@ func (r *route) check(query url.Values) error {
 			}
 			return invalid("the query has %q, and this route knows %s", name, strings.Join(names, ", "))
 		}
-		if len(values) > 1 && !r.query[i].many {
+		if len(values) > 1 && !r.query[i].repeatable {
 			return invalid("the query has %q twice", name)
 		}
 	}
@@ -58,14 +58,14 @@ func durationOf(name, text string) (time.Duration, error) {
 }
 
 // number parses an integer parameter between 1 and maxValue. It returns fallback if the parameter is absent.
-func (q *request) number(name string, fallback, most int) (int, error) {
+func (q *request) number(name string, fallback, maxValue int) (int, error) {
 	text := q.query.Get(name)
 	if text == "" {
 		return fallback, nil
 	}
 	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 || n > most {
-		return 0, invalid("%s is %q, and has to be a whole number from 1 to %d", name, text, most)
+	if err != nil || n < 1 || n > maxValue {
+		return 0, invalid("%s is %q, and has to be a whole number from 1 to %d", name, text, maxValue)
 	}
 	return n, nil
 }
@@ -88,7 +88,7 @@ func (q *request) flag(name string) (bool, error) {
 // key returns the key in the request's path, in ?key=, or base64-encoded in ?key64=. It returns nil if there is
 // none; an empty key is valid and is not nil.
 func (q *request) key() ([]byte, error) {
-	plain, coded, inPath := q.query.Has("key"), q.query.Has("key64"), q.part("key")
+	plain, coded, inPath := q.query.Has("key"), q.query.Has("key64"), q.pathValue("key")
 	switch {
 	case plain && coded, inPath != "" && (plain || coded):
 		return nil, invalid("the request names two keys")
@@ -115,7 +115,7 @@ func keyOf(key []byte) ([]byte, error) {
 }
 
 // requiredKey is like key, but returns an error if the request names no key.
-func (q *request) someKey() ([]byte, error) {
+func (q *request) requiredKey() ([]byte, error) {
 	key, err := q.key()
 	if key == nil && err == nil {
 		err = invalid("the request names no key: put it into the path, or say ?key= or ?key64=")
@@ -147,7 +147,7 @@ func parseQueryTime(text string) (time.Time, error) {
 }
 
 // parseStart parses a start position: "start", "end", a cursor, a time, or a duration before now.
-func startOf(text string) (stream.Start, error) {
+func parseStart(text string) (stream.Start, error) {
 	text = strings.TrimSpace(text)
 	switch strings.ToLower(text) {
 	case "start":
@@ -164,7 +164,7 @@ func startOf(text string) (stream.Start, error) {
 	}
 	at, err := parseQueryTime(text)
 	if err != nil {
-		return stream.Start{}, &refusal{
+		return stream.Start{}, &httpError{
 			err:  status.New(status.CursorInvalid, "%q is neither a cursor nor a time", text),
 			hint: "say start, end, a time such as 2026-12-24T07:00:00Z, how long ago (90m, 7d), or a cursor as it was given",
 		}

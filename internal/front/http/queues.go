@@ -31,21 +31,21 @@ func (q *request) claim() error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := q.waiting()
+	ctx, cancel := q.waitContext()
 	defer cancel()
-	res, err := ask[*quirev1.ClaimResponse](ctx, q, wire.TypeClaimRequest, &quirev1.ClaimRequest{
-		Topic: q.topic, Queue: q.part("queue"), Max: uint32(most), LeaseMs: millis(lease), WaitMs: uint32(millis(min(wait, maxWait))),
+	res, err := callCoordinator[*quirev1.ClaimResponse](ctx, q, wire.TypeClaimRequest, &quirev1.ClaimRequest{
+		Topic: q.topic, Queue: q.pathValue("queue"), Max: uint32(most), LeaseMs: millis(lease), WaitMs: uint32(millis(min(wait, maxWait))),
 	})
 	if err != nil {
 		return err
 	}
 	q.w.Header().Set("Content-Type", linesType)
-	out := newLines(q.w)
-	defer out.end()
+	out := newLineWriter(q.w)
+	defer out.release()
 	for _, r := range res.Records {
 		rec := recordOf(r)
 		out.buf = jsonl.AppendJob(out.buf, &jsonl.Job{Receipt: r.Receipt, Attempt: int(r.Attempt), Record: &rec, ID: r.Id})
-		out.next()
+		out.endLine()
 	}
 	return out.flush()
 }
@@ -65,7 +65,7 @@ func recordOf(r *quirev1.QueueRecord) record.Record {
 }
 
 // settleRequest is the body of a settle request. It lists receipts by the action to apply to them.
-type settlement struct {
+type settleRequest struct {
 	Ack    []string `json:"ack,omitempty"`
 	Nack   []string `json:"nack,omitempty"`
 	Reject []string `json:"reject,omitempty"`
@@ -78,15 +78,15 @@ type settlement struct {
 }
 
 // settleResponse reports how many receipts or dead letters were processed.
-type settled struct {
+type settleResponse struct {
 	Settled int `json:"settled"`
 }
 
 // settle acks, nacks, rejects or extends claimed records. Stale receipts are listed in the error, and the
 // others are still applied.
 func (q *request) settle() error {
-	var s settlement
-	err := q.object(&s)
+	var s settleRequest
+	err := q.decodeJSON(&s)
 	if err != nil {
 		return err
 	}
@@ -114,8 +114,8 @@ func (q *request) settle() error {
 		if len(part.receipts) == 0 {
 			continue
 		}
-		res, err := ask[*quirev1.SettleResponse](q.Context(), q, wire.TypeSettleRequest, &quirev1.SettleRequest{
-			Topic: q.topic, Queue: q.part("queue"), Verdict: part.verdict, Receipts: part.receipts, DelayMs: millis(delay), LeaseMs: millis(lease),
+		res, err := callCoordinator[*quirev1.SettleResponse](q.Context(), q, wire.TypeSettleRequest, &quirev1.SettleRequest{
+			Topic: q.topic, Queue: q.pathValue("queue"), Verdict: part.verdict, Receipts: part.receipts, DelayMs: millis(delay), LeaseMs: millis(lease),
 			Reason: s.Reason,
 		})
 		if status.IsPermanent(err) { // the request is not retried, so the other lists must be settled now
@@ -134,14 +134,14 @@ func (q *request) settle() error {
 	case unknown != nil:
 		return settledSoFar(unknown, n)
 	case len(refused) > 0:
-		return &refusal{
-			err:  status.New(status.StaleReceipt, "%d of %d receipts name no lease that goes on; the others are settled", len(refused), n+len(refused)),
-			more: map[string]any{"refused": refused, "settled": n},
+		return &httpError{
+			err:   status.New(status.StaleReceipt, "%d of %d receipts name no lease that goes on; the others are settled", len(refused), n+len(refused)),
+			extra: map[string]any{"refused": refused, "settled": n},
 		}
 	case n == 0:
 		return invalid("the body names no receipts: it has lists of them as ack, nack, reject or extend")
 	}
-	return q.tell(settled{n})
+	return q.writeJSON(settleResponse{n})
 }
 
 // settledSoFar adds the number of receipts already applied, if any, to err.
@@ -150,7 +150,7 @@ func settledSoFar(err error, n int) error {
 	if n == 0 || !errors.As(err, &coded) {
 		return err
 	}
-	return &refusal{err: coded, more: map[string]any{"settled": n}}
+	return &httpError{err: coded, extra: map[string]any{"settled": n}}
 }
 
 // queueInfo is the response that describes a queue.
@@ -166,41 +166,41 @@ type queueInfo struct {
 }
 
 func (q *request) describeQueue() error {
-	d, err := ask[*quirev1.DescribeQueueResponse](q.Context(), q, wire.TypeDescribeQueueRequest, &quirev1.DescribeQueueRequest{
-		Topic: q.topic, Queue: q.part("queue"),
+	d, err := callCoordinator[*quirev1.DescribeQueueResponse](q.Context(), q, wire.TypeDescribeQueueRequest, &quirev1.DescribeQueueRequest{
+		Topic: q.topic, Queue: q.pathValue("queue"),
 	})
 	if err != nil {
 		return err
 	}
-	return q.tell(queueInfo{d.Depth, d.InFlight, d.Delayed, d.Dead, d.Missed, since(d.OldestUs), named(d.GetSettings().GetValues()), d.Brokers})
+	return q.writeJSON(queueInfo{d.Depth, d.InFlight, d.Delayed, d.Dead, d.Missed, since(d.OldestUs), toJSONNames(d.GetSettings().GetValues()), d.Brokers})
 }
 
 // settingsResponse holds a queue's settings after a change.
-type changes struct {
+type settingsResponse struct {
 	Settings map[string]string `json:"settings"`
 }
 
 func (q *request) alterQueue() error {
 	var c settingChanges
-	if err := q.object(&c); err != nil {
+	if err := q.decodeJSON(&c); err != nil {
 		return err
 	}
-	res, err := ask[*quirev1.AlterQueueResponse](q.Context(), q, wire.TypeAlterQueueRequest, &quirev1.AlterQueueRequest{
-		Topic: q.topic, Queue: q.part("queue"), Settings: &quirev1.QueueSettings{Values: plain(c.Settings)},
+	res, err := callCoordinator[*quirev1.AlterQueueResponse](q.Context(), q, wire.TypeAlterQueueRequest, &quirev1.AlterQueueRequest{
+		Topic: q.topic, Queue: q.pathValue("queue"), Settings: &quirev1.QueueSettings{Values: fromJSONNames(c.Settings)},
 	})
 	if err != nil {
 		return err
 	}
-	return q.tell(changes{named(res.GetSettings().GetValues())})
+	return q.writeJSON(settingsResponse{toJSONNames(res.GetSettings().GetValues())})
 }
 
 func (q *request) deleteQueue() error {
-	return q.forget(&quirev1.DeleteReaderRequest{Topic: q.topic, Queue: q.part("queue")})
+	return q.deleteReader(&quirev1.DeleteReaderRequest{Topic: q.topic, Queue: q.pathValue("queue")})
 }
 
 // deleteReader deletes a group or a queue.
-func (q *request) forget(m *quirev1.DeleteReaderRequest) error {
-	if _, err := ask[*quirev1.DeleteReaderResponse](q.Context(), q, wire.TypeDeleteReaderRequest, m); err != nil {
+func (q *request) deleteReader(m *quirev1.DeleteReaderRequest) error {
+	if _, err := callCoordinator[*quirev1.DeleteReaderResponse](q.Context(), q, wire.TypeDeleteReaderRequest, m); err != nil {
 		return err
 	}
 	q.w.WriteHeader(http.StatusNoContent)
@@ -210,22 +210,22 @@ func (q *request) forget(m *quirev1.DeleteReaderRequest) error {
 func (q *request) queues() error { return q.readers(true) }
 
 // nameEntry is one line in a listing of groups or queues.
-type name struct {
+type nameEntry struct {
 	Name string `json:"name"`
 }
 
 // readers lists the groups or the queues of a topic.
 func (q *request) readers(queues bool) error {
-	var names []name
+	var names []nameEntry
 	for after, more := "", true; more; {
-		res, err := ask[*quirev1.ListReadersResponse](q.Context(), q, wire.TypeListReadersRequest, &quirev1.ListReadersRequest{
+		res, err := callCoordinator[*quirev1.ListReadersResponse](q.Context(), q, wire.TypeListReadersRequest, &quirev1.ListReadersRequest{
 			Topic: q.topic, Queues: queues, After: after,
 		})
 		if err != nil {
 			return err
 		}
 		for _, n := range res.Names {
-			names, after = append(names, name{n}), n
+			names, after = append(names, nameEntry{n}), n
 		}
 		more = res.More && len(res.Names) > 0
 	}
@@ -238,29 +238,29 @@ func (q *request) deadLetters() error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(q.Context(), searchTime)
+	ctx, cancel := context.WithTimeout(q.Context(), searchTimeout)
 	defer cancel()
-	req := &quirev1.ListDeadLettersRequest{Topic: q.topic, Queue: q.part("queue"), After: q.query.Get("from"), Limit: uint32(most)}
-	res, err := ask[*quirev1.ListDeadLettersResponse](ctx, q, wire.TypeListDeadLettersRequest, req)
+	req := &quirev1.ListDeadLettersRequest{Topic: q.topic, Queue: q.pathValue("queue"), After: q.query.Get("from"), Limit: uint32(most)}
+	res, err := callCoordinator[*quirev1.ListDeadLettersResponse](ctx, q, wire.TypeListDeadLettersRequest, req)
 	for err == nil && len(res.Letters) == 0 && res.Next != "" {
 		req.After = res.Next
-		res, err = ask[*quirev1.ListDeadLettersResponse](ctx, q, wire.TypeListDeadLettersRequest, req)
+		res, err = callCoordinator[*quirev1.ListDeadLettersResponse](ctx, q, wire.TypeListDeadLettersRequest, req)
 	}
 	if err != nil {
 		return err
 	}
 	q.w.Header().Set("Content-Type", linesType)
 	if res.Next != "" {
-		q.cursor(res.Next)
+		q.setCursorHeader(res.Next)
 	}
-	out := newLines(q.w)
-	defer out.end()
+	out := newLineWriter(q.w)
+	defer out.release()
 	for _, l := range res.Letters {
 		rec := recordOf(l.Record)
 		out.buf = jsonl.AppendLetter(out.buf, &jsonl.Letter{
 			ID: l.Id, Attempts: int(l.Record.Attempt), Died: time.UnixMicro(l.DiedUs), Record: &rec, Reason: l.Reason, RecordID: l.Record.Id,
 		})
-		out.next()
+		out.endLine()
 	}
 	if res.Next != "" {
 		out.cursor(res.Next, false)
@@ -269,7 +269,7 @@ func (q *request) deadLetters() error {
 }
 
 // deadLetterIDs is the body of a redrive or discard request.
-type letters struct {
+type deadLetterIDs struct {
 	IDs []string `json:"ids"`
 }
 
@@ -279,26 +279,26 @@ func (q *request) discard() error { return q.settleLetters(false) }
 // settleLetters appends the listed dead letters to their topic again if redrive is set, and discards them
 // otherwise.
 func (q *request) settleLetters(redrive bool) error {
-	var l letters
-	if err := q.object(&l); err != nil {
+	var l deadLetterIDs
+	if err := q.decodeJSON(&l); err != nil {
 		return err
 	}
-	res, err := ask[*quirev1.SettleDeadLettersResponse](q.Context(), q, wire.TypeSettleDeadLettersRequest, &quirev1.SettleDeadLettersRequest{
-		Topic: q.topic, Queue: q.part("queue"), Ids: l.IDs, Redrive: redrive,
+	res, err := callCoordinator[*quirev1.SettleDeadLettersResponse](q.Context(), q, wire.TypeSettleDeadLettersRequest, &quirev1.SettleDeadLettersRequest{
+		Topic: q.topic, Queue: q.pathValue("queue"), Ids: l.IDs, Redrive: redrive,
 	})
 	if err != nil {
 		return err
 	}
 	n := len(l.IDs) - len(res.Unknown)
 	if len(res.Unknown) == 0 {
-		return q.tell(settled{n})
+		return q.writeJSON(settleResponse{n})
 	}
 	var unknown []string
 	for _, i := range res.Unknown {
 		unknown = append(unknown, l.IDs[i])
 	}
-	return &refusal{
-		err:  status.New(status.DeadLetterNotFound, "%d of %d ids name no dead letter; the others are settled", len(unknown), len(l.IDs)),
-		more: map[string]any{"refused": unknown, "settled": n},
+	return &httpError{
+		err:   status.New(status.DeadLetterNotFound, "%d of %d ids name no dead letter; the others are settled", len(unknown), len(l.IDs)),
+		extra: map[string]any{"refused": unknown, "settled": n},
 	}
 }

@@ -28,8 +28,8 @@ func (q *request) checkQuota() error {
 
 // slowDown throttles a request in the middle of its body or response, when it is too late to reject it.
 func (q *request) slowDown(use quota.Use) {
-	if q.meter.Behind(use) {
-		ctx, cancel := q.waiting()
+	if q.meter.InDebt(use) {
+		ctx, cancel := q.waitContext()
 		defer cancel()
 		q.meter.Wait(ctx, use)
 	}
@@ -39,13 +39,13 @@ func (q *request) slowDown(use quota.Use) {
 // heartbeats are never limited.
 func (r *route) use() (use quota.Use, counts bool) {
 	switch r.path {
-	case "/v1/topics", aTopic, aQueue + "/settle", aGroup + "/leave", aGroup + "/heartbeat":
+	case "/v1/topics", topicPath, queuePath + "/settle", groupPath + "/leave", groupPath + "/heartbeat":
 		return 0, false
 	}
 	switch {
-	case r.does != writes:
-		return quota.Read, r.does == reads
-	case r.method == http.MethodDelete, strings.HasPrefix(r.path, theDead):
+	case r.access != writes:
+		return quota.Read, r.access == reads
+	case r.method == http.MethodDelete, strings.HasPrefix(r.path, deadLettersPath):
 		return quota.Free, true
 	}
 	return quota.Write, true

@@ -22,12 +22,12 @@ const (
 	pollBytes = 64 << 10
 	// searchTimeout limits how long a filtered read scans without finding a match, regardless of its wait
 	// parameter.
-	searchTime = 5 * time.Second
+	searchTimeout = 5 * time.Second
 )
 
 // read responds with records as JSON Lines, or streams them as server-sent events if the client accepts those.
 func (q *request) read() error {
-	req, err := q.reading()
+	req, err := q.parseFetchRequest()
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (q *request) read() error {
 	if q.Method == http.MethodHead { // there is no body to wait for
 		wait = 0
 	}
-	ctx, cancel := q.waiting()
+	ctx, cancel := q.waitContext()
 	defer cancel()
 	d, release, err := q.fetch(ctx, req, min(wait, maxWait))
 	if err != nil {
@@ -54,9 +54,9 @@ func (q *request) read() error {
 	h := q.w.Header()
 	h.Set("Content-Type", linesType)
 	h.Set("Cache-Control", "no-store")
-	q.cursor(d.Cursor)
-	out := newLines(q.w)
-	defer out.end()
+	q.setCursorHeader(d.Cursor)
+	out := newLineWriter(q.w)
+	defer out.release()
 	out.versions = req.Filter.Key != nil
 	write := out.delivery
 	if q.accepts(recordCursorsParameter) {
@@ -70,7 +70,7 @@ func (q *request) read() error {
 }
 
 // parseFetchRequest builds a fetch request from the topic, filter and start position of the request.
-func (q *request) reading() (req stream.FetchRequest, err error) {
+func (q *request) parseFetchRequest() (req stream.FetchRequest, err error) {
 	req.Topic = q.topic
 	if req.Filter, err = q.filter(); err != nil {
 		return req, err
@@ -78,16 +78,16 @@ func (q *request) reading() (req stream.FetchRequest, err error) {
 	switch from := q.query.Get("from"); {
 	case from == "":
 	case from[0] == 'v' && req.Filter.Key != nil:
-		req.Start, err = q.behind(req.Filter.Key, from)
+		req.Start, err = q.startAfterVersion(req.Filter.Key, from)
 	default:
-		req.Start, err = startOf(from)
+		req.Start, err = parseStart(from)
 	}
 	return req, err
 }
 
 // startAfterVersion returns the start position for the records of key that follow the given version.
-func (q *request) behind(key []byte, version string) (stream.Start, error) {
-	if err := q.broker.Needs(2, "to read from a version on"); err != nil {
+func (q *request) startAfterVersion(key []byte, version string) (stream.Start, error) {
+	if err := q.broker.RequireFeatureLevel(2, "to read from a version on"); err != nil {
 		return stream.Start{}, err
 	}
 	v, err := leader.ParseVersion(version)
@@ -107,9 +107,9 @@ func (q *request) recordsFrom(key []byte, v keytable.Version) stream.FetchReques
 // must call the returned function to release it. If a filter matches nothing, fetch keeps scanning for up to
 // searchTimeout, so that an empty response usually means the end of the topic.
 func (q *request) fetch(ctx context.Context, req stream.FetchRequest, wait time.Duration) (stream.Delivery, func(), error) {
-	until, search := time.Now().Add(wait), time.Now().Add(searchTime)
+	until, search := time.Now().Add(wait), time.Now().Add(searchTimeout)
 	for {
-		release, err := q.borrow(readBytes)
+		release, err := q.reserveMemory(readBytes)
 		if err != nil {
 			return stream.Delivery{}, nil, err
 		}
@@ -117,7 +117,7 @@ func (q *request) fetch(ctx context.Context, req stream.FetchRequest, wait time.
 		d, err := q.broker.Fetch(ctx, req)
 		if err != nil {
 			release()
-			return d, nil, told(ctx, err)
+			return d, nil, causeIfDone(ctx, err)
 		}
 		if len(d.Slices) > 0 || d.Gap != nil || d.AtEnd && time.Until(until) <= 0 || !d.AtEnd && time.Now().After(search) {
 			return d, func() { d.Release(); release() }, nil
@@ -130,7 +130,7 @@ func (q *request) fetch(ctx context.Context, req stream.FetchRequest, wait time.
 		req.Wait, req.MaxBytes = time.Until(until), pollBytes
 		d, err = q.broker.Fetch(ctx, req)
 		if err != nil {
-			return d, nil, told(ctx, err)
+			return d, nil, causeIfDone(ctx, err)
 		}
 		if len(d.Slices) > 0 || d.Gap != nil {
 			return d, d.Release, nil

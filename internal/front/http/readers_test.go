@@ -9,11 +9,11 @@ import (
 	"testing"
 )
 
-func TestAQueueHandsOutRecordsAndTakesAllVerdictsAtOnce(t *testing.T) {
+func TestQueueClaimAndMixedSettle(t *testing.T) {
 	s := open(t)
 	const mail = "/v1/topics/log/queues/mail"
 	waited := make(chan reply)
-	go func() { waited <- s.ask("POST", mail+"/claim?wait=50s", "") }()
+	go func() { waited <- s.do("POST", mail+"/claim?wait=50s", "") }()
 	s.must("POST", "/v1/topics/log/records?key=a", "0")
 	first := (<-waited).objects(t)
 	if len(first) != 1 || first[0]["value"] != "0" || first[0]["key"] != "a" || first[0]["attempt"] != 1.0 {
@@ -52,7 +52,7 @@ func TestAQueueHandsOutRecordsAndTakesAllVerdictsAtOnce(t *testing.T) {
 		t.Errorf("handed out again: %v", again)
 	}
 	both := fmt.Sprintf(`{"ack":[%q,%q]}`, receipt(1), again[0]["receipt"])
-	if p := s.refused(409, "stale_receipt", "POST", mail+"/settle", both); p["settled"] != 1.0 || fmt.Sprint(p["refused"]) != "["+receipt(1)+"]" {
+	if p := s.expectProblem(409, "stale_receipt", "POST", mail+"/settle", both); p["settled"] != 1.0 || fmt.Sprint(p["refused"]) != "["+receipt(1)+"]" {
 		t.Errorf("a lease that has ended: %v", p)
 	}
 	var letters []map[string]any
@@ -64,7 +64,7 @@ func TestAQueueHandsOutRecordsAndTakesAllVerdictsAtOnce(t *testing.T) {
 	}
 	ids := fmt.Sprintf(`{"ids":[%q]}`, letters[0]["id"])
 	s.must("POST", mail+"/dead/redrive", ids)
-	if p := s.refused(404, "dead_letter_not_found", "POST", mail+"/dead/discard", ids); len(p["refused"].([]any)) != 1 {
+	if p := s.expectProblem(404, "dead_letter_not_found", "POST", mail+"/dead/discard", ids); len(p["refused"].([]any)) != 1 {
 		t.Errorf("a letter that is gone: %v", p)
 	}
 	var info queueInfo
@@ -78,28 +78,28 @@ func TestAQueueHandsOutRecordsAndTakesAllVerdictsAtOnce(t *testing.T) {
 		t.Errorf("the queues are %s", r.text)
 	}
 	s.must("DELETE", mail, "")
-	s.refused(404, "reader_not_found", "GET", mail, "")
+	s.expectProblem(404, "reader_not_found", "GET", mail, "")
 }
 
-func TestABodyThatSaysWhatToDoIsReadStrictly(t *testing.T) {
+func TestJSONBodyIsParsedStrictly(t *testing.T) {
 	s := open(t)
 	const settle = "/v1/topics/log/queues/mail/settle"
 	for _, body := range []string{
 		"", "{}", "[]", `{"ack":"r"}`, `{"ack":[1]}`, `{"akc":["r"]}`, `{"ack":["a"],"ack":["b"]}`, `{"ack":["a"]} {}`, `{"ack":["a"`,
 		`{"ack":["a"],"delay":10}`, `{"ack":["a"],"delay":"soon"}`,
 	} {
-		s.refused(400, "invalid_argument", "POST", settle, body)
+		s.expectProblem(400, "invalid_argument", "POST", settle, body)
 	}
-	s.refused(413, "record_too_large", "POST", settle, `{"ack":["`+strings.Repeat("a", maxObject)+`"]}`)
+	s.expectProblem(413, "record_too_large", "POST", settle, `{"ack":["`+strings.Repeat("a", maxObjectBytes)+`"]}`)
 }
 
 // testMember is a client that reads as a member of the group "audit".
-type work struct {
+type testMember struct {
 	s    *site
 	done string
 }
 
-func (w *work) next(extra string) (values []string) {
+func (w *testMember) next(extra string) (values []string) {
 	w.s.t.Helper()
 	r := w.s.must("POST", "/v1/topics/log/groups/audit/next", fmt.Sprintf(`{"done":%q%s}`, w.done, extra))
 	values, w.done = r.values(w.s.t)
@@ -108,13 +108,13 @@ func (w *work) next(extra string) (values []string) {
 
 // Each record goes to one member, and uncommitted records are redelivered. The token is the member's only
 // state.
-func TestMembersOfAGroupShareATopicAndCommitWhatTheyHaveDone(t *testing.T) {
+func TestGroupMembersShareTopicAndCommit(t *testing.T) {
 	s := open(t)
 	const group = "/v1/topics/log/groups/audit"
 	for i := range 6 {
 		s.must("POST", "/v1/topics/log/records", fmt.Sprint(i))
 	}
-	a := &work{s: s}
+	a := &testMember{s: s}
 	if got := a.next(`,"member":"a","max":2`); !slices.Equal(got, []string{"0", "1"}) {
 		t.Fatalf("the first two are %q", got)
 	}
@@ -131,11 +131,11 @@ func TestMembersOfAGroupShareATopicAndCommitWhatTheyHaveDone(t *testing.T) {
 		t.Errorf("the group is %+v, %v", info, err)
 	}
 	s.must("POST", group+"/leave", fmt.Sprintf(`{"done":%q}`, a.done))
-	p := s.refused(409, "member_fenced", "POST", group+"/next", fmt.Sprintf(`{"done":%q}`, a.done))
+	p := s.expectProblem(409, "member_fenced", "POST", group+"/next", fmt.Sprintf(`{"done":%q}`, a.done))
 	if !strings.Contains(p["hint"].(string), "leave done out") {
 		t.Errorf("the hint is %s", p["hint"])
 	}
-	b := &work{s: s}
+	b := &testMember{s: s}
 	if got := b.next(""); !slices.Equal(got, []string{"4", "5"}) {
 		t.Errorf("the other one gets %q", got)
 	}
@@ -149,18 +149,18 @@ func TestMembersOfAGroupShareATopicAndCommitWhatTheyHaveDone(t *testing.T) {
 		t.Errorf("the poll got %q", got)
 	}
 	s.must("POST", group+"/reset", `{"to":"start"}`)
-	s.refused(409, "member_fenced", "POST", group+"/next", fmt.Sprintf(`{"done":%q}`, b.done))
+	s.expectProblem(409, "member_fenced", "POST", group+"/next", fmt.Sprintf(`{"done":%q}`, b.done))
 	for _, done := range []string{"x", "m.", "mAAAA.c", b.done[:15]} {
-		s.refused(400, "cursor_invalid", "POST", group+"/next", fmt.Sprintf(`{"done":%q}`, done))
+		s.expectProblem(400, "cursor_invalid", "POST", group+"/next", fmt.Sprintf(`{"done":%q}`, done))
 	}
 	s.must("DELETE", group, "")
 }
 
 // Two members share a topic with two ranges, and every record is read exactly once.
-func TestASecondMemberGetsAPartOfTheTopic(t *testing.T) {
+func TestSecondMemberGetsAssignment(t *testing.T) {
 	s := open(t)
 	s.must("POST", "/v1/topics/log/split", "")
-	a, b := &work{s: s}, &work{s: s}
+	a, b := &testMember{s: s}, &testMember{s: s}
 	a.next("")
 	b.next("")
 	for i := range 40 {
@@ -169,7 +169,7 @@ func TestASecondMemberGetsAPartOfTheTopic(t *testing.T) {
 	var all []string
 	parts := [2]int{}
 	for len(all) < 40 {
-		for i, w := range []*work{a, b} {
+		for i, w := range []*testMember{a, b} {
 			got := w.next(`,"wait":"100ms"`)
 			parts[i] += len(got)
 			all = append(all, got...)
@@ -188,8 +188,8 @@ func TestTopicsAreCreatedChangedAndDeleted(t *testing.T) {
 	if r.StatusCode != http.StatusCreated || r.objects(t)[0]["name"] != "orders" || r.objects(t)[0]["type"] != "cache" {
 		t.Errorf("created %d %s", r.StatusCode, r.text)
 	}
-	s.refused(409, "topic_exists", "PUT", orders, "")
-	s.refused(409, "topic_exists", "PUT", orders, `{"type":"cache","settings":{"max-value-bytes":"2KiB"}}`)
+	s.expectProblem(409, "topic_exists", "PUT", orders, "")
+	s.expectProblem(409, "topic_exists", "PUT", orders, `{"type":"cache","settings":{"max-value-bytes":"2KiB"}}`)
 	if r := s.must("PUT", orders, `{"type":"cache","settings":{"max-value-bytes":"1KiB"}}`); r.StatusCode != http.StatusOK {
 		t.Errorf("created once more: %d", r.StatusCode)
 	}
@@ -197,9 +197,9 @@ func TestTopicsAreCreatedChangedAndDeleted(t *testing.T) {
 	if r := s.must("PATCH", orders, `{"settings":{"max_value_bytes":"10"}}`); !strings.Contains(r.text, `"max_value_bytes":"10"`) {
 		t.Errorf("changed %s", r.text)
 	}
-	s.refused(413, "record_too_large", "PUT", orders+"/keys/a", "12345678901")
-	s.refused(400, "invalid_argument", "PATCH", orders, "")
-	s.refused(400, "invalid_argument", "PATCH", orders, `{"settings":{"colour":"red"}}`)
+	s.expectProblem(413, "record_too_large", "PUT", orders+"/keys/a", "12345678901")
+	s.expectProblem(400, "invalid_argument", "PATCH", orders, "")
+	s.expectProblem(400, "invalid_argument", "PATCH", orders, `{"settings":{"colour":"red"}}`)
 	if list := s.must("GET", "/v1/topics", "").objects(t); len(list) != 5 {
 		t.Errorf("the topics are %v", list)
 	}
@@ -209,10 +209,10 @@ func TestTopicsAreCreatedChangedAndDeleted(t *testing.T) {
 	if d := s.must("GET", "/v1/topics/log", "").objects(t)[0]; len(d["ranges"].([]any)) != 1 {
 		t.Errorf("the topic is %v", d)
 	}
-	s.refused(400, "invalid_argument", "DELETE", orders, "")
-	s.refused(400, "invalid_argument", "DELETE", orders+"?confirm=other", "")
+	s.expectProblem(400, "invalid_argument", "DELETE", orders, "")
+	s.expectProblem(400, "invalid_argument", "DELETE", orders+"?confirm=other", "")
 	s.must("DELETE", orders+"?confirm=orders", "")
-	s.refused(404, "topic_not_found", "GET", orders, "")
+	s.expectProblem(404, "topic_not_found", "GET", orders, "")
 	s.must("POST", "/v1/topics/log/split", "")
 	s.must("POST", "/v1/topics/log/merge", "")
 	s.must("POST", "/v1/cluster/vnodes/grow?to=2", "")

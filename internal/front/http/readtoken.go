@@ -15,7 +15,7 @@ import (
 // accessTokenParameter carries a read token in the query, as in RFC 6750.
 const accessTokenParameter = "access_token"
 
-var errTokenInURL = &refusal{
+var errTokenInURL = &httpError{
 	err:  status.New(status.LoginNeeded, "access_token accepts only a read token, because URLs end up in logs and browser histories"),
 	hint: "create one with POST /v1/read-tokens. If the URL contained another token, revoke that token",
 }
@@ -44,16 +44,16 @@ func isReadToken(text string) bool {
 
 // takesReadToken reports whether the route reads records, keys or a stream.
 func (r *route) takesReadToken() bool {
-	paths := []string{aTopic + "/records", someKeys, someKeys + "/{key}", "/v1/events", streamPath + "{stream}"}
+	paths := []string{topicPath + "/records", keysPath, keysPath + "/{key}", "/v1/events", streamPath + "{stream}"}
 	return r.method == http.MethodGet && slices.Contains(paths, r.path)
 }
 
 // checkReadScope rejects a request that its read token does not cover.
 func (q *request) checkReadScope(topic string) error {
-	if q.readScope == nil || q.route.takesReadToken() && q.readScope.Allows(q.scopeName(topic), q.part("stream")) {
+	if q.readScope == nil || q.route.takesReadToken() && q.readScope.Allows(q.scopeName(topic), q.pathValue("stream")) {
 		return nil
 	}
-	return &refusal{
+	return &httpError{
 		err:  status.New(status.NotPermitted, "a read token allows only reading the records and keys of its topics, and its streams"),
 		hint: "create a token that names this topic or stream, or use the Authorization header with your own token",
 	}
@@ -80,7 +80,7 @@ type readTokenResponse struct {
 // page works in development.
 func (q *request) createReadToken() (err error) {
 	var req readTokenRequest
-	if err := q.object(&req); err != nil {
+	if err := q.decodeJSON(&req); err != nil {
 		return err
 	}
 	ttl := readtoken.DefaultTTL
@@ -102,5 +102,5 @@ func (q *request) createReadToken() (err error) {
 		}
 	}
 	q.w.Header().Set("Cache-Control", "no-store")
-	return q.tell(readTokenResponse{token, jsonl.Time(expires)})
+	return q.writeJSON(readTokenResponse{token, jsonl.Time(expires)})
 }

@@ -12,19 +12,19 @@ const recordCursorsParameter = "cursors=each"
 
 // deliveryWithCursors writes a delivery and adds to each record the cursor that resumes after it. It follows the rule
 // for event IDs: if cursors are longer than maxEventID, only the last record has one.
-func (l *lines) deliveryWithCursors(d *stream.Delivery) error {
+func (l *lineWriter) deliveryWithCursors(d *stream.Delivery) error {
 	if d.Gap != nil {
 		l.gap(d.Gap)
 	}
-	position := events{lines: l}
+	position := eventWriter{lineWriter: l}
 	position.begin(d)
 	return d.Each(&l.reader, func(v *batch.View, entry int) error {
 		l.record(v)
-		if cursor := position.passed(v, entry); cursor != "" {
+		if cursor := position.advance(v, entry); cursor != "" {
 			l.buf = append(l.buf[:len(l.buf)-1], `,"cursor":`...)
 			l.buf = append(jsonl.AppendString(l.buf, cursor), '}')
 		}
-		l.next()
+		l.endLine()
 		return l.err
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-func TestAValueIsAppendedByteForByteWhateverItsType(t *testing.T) {
+func TestValueIsAppendedVerbatim(t *testing.T) {
 	s := open(t)
 	bodies := []string{`{"id":7}`, "", "\xff\x00\r\n", strings.Repeat("x", 100_000), "a=b&c=%20"}
 	for i, contentType := range []string{"", "application/json", "application/octet-stream", "text/plain", "application/x-www-form-urlencoded"} {
@@ -35,7 +35,7 @@ func TestAValueIsAppendedByteForByteWhateverItsType(t *testing.T) {
 	}
 }
 
-func TestWhatIsReadCanBeAppendedAgain(t *testing.T) {
+func TestReadOutputIsValidUpload(t *testing.T) {
 	s := open(t)
 	lines := `{"key":"a","value":"1","headers":{"h":["x","y"]},"time":"2026-12-24T07:00:00Z"}` + "\n\r\n" +
 		`{"key":{"base64":"/w=="},"value":{"base64":"gIE="}}` + "\n" + `{"value":"last"}`
@@ -55,7 +55,7 @@ func TestWhatIsReadCanBeAppendedAgain(t *testing.T) {
 	}
 }
 
-func TestACursorGoesOnExactlyThereAndALongPollWaitsForARecord(t *testing.T) {
+func TestCursorResumesAndLongPollWaits(t *testing.T) {
 	s := open(t)
 	for i := range 5 {
 		s.must("POST", "/v1/topics/log/records", fmt.Sprint(i))
@@ -78,14 +78,14 @@ func TestACursorGoesOnExactlyThereAndALongPollWaitsForARecord(t *testing.T) {
 		t.Errorf("at the end: %q, %q", values, next)
 	}
 	polled := make(chan reply)
-	go func() { polled <- s.ask("GET", "/v1/topics/log/records?wait=50s&from="+cursor, "") }()
+	go func() { polled <- s.do("GET", "/v1/topics/log/records?wait=50s&from="+cursor, "") }()
 	s.must("POST", "/v1/topics/log/records", "new")
 	if values, _ := (<-polled).values(t); !slices.Equal(values, []string{"new"}) {
 		t.Errorf("the poll got %q", values)
 	}
 }
 
-func TestManyRecordsAreReadLineByLineAndTheirOrderStays(t *testing.T) {
+func TestLargeUploadKeepsOrder(t *testing.T) {
 	s := open(t)
 	const n = 20_000
 	var b strings.Builder
@@ -112,7 +112,7 @@ func TestManyRecordsAreReadLineByLineAndTheirOrderStays(t *testing.T) {
 }
 
 // The error names the rejected line, and the lines before it are appended.
-func TestABadLineIsNamedWithWhatStandsBeforeIt(t *testing.T) {
+func TestUploadReportsBadLineAndKeepsEarlierLines(t *testing.T) {
 	s := open(t)
 	for body, code := range map[string]string{
 		"{\"value\":\"a\"}\n\n{\"value\":\"b\"}\n{\"valeu\":1}\n{\"value\":\"c\"}":                                          "invalid_argument",
@@ -125,7 +125,7 @@ func TestABadLineIsNamedWithWhatStandsBeforeIt(t *testing.T) {
 	} {
 		want := map[string]int{"invalid_argument": 400, "record_too_large": 413}[code]
 		from := s.must("GET", "/v1/topics/log/records?from=end", "").Header.Get("Quire-Cursor")
-		p := s.refused(want, code, "POST", "/v1/topics/log/records", body, "Content-Type", linesType)
+		p := s.expectProblem(want, code, "POST", "/v1/topics/log/records", body, "Content-Type", linesType)
 		if p["line"] != 4.0 || p["records"] != 2.0 || !strings.HasPrefix(p["detail"].(string), "line 4: ") {
 			t.Errorf("%.80q: %v", body, p)
 		}
@@ -135,7 +135,7 @@ func TestABadLineIsNamedWithWhatStandsBeforeIt(t *testing.T) {
 	}
 }
 
-func TestAReadingBeginsWhereItIsSaid(t *testing.T) {
+func TestReadStartsAtRequestedPosition(t *testing.T) {
 	s := open(t)
 	s.must("POST", "/v1/topics/log/records", "old")
 	for from, want := range map[string]int{
@@ -145,6 +145,6 @@ func TestAReadingBeginsWhereItIsSaid(t *testing.T) {
 			t.Errorf("from %s: %q, want %d records", from, values, want)
 		}
 	}
-	s.refused(400, "cursor_invalid", "GET", "/v1/topics/log/records?from=yesterday", "")
-	s.refused(400, "cursor_invalid", "GET", "/v1/topics/log/records?from=c"+strings.Repeat("a", 40), "")
+	s.expectProblem(400, "cursor_invalid", "GET", "/v1/topics/log/records?from=yesterday", "")
+	s.expectProblem(400, "cursor_invalid", "GET", "/v1/topics/log/records?from=c"+strings.Repeat("a", 40), "")
 }

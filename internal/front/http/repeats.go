@@ -24,14 +24,14 @@ import (
 const producerWindow = 1000
 
 // maxIDBytes limits the length of Idempotency-Key and Producer-Id.
-const maxIdentity = producers.MaxMessageIDBytes
+const maxIDBytes = producers.MaxMessageIDBytes
 
 // idempotencyKey returns the Idempotency-Key header, or "" if there is none. It strips the quotes that the IETF
 // draft prescribes.
 func (q *request) idempotencyKey() (string, error) {
 	id := strings.Trim(q.Header.Get("Idempotency-Key"), `"`)
-	if len(id) > maxIdentity {
-		return "", invalid("Idempotency-Key has %d bytes, and at most %d are allowed", len(id), maxIdentity)
+	if len(id) > maxIDBytes {
+		return "", invalid("Idempotency-Key has %d bytes, and at most %d are allowed", len(id), maxIDBytes)
 	}
 	if id != "" && q.Header.Get("Producer-Id") != "" {
 		return "", invalid("the request has an Idempotency-Key and a Producer-Id, and one of them is enough")
@@ -46,8 +46,8 @@ func (q *request) producer() (*batch.Producer, error) {
 	if id == "" && epoch == "" && seq == "" {
 		return nil, nil
 	}
-	if id == "" || len(id) > maxIdentity || seq == "" {
-		return nil, invalid("a producer has a Producer-Id of 1 to %d bytes and a Producer-Seq, and may have a Producer-Epoch", maxIdentity)
+	if id == "" || len(id) > maxIDBytes || seq == "" {
+		return nil, invalid("a producer has a Producer-Id of 1 to %d bytes and a Producer-Seq, and may have a Producer-Epoch", maxIDBytes)
 	}
 	session, err := ordinal("Producer-Epoch", epoch)
 	if err != nil {
@@ -57,7 +57,7 @@ func (q *request) producer() (*batch.Producer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return numbered(producers.ChosenID(xxh3.HashString128("http\x00"+id).Bytes()), session, sequence), nil
+	return newProducer(producers.NamedID(xxh3.HashString128("http\x00"+id).Bytes()), session, sequence), nil
 }
 
 // ordinal parses a zero-based header value and converts it to the broker's one-based numbering. An empty value
@@ -73,14 +73,14 @@ func ordinal(name, text string) (uint64, error) {
 	return n + 1, nil
 }
 
-func numbered(id batch.ProducerID, session, sequence uint64) *batch.Producer {
+func newProducer(id batch.ProducerID, session, sequence uint64) *batch.Producer {
 	floor := sequence - min(sequence, producerWindow)
 	return &batch.Producer{ID: id, Session: session, First: sequence, Floor: floor, Prev: floor, KeyRange: keyspace.Full()}
 }
 
 // setDeduplication applies Idempotency-Key or the producer headers to w. The key and the kind of change must
 // already be set.
-func (q *request) identify(w *leader.KeyWrite) error {
+func (q *request) setDeduplication(w *leader.KeyWrite) error {
 	id, err := q.idempotencyKey()
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func (q *request) identify(w *leader.KeyWrite) error {
 	}
 	// Nodes below feature level 4 derive this producer from the key, so a retry is detected across an upgrade.
 	text := q.Method + "\x00" + q.route.path + "\x00" + id + "\x00" + string(w.Key)
-	w.Number = numbered(producers.DrawnID(xxh3.HashString128(text).Bytes()), 1, 1)
+	w.Number = newProducer(producers.RandomID(xxh3.HashString128(text).Bytes()), 1, 1)
 	return w.Identify([]byte(id))
 }
 

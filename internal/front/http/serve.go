@@ -19,7 +19,7 @@ import (
 type request struct {
 	*http.Request
 	s     *Server
-	w     *answer
+	w     *responseWriter
 	route *route
 	// broker and coordinator are restricted to the client's permissions.
 	broker      Broker
@@ -51,7 +51,7 @@ const (
 // runs the handler.
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	q := &request{
-		Request: r, s: s, w: &answer{ResponseWriter: w, control: http.NewResponseController(w), stall: s.stall},
+		Request: r, s: s, w: &responseWriter{ResponseWriter: w, control: http.NewResponseController(w), stall: s.stall},
 		broker: s.broker, coordinator: s.coordinator, tenant: catalog.DefaultTenant,
 	}
 	w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -62,7 +62,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	leave, err := q.login()
 	defer leave()
 	if err == nil {
-		err = q.begin()
+		err = q.resolve()
 	}
 	if err == nil && q.meter != nil {
 		err = q.checkQuota()
@@ -77,11 +77,11 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		return
 	}
-	if q.w.begun {
+	if q.w.started {
 		s.log.Debug("an answer was cut off", "path", r.URL.Path, "error", err)
 		panic(http.ErrAbortHandler) // abort, so that the client does not mistake the response for a complete one
 	}
-	tell(q.w, r, err)
+	writeError(q.w, r, err)
 	q.drain()
 }
 
@@ -91,21 +91,21 @@ func (q *request) drain() {
 	if q.ContentLength == 0 || q.Header.Get("Expect") != "" || q.w.control.Flush() != nil {
 		return
 	}
-	_ = q.w.control.SetReadDeadline(time.Now().Add(drainTime))
+	_ = q.w.control.SetReadDeadline(time.Now().Add(drainTimeout))
 	_, _ = io.CopyN(io.Discard, q.Body, drainBytes) // the response has already been sent
 }
 
 const (
-	drainTime  = 5 * time.Second
-	drainBytes = 16 << 20
+	drainTimeout = 5 * time.Second
+	drainBytes   = 16 << 20
 )
 
 // resolve finds the request's route and topic, validates its query, and calls permit.
-func (q *request) begin() (err error) {
+func (q *request) resolve() (err error) {
 	if q.parts, err = split(q.URL.EscapedPath()); err != nil {
 		return err
 	}
-	q.scope, q.parts = scoped(joinStreamName(q.parts))
+	q.scope, q.parts = cutScope(joinStreamName(q.parts))
 	if q.route, err = q.s.find(q.Method, q.parts); err != nil {
 		return err
 	}
@@ -116,18 +116,18 @@ func (q *request) begin() (err error) {
 	if err = q.route.check(q.query); err != nil {
 		return err
 	}
-	if name := q.part("topic"); name != "" {
+	if name := q.pathValue("topic"); name != "" {
 		if q.topic, err = q.topicName(q.scope + name); err != nil {
 			return err
 		}
 	}
-	if q.part("stream") != "" {
+	if q.pathValue("stream") != "" {
 		q.topic = streamTopic
 	}
-	if q.route.several {
+	if q.route.multiTopic {
 		return nil
 	}
-	return q.permit(q.route.does, q.topic)
+	return q.permit(q.route.access, q.topic)
 }
 
 // topicName validates a topic name. It shortens the name only for clients of the default tenant, because for
@@ -159,13 +159,13 @@ func (q *request) permit(does action, topic string) error {
 	return q.checkReadScope(topic)
 }
 
-var errLocal = &refusal{
+var errLocal = &httpError{
 	status: http.StatusForbidden, err: status.New(status.InsecureListen, "only clients of this host may use the broker"),
 	hint: "have --listen name an address that others reach as well, if the network is trusted",
 }
 
 // pathValue returns the value of a path variable, or "" if the route has no such variable.
-func (q *request) part(name string) string {
+func (q *request) pathValue(name string) string {
 	for i, p := range q.route.parts {
 		if p[0] == '{' && p[1:len(p)-1] == name {
 			return q.parts[i]
@@ -176,14 +176,14 @@ func (q *request) part(name string) string {
 
 // waitContext returns a context for long polls and streams. It is canceled with the request, and also when the
 // server drains.
-func (q *request) waiting() (context.Context, context.CancelFunc) {
+func (q *request) waitContext() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(q.Context())
 	stop := context.AfterFunc(q.s.serving, func() { cancel(errDraining) })
 	return ctx, func() { stop(); cancel(nil) }
 }
 
 // causeIfDone returns err, or the context's cause if err is not nil and ctx is done.
-func told(ctx context.Context, err error) error {
+func causeIfDone(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -191,19 +191,19 @@ func told(ctx context.Context, err error) error {
 }
 
 // clientGoneError returns the error for a request whose client disconnected before the response.
-func (q *request) left() error {
+func (q *request) clientGoneError() error {
 	return status.New(status.Canceled, "the client has left: %w", context.Cause(q.Context()))
 }
 
 // memoryTimeout is how long a request waits for a memory reservation.
-const memoryWait = 10 * time.Second
+const memoryTimeout = 10 * time.Second
 
 // reserveMemory reserves n bytes of the server's memory budget and returns a function that releases them. It
 // fails with status.Overloaded after memoryTimeout.
-func (q *request) borrow(n int64) (func(), error) {
+func (q *request) reserveMemory(n int64) (func(), error) {
 	n = min(n, MemoryBytes)
 	if !q.s.memory.TryAcquire(n) {
-		ctx, cancel := context.WithTimeout(q.Context(), memoryWait)
+		ctx, cancel := context.WithTimeout(q.Context(), memoryTimeout)
 		defer cancel()
 		if q.s.memory.Acquire(ctx, n) != nil {
 			return nil, status.New(status.Overloaded, "other requests have all the memory that is for them")
@@ -217,7 +217,7 @@ const maxCursorHeader = 2 << 10
 
 // setCursorHeader repeats the cursor of the response's last line in the Quire-Cursor header, unless it is too
 // long.
-func (q *request) cursor(cursor string) {
+func (q *request) setCursorHeader(cursor string) {
 	if len(cursor) <= maxCursorHeader {
 		q.w.Header().Set("Quire-Cursor", cursor)
 	}
@@ -230,11 +230,11 @@ func (q *request) accepts(contentType string) bool {
 
 // responseWriter wraps an http.ResponseWriter with a deadline for each write, read throttling and the
 // evaluation of preconditions.
-type answer struct {
+type responseWriter struct {
 	http.ResponseWriter
 	control *http.ResponseController
 	stall   time.Duration
-	begun   bool
+	started bool
 	// pace, if not nil, is called before each write with its size, and may block.
 	pace func(n int)
 	// conditions are the preconditions of a read until they are evaluated. If they fail, replacedBy is the status that
@@ -244,7 +244,7 @@ type answer struct {
 }
 
 // admit reports whether the handler's response, which has the given status, is sent.
-func (a *answer) admit(code int) bool {
+func (a *responseWriter) admit(code int) bool {
 	if a.conditions != nil && code < http.StatusMultipleChoices {
 		a.replacedBy = a.conditions.readStatus(a.Header().Get("ETag"))
 	}
@@ -253,7 +253,7 @@ func (a *answer) admit(code int) bool {
 }
 
 // finish takes the result of the handler and returns the result of the request, which differs if a precondition failed.
-func (a *answer) finish(err error) error {
+func (a *responseWriter) finish(err error) error {
 	if err == nil {
 		a.admit(http.StatusOK) // the handler may have written nothing
 	}
@@ -270,18 +270,18 @@ func (a *answer) finish(err error) error {
 	return err
 }
 
-func (a *answer) WriteHeader(code int) {
+func (a *responseWriter) WriteHeader(code int) {
 	if a.admit(code) {
-		a.begun = true
+		a.started = true
 		a.ResponseWriter.WriteHeader(code)
 	}
 }
 
-func (a *answer) Write(b []byte) (int, error) {
+func (a *responseWriter) Write(b []byte) (int, error) {
 	if !a.admit(http.StatusOK) {
 		return 0, http.ErrBodyNotAllowed // stops a streaming handler
 	}
-	a.begun = true
+	a.started = true
 	if a.pace != nil {
 		a.pace(len(b))
 	}

@@ -71,7 +71,7 @@ type Config struct {
 	// Throttle slows down clients that are rejected repeatedly. Login authenticates a client; if it is nil,
 	// every client has full access.
 	Throttle *transport.Throttle
-	Login    func(transport.Claim) (Login, error)
+	Login    func(transport.Credentials) (Login, error)
 	// Hosts are additional host names under which clients reach the broker. A name such as .example.com matches
 	// all subdomains.
 	Hosts []string
@@ -85,7 +85,7 @@ type Server struct {
 	ready       func() error
 	coordinator Coordinator
 	log         *slog.Logger
-	browsers    *browsers
+	browsers    *browserGuard
 	routes      []route
 	http        *http.Server
 	connections int
@@ -94,7 +94,7 @@ type Server struct {
 	stall       time.Duration
 	tls         *tls.Config
 	throttle    *transport.Throttle
-	logins      func(transport.Claim) (Login, error)
+	logins      func(transport.Credentials) (Login, error)
 	metrics     *prometheus.CounterVec
 	memory      *semaphore.Weighted
 	// serving is canceled when the server drains, which ends long polls and event streams.
@@ -103,9 +103,9 @@ type Server struct {
 	draining atomic.Bool
 	// keyLocks are lock stripes, indexed by key hash, that serialize read-modify-write requests on streams and
 	// keys.
-	streams [256]*semaphore.Weighted
+	keyLocks [256]*semaphore.Weighted
 	// unusedConns is the set of connections that have not sent a request yet.
-	silent sync.Map
+	unusedConns sync.Map
 }
 
 // New returns a server. It fails with status.UsageError if a host name or origin is malformed.
@@ -119,11 +119,11 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Stall == 0 {
 		cfg.Stall = DefaultStall
 	}
-	b, err := newBrowsers(cfg.Hosts, cfg.Origins)
+	b, err := newBrowserGuard(cfg.Hosts, cfg.Origins)
 	if err != nil {
 		return nil, err
 	}
-	b.strangers = cfg.Login != nil
+	b.authRequired = cfg.Login != nil
 	s := &Server{
 		ready: cfg.Ready, broker: cfg.Broker, coordinator: cfg.Coordinator, log: cfg.Log, browsers: b, routes: table(), connections: cfg.MaxConnections,
 		memory: semaphore.NewWeighted(MemoryBytes), local: cfg.Local, stall: cfg.Stall, metrics: newMetrics(),
@@ -138,8 +138,8 @@ func New(cfg Config) (*Server, error) {
 		r := &s.routes[i]
 		r.succeeded = s.metrics.WithLabelValues(r.method, r.path, "ok")
 	}
-	for i := range s.streams {
-		s.streams[i] = semaphore.NewWeighted(1)
+	for i := range s.keyLocks {
+		s.keyLocks[i] = semaphore.NewWeighted(1)
 	}
 	s.serving, s.drain = context.WithCancelCause(context.Background())
 	s.http = &http.Server{
@@ -150,12 +150,12 @@ func New(cfg Config) (*Server, error) {
 		IdleTimeout:       IdleTimeout,
 		MaxHeaderBytes:    MaxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(cfg.Log.Handler(), slog.LevelDebug),
-		ConnState:         s.follow,
+		ConnState:         s.trackConn,
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 	}
 	// Many clients open a spare connection. On shutdown, net/http would wait 5 seconds for a request on it.
 	s.http.RegisterOnShutdown(func() {
-		s.silent.Range(func(c, _ any) bool {
+		s.unusedConns.Range(func(c, _ any) bool {
 			_ = c.(net.Conn).Close() // no request is in flight on it
 			return true
 		})
@@ -164,25 +164,25 @@ func New(cfg Config) (*Server, error) {
 }
 
 // trackConn updates the connection count and unusedConns when a connection changes state.
-func (s *Server) follow(c net.Conn, now http.ConnState) {
+func (s *Server) trackConn(c net.Conn, now http.ConnState) {
 	switch now {
 	case http.StateNew:
 		s.open.Add(1)
-		s.silent.Store(c, nil)
+		s.unusedConns.Store(c, nil)
 		return
 	case http.StateClosed, http.StateHijacked:
 		s.open.Add(-1)
 	}
-	s.silent.Delete(c)
+	s.unusedConns.Delete(c)
 }
 
 // reservedConnections is the number of connections accepted beyond the limit. API requests are rejected while
 // the limit is exceeded, but health checks and metrics still get through.
-const reserved = 64
+const reservedConnections = 64
 
 // Serve accepts connections on l until l fails or Shutdown is called. It returns nil after Shutdown.
 func (s *Server) Serve(l net.Listener) error {
-	l = limit(l, s.connections+reserved)
+	l = limit(l, s.connections+reservedConnections)
 	if s.tls != nil {
 		l = transport.Listen(l, s.tls, s.throttle, s.connections)
 	}

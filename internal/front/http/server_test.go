@@ -69,14 +69,14 @@ func get(t *testing.T, url string) (code int, body string) {
 	return resp.StatusCode, string(b)
 }
 
-func TestHealthSaysThatTheProcessAnswersEvenWhenTheBrokerDoesNotServe(t *testing.T) {
+func TestHealthzSucceedsWhenBrokerIsNotReady(t *testing.T) {
 	_, url := start(t, &broker{err: status.New(status.DiskFull, "no space")}, prometheus.NewRegistry())
 	if code, body := get(t, url+"/healthz"); code != http.StatusOK || body != "ok\n" {
 		t.Errorf("healthz: %d %q", code, body)
 	}
 }
 
-func TestReadinessFollowsTheBrokerAndEndsWithTheDrain(t *testing.T) {
+func TestReadyzReflectsBrokerAndDrain(t *testing.T) {
 	b := &broker{}
 	s, url := start(t, b, prometheus.NewRegistry())
 	if code, _ := get(t, url+"/readyz"); code != http.StatusOK {
@@ -94,7 +94,7 @@ func TestReadinessFollowsTheBrokerAndEndsWithTheDrain(t *testing.T) {
 	}
 }
 
-func TestMetricsAreThoseOfTheRegistry(t *testing.T) {
+func TestMetricsComeFromRegistry(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	c := prometheus.NewCounter(prometheus.CounterOpts{Name: "quire_test_total", Help: "A test."})
 	reg.MustRegister(c)
@@ -105,7 +105,7 @@ func TestMetricsAreThoseOfTheRegistry(t *testing.T) {
 	}
 }
 
-func TestProfilesAreServedToThisHostOnly(t *testing.T) {
+func TestProfilesAreLoopbackOnly(t *testing.T) {
 	tests := []struct {
 		name                string
 		local, remote, host string
@@ -153,7 +153,7 @@ func (l *endless) Accept() (net.Conn, error) {
 
 func (l *endless) Close() error { return nil }
 
-func TestTheListenerHoldsBackWhatIsOverTheLimit(t *testing.T) {
+func TestListenerBlocksAtConnectionLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		inner := &endless{}
 		l := limit(inner, 2)
@@ -182,7 +182,7 @@ func TestTheListenerHoldsBackWhatIsOverTheLimit(t *testing.T) {
 	})
 }
 
-func TestClosingAListenerAtItsLimitEndsAccept(t *testing.T) {
+func TestListenerCloseUnblocksAccept(t *testing.T) {
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -199,7 +199,7 @@ func TestClosingAListenerAtItsLimitEndsAccept(t *testing.T) {
 	}
 }
 
-func TestAConnectionWithoutARequestHoldsNoShutdownUp(t *testing.T) {
+func TestUnusedConnectionDoesNotDelayShutdown(t *testing.T) {
 	s, url := start(t, &broker{}, prometheus.NewRegistry())
 	get(t, url+"/healthz") // connections are accepted in order, so this one precedes the idle one
 	c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
@@ -217,7 +217,7 @@ func TestAConnectionWithoutARequestHoldsNoShutdownUp(t *testing.T) {
 	}
 }
 
-func TestClientsAreThoseOfThisHostWhereTheNativePortIsForNobodyElse(t *testing.T) {
+func TestLocalModeRejectsRemoteClients(t *testing.T) {
 	for local, want := range map[bool]int{true: http.StatusForbidden, false: http.StatusOK} {
 		s, err := New(Config{Broker: &broker{}, Metrics: prometheus.NewRegistry(), Local: local})
 		if err != nil {
@@ -236,14 +236,14 @@ func TestClientsAreThoseOfThisHostWhereTheNativePortIsForNobodyElse(t *testing.T
 }
 
 // Health checks must work even when clients have used up the connection limit.
-func TestHealthAnswersWhenClientsHaveAllConnections(t *testing.T) {
+func TestHealthzRespondsAtConnectionLimit(t *testing.T) {
 	s := open(t, func(c *Config) { c.MaxConnections = 3 })
 	for range 3 {
 		s.dial(followLog)
 	}
-	if r := s.ask("GET", "/healthz", ""); r.StatusCode != http.StatusOK {
+	if r := s.do("GET", "/healthz", ""); r.StatusCode != http.StatusOK {
 		t.Errorf("health: %d", r.StatusCode)
 	}
 	http.DefaultClient.CloseIdleConnections()
-	s.refused(429, "limit_reached", "GET", "/v1/topics", "")
+	s.expectProblem(429, "limit_reached", "GET", "/v1/topics", "")
 }

@@ -15,7 +15,7 @@ const maxFollowed = 32
 // multiFeed merges several topics into one event stream, because a browser opens only six connections per host.
 // Its event IDs hold the cursor of every topic as comma-separated NAME=CURSOR pairs. An empty cursor means the
 // topic's start position.
-type several struct {
+type multiFeed struct {
 	names   []string
 	feeds   []feed
 	cursors []string
@@ -42,17 +42,17 @@ func (q *request) followSeveral() error {
 	}
 	start, err := stream.Start{}, error(nil)
 	if from := q.query.Get("from"); from != "" {
-		if start, err = startOf(from); err != nil {
+		if start, err = parseStart(from); err != nil {
 			return err
 		}
 	}
-	ctx, cancel := q.waiting()
+	ctx, cancel := q.waitContext()
 	defer cancel()
-	m := &several{arrived: make(chan arrival)}
+	m := &multiFeed{arrived: make(chan arrival)}
 	reading, stop := context.WithCancel(ctx)
 	m.stop = stop
 	defer m.Close()
-	seen := seenOf(q.lastEventID())
+	seen := parseMultiID(q.lastEventID())
 	for _, name := range names {
 		name, err := q.topicName(name)
 		if err != nil {
@@ -77,8 +77,8 @@ func (q *request) followSeveral() error {
 	for i := range m.feeds {
 		m.reading.Go(func() { m.read(reading, i) })
 	}
-	return q.events(ctx, &feed{source: m, cursor: m.id()}, nil, func(e *events, d *stream.Delivery) error {
-		e.topic, e.place = m.names[m.at], func(cursor string) string {
+	return q.streamEvents(ctx, &feed{source: m, cursor: m.id()}, nil, func(e *eventWriter, d *stream.Delivery) error {
+		e.topic, e.cursorToID = m.names[m.at], func(cursor string) string {
 			m.cursors[m.at] = cursor
 			return m.id()
 		}
@@ -87,7 +87,7 @@ func (q *request) followSeveral() error {
 }
 
 // parseMultiID returns the cursors in a multiFeed event ID, by topic name.
-func seenOf(id string) map[string]string {
+func parseMultiID(id string) map[string]string {
 	cursors := map[string]string{}
 	for part := range strings.SplitSeq(id, ",") {
 		name, cursor, _ := strings.Cut(part, "=")
@@ -96,7 +96,7 @@ func seenOf(id string) map[string]string {
 	return cursors
 }
 
-func (m *several) id() string {
+func (m *multiFeed) id() string {
 	parts := make([]string, len(m.names))
 	for i, name := range m.names {
 		parts[i] = name + "=" + m.cursors[i]
@@ -105,7 +105,7 @@ func (m *several) id() string {
 }
 
 // read forwards one topic's deliveries to m.arrived until ctx is done or the feed fails.
-func (m *several) read(ctx context.Context, topic int) {
+func (m *multiFeed) read(ctx context.Context, topic int) {
 	for {
 		d, err := m.feeds[topic].Next(ctx)
 		select {
@@ -120,7 +120,7 @@ func (m *several) read(ctx context.Context, topic int) {
 }
 
 // Next implements source.
-func (m *several) Next(ctx context.Context) (stream.Delivery, error) {
+func (m *multiFeed) Next(ctx context.Context) (stream.Delivery, error) {
 	select {
 	case a := <-m.arrived:
 		m.at = a.topic
@@ -131,10 +131,10 @@ func (m *several) Next(ctx context.Context) (stream.Delivery, error) {
 }
 
 // Grant implements source. The credit goes to the topic of the last delivery.
-func (m *several) Grant(records, bytes uint64) { m.feeds[m.at].Grant(records, bytes) }
+func (m *multiFeed) Grant(records, bytes uint64) { m.feeds[m.at].Grant(records, bytes) }
 
 // Close implements source.
-func (m *several) Close() {
+func (m *multiFeed) Close() {
 	m.stop()
 	m.reading.Wait()
 	for _, f := range m.feeds {

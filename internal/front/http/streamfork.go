@@ -55,12 +55,12 @@ func (q *request) forkConfig(c *durablestream.Config) error {
 
 // fork returns the change that creates s as a fork. Before returning, it registers s in the source's fork list.
 func (q *request) fork(s *storedStream, c *durablestream.Config, body []byte) (*change, error) {
-	source, err := q.streamOf(c.From)
+	source, err := q.loadStream(c.From)
 	if err != nil {
 		return nil, err
 	}
 	if !source.Live(time.Now()) {
-		return nil, q.absent(source, http.StatusConflict)
+		return nil, q.missingStreamError(source, http.StatusConflict)
 	}
 	at := source.End()
 	if c.FromOffset != "" {
@@ -82,43 +82,43 @@ func (q *request) fork(s *storedStream, c *durablestream.Config, body []byte) (*
 	if err != nil {
 		return nil, err
 	}
-	return &change{data, next}, q.noteFork(source)
+	return &change{data, next}, q.registerFork(source)
 }
 
 // inherited reads the first n bytes, or JSON messages, of the append that follows the offset at in source. The
 // fork stores its own copy of this partial append.
-func (q *request) inherited(source *storedStream, at durablestream.Offset, most int64) ([][]byte, error) {
-	if most == 0 {
+func (q *request) inherited(source *storedStream, at durablestream.Offset, n int64) ([][]byte, error) {
+	if n == 0 {
 		return nil, nil
 	}
-	r := &streamReader{q: q, storedStream: source, at: at, one: true}
+	r := &streamReader{q: q, storedStream: source, at: at, singleAppend: true}
 	data, release, err := r.next(q.Context())
 	if err != nil {
 		return nil, err
 	}
 	defer release()
 	if !durablestream.IsJSON(source.ContentType) {
-		if all := bytes.Join(data, nil); most <= int64(len(all)) {
-			return slices.Collect(slices.Chunk(all[:most], record.MaxValue)), nil
+		if all := bytes.Join(data, nil); n <= int64(len(all)) {
+			return slices.Collect(slices.Chunk(all[:n], record.MaxValue)), nil
 		}
-	} else if most <= int64(len(data)) {
-		return data[:most], nil
+	} else if n <= int64(len(data)) {
+		return data[:n], nil
 	}
-	return nil, invalid("Stream-Fork-Sub-Offset is %d, and less was appended to stream %q behind offset %s", most, source.Name, at)
+	return nil, invalid("Stream-Fork-Sub-Offset is %d, and less was appended to stream %q behind offset %s", n, source.Name, at)
 }
 
 // registerFork adds the request's stream to the fork list of source. If the list is full, it first drops forks
 // that no longer exist.
-func (q *request) noteFork(source *storedStream) error {
-	name := q.part("stream")
+func (q *request) registerFork(source *storedStream) error {
+	name := q.pathValue("stream")
 	for {
 		list := forkList{}
-		version, err := q.newest(forksOf(source.Name), &list)
+		version, err := q.readState(forksOf(source.Name), &list)
 		if err != nil || slices.Contains(list.Forks, name) {
 			return err
 		}
 		if len(list.Forks) >= maxForks {
-			if list.Forks, err = q.heldBy(source, list.Forks, durablestream.MaxParts); err != nil {
+			if list.Forks, err = q.liveForks(source, list.Forks, durablestream.MaxParts); err != nil {
 				return err
 			}
 		}
@@ -133,28 +133,28 @@ func (q *request) noteFork(source *storedStream) error {
 }
 
 // hasLiveForks reports whether s has a live fork, directly or through up to depth levels of deleted forks.
-func (q *request) held(s *storedStream, depth int) (bool, error) {
+func (q *request) hasLiveForks(s *storedStream, depth int) (bool, error) {
 	if s.version == "" || depth == 0 {
 		return false, nil
 	}
 	list := forkList{}
-	if _, err := q.newest(forksOf(s.Name), &list); err != nil {
+	if _, err := q.readState(forksOf(s.Name), &list); err != nil {
 		return false, err
 	}
-	by, err := q.heldBy(s, list.Forks, depth)
+	by, err := q.liveForks(s, list.Forks, depth)
 	return len(by) > 0, err
 }
 
 // liveForks returns those of names that are forks of s and are live or have live forks themselves.
-func (q *request) heldBy(s *storedStream, names []string, depth int) (by []string, err error) {
+func (q *request) liveForks(s *storedStream, names []string, depth int) (by []string, err error) {
 	for _, name := range names {
-		f, err := q.streamOf(name)
+		f, err := q.loadStream(name)
 		if err != nil {
 			return nil, err
 		}
-		there := f.Forks(&s.Stream)
+		there := f.IsForkOf(&s.Stream)
 		if there && !f.Live(time.Now()) {
-			if there, err = q.held(f, depth-1); err != nil {
+			if there, err = q.hasLiveForks(f, depth-1); err != nil {
 				return nil, err
 			}
 		}

@@ -21,9 +21,9 @@ import (
 
 const (
 	// streamPollTimeout is how long a long poll on a stream waits. Some clients time out after 5 seconds.
-	pollTime = 4 * time.Second
+	streamPollTimeout = 4 * time.Second
 	// streamSSEDuration limits an SSE response. The client then reconnects, which lets proxies rebalance it.
-	followTime = time.Minute
+	streamSSEDuration = time.Minute
 )
 
 // streamReader reads a Durable Stream, starting after the offset at.
@@ -34,7 +34,7 @@ type streamReader struct {
 	// cursor is the Stream-Cursor of the client's previous response.
 	cursor string
 	// singleAppend stops the read after one append.
-	one bool
+	singleAppend bool
 }
 
 // readStream handles GET and HEAD on a stream, as a catch-up read, a long poll or server-sent events.
@@ -55,7 +55,7 @@ func (q *request) readStream() error {
 	}
 	h := q.w.Header()
 	if q.Method == http.MethodHead {
-		r.head(h)
+		r.setHeaders(h)
 		h.Set("ETag", streamTag(durablestream.Offset{}, r.End(), r.Closed))
 		h.Set("Cache-Control", "no-store")
 		return nil
@@ -77,7 +77,7 @@ func (q *request) readStream() error {
 	}
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("Content-Security-Policy", "default-src 'none'; sandbox") // stops a browser from running the data as a page of this origin
-	ctx, cancel := q.waiting()
+	ctx, cancel := q.waitContext()
 	defer cancel()
 	switch live {
 	case "long-poll":
@@ -126,8 +126,8 @@ func (r *streamReader) catchUp(ctx context.Context, now bool) error {
 		h.Set("Cache-Control", "no-store")
 	}
 	h.Set("ETag", streamTag(from, r.at, r.ended()))
-	r.tell(h)
-	return r.answer(data)
+	r.setPositionHeaders(h)
+	return r.writeBody(data)
 }
 
 // streamTag returns the ETag of the data between two offsets.
@@ -144,7 +144,7 @@ func streamEnd(at durablestream.Offset, closed bool) string {
 
 // poll waits up to streamPollTimeout for data and responds with it, or with 204 if there is none.
 func (r *streamReader) poll(ctx context.Context) error {
-	until := time.Now().Add(pollTime)
+	until := time.Now().Add(streamPollTimeout)
 	if err := r.wait(ctx, until); err != nil {
 		return err
 	}
@@ -156,17 +156,17 @@ func (r *streamReader) poll(ctx context.Context) error {
 	h := r.q.w.Header()
 	h.Set("Cache-Control", "no-store")
 	h.Set("Stream-Cursor", r.nextCursor())
-	r.tell(h)
+	r.setPositionHeaders(h)
 	if len(data) == 0 {
 		h.Del("Content-Type")
 		r.q.w.WriteHeader(http.StatusNoContent)
 		return nil
 	}
-	return r.answer(data)
+	return r.writeBody(data)
 }
 
 // setPositionHeaders sets the response headers that describe the reader's position.
-func (r *streamReader) tell(h http.Header) {
+func (r *streamReader) setPositionHeaders(h http.Header) {
 	h.Set("Content-Type", r.ContentType)
 	h.Set("Stream-Next-Offset", r.at.String())
 	if r.at == r.End() {
@@ -188,7 +188,7 @@ func (r *streamReader) body(data [][]byte) []byte {
 	return slices.Concat([]byte{'['}, bytes.Join(data, []byte{','}), []byte{']'})
 }
 
-func (r *streamReader) answer(data [][]byte) error {
+func (r *streamReader) writeBody(data [][]byte) error {
 	body := r.body(data)
 	r.q.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	_, _ = r.q.w.Write(body) // fails only if the client has disconnected
@@ -201,7 +201,7 @@ func (r *streamReader) next(ctx context.Context) (data [][]byte, release func(),
 	if r.at == r.End() {
 		return nil, func() {}, nil
 	}
-	if release, err = r.q.borrow(4 * readBytes); err != nil {
+	if release, err = r.q.reserveMemory(4 * readBytes); err != nil {
 		return nil, nil, err
 	}
 	if data, err = r.read(ctx); err != nil {
@@ -211,7 +211,7 @@ func (r *streamReader) next(ctx context.Context) (data [][]byte, release func(),
 }
 
 // errStopRead stops the iteration over a delivery once enough has been read.
-var errRead = errors.New("enough is read")
+var errStopRead = errors.New("enough is read")
 
 func (r *streamReader) read(ctx context.Context) (data [][]byte, err error) {
 	left := readBytes
@@ -223,7 +223,7 @@ func (r *streamReader) read(ctx context.Context) (data [][]byte, err error) {
 		for _, d := range more {
 			left -= len(d)
 		}
-		if data = append(data, more...); r.at != p.End || left <= 0 || r.one {
+		if data = append(data, more...); r.at != p.End || left <= 0 || r.singleAppend {
 			break
 		}
 	}
@@ -231,7 +231,7 @@ func (r *streamReader) read(ctx context.Context) (data [][]byte, err error) {
 }
 
 // readPart reads whole appends from p, up to about maxBytes.
-func (r *streamReader) readPart(ctx context.Context, p *durablestream.Part, most int) (data [][]byte, err error) {
+func (r *streamReader) readPart(ctx context.Context, p *durablestream.Part, maxBytes int) (data [][]byte, err error) {
 	req := r.q.recordsFrom([]byte(p.Name), keytable.Version(p.After(r.at)))
 	req.MaxBytes = readBytes
 	var reader batch.Reader
@@ -239,11 +239,11 @@ func (r *streamReader) readPart(ctx context.Context, p *durablestream.Part, most
 	for {
 		d, err := r.q.broker.Fetch(ctx, req)
 		if err != nil {
-			return nil, told(ctx, err)
+			return nil, causeIfDone(ctx, err)
 		}
 		if d.Gap != nil {
 			d.Release()
-			return nil, &refusal{
+			return nil, &httpError{
 				status: http.StatusGone, hint: "read from now on, with offset=now",
 				err: status.New(status.CursorInvalid, "the data after offset %s is no longer in the log, or the offset is newer than the backup that this cluster was restored from", r.at),
 			}
@@ -259,15 +259,15 @@ func (r *streamReader) readPart(ctx context.Context, p *durablestream.Part, most
 			}
 			if at.Compare(p.End) >= 0 {
 				r.at = p.End
-				return errRead
+				return errStopRead
 			}
-			if size >= most || r.one && whole > 0 {
-				return errRead
+			if size >= maxBytes || r.singleAppend && whole > 0 {
+				return errStopRead
 			}
 			return nil
 		})
 		d.Release()
-		if errors.Is(err, errRead) {
+		if errors.Is(err, errStopRead) {
 			return data[:whole], nil
 		}
 		if err != nil {
@@ -312,11 +312,11 @@ func (r *streamReader) follow(ctx context.Context) error {
 	plain := durablestream.IsJSON(r.ContentType) || strings.HasPrefix(durablestream.MediaType(r.ContentType), "text/")
 	plain = plain && r.q.query.Get("encoding") != "base64"
 	h := r.q.w.Header()
-	beginEvents(h)
+	setEventHeaders(h)
 	if !plain {
 		h.Set("Stream-SSE-Data-Encoding", "base64")
 	}
-	until := time.Now().Add(followTime)
+	until := time.Now().Add(streamSSEDuration)
 	for first := true; ; first = false {
 		data, release, err := r.next(ctx)
 		if err != nil {
@@ -332,7 +332,7 @@ func (r *streamReader) follow(ctx context.Context) error {
 		if r.at != r.End() {
 			continue
 		}
-		pause := time.Now().Add(eventPause)
+		pause := time.Now().Add(keepAliveInterval)
 		if pause.After(until) {
 			pause = until
 		}
@@ -387,7 +387,7 @@ func (r *streamReader) send(text []byte) error {
 // cursorEpoch is the origin of Stream-Cursor values, which count cursorIntervals. Clients that poll in the same
 // interval use the same URL, so caches can collapse their requests. Each client's cursor always advances, so it
 // never gets the same cached response twice.
-var cursorsSince = time.Date(2024, 10, 9, 0, 0, 0, 0, time.UTC)
+var cursorEpoch = time.Date(2024, 10, 9, 0, 0, 0, 0, time.UTC)
 
 const (
 	cursorInterval = 20 * time.Second
@@ -397,7 +397,7 @@ const (
 
 func (r *streamReader) nextCursor() string {
 	now := time.Now()
-	n := int64(now.Sub(cursorsSince) / cursorInterval)
+	n := int64(now.Sub(cursorEpoch) / cursorInterval)
 	if last, err := strconv.ParseInt(r.cursor, 10, 64); err == nil && last >= n && last < maxStreamCursor {
 		n = last + 1 + int64(now.Nanosecond())%int64(time.Hour/cursorInterval) // with jitter, so that clients spread out
 	}

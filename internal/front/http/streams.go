@@ -29,8 +29,8 @@ const (
 
 // toHTTPError converts a durablestream.Rejection into the status and headers that the protocol requires. It
 // returns other errors unchanged.
-func (s *storedStream) refused(err error) error {
-	var r *durablestream.Refusal
+func (s *storedStream) toHTTPError(err error) error {
+	var r *durablestream.Rejection
 	if !errors.As(err, &r) {
 		return err
 	}
@@ -45,10 +45,10 @@ func (s *storedStream) refused(err error) error {
 		headers["Producer-Epoch"] = strconv.FormatInt(r.Known.Epoch, 10)
 	case durablestream.EpochStart:
 		code = http.StatusBadRequest
-	case durablestream.Missing:
+	case durablestream.SequenceGap:
 		headers["Producer-Expected-Seq"] = strconv.FormatInt(r.Known.Sequence+1, 10)
 	}
-	return &refusal{status: code, err: invalid("%w", err), headers: headers}
+	return &httpError{status: code, err: invalid("%w", err), headers: headers}
 }
 
 // createStream creates a stream or a fork. It responds with 200 instead of 201 if the stream already exists
@@ -58,7 +58,7 @@ func (q *request) createStream() error {
 	if err != nil {
 		return err
 	}
-	body, release, err := q.value(maxAppend)
+	body, release, err := q.readBody(maxAppend)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (q *request) createStream() error {
 			_, _, err := s.Create(c, 0, time.Now())
 			return nil, err
 		}
-		if err := q.free(s, http.StatusConflict); err != nil {
+		if err := q.checkNameFree(s, http.StatusConflict); err != nil {
 			return nil, err
 		}
 		if c.From != "" {
@@ -92,7 +92,7 @@ func (q *request) createStream() error {
 	if err != nil {
 		return err
 	}
-	s.head(q.w.Header())
+	s.setHeaders(q.w.Header())
 	if exists {
 		q.w.WriteHeader(http.StatusOK)
 		return nil
@@ -203,7 +203,7 @@ func (q *request) appendToStream() error {
 	if a.Producer, err = q.streamProducer(); err != nil {
 		return err
 	}
-	body, release, err := q.value(maxAppend)
+	body, release, err := q.readBody(maxAppend)
 	if err != nil {
 		return err
 	}
@@ -227,7 +227,7 @@ func (q *request) appendToStream() error {
 		}
 		return &change{data, next}, q.checkStream(s, true)
 	})
-	if own := (*refusal)(nil); errors.As(err, &own) && own.headers["Producer-Expected-Seq"] != "" {
+	if own := (*httpError)(nil); errors.As(err, &own) && own.headers["Producer-Expected-Seq"] != "" {
 		own.headers["Producer-Received-Seq"] = strconv.FormatInt(a.Producer.Sequence, 10)
 	}
 	if err != nil {
@@ -240,7 +240,7 @@ func (q *request) appendToStream() error {
 	}
 	code := http.StatusNoContent
 	if a.Producer != nil {
-		known, _ := s.Known(a.Producer.ID)
+		known, _ := s.LookupProducer(a.Producer.ID)
 		h.Set("Producer-Epoch", strconv.FormatInt(known.Epoch, 10))
 		h.Set("Producer-Seq", strconv.FormatInt(known.Sequence, 10))
 		if !repeated && a.Data > 0 {
@@ -277,7 +277,7 @@ func (q *request) deleteStream() error {
 }
 
 // setHeaders sets the response headers that describe the stream.
-func (s *storedStream) head(h http.Header) {
+func (s *storedStream) setHeaders(h http.Header) {
 	h.Set("Content-Type", s.ContentType)
 	h.Set("Stream-Next-Offset", s.End().String())
 	if s.TTL > 0 {

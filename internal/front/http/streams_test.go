@@ -8,7 +8,7 @@ import (
 )
 
 // Every offset returned to a client resumes with all later data, even across splits and merges of the topic.
-func TestAStreamIsReadOnFromEachOffset(t *testing.T) {
+func TestStreamResumesFromEveryOffset(t *testing.T) {
 	s := open(t)
 	text := []string{"Content-Type", "text/plain"}
 	s.must("PUT", "/v1/stream/chat", "", text...)
@@ -34,21 +34,21 @@ func TestAStreamIsReadOnFromEachOffset(t *testing.T) {
 		}
 	}
 	s.must("DELETE", "/v1/stream/chat", "")
-	s.refused(404, "key_not_found", "GET", "/v1/stream/chat", "")
+	s.expectProblem(404, "key_not_found", "GET", "/v1/stream/chat", "")
 	s.must("PUT", "/v1/stream/chat", "anew", text...)
 	if got := s.must("GET", "/v1/stream/chat?offset=-1", ""); got.text != "anew" {
 		t.Errorf("the next stream of that name has %q", got.text)
 	}
 }
 
-func TestWritersOfAStreamDoNotLoseAnything(t *testing.T) {
+func TestConcurrentStreamAppendsAreNotLost(t *testing.T) {
 	s := open(t)
 	s.must("PUT", "/v1/stream/log", "", "Content-Type", "application/json")
 	var writing sync.WaitGroup
 	for i := range 8 {
 		writing.Go(func() {
 			for j := range 10 {
-				got := s.ask("POST", "/v1/stream/log", fmt.Sprintf(`[%d, "x"]`, i*10+j), "Content-Type", "application/json")
+				got := s.do("POST", "/v1/stream/log", fmt.Sprintf(`[%d, "x"]`, i*10+j), "Content-Type", "application/json")
 				if got.StatusCode != 204 {
 					t.Errorf("an append: %d %s", got.StatusCode, got.text)
 				}
@@ -68,19 +68,19 @@ func TestWritersOfAStreamDoNotLoseAnything(t *testing.T) {
 }
 
 // A key that was not written as a stream is neither overwritten nor read as one.
-func TestAKeyThatIsNoStreamIsLeftAlone(t *testing.T) {
+func TestNonStreamKeyIsNotOverwritten(t *testing.T) {
 	s := open(t)
 	s.must("PUT", "/v1/stream/first", "", "Content-Type", "text/plain")
 	s.must("POST", "/v1/topics/streams/records?key=mine", "not a stream")
-	s.refused(409, "invalid_argument", "PUT", "/v1/stream/mine", "", "Content-Type", "text/plain")
-	s.refused(400, "invalid_argument", "PUT", "/v1/stream/a%00b", "")
+	s.expectProblem(409, "invalid_argument", "PUT", "/v1/stream/mine", "", "Content-Type", "text/plain")
+	s.expectProblem(400, "invalid_argument", "PUT", "/v1/stream/a%00b", "")
 	if got := s.must("GET", "/v1/topics/streams/keys/mine", ""); got.text != "not a stream" {
 		t.Errorf("the newest record of a key is %q", got.text)
 	}
 }
 
 // A client that knows a key's state at some version can read the records that follow it.
-func TestAKeyIsReadOnFromAVersion(t *testing.T) {
+func TestKeyReadResumesAfterVersion(t *testing.T) {
 	s := open(t)
 	var versions []string
 	for i := range 4 {
@@ -104,5 +104,5 @@ func TestAKeyIsReadOnFromAVersion(t *testing.T) {
 			t.Errorf("behind record %d there are %q", i, values)
 		}
 	}
-	s.refused(400, "invalid_argument", "GET", "/v1/topics/accounts/records?key=ada&from=vNone", "")
+	s.expectProblem(400, "invalid_argument", "GET", "/v1/topics/accounts/records?key=ada&from=vNone", "")
 }

@@ -37,8 +37,8 @@ type storedStream struct {
 
 // readState decodes the newest record of a key into state and returns its version, or "" if the key or topic
 // does not exist.
-func (q *request) newest(key string, state any) (version string, err error) {
-	if err := q.broker.Needs(2, "a stream"); err != nil {
+func (q *request) readState(key string, state any) (version string, err error) {
+	if err := q.broker.RequireFeatureLevel(2, "a stream"); err != nil {
 		return "", err
 	}
 	v, err := q.broker.ReadKey(q.Context(), keys.KeyRead{Topic: q.topic, Key: []byte(key)})
@@ -49,7 +49,7 @@ func (q *request) newest(key string, state any) (version string, err error) {
 		return "", err
 	}
 	if err := json.Unmarshal(v.Value, state); err != nil {
-		return "", &refusal{
+		return "", &httpError{
 			status: http.StatusConflict, err: invalid("the key %q of topic %q has records that are no stream", key, q.topic),
 			hint: "take another name for the stream",
 		}
@@ -58,12 +58,12 @@ func (q *request) newest(key string, state any) (version string, err error) {
 }
 
 // loadStream reads the named stream. A missing stream is not an error; its Live method returns false.
-func (q *request) streamOf(name string) (s *storedStream, err error) {
+func (q *request) loadStream(name string) (s *storedStream, err error) {
 	if !utf8.ValidString(name) || strings.Contains(name, "\x00") || len(name) > record.MaxKey/2 {
 		return nil, invalid("the name of a stream is text of up to %d bytes", record.MaxKey/2)
 	}
 	s = &storedStream{Stream: durablestream.Stream{Name: name}}
-	if s.version, err = q.newest(name, &s.State); err != nil {
+	if s.version, err = q.readState(name, &s.State); err != nil {
 		return nil, err
 	}
 	at, err := keytable.ParseVersion(s.version)
@@ -72,7 +72,7 @@ func (q *request) streamOf(name string) (s *storedStream, err error) {
 }
 
 // anyStream loads the request's stream, whether or not it exists.
-func (q *request) anyStream() (*storedStream, error) { return q.streamOf(q.part("stream")) }
+func (q *request) anyStream() (*storedStream, error) { return q.loadStream(q.pathValue("stream")) }
 
 // liveStream loads the request's stream and returns an error if it does not exist.
 func (q *request) liveStream() (*storedStream, error) {
@@ -80,25 +80,25 @@ func (q *request) liveStream() (*storedStream, error) {
 	if err != nil || s.Live(time.Now()) {
 		return s, err
 	}
-	return nil, q.absent(s, http.StatusGone)
+	return nil, q.missingStreamError(s, http.StatusGone)
 }
 
 // missingStreamError returns the error for a stream that does not exist. Its HTTP status is 404, or
 // forkedStatus if the stream still has live forks.
-func (q *request) absent(s *storedStream, taken int) error {
-	if err := q.free(s, taken); err != nil {
+func (q *request) missingStreamError(s *storedStream, forkedStatus int) error {
+	if err := q.checkNameFree(s, forkedStatus); err != nil {
 		return err
 	}
-	return &refusal{status: http.StatusNotFound, err: status.New(status.KeyNotFound, "there is no stream %q", s.Name), hint: "create it with PUT"}
+	return &httpError{status: http.StatusNotFound, err: status.New(status.KeyNotFound, "there is no stream %q", s.Name), hint: "create it with PUT"}
 }
 
 // checkNameFree returns an error with the HTTP status forkedStatus if the deleted or expired stream s still has
 // live forks, which keep its name reserved.
-func (q *request) free(s *storedStream, taken int) error {
-	held, err := q.held(s, durablestream.MaxParts)
+func (q *request) checkNameFree(s *storedStream, forkedStatus int) error {
+	held, err := q.hasLiveForks(s, durablestream.MaxParts)
 	if held {
-		err = &refusal{
-			status: taken, err: status.New(status.KeyNotFound, "the stream %q is deleted, and forks of it are there", s.Name),
+		err = &httpError{
+			status: forkedStatus, err: status.New(status.KeyNotFound, "the stream %q is deleted, and forks of it are there", s.Name),
 			hint: "its name is free when the last fork is deleted",
 		}
 	}
@@ -107,10 +107,10 @@ func (q *request) free(s *storedStream, taken int) error {
 
 // lockKey serializes this broker's read-modify-write requests on a key, which would otherwise make each other's
 // conditional writes fail.
-func (q *request) alone(key string) (release func(), err error) {
-	turn := q.s.streams[xxh3.HashString(key)%uint64(len(q.s.streams))]
+func (q *request) lockKey(key string) (release func(), err error) {
+	turn := q.s.keyLocks[xxh3.HashString(key)%uint64(len(q.s.keyLocks))]
 	if err := turn.Acquire(q.Context(), 1); err != nil {
-		return nil, q.left()
+		return nil, q.clientGoneError()
 	}
 	return func() { turn.Release(1) }, nil
 }
@@ -124,7 +124,7 @@ type change struct {
 // changeStream performs an optimistic read-modify-write. It loads the stream with find and writes the change
 // that decide returns, starting over if the stream changed in between. A nil change writes nothing.
 func (q *request) changeStream(find func() (*storedStream, error), decide func(*storedStream) (*change, error)) (*storedStream, error) {
-	release, err := q.alone(q.part("stream"))
+	release, err := q.lockKey(q.pathValue("stream"))
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +136,7 @@ func (q *request) changeStream(find func() (*storedStream, error), decide func(*
 		}
 		c, err := decide(s)
 		if err != nil || c == nil {
-			return s, s.refused(err)
+			return s, s.toHTTPError(err)
 		}
 		if err = q.writeStream(s, c); status.CodeOf(err) != status.ConditionFailed {
 			return s, err
@@ -169,12 +169,12 @@ func (q *request) writeState(key, version string, data [][]byte, next any) (keyt
 	now := time.Now()
 	for _, value := range data {
 		if err := b.AddRecord(&record.Record{Key: []byte(key), Value: value, Time: now}); err != nil {
-			return keytable.Version{}, refusedRecord(err)
+			return keytable.Version{}, encodingError(err)
 		}
 	}
 	last := record.Record{Key: []byte(key), Value: state, Time: now, Headers: []record.Header{{Key: stateHeader, Value: []byte("state")}}}
 	if err := b.AddRecord(&last); err != nil {
-		return keytable.Version{}, refusedRecord(err)
+		return keytable.Version{}, encodingError(err)
 	}
 	res, err := q.produce(topics.ProduceRequest{
 		Topic: q.topic, Batch: b.Finish(), If: leader.Condition{IfAbsent: version == "", IfVersion: version},

@@ -22,7 +22,7 @@ type topicInfo struct {
 }
 
 func infoOf(t *topics.TopicInfo) topicInfo {
-	return topicInfo{t.Name, t.Type.String(), t.ID.String(), jsonl.Time(t.Created.Time()), named(t.Settings.Values())}
+	return topicInfo{t.Name, t.Type.String(), t.ID.String(), jsonl.Time(t.Created.Time()), toJSONNames(t.Settings.Values())}
 }
 
 // topicDetail is the operator's view of a topic, as in `quire topic describe --json`.
@@ -65,7 +65,7 @@ func (q *request) describeTopic() error {
 		}
 		out.Ranges = append(out.Ranges, row)
 	}
-	return q.tell(out)
+	return q.writeJSON(out)
 }
 
 func numbers(ids []ident.RangeID) []uint64 {
@@ -96,15 +96,15 @@ func (q *request) listTopics() error {
 }
 
 // createTopicRequest is the body of a request that creates a topic.
-type creation struct {
+type createTopicRequest struct {
 	// Type is log, cache or counter. The default is log.
 	Type     string        `json:"type,omitempty"`
 	Settings settingValues `json:"settings,omitempty"`
 }
 
 func (q *request) createTopic() error {
-	var c creation
-	if err := q.object(&c); err != nil {
+	var c createTopicRequest
+	if err := q.decodeJSON(&c); err != nil {
 		return err
 	}
 	typ, err := catalog.Log, error(nil)
@@ -114,16 +114,16 @@ func (q *request) createTopic() error {
 		}
 	}
 	if q.conditions.match.present { // the topic must exist, so there is nothing to create
-		return q.confirmTopic(typ, plain(c.Settings))
+		return q.confirmTopic(typ, fromJSONNames(c.Settings))
 	}
-	t, err := q.broker.CreateTopic(q.Context(), q.topic, typ, plain(c.Settings))
+	t, err := q.broker.CreateTopic(q.Context(), q.topic, typ, fromJSONNames(c.Settings))
 	switch {
 	case status.CodeOf(err) == status.TopicExists && !q.conditions.hold(true, ""):
 		return preconditionFailed()
 	case err == nil:
 		q.w.Header().Set("Content-Type", "application/json")
 		q.w.WriteHeader(http.StatusCreated)
-	case status.CodeOf(err) != status.TopicExists || !q.agrees(typ, plain(c.Settings)):
+	case status.CodeOf(err) != status.TopicExists || !q.topicMatches(typ, fromJSONNames(c.Settings)):
 		return err
 	default:
 		d, err := q.broker.DescribeTopic(q.Context(), q.topic)
@@ -132,7 +132,7 @@ func (q *request) createTopic() error {
 		}
 		t = d.TopicInfo
 	}
-	return q.tell(infoOf(&t))
+	return q.writeJSON(infoOf(&t))
 }
 
 // confirmTopic handles a PUT with If-Match. It succeeds if the topic exists with the requested type and settings.
@@ -143,15 +143,15 @@ func (q *request) confirmTopic(typ catalog.TopicType, settings map[string]string
 		return err
 	case !q.conditions.hold(err == nil, ""):
 		return preconditionFailed()
-	case !q.agrees(typ, settings):
+	case !q.topicMatches(typ, settings):
 		return status.New(status.TopicExists, "topic %q exists with another type or other settings", q.topic)
 	}
-	return q.tell(infoOf(&d.TopicInfo))
+	return q.writeJSON(infoOf(&d.TopicInfo))
 }
 
 // topicMatches reports whether the existing topic has the requested type and settings, in which case a retried
 // create succeeds.
-func (q *request) agrees(typ catalog.TopicType, settings map[string]string) bool {
+func (q *request) topicMatches(typ catalog.TopicType, settings map[string]string) bool {
 	t, err := q.broker.Lookup(q.topic)
 	if err != nil || t.Info().Type != typ {
 		return false
@@ -162,33 +162,33 @@ func (q *request) agrees(typ catalog.TopicType, settings map[string]string) bool
 
 func (q *request) alterTopic() error {
 	var c settingChanges
-	if err := q.object(&c); err != nil {
+	if err := q.decodeJSON(&c); err != nil {
 		return err
 	}
 	if len(c.Settings) == 0 {
 		return invalid(`the body names no settings: it is like {"settings":{"retention-age":"7d"}}`)
 	}
-	t, err := q.broker.AlterTopic(q.Context(), q.topic, plain(c.Settings))
+	t, err := q.broker.AlterTopic(q.Context(), q.topic, fromJSONNames(c.Settings))
 	if err != nil {
 		return err
 	}
-	return q.tell(infoOf(&t))
+	return q.writeJSON(infoOf(&t))
 }
 
 // deleteTopic deletes a topic, whose name must be repeated in ?confirm. Browsers and proxies normalize paths,
 // which can turn a request for the key ".." into a request for its topic.
 func (q *request) deleteTopic() error {
-	if confirmed := q.query.Get("confirm"); confirmed != q.part("topic") && confirmed != q.topic {
-		return &refusal{
-			err:  invalid("topic %q and its records are deleted only with ?confirm=%s", q.topic, q.part("topic")),
+	if confirmed := q.query.Get("confirm"); confirmed != q.pathValue("topic") && confirmed != q.topic {
+		return &httpError{
+			err:  invalid("topic %q and its records are deleted only with ?confirm=%s", q.topic, q.pathValue("topic")),
 			hint: "add the parameter if you mean the topic, and name a key with ?key= if you mean that",
 		}
 	}
-	return q.done(q.broker.DeleteTopic(q.Context(), q.topic))
+	return q.noContent(q.broker.DeleteTopic(q.Context(), q.topic))
 }
 
 // noContent responds with 204 if err is nil, and returns err.
-func (q *request) done(err error) error {
+func (q *request) noContent(err error) error {
 	if err == nil {
 		q.w.WriteHeader(http.StatusNoContent)
 	}
@@ -200,25 +200,28 @@ func (q *request) splitTopic() error {
 	if err != nil {
 		return err
 	}
-	return q.done(q.broker.SplitTopic(q.Context(), q.topic, key))
+	return q.noContent(q.broker.SplitTopic(q.Context(), q.topic, key))
 }
 
-func (q *request) mergeTopic() error { return q.done(q.broker.MergeTopic(q.Context(), q.topic)) }
+func (q *request) mergeTopic() error { return q.noContent(q.broker.MergeTopic(q.Context(), q.topic)) }
+
 func (q *request) reassignTopic() error {
-	return q.done(q.broker.RestripeTopic(q.Context(), q.topic))
+	return q.noContent(q.broker.RestripeTopic(q.Context(), q.topic))
 }
 
-func (q *request) compactTopic() error { return q.done(q.broker.CompactTopic(q.Context(), q.topic)) }
+func (q *request) compactTopic() error {
+	return q.noContent(q.broker.CompactTopic(q.Context(), q.topic))
+}
 
 // describeError explains an error code. The "type" URI of a problem document points to this route.
 func (q *request) describeError() error {
-	code := status.Code(q.part("code"))
+	code := status.Code(q.pathValue("code"))
 	row := status.Lookup(code)
 	if code != status.Internal && row.What == status.Lookup(status.Internal).What {
-		return &refusal{status: http.StatusNotFound, err: invalid("there is no code %q", code), hint: "the codes are those of the errors that the broker gives"}
+		return &httpError{status: http.StatusNotFound, err: invalid("there is no code %q", code), hint: "the codes are those of the errors that the broker gives"}
 	}
-	_, body := problem(status.New(code, "%s", row.What), &refusal{})
+	_, body := problem(status.New(code, "%s", row.What), &httpError{})
 	delete(body, "type")
 	delete(body, "detail")
-	return q.tell(body)
+	return q.writeJSON(body)
 }

@@ -61,7 +61,7 @@ func (q *request) appendLines(topic *catalog.Topic) error {
 	if err != nil {
 		return err
 	}
-	release, err := q.borrow(uploadBytes)
+	release, err := q.reserveMemory(uploadBytes)
 	if err != nil {
 		return err
 	}
@@ -83,11 +83,11 @@ func (q *request) appendLines(topic *catalog.Topic) error {
 	}
 	q.reportDeduplication(err == nil && u.appended > 0 && !u.sender.Appended, u.sender.ShortWindow)
 	if err != nil {
-		return u.refused(err)
+		return u.toHTTPError(err)
 	}
 	_ = q.w.control.SetReadDeadline(time.Time{})
 	body := fmt.Appendf(nil, `{"records":%d`, u.appended)
-	return q.json(append(appendWindowWarning(body, u.sender.ShortWindow), '}', '\n'))
+	return q.writeJSONBytes(append(appendWindowWarning(body, u.sender.ShortWindow), '}', '\n'))
 }
 
 // newUpload validates the request and decides how its lines are deduplicated.
@@ -112,13 +112,13 @@ func (q *request) newUpload(topic *catalog.Topic) (*upload, error) {
 	case u.producer != nil:
 		u.firstSequence, u.sender.Request.Fence = u.producer.First, true
 	case key == "" || topic.Settings.DuplicateWindow == 0:
-	case q.broker.Needs(producers.Level, "") != nil:
+	case q.broker.RequireFeatureLevel(producers.Level, "") != nil:
 		u.lineKey = key
 	default:
-		u.producer, u.sender.Request.UploadKey = numbered(producers.UploadID(key), producers.UploadSession, 1), key
+		u.producer, u.sender.Request.UploadKey = newProducer(producers.UploadID(key), producers.UploadSession, 1), key
 		u.sender.Window = topic.Settings.DuplicateWindow
 	}
-	return u, q.plain()
+	return u, q.rejectCompressed()
 }
 
 // lineError is an error together with the number of the line that caused it.
@@ -130,7 +130,7 @@ type lineError struct {
 func (e *lineError) Unwrap() error { return e.error }
 
 // toHTTPError adds to err the number of the rejected line and the count of records appended before the failure.
-func (u *upload) refused(err error) error {
+func (u *upload) toHTTPError(err error) error {
 	var at *lineError
 	if !errors.As(err, &at) {
 		at = &lineError{u.line, err}
@@ -139,13 +139,13 @@ func (u *upload) refused(err error) error {
 	if !errors.As(err, &coded) {
 		coded = invalid("%w", err)
 	}
-	own := &refusal{}
-	if !errors.As(err, &own) && errors.Is(err, errRights) {
+	own := &httpError{}
+	if !errors.As(err, &own) && errors.Is(err, errPermissionsChanged) {
 		own.hint = "send the upload again; it gets 401 or 403 if the identity may no longer write"
 	}
-	return &refusal{
+	return &httpError{
 		err: status.New(coded.Code, "line %d: %s", at.line, coded.Message), hint: own.hint, status: own.status,
-		more: map[string]any{"line": at.line, "records": u.appended},
+		extra: map[string]any{"line": at.line, "records": u.appended},
 	}
 }
 
@@ -173,7 +173,7 @@ func (u *upload) next(in *bufio.Reader) ([]byte, error) {
 	line, err := in.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) && u.release == nil {
 		var full error
-		if u.release, full = u.q.borrow(maxLine); full != nil {
+		if u.release, full = u.q.reserveMemory(maxLine); full != nil {
 			return nil, full
 		}
 	}
@@ -192,7 +192,7 @@ func (u *upload) next(in *bufio.Reader) ([]byte, error) {
 	case errors.As(err, new(*jsonl.EncodingError)):
 		return nil, invalid("%w", err)
 	case err != nil && !errors.Is(err, io.EOF):
-		return nil, cutOff(err)
+		return nil, bodyReadError(err)
 	}
 	return line, err
 }
@@ -216,10 +216,10 @@ func (u *upload) canceled() error {
 	switch cause := context.Cause(u.q.Context()); {
 	case cause == nil:
 		return nil
-	case errors.Is(cause, errRights):
+	case errors.Is(cause, errPermissionsChanged):
 		return cause
 	}
-	return u.q.left()
+	return u.q.clientGoneError()
 }
 
 // add parses a line and queues its record. It skips empty lines.
@@ -229,7 +229,7 @@ func (u *upload) add(line []byte) error {
 	}
 	rec := record.Record{}
 	switch err := jsonl.Parse(line, &rec, jsonl.ParseTime); {
-	case errors.Is(err, jsonl.ErrOther):
+	case errors.Is(err, jsonl.ErrNotRecord):
 		return nil // a gap or cursor line, from piping the output of a read into an upload
 	case err != nil:
 		return invalid("%w", err)
@@ -276,7 +276,7 @@ func (u *upload) sendAll() error {
 func (u *upload) finish(b *batch.Builder, lines lineSpan) []byte {
 	if p := u.producer; p != nil && lines.records > 0 {
 		first := u.sequenceOf(lines.first)
-		if *p = *numbered(p.ID, p.Session, first); p.Session == producers.UploadSession {
+		if *p = *newProducer(p.ID, p.Session, first); p.Session == producers.UploadSession {
 			p.Floor, p.Prev = first-1, first-1
 		}
 	}
@@ -285,7 +285,7 @@ func (u *upload) finish(b *batch.Builder, lines lineSpan) []byte {
 
 func (u *upload) send(b []byte) error {
 	u.q.slowDown(quota.Write)
-	if err := u.canceled(); errors.Is(err, errRights) {
+	if err := u.canceled(); errors.Is(err, errPermissionsChanged) {
 		return err
 	}
 	if err := u.q.meter.CheckStorage(u.q.Context()); err != nil {

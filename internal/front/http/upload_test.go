@@ -106,7 +106,7 @@ func TestUploadStopsAtFailedBatch(t *testing.T) {
 		b.Produce(req, done)
 	}))
 	headers := []string{"Content-Type", linesType, "Idempotency-Key", "u"}
-	p := s.refused(http.StatusGatewayTimeout, "unknown_outcome", "POST", "/v1/topics/log/records", numberedLines(20_000), headers...)
+	p := s.expectProblem(http.StatusGatewayTimeout, "unknown_outcome", "POST", "/v1/topics/log/records", numberedLines(20_000), headers...)
 	stored := int(p["records"].(float64))
 	if p["line"] != float64(stored+1) || batches.Load() != 2 {
 		t.Errorf("%d batches were sent, and the problem is %v", batches.Load(), p)
@@ -165,7 +165,7 @@ func TestProducerEpochFencesWholeTopic(t *testing.T) {
 		path = "/v1/topics/" + topic + path
 		s.must("POST", fmt.Sprintf(path, "ann"), "", "Producer-Id", "billing", "Producer-Epoch", "1", "Producer-Seq", "0")
 		for i := range 20 {
-			s.refused(http.StatusConflict, "producer_fenced", "POST", fmt.Sprintf(path, fmt.Sprint("user", i)), "",
+			s.expectProblem(http.StatusConflict, "producer_fenced", "POST", fmt.Sprintf(path, fmt.Sprint("user", i)), "",
 				"Producer-Id", "billing", "Producer-Epoch", "0", "Producer-Seq", fmt.Sprint(i))
 		}
 	}

@@ -45,16 +45,16 @@ func (q *uploadQueue) add(rec *record.Record, line int, sequence uint64) error {
 	if q.full() {
 		q.awaitEmpty()
 	}
-	err := q.builder.AddNumbered(rec, sequence)
+	err := q.builder.AddSequenced(rec, sequence)
 	if errors.Is(err, batch.ErrFull) {
 		q.awaitEmpty()
-		err = q.builder.AddNumbered(rec, sequence)
+		err = q.builder.AddSequenced(rec, sequence)
 	}
 	switch {
 	case q.err != nil:
 		return q.err
 	case err != nil:
-		return refusedRecord(err)
+		return encodingError(err)
 	case q.lines.records == 0:
 		q.lines.first = line
 	}

@@ -22,7 +22,7 @@ type watch struct {
 	sums   bool
 	// catchingUp is set while the subscription may still deliver changes older than the snapshot. A change is
 	// then skipped if the key already has a different version.
-	behind bool
+	catchingUp bool
 }
 
 // watch streams key changes until the client disconnects.
@@ -41,29 +41,29 @@ func (q *request) watch() error {
 	if prefix := q.query.Get("prefix"); prefix != "" && w.filter.Key == nil {
 		w.filter.Prefix = []byte(prefix)
 	}
-	if w.behind, err = q.flag("retained"); err != nil {
+	if w.catchingUp, err = q.flag("retained"); err != nil {
 		return err
 	}
-	w.behind = w.behind && q.lastEventID() == ""
-	ctx, cancel := q.waiting()
+	w.catchingUp = w.catchingUp && q.lastEventID() == ""
+	ctx, cancel := q.waitContext()
 	defer cancel()
 	w.ctx = ctx
 	// Subscribe before taking the snapshot, so that no change falls between the two.
-	f, err := q.subscribe(ctx, q.topic, q.resumed(stream.Start{Kind: stream.StartEnd}), w.filter)
+	f, err := q.subscribe(ctx, q.topic, q.resumeStart(stream.Start{Kind: stream.StartEnd}), w.filter)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	return q.events(ctx, &f, w.begin, w.delivery)
+	return q.streamEvents(ctx, &f, w.sendSnapshot, w.delivery)
 }
 
 // sendSnapshot sends the current values if the client requested them.
-func (w *watch) begin(send sender) error {
-	if !w.behind {
+func (w *watch) sendSnapshot(send sender) error {
+	if !w.catchingUp {
 		return nil
 	}
 	bracket := func(kind string) error {
-		return send(func(e *events) error {
+		return send(func(e *eventWriter) error {
 			e.change("", func(dst []byte) []byte { return fmt.Appendf(dst, `{"type":%q}`, kind) })
 			return nil
 		})
@@ -74,7 +74,7 @@ func (w *watch) begin(send sender) error {
 	for ask := (keys.KeyScan{Topic: w.q.topic, Prefix: w.filter.Prefix, Limit: eventRecords, Sums: w.sums}); ; {
 		page, err := w.page(&ask)
 		if err == nil {
-			err = send(func(e *events) error {
+			err = send(func(e *eventWriter) error {
 				for i := range page.Items {
 					page.Items[i].Key = append([]byte{}, page.Items[i].Key...)
 					e.value("", &page.Items[i], w.sums)
@@ -96,7 +96,7 @@ func (w *watch) page(ask *keys.KeyScan) (keys.KeyPage, error) {
 	if w.filter.Key == nil {
 		return w.q.broker.ScanKeys(w.ctx, *ask)
 	}
-	v, err := w.now(w.filter.Key)
+	v, err := w.currentValue(w.filter.Key)
 	if err != nil || !v.Found {
 		return keys.KeyPage{}, err
 	}
@@ -104,21 +104,21 @@ func (w *watch) page(ask *keys.KeyScan) (keys.KeyPage, error) {
 }
 
 // currentValue reads the current value or sum of a key.
-func (w *watch) now(key []byte) (keys.KeyValue, error) {
+func (w *watch) currentValue(key []byte) (keys.KeyValue, error) {
 	v, err := w.q.broker.ReadKey(w.ctx, keys.KeyRead{Topic: w.q.topic, Key: key, Sum: w.sums})
 	v.Key = key
 	return v, err
 }
 
 // delivery writes the changes in d as events.
-func (w *watch) delivery(e *events, d *stream.Delivery) error {
+func (w *watch) delivery(e *eventWriter, d *stream.Delivery) error {
 	if d.Gap != nil {
 		e.gapEvent(d)
 	}
 	e.begin(d)
 	told := map[string]bool{}
 	err := d.Each(&e.reader, func(v *batch.View, entry int) error {
-		id := e.passed(v, entry)
+		id := e.advance(v, entry)
 		if v.Kind != batch.Value && v.Kind != batch.Tombstone && !w.sums {
 			return nil
 		}
@@ -128,8 +128,8 @@ func (w *watch) delivery(e *events, d *stream.Delivery) error {
 		key := append([]byte{}, v.Key...)
 		version := keytable.VersionOf(e.reader.Header(), v).String()
 		item := keys.KeyValue{Key: key, Found: v.Kind == batch.Value, Value: v.Value, Version: version, Expiry: v.Expiry, Written: v.AppendTime}
-		if w.sums || w.behind {
-			now, err := w.now(key)
+		if w.sums || w.catchingUp {
+			now, err := w.currentValue(key)
 			if err != nil {
 				return err
 			}
@@ -143,12 +143,12 @@ func (w *watch) delivery(e *events, d *stream.Delivery) error {
 		e.value(id, &item, w.sums)
 		return e.err
 	})
-	w.behind = w.behind && !d.AtEnd
+	w.catchingUp = w.catchingUp && !d.AtEnd
 	return err
 }
 
 // value writes a change event with a key's value, sum or deletion.
-func (e *events) value(id string, v *keys.KeyValue, sum bool) {
+func (e *eventWriter) value(id string, v *keys.KeyValue, sum bool) {
 	e.change(id, func(dst []byte) []byte {
 		switch {
 		case sum:
@@ -160,7 +160,7 @@ func (e *events) value(id string, v *keys.KeyValue, sum bool) {
 	})
 }
 
-func (e *events) change(id string, data func([]byte) []byte) {
+func (e *eventWriter) change(id string, data func([]byte) []byte) {
 	e.event(id, "change")
 	e.buf = data(append(e.buf, "data: "...))
 	e.done()

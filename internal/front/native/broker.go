@@ -28,9 +28,9 @@ type Broker interface {
 	// goroutine, and block until the write is on disk.
 	Lead(f func())
 	// BatchWrites is like Lead on a single node. In a cluster it only calls f.
-	LeadAlone(f func())
-	// ReadKeyNow serves a read if it can do so without blocking, and otherwise returns false.
-	ReadKeyNow(q keys.KeyRead) (keys.KeyValue, bool)
+	BatchWrites(f func())
+	// TryReadKey serves a read if it can do so without blocking, and otherwise returns false.
+	TryReadKey(q keys.KeyRead) (keys.KeyValue, bool)
 	ReadKey(ctx context.Context, q keys.KeyRead) (keys.KeyValue, error)
 	// Fetch waits up to req.Wait for the first record. The delivery's bytes are shared and must not be
 	// modified.
@@ -45,10 +45,10 @@ type Broker interface {
 // Coordinator is the part of Broker that serves groups and queues. The response to a request of type t has type
 // t+1.
 type Coordinator interface {
-	Ask(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
+	Handle(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
 	// Begin starts a request without blocking. It returns nil if the request must take the blocking path
 	// instead.
-	Begin(request wire.Message) *wire.Begun
+	Begin(request wire.Message) *wire.PendingResponse
 }
 
 // Topics is the part of Broker that serves scans, producer sessions, and topic and cluster administration.
@@ -72,7 +72,7 @@ type Topics interface {
 	CloseProducer(topic string, id batch.ProducerID, session uint64) error
 	ClusterStatus(ctx context.Context) (node.ClusterStatus, error)
 	RemoveNode(ctx context.Context, name string) error
-	RemoveNodeAndLose(ctx context.Context, name string) error
+	ForceRemoveNode(ctx context.Context, name string) error
 	DrainNode(ctx context.Context, name string, drain bool) error
 	Rebalance(ctx context.Context, begin bool) error
 	GrowVnodes(ctx context.Context, to int) error

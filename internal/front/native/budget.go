@@ -11,9 +11,9 @@ import (
 type budget struct {
 	size int64
 
-	mu      sync.Mutex
-	lent    int64
-	waiters []*waiter
+	mu       sync.Mutex
+	reserved int64
+	waiters  []*waiter
 }
 
 type waiter struct {
@@ -31,8 +31,8 @@ func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 	}
 	n = min(n, b.size)
 	b.mu.Lock()
-	if len(b.waiters) == 0 && b.lent+n <= b.size {
-		b.lent += n
+	if len(b.waiters) == 0 && b.reserved+n <= b.size {
+		b.reserved += n
 		b.mu.Unlock()
 		return n, nil
 	}
@@ -51,9 +51,9 @@ func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 	if i := slices.Index(b.waiters, w); i >= 0 {
 		b.waiters = slices.Delete(b.waiters, i, i+1)
 	} else {
-		b.lent -= n // granted concurrently with the cancellation
+		b.reserved -= n // granted concurrently with the cancellation
 	}
-	b.serve()
+	b.wakeWaiters()
 	return 0, context.Cause(ctx)
 }
 
@@ -61,10 +61,10 @@ func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 func (b *budget) try(n int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.waiters) > 0 || b.lent+n > b.size {
+	if len(b.waiters) > 0 || b.reserved+n > b.size {
 		return false
 	}
-	b.lent += n
+	b.reserved += n
 	return true
 }
 
@@ -72,27 +72,27 @@ func (b *budget) try(n int64) bool {
 func (b *budget) release(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.lent -= n
-	b.serve()
+	b.reserved -= n
+	b.wakeWaiters()
 }
 
 // wouldBlock reports whether acquiring n bytes would block.
-func (b *budget) short(n int64) bool {
+func (b *budget) wouldBlock(n int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return len(b.waiters) > 0 || b.lent+min(n, b.size) > b.size
+	return len(b.waiters) > 0 || b.reserved+min(n, b.size) > b.size
 }
 
 // hasWaiters reports whether any goroutine is blocked in acquire.
-func (b *budget) starved() bool {
+func (b *budget) hasWaiters() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.waiters) > 0
 }
 
-func (b *budget) serve() {
-	for len(b.waiters) > 0 && b.lent+b.waiters[0].n <= b.size {
-		b.lent += b.waiters[0].n
+func (b *budget) wakeWaiters() {
+	for len(b.waiters) > 0 && b.reserved+b.waiters[0].n <= b.size {
+		b.reserved += b.waiters[0].n
 		close(b.waiters[0].ready)
 		b.waiters = slices.Delete(b.waiters, 0, 1)
 	}
@@ -133,7 +133,7 @@ func (a allowance) try(n int64) bool {
 }
 
 // wouldBlock reports whether acquiring n bytes would block.
-func (a allowance) short(n int64) bool { return a.own.short(n) || a.shared.short(n) }
+func (a allowance) wouldBlock(n int64) bool { return a.own.wouldBlock(n) || a.shared.wouldBlock(n) }
 
 // release returns n bytes to both budgets.
 func (a allowance) release(n int64) {

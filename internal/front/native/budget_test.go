@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 )
 
-func TestBudgetServesInTheOrderOfAsking(t *testing.T) {
+func TestBudgetIsFIFO(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBudget(10)
 		mustAcquire(t, b, 6)
@@ -21,20 +21,20 @@ func TestBudgetServesInTheOrderOfAsking(t *testing.T) {
 			t.Errorf("served %d", <-served)
 		}
 		b.release(6)
-		if n := <-served + <-served; n != 9 || b.lent != 9 {
-			t.Errorf("served %d, lent %d", n, b.lent)
+		if n := <-served + <-served; n != 9 || b.reserved != 9 {
+			t.Errorf("served %d, lent %d", n, b.reserved)
 		}
 	})
 }
 
-func TestBudgetLendsAllToWhoAsksForMore(t *testing.T) {
+func TestBudgetCapsOversizedRequest(t *testing.T) {
 	b := newBudget(10)
 	if n := mustAcquire(t, b, 1000); n != 10 {
 		t.Errorf("lent %d, want 10", n)
 	}
 }
 
-func TestBudgetForgetsWhoGivesUp(t *testing.T) {
+func TestBudgetRemovesCanceledWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBudget(10)
 		mustAcquire(t, b, 6)
@@ -60,13 +60,13 @@ func TestBudgetForgetsWhoGivesUp(t *testing.T) {
 		<-served
 		b.release(6)
 		b.release(1)
-		if b.lent != 0 || b.starved() {
-			t.Errorf("lent %d", b.lent)
+		if b.reserved != 0 || b.hasWaiters() {
+			t.Errorf("lent %d", b.reserved)
 		}
 	})
 }
 
-func TestAllowanceKeepsNothingFromOthersWhileItWaitsForItself(t *testing.T) {
+func TestAllowanceAcquiresOwnBudgetFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shared := newBudget(20)
 		a, other := allowance{newBudget(10), shared}, allowance{newBudget(10), shared}
@@ -87,8 +87,8 @@ func TestAllowanceKeepsNothingFromOthersWhileItWaitsForItself(t *testing.T) {
 		<-ended
 		a.release(10)
 		other.release(10)
-		if shared.lent != 0 || a.own.lent != 0 {
-			t.Errorf("lent %d and %d", shared.lent, a.own.lent)
+		if shared.reserved != 0 || a.own.reserved != 0 {
+			t.Errorf("lent %d and %d", shared.reserved, a.own.reserved)
 		}
 	})
 }

@@ -23,7 +23,7 @@ type Config struct {
 
 	// Login authenticates a client and returns its view of the broker. If it is nil, every client has full
 	// access.
-	Login func(transport.Claim) (Login, error)
+	Login func(transport.Credentials) (Login, error)
 
 	// MaxConnections limits the number of open connections. The default is 10,000 and the maximum is 1,000,000.
 	MaxConnections int

@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/wire"
 )
 
-func TestConfigHasItsDefaults(t *testing.T) {
+func TestConfigDefaults(t *testing.T) {
 	c, err := Config{}.withDefaults()
 	if err != nil {
 		t.Fatal(err)
@@ -21,7 +21,7 @@ func TestConfigHasItsDefaults(t *testing.T) {
 	}
 }
 
-func TestConfigOutOfItsBoundsIsRefused(t *testing.T) {
+func TestInvalidConfigIsRejected(t *testing.T) {
 	for field, c := range map[string]Config{
 		"MaxConnections":    {MaxConnections: -1},
 		"MaxInFlight":       {MaxInFlight: wire.MaxInFlight + 1},

@@ -27,34 +27,34 @@ type conn struct {
 	broker Broker
 	meter  quota.Meter
 	// stallConn is the stall-detecting connection underneath TLS, or nil without TLS.
-	patient *transport.Patient
-	reader  *wire.Reader
-	change  changeMemory
-	out     *outbox
+	stallConn *transport.StallConn
+	reader    *wire.Reader
+	decoder   writeKeyDecoder
+	out       *outbox
 	// produces limits the bytes of incoming writes, and responses the bytes of queued responses.
-	produces allowance
-	answers  allowance
-	requests requests
-	topics   chan struct{}  // semaphore for administrative requests
-	tasks    sync.WaitGroup // request goroutines
-	worker   chan func()    // hands a request to the idle worker; see work
-	notices  bool           // the client accepts unsolicited frames
-	small    int64          // count of consecutive small writes; see shouldCommitInline
-	leading  atomic.Int64   // the value of smallWrites for the inline commit in progress, or 0
-	watched  atomic.Bool    // the takeover timer is armed
-	writer   sync.WaitGroup // the writer goroutine
-	unwatch  func() bool    // unregisters the AfterFunc on aborted
+	produces      allowance
+	responses     allowance
+	requests      requests
+	topics        chan struct{}  // semaphore for administrative requests
+	tasks         sync.WaitGroup // request goroutines
+	worker        chan func()    // hands a request to the idle worker; see work
+	notices       bool           // the client accepts unsolicited frames
+	smallWrites   int64          // count of consecutive small writes; see shouldCommitInline
+	inlineWrite   atomic.Int64   // the value of smallWrites for the inline commit in progress, or 0
+	takeoverArmed atomic.Bool    // the takeover timer is armed
+	writer        sync.WaitGroup // the writer goroutine
+	unwatch       func() bool    // unregisters the AfterFunc on aborted
 
 	// streak decides when the connection joins an event loop. coalescing is set while that loop will flush the
 	// acknowledgements.
-	streak    transport.Streak
-	gathering atomic.Bool
+	streak     transport.Streak
+	coalescing atomic.Bool
 
 	// A connection stops in two stages. stopping is canceled first, when no more requests are read: long polls
 	// and subscriptions end, and other requests finish. aborted is canceled when the connection is torn down,
 	// which stops everything. Each context's cause gives the reason.
-	cut      context.Context
-	kill     context.CancelCauseFunc
+	aborted  context.Context
+	abort    context.CancelCauseFunc
 	stopping context.Context
 	cancel   context.CancelCauseFunc
 
@@ -63,21 +63,21 @@ type conn struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{
-		srv:      s,
-		nc:       nc,
-		broker:   s.broker,
-		reader:   wire.NewReader(transport.ReaderOf(nc), wire.MaxHandshakeFrame),
-		produces: allowance{newBudget(s.cfg.ProduceBytes), s.produces},
-		answers:  allowance{newBudget(s.cfg.QueuedBytes), s.answers},
-		requests: requests{limit: s.cfg.MaxInFlight},
-		topics:   make(chan struct{}, topicRequests),
+		srv:       s,
+		nc:        nc,
+		broker:    s.broker,
+		reader:    wire.NewReader(transport.ReaderOf(nc), wire.MaxHandshakeFrame),
+		produces:  allowance{newBudget(s.cfg.ProduceBytes), s.produces},
+		responses: allowance{newBudget(s.cfg.QueuedBytes), s.responses},
+		requests:  requests{limit: s.cfg.MaxInFlight},
+		topics:    make(chan struct{}, topicRequests),
 	}
-	c.out = newOutbox(c.answers.release, transport.TryWriterOf(nc))
-	if c.patient = transport.PatientOf(nc); c.patient != nil {
-		c.patient.Tick, c.patient.Waited = min(writeTick, s.cfg.WriteStall), c.waited
+	c.out = newOutbox(c.responses.release, transport.TryWriterOf(nc))
+	if c.stallConn = transport.StallConnOf(nc); c.stallConn != nil {
+		c.stallConn.Tick, c.stallConn.OnStall = min(writeTick, s.cfg.WriteStall), c.checkStall
 	}
-	c.cut, c.kill = context.WithCancelCause(s.over)
-	c.stopping, c.cancel = context.WithCancelCause(c.cut)
+	c.aborted, c.abort = context.WithCancelCause(s.running)
+	c.stopping, c.cancel = context.WithCancelCause(c.aborted)
 	return c
 }
 
@@ -85,18 +85,18 @@ func newConn(s *Server, nc net.Conn) *conn {
 // connection's goroutines have exited by the time the server unregisters it, but on an aborted connection,
 // write callbacks may still be pending in the broker.
 func (c *conn) run() {
-	c.unwatch = context.AfterFunc(c.cut, c.abandon)
+	c.unwatch = context.AfterFunc(c.aborted, c.abandon)
 	c.writer.Go(c.write)
 	if err := c.handshake(); err != nil {
 		c.end(err)
 		return
 	}
-	c.readOn()
+	c.readLoop()
 }
 
 // readLoop reads requests and then closes the connection, unless another goroutine has taken over reading.
-func (c *conn) readOn() {
-	if err := c.readRequests(); err != errRelieved {
+func (c *conn) readLoop() {
+	if err := c.readRequests(); err != errReaderReplaced {
 		c.end(err)
 	}
 }
@@ -104,34 +104,34 @@ func (c *conn) readOn() {
 // end shuts down the connection after the reader has stopped with err. It waits for the outstanding responses
 // to be written, unless the connection is aborted.
 func (c *conn) end(err error) {
-	polite := c.leave(err)
-	c.stop(reason(err))
+	polite := c.reportReadError(err)
+	c.stop(cancelCause(err))
 	answered := false
 	select {
-	case <-c.requests.last():
+	case <-c.requests.drained():
 		answered = true
-	case <-c.cut.Done():
+	case <-c.aborted.Done():
 	}
 	c.tasks.Wait()
 	// This final frame promises the client that requests without a response had no effect.
-	if cause := context.Cause(c.stopping); polite && answered && (errors.Is(cause, errShutdown) || errors.Is(cause, errRights)) {
-		c.tell(0, cause)
+	if cause := context.Cause(c.stopping); polite && answered && (errors.Is(cause, errShutdown) || errors.Is(cause, errPermissionsChanged)) {
+		c.sendError(0, cause)
 	}
 	c.out.close()
 	c.writer.Wait()
-	if polite && c.cut.Err() == nil {
+	if polite && c.aborted.Err() == nil {
 		linger(c.nc)
 	}
 	c.unwatch()
 	c.abandon()
-	c.kill(err)
+	c.abort(err)
 	c.srv.forget(c)
 }
 
 // abandon drops unwritten responses and closes the socket.
 func (c *conn) abandon() {
 	c.out.kill()
-	_ = transport.Cut(c.nc)
+	_ = transport.Abort(c.nc)
 }
 
 // stop interrupts the reader and ends long polls and subscriptions.
@@ -144,7 +144,7 @@ func (c *conn) stop(cause error) {
 
 // setReadTimeout sets the read deadline to d from now, or clears it if d is 0. It does nothing once the
 // connection is stopping, so that it cannot undo stop.
-func (c *conn) expect(d time.Duration) {
+func (c *conn) setReadTimeout(d time.Duration) {
 	c.deadline.Lock()
 	defer c.deadline.Unlock()
 	if c.stopping.Err() != nil {
@@ -158,7 +158,7 @@ func (c *conn) expect(d time.Duration) {
 }
 
 // cancelCause returns the error for waiting requests when the reader stops with err.
-func reason(err error) error {
+func cancelCause(err error) error {
 	if status.CodeOf(err) == status.Internal {
 		return status.New(status.Canceled, "the connection ended: %w", err)
 	}
@@ -176,12 +176,12 @@ func (v *violation) Unwrap() error { return v.err }
 
 // reportReadError sends the client the reason why the reader stopped, if there is one to send. It reports
 // whether the client may still be reading.
-func (c *conn) leave(err error) bool {
+func (c *conn) reportReadError(err error) bool {
 	log := c.srv.cfg.Log.With("client", c.nc.RemoteAddr().String())
 	var v *violation
 	switch {
-	case c.stopping.Err() != nil, errors.Is(err, errAnswered):
-		return c.cut.Err() == nil
+	case c.stopping.Err() != nil, errors.Is(err, errWrongProtocol):
+		return c.aborted.Err() == nil
 	case errors.Is(err, io.EOF):
 		// The client has disconnected, or has only closed its write side.
 		return true
@@ -190,71 +190,71 @@ func (c *conn) leave(err error) bool {
 		if status.CodeOf(v.err) == status.FrameTooLarge {
 			c.srv.metrics.limit(limitFrame)
 		}
-		c.tell(v.id, v.err)
+		c.sendError(v.id, v.err)
 		return true
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		log.Debug("connection too slow", "error", err)
-		c.tell(0, status.New(status.Timeout, "what was begun did not arrive in time"))
+		c.sendError(0, status.New(status.Timeout, "what was begun did not arrive in time"))
 		return true
 	}
 	log.Debug("connection lost", "error", err)
-	c.kill(err)
+	c.abort(err)
 	return false
 }
 
 // respond completes request id of type t with a response of type as. held is the budget reserved for the
 // response, and done, if non-nil, is called once it is written. If no other request is in flight, there is
 // nothing to coalesce with, so respond tries a non-blocking write itself.
-func (c *conn) answer(t wire.Type, id uint64, as wire.Type, m wire.Message, payload [][]byte, held int64, done func()) {
+func (c *conn) respond(t wire.Type, id uint64, as wire.Type, m wire.Message, payload [][]byte, held int64, done func()) {
 	if left := c.requests.end(id); left > 0 {
-		c.answered(t, id, c.out.add(as, id, m, payload, held, done))
+		c.finishRequest(t, id, c.out.add(as, id, m, payload, held, done))
 		return
 	}
-	c.answered(t, id, c.out.gather(as, id, m, payload, held, done))
-	c.sendGathered()
+	c.finishRequest(t, id, c.out.stage(as, id, m, payload, held, done))
+	c.flushStaged()
 }
 
 // finishRequest completes request id of type t. If err is nil, the response must already be queued. Otherwise
 // finishRequest sends err.
-func (c *conn) answered(t wire.Type, id uint64, err error) {
+func (c *conn) finishRequest(t wire.Type, id uint64, err error) {
 	c.srv.metrics.ended(t, err) // count first, so that the metric is not behind an error that the client has seen
 	if err != nil {
-		c.tell(id, err)
+		c.sendError(id, err)
 	}
-	c.requests.settle()
+	c.requests.markResponded()
 }
 
 // acknowledge sends the response to a write. alone means that no other write is in flight on the server. The
 // response is then written inline, because there is nothing to coalesce with and waking the writer would cost
 // more than the write.
 func (c *conn) acknowledge(t wire.Type, id uint64, m wire.Message, alone bool) {
-	if c.gathering.Load() {
+	if c.coalescing.Load() {
 		c.requests.end(id)
-		if c.answered(t, id, c.out.gather(t+1, id, m, nil, 0, nil)); !c.gathering.Load() {
-			c.sendGathered()
+		if c.finishRequest(t, id, c.out.stage(t+1, id, m, nil, 0, nil)); !c.coalescing.Load() {
+			c.flushStaged()
 		}
 		return
 	}
 	if !alone {
-		c.answer(t, id, t+1, m, nil, 0, nil)
+		c.respond(t, id, t+1, m, nil, 0, nil)
 		return
 	}
 	c.requests.end(id)
 	n, err := c.out.addAlone(t+1, id, m)
 	c.srv.metrics.bytesOut.Add(float64(n))
-	c.answered(t, id, err)
+	c.finishRequest(t, id, err)
 }
 
 // fail completes request id of type t with err.
 func (c *conn) fail(t wire.Type, id uint64, err error) {
 	c.requests.end(id)
-	c.answered(t, id, err)
+	c.finishRequest(t, id, err)
 }
 
 // sendError queues an Error frame, which always fits within the frame limit.
-func (c *conn) tell(id uint64, err error) {
+func (c *conn) sendError(id uint64, err error) {
 	m := wire.ErrorMessage(err)
-	var refusal *leader.Refusal
+	var refusal *leader.Rejection
 	if errors.As(err, &refusal) {
 		m.Cuts, m.Appended = positions(refusal.Cuts), refusal.Appended
 	}

@@ -8,15 +8,15 @@ import (
 
 // coordinate starts a group or queue request, which may block waiting for records.
 func (c *conn) coordinate(f wire.Frame) error {
-	a, ok, err := c.enterAsked(f)
+	a, ok, err := c.registerCoordinatorRequest(f)
 	if ok {
-		c.ask(a)
+		c.callCoordinator(a)
 	}
 	return err
 }
 
 // coordinatorRequest is a group or queue request in flight.
-type asked struct {
+type coordinatorRequest struct {
 	typ     wire.Type
 	id      uint64
 	request wire.Message
@@ -25,26 +25,26 @@ type asked struct {
 }
 
 // registerCoordinatorRequest decodes and registers a group or queue request. ok and err are as for register.
-func (c *conn) enterAsked(f wire.Frame) (a asked, ok bool, err error) {
-	a = asked{typ: f.Type, id: f.ID, request: wire.New(f.Type)}
+func (c *conn) registerCoordinatorRequest(f wire.Frame) (a coordinatorRequest, ok bool, err error) {
+	a = coordinatorRequest{typ: f.Type, id: f.ID, request: wire.New(f.Type)}
 	if err := f.Unmarshal(a.request); err != nil {
 		return a, false, err
 	}
-	a.ctx, a.cancel = context.WithCancelCause(c.cut)
-	if ok, err = c.enter(f, &request{cancel: a.cancel}); !ok {
+	a.ctx, a.cancel = context.WithCancelCause(c.aborted)
+	if ok, err = c.register(f, &request{cancel: a.cancel}); !ok {
 		a.cancel(nil)
 	}
 	return a, ok, err
 }
 
-func (c *conn) ask(a asked) {
+func (c *conn) callCoordinator(a coordinatorRequest) {
 	c.await(a, func(ctx context.Context) (wire.Message, error) {
-		return c.metered(ctx, a.typ, func() (wire.Message, error) { return c.broker.Ask(ctx, a.typ, a.request) })
+		return c.metered(ctx, a.typ, func() (wire.Message, error) { return c.broker.Handle(ctx, a.typ, a.request) })
 	})
 }
 
 // await calls wait on another goroutine and sends its result as the response.
-func (c *conn) await(a asked, wait func(context.Context) (wire.Message, error)) {
+func (c *conn) await(a coordinatorRequest, wait func(context.Context) (wire.Message, error)) {
 	c.work(func() {
 		defer a.cancel(nil)
 		stop := context.AfterFunc(c.stopping, func() { a.cancel(context.Cause(c.stopping)) })
@@ -52,13 +52,13 @@ func (c *conn) await(a asked, wait func(context.Context) (wire.Message, error)) 
 		stop()
 		held := int64(0)
 		if err == nil {
-			held, err = c.room(c.cut, int64(answer.SizeVT()))
+			held, err = c.reserveResponse(c.aborted, int64(answer.SizeVT()))
 		}
 		if err != nil {
-			c.fail(a.typ, a.id, told(a.ctx, err))
+			c.fail(a.typ, a.id, errOrCause(a.ctx, err))
 			return
 		}
-		c.answer(a.typ, a.id, a.typ+1, answer, nil, held, nil)
+		c.respond(a.typ, a.id, a.typ+1, answer, nil, held, nil)
 	})
 }
 

@@ -51,12 +51,12 @@ func (b *fakeBroker) Access(context.Context, *quirev1.AccessRequest) (*quirev1.A
 	return &quirev1.AccessResponse{}, nil
 }
 
-// WriteKey, ReadKeyNow, ReadKey and ScanKeys behave like a broker without keys.
+// WriteKey, TryReadKey, ReadKey and ScanKeys behave like a broker without keys.
 func (b *fakeBroker) WriteKey(_ leader.KeyWrite, done func(keys.KeyResult, error)) {
 	done(keys.KeyResult{Version: "v"}, nil)
 }
 
-func (b *fakeBroker) ReadKeyNow(keys.KeyRead) (keys.KeyValue, bool) {
+func (b *fakeBroker) TryReadKey(keys.KeyRead) (keys.KeyValue, bool) {
 	return keys.KeyValue{}, false
 }
 
@@ -68,11 +68,11 @@ func (b *fakeBroker) ScanKeys(context.Context, keys.KeyScan) (keys.KeyPage, erro
 	return keys.KeyPage{}, nil
 }
 
-func (b *fakeBroker) LeadAlone(f func()) { b.Lead(f) }
+func (b *fakeBroker) BatchWrites(f func()) { b.Lead(f) }
 
-func (b *fakeBroker) Begin(wire.Message) *wire.Begun { return nil }
+func (b *fakeBroker) Begin(wire.Message) *wire.PendingResponse { return nil }
 
-func (b *fakeBroker) Ask(_ context.Context, t wire.Type, _ wire.Message) (wire.Message, error) {
+func (b *fakeBroker) Handle(_ context.Context, t wire.Type, _ wire.Message) (wire.Message, error) {
 	return wire.New(t + 1), nil
 }
 
@@ -185,7 +185,7 @@ func (b *fakeBroker) MergeTopic(_ context.Context, name string) error {
 	return err
 }
 
-func (b *fakeBroker) RemoveNodeAndLose(context.Context, string) error { return nil }
+func (b *fakeBroker) ForceRemoveNode(context.Context, string) error { return nil }
 
 func (b *fakeBroker) DrainNode(context.Context, string, bool) error { return nil }
 

@@ -25,8 +25,8 @@ func (c *conn) fetch(f wire.Frame) error {
 	if err := f.Unmarshal(&m); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(c.cut)
-	if ok, err := c.enter(f, &request{cancel: cancel}); !ok {
+	ctx, cancel := context.WithCancelCause(c.aborted)
+	if ok, err := c.register(f, &request{cancel: cancel}); !ok {
 		cancel(nil)
 		return err
 	}
@@ -40,7 +40,7 @@ func (c *conn) fetch(f wire.Frame) error {
 		}
 		c.countDelivery(&d)
 		message, payload := delivery(&d)
-		c.answer(wire.TypeFetchRequest, id, wire.TypeDelivery, message, payload, held, d.Release)
+		c.respond(wire.TypeFetchRequest, id, wire.TypeDelivery, message, payload, held, d.Release)
 	})
 	return nil
 }
@@ -66,7 +66,7 @@ func (c *conn) read(
 		if err != nil || !empty(&d) || left <= 0 {
 			return d, held, err
 		}
-		c.answers.release(held)
+		c.responses.release(held)
 		if d.Cursor != "" {
 			req.Start = stream.Start{Kind: stream.StartCursor, Cursor: d.Cursor}
 		}
@@ -75,7 +75,7 @@ func (c *conn) read(
 			return first, 0, err
 		}
 		if size := deliverySize(&first); size <= maxPoll {
-			held, err := c.room(ctx, size)
+			held, err := c.reserveResponse(ctx, size)
 			return first, held, err
 		}
 	}
@@ -87,18 +87,18 @@ func (c *conn) readNow(ctx context.Context, req stream.FetchRequest) (stream.Del
 	if req.MaxBytes > 0 {
 		room = min(room, int64(req.MaxBytes))
 	}
-	held, err := c.room(ctx, room)
+	held, err := c.reserveResponse(ctx, room)
 	if err != nil {
 		return stream.Delivery{}, 0, err
 	}
 	req.Wait = 0
 	d, err := c.broker.Fetch(ctx, req)
 	if err != nil {
-		c.answers.release(held)
-		return d, 0, told(ctx, err)
+		c.responses.release(held)
+		return d, 0, errOrCause(ctx, err)
 	}
 	if size := deliverySize(&d); size < held {
-		c.answers.release(held - size)
+		c.responses.release(held - size)
 		held = size
 	}
 	return d, held, nil
@@ -117,26 +117,26 @@ func (c *conn) poll(
 		req.MaxBytes = maxPoll
 	}
 	d, err := c.broker.Fetch(ctx, req)
-	return d, told(ctx, err)
+	return d, errOrCause(ctx, err)
 }
 
 // reserveResponse blocks until it has reserved n bytes of response budget, and returns the amount reserved.
-func (c *conn) room(ctx context.Context, n int64) (int64, error) {
-	if c.answers.short(n) {
+func (c *conn) reserveResponse(ctx context.Context, n int64) (int64, error) {
+	if c.responses.wouldBlock(n) {
 		c.srv.metrics.limit(limitQueuedBytes)
 	}
-	n, err := c.answers.acquire(ctx, n)
-	if err == nil && c.cut.Err() != nil {
+	n, err := c.responses.acquire(ctx, n)
+	if err == nil && c.aborted.Err() != nil {
 		// The budget was freed because this connection was aborted. ctx derives from c.aborted, but its
 		// cancellation may lag slightly.
-		c.answers.release(n)
-		return 0, context.Cause(c.cut)
+		c.responses.release(n)
+		return 0, context.Cause(c.aborted)
 	}
 	return n, err
 }
 
 // errOrCause returns ctx's cause if err is non-nil and ctx is done. Otherwise it returns err.
-func told(ctx context.Context, err error) error {
+func errOrCause(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}

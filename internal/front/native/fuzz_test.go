@@ -50,8 +50,8 @@ func FuzzConnection(f *testing.F) {
 		_ = client.Close()
 		srv.tasks.Wait()
 		<-read
-		if srv.produces.lent != 0 || srv.answers.lent != 0 {
-			t.Errorf("%d and %d bytes are still lent", srv.produces.lent, srv.answers.lent)
+		if srv.produces.reserved != 0 || srv.responses.reserved != 0 {
+			t.Errorf("%d and %d bytes are still lent", srv.produces.reserved, srv.responses.reserved)
 		}
 	})
 }

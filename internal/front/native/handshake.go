@@ -14,13 +14,13 @@ import (
 )
 
 // errWrongProtocol indicates that the client speaks another protocol, so no error frame should be sent.
-var errAnswered = errors.New("not Quire's protocol")
+var errWrongProtocol = errors.New("not Quire's protocol")
 
 // handshake reads the preface and the HelloRequest, authenticates the client and responds.
 func (c *conn) handshake() error {
-	c.expect(c.srv.cfg.HandshakeTimeout)
+	c.setReadTimeout(c.srv.cfg.HandshakeTimeout)
 	if err := c.reader.ReadPreface(); err != nil {
-		return c.strange(err)
+		return c.handleBadPreface(err)
 	}
 	f, err := c.reader.Next()
 	if err != nil {
@@ -43,9 +43,9 @@ func (c *conn) handshake() error {
 	}
 	c.srv.cfg.Log.Debug("connected", "client", c.nc.RemoteAddr().String(), "name", hello.Client)
 	c.reader.SetLimit(wire.MaxFrame)
-	c.expect(0)
+	c.setReadTimeout(0)
 	c.notices = hello.Notices
-	return c.srv.roster.greet(c, f.ID, &quirev1.HelloResponse{
+	return c.srv.roster.sendHello(c, f.ID, &quirev1.HelloResponse{
 		Version:       wire.Version,
 		Broker:        c.srv.cfg.Name,
 		MaxFrameBytes: wire.MaxFrame,
@@ -57,19 +57,19 @@ func (c *conn) handshake() error {
 }
 
 // handleBadPreface handles a failure to read the preface. It recognizes HTTP and TLS clients.
-func (c *conn) strange(err error) error {
+func (c *conn) handleBadPreface(err error) error {
 	switch {
 	case errors.Is(err, wire.ErrHTTP):
 		_ = c.nc.SetWriteDeadline(time.Now().Add(lingerTime))
-		_, _ = io.WriteString(c.nc, httpAnswer) // best effort
-		return errAnswered
+		_, _ = io.WriteString(c.nc, httpResponse) // best effort
+		return errWrongProtocol
 	case errors.Is(err, wire.ErrTLS):
 		// Log only once, because a misconfigured client keeps reconnecting.
 		c.srv.warnTLS.Do(func() {
 			c.srv.cfg.Log.Warn("a client speaks TLS on the native port, which has none",
 				"client", c.nc.RemoteAddr().String())
 		})
-		return errAnswered
+		return errWrongProtocol
 	}
 	return c.slowHandshake(c.readError(0, err))
 }

@@ -17,10 +17,10 @@ import (
 
 // writeKey submits a key write to the broker without waiting for the result, like produce.
 func (c *conn) writeKey(f wire.Frame, held int64) error {
-	m, err := c.change.read(f)
+	m, err := c.decoder.read(f)
 	ok := false
 	if err == nil {
-		ok, err = c.enter(f, uncancelable)
+		ok, err = c.register(f, uncancelable)
 	}
 	if !ok {
 		c.produces.release(held)
@@ -57,13 +57,13 @@ func newKeyChange(c *conn, id uint64, held int64) *keyChange {
 	k, _ := spareKeyChanges.Get().(*keyChange)
 	if k == nil {
 		k = new(keyChange)
-		k.done = k.answer
+		k.done = k.complete
 	}
 	k.c, k.id, k.held = c, id, held
 	return k
 }
 
-func (k *keyChange) answer(res keys.KeyResult, err error) {
+func (k *keyChange) complete(res keys.KeyResult, err error) {
 	c := k.c
 	alone := c.srv.producing.Add(-1) == 0
 	c.produces.release(k.held)
@@ -79,13 +79,13 @@ func (k *keyChange) answer(res keys.KeyResult, err error) {
 }
 
 // writeKeyDecoder holds the reusable memory for decoding a connection's WriteKeyRequests.
-type changeMemory struct {
+type writeKeyDecoder struct {
 	request quirev1.WriteKeyRequest
 	number  quirev1.WriteNumber
 }
 
 // read decodes f. The request is valid until the next call, but its key and strings may be retained.
-func (c *changeMemory) read(f wire.Frame) (*quirev1.WriteKeyRequest, error) {
+func (c *writeKeyDecoder) read(f wire.Frame) (*quirev1.WriteKeyRequest, error) {
 	c.number = quirev1.WriteNumber{Producer: c.number.Producer[:0]}
 	c.request = quirev1.WriteKeyRequest{Number: &c.number}
 	err := f.Unmarshal(&c.request)
@@ -156,18 +156,18 @@ func (c *conn) readKey(f wire.Frame) error {
 		return err
 	}
 	id, q := f.ID, keys.KeyRead{Topic: m.Topic, Key: m.Key, Version: m.Version, Sum: m.Sum, By: freshness(m.By)}
-	if v, ok := c.broker.ReadKeyNow(q); ok && !c.meter.Behind(quota.Read) && c.requests.get(id) == nil && c.answers.try(int64(len(v.Value))) {
+	if v, ok := c.broker.TryReadKey(q); ok && !c.meter.InDebt(quota.Read) && c.requests.get(id) == nil && c.responses.try(int64(len(v.Value))) {
 		c.meter.CountRead(len(q.Key) + len(v.Value))
-		answer, value := keyAnswer(&v)
-		err := c.out.gather(wire.TypeReadKeyResponse, id, answer, value, int64(len(v.Value)), nil)
+		answer, value := keyResponse(&v)
+		err := c.out.stage(wire.TypeReadKeyResponse, id, answer, value, int64(len(v.Value)), nil)
 		c.srv.metrics.ended(f.Type, err)
 		if err != nil {
-			c.tell(id, err)
+			c.sendError(id, err)
 		}
 		return nil
 	}
-	ctx, cancel := context.WithCancelCause(c.cut)
-	if ok, err := c.enter(f, &request{cancel: cancel}); !ok {
+	ctx, cancel := context.WithCancelCause(c.aborted)
+	if ok, err := c.register(f, &request{cancel: cancel}); !ok {
 		cancel(nil)
 		return err
 	}
@@ -181,14 +181,14 @@ func (c *conn) readKey(f wire.Frame) error {
 		c.meter.CountRead(len(q.Key) + len(v.Value))
 		held := int64(0)
 		if err == nil {
-			held, err = c.room(c.cut, int64(len(v.Value)))
+			held, err = c.reserveResponse(c.aborted, int64(len(v.Value)))
 		}
 		if err != nil {
-			c.fail(wire.TypeReadKeyRequest, id, told(ctx, err))
+			c.fail(wire.TypeReadKeyRequest, id, errOrCause(ctx, err))
 			return
 		}
-		answer, value := keyAnswer(&v)
-		c.answer(wire.TypeReadKeyRequest, id, wire.TypeReadKeyResponse, answer, value, held, nil)
+		answer, value := keyResponse(&v)
+		c.respond(wire.TypeReadKeyRequest, id, wire.TypeReadKeyResponse, answer, value, held, nil)
 	})
 	return nil
 }
@@ -204,7 +204,7 @@ func freshness(by quirev1.ReadBy) topics.Freshness {
 }
 
 // keyResponse returns the response message and payload for a key read.
-func keyAnswer(v *keys.KeyValue) (*quirev1.ReadKeyResponse, [][]byte) {
+func keyResponse(v *keys.KeyValue) (*quirev1.ReadKeyResponse, [][]byte) {
 	m := &quirev1.ReadKeyResponse{
 		Found: v.Found, Version: v.Version, Sum: v.Sum, ExpiryUs: int64(v.Expiry), WrittenUs: int64(v.Written),
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/quirelog/quire/internal/wire/quirev1"
 )
 
-func TestAChangeHasNothingOfTheOneBefore(t *testing.T) {
-	var memory changeMemory
+func TestWriteKeyDecoderResetsBetweenRequests(t *testing.T) {
+	var memory writeKeyDecoder
 	var keys []string
 	var kept [][]byte
 	for _, sent := range []*quirev1.WriteKeyRequest{

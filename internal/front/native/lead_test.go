@@ -15,7 +15,7 @@ import (
 func writeMuch(p *peer, b *fakeBroker) {
 	produce := b.produce
 	b.produce = nil
-	for id := uint64(1000); id < 1000+leadAfter; id++ {
+	for id := uint64(1000); id < 1000+inlineAfter; id++ {
 		p.produce(id, "batch")
 		p.expect(wire.TypeProduceResponse, id, nil)
 	}
@@ -36,7 +36,7 @@ func hangingDisk() (b *fakeBroker, release chan struct{}) {
 	}, release
 }
 
-func TestAClientIsHeardWhileTheDiskHangs(t *testing.T) {
+func TestReaderIsReplacedWhileDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, release := hangingDisk()
 		p := serve(t, b, Config{}).connect()
@@ -46,7 +46,7 @@ func TestAClientIsHeardWhileTheDiskHangs(t *testing.T) {
 			began := time.Now()
 			p.send(wire.TypePingRequest, id+1, &quirev1.PingRequest{})
 			p.expect(wire.TypePingResponse, id+1, nil)
-			if took := time.Since(began); took > 2*patience {
+			if took := time.Since(began); took > 2*takeoverInterval {
 				t.Errorf("the answer to a ping took %v", took)
 			}
 			release <- struct{}{}
@@ -55,7 +55,7 @@ func TestAClientIsHeardWhileTheDiskHangs(t *testing.T) {
 	})
 }
 
-func TestOnlyWhoAlwaysWritesLeads(t *testing.T) {
+func TestInlineCommitRequiresWriteOnlyClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		led := 0
 		b := &fakeBroker{lead: func(f func()) { led++; f() }}
@@ -75,7 +75,7 @@ func TestOnlyWhoAlwaysWritesLeads(t *testing.T) {
 	})
 }
 
-func TestAConnectionEndsWhileTheDiskHangs(t *testing.T) {
+func TestConnectionClosesWhileDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, release := hangingDisk()
 		s := serve(t, b, Config{})
@@ -84,7 +84,7 @@ func TestAConnectionEndsWhileTheDiskHangs(t *testing.T) {
 		p.produce(2, "batch")
 		began := time.Now()
 		_ = s.srv.Close()
-		if took := time.Since(began); took > 2*patience {
+		if took := time.Since(began); took > 2*takeoverInterval {
 			t.Errorf("closing took %v", took)
 		}
 		release <- struct{}{}

@@ -19,13 +19,13 @@ import (
 )
 
 // closedAfter discards input until the connection closes, and returns how long that took.
-func (p *peer) cutAfter() time.Duration {
+func (p *peer) closedAfter() time.Duration {
 	began := time.Now()
 	_, _ = io.Copy(io.Discard, p.nc)
 	return time.Since(began)
 }
 
-func TestSlowHandshakeIsCut(t *testing.T) {
+func TestSlowHandshakeTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := serve(t, &fakeBroker{}, Config{})
 		for name, send := range map[string]func(p *peer){
@@ -45,7 +45,7 @@ func TestSlowHandshakeIsCut(t *testing.T) {
 				send(p)
 				close(sent)
 			}()
-			if got := p.cutAfter(); got != 10*time.Second {
+			if got := p.closedAfter(); got != 10*time.Second {
 				t.Errorf("%s: cut after %v, want 10s", name, got)
 			}
 			<-sent
@@ -53,7 +53,7 @@ func TestSlowHandshakeIsCut(t *testing.T) {
 	})
 }
 
-func TestFrameThatIsNotFinishedIsCutAndIdleConnectionIsNot(t *testing.T) {
+func TestFrameTimeoutSparesIdleConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := serve(t, &fakeBroker{}, Config{})
 		idle, slow, slower := s.connect(), s.connect(), s.connect()
@@ -86,7 +86,7 @@ func TestFrameThatIsNotFinishedIsCutAndIdleConnectionIsNot(t *testing.T) {
 
 // A client that requests a lot and reads nothing holds no more memory than its limit, and is eventually
 // disconnected.
-func TestClientThatNeverReadsIsBoundedAndCut(t *testing.T) {
+func TestStalledClientIsBoundedAndDisconnected(t *testing.T) {
 	const size = 1 << 20
 	for name, ask := range map[string]func(*peer, uint64){
 		"fetch": func(p *peer, id uint64) {
@@ -130,10 +130,10 @@ func TestClientThatNeverReadsIsBoundedAndCut(t *testing.T) {
 				if reads.Load() != before {
 					t.Errorf("%d more reads for a client that is cut", reads.Load()-before)
 				}
-				if s.srv.answers.lent != 0 {
-					t.Errorf("%d bytes are still held for it", s.srv.answers.lent)
+				if s.srv.responses.reserved != 0 {
+					t.Errorf("%d bytes are still held for it", s.srv.responses.reserved)
 				}
-				if p.cutAfter() != 0 {
+				if p.closedAfter() != 0 {
 					t.Error("the client was not cut")
 				}
 			})
@@ -156,7 +156,7 @@ func (s *endlessSubscription) Next(ctx context.Context) (stream.Delivery, error)
 }
 
 // The server stops reading from a client that never reads, once enough responses are queued.
-func TestClientThatOnlySendsIsNotReadForever(t *testing.T) {
+func TestUnreadResponsesPauseReading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var produced atomic.Int64
 		b := &fakeBroker{produce: func(_ topics.ProduceRequest, done func(leader.Result, error)) {
@@ -204,7 +204,7 @@ func TestSlowReaderIsServed(t *testing.T) {
 }
 
 // A stalled client is disconnected early when other connections need its budget.
-func TestStalledClientIsCutEarlyWhenOthersWait(t *testing.T) {
+func TestStalledClientIsDisconnectedEarlyUnderContention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 8 << 20
 		b := &fakeBroker{fetch: func(context.Context, stream.FetchRequest) (stream.Delivery, error) {
@@ -219,7 +219,7 @@ func TestStalledClientIsCutEarlyWhenOthersWait(t *testing.T) {
 		began := time.Now()
 		reads.send(wire.TypeFetchRequest, 2, &quirev1.FetchRequest{})
 		reads.expect(wire.TypeDelivery, 2, nil)
-		if took := time.Since(began); took > pressedStall+writeTick {
+		if took := time.Since(began); took > contendedStall+writeTick {
 			t.Errorf("the other client waited %v", took)
 		}
 	})
@@ -267,13 +267,13 @@ func TestProduceBytesAreBounded(t *testing.T) {
 		waiting[2](leader.Result{}, nil)
 		p.expect(wire.TypeProduceResponse, 3, nil)
 		p.expect(wire.TypeProduceResponse, 4, nil)
-		if s.srv.produces.lent != 0 {
-			t.Errorf("%d bytes are still borrowed", s.srv.produces.lent)
+		if s.srv.produces.reserved != 0 {
+			t.Errorf("%d bytes are still borrowed", s.srv.produces.reserved)
 		}
 	})
 }
 
-func TestOneConnectionTooManyIsToldSo(t *testing.T) {
+func TestConnectionLimitReturnsError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := serve(t, &fakeBroker{}, Config{MaxConnections: 2})
 		first, second := s.connect(), s.connect()
@@ -291,7 +291,7 @@ func TestOneConnectionTooManyIsToldSo(t *testing.T) {
 }
 
 // Administrative responses can be large, so only a few are built before budget is reserved.
-func TestTopicRequestsOfAClientThatNeverReadsAreBounded(t *testing.T) {
+func TestAdminRequestsOfStalledClientAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int64
 		large := strings.Repeat("x", 1<<20)

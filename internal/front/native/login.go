@@ -23,10 +23,10 @@ type Login struct {
 }
 
 // permissionGrace is how long requests in flight may continue after the client's permissions change.
-const rightsTime = 500 * time.Millisecond
+const permissionGrace = 500 * time.Millisecond
 
 // errPermissionsChanged makes the client reconnect and authenticate again.
-var errRights = status.New(status.Unavailable, "the client's rights have changed")
+var errPermissionsChanged = status.New(status.Unavailable, "the client's rights have changed")
 
 // errPlain is returned to a plaintext client on a listener that requires TLS.
 var errPlain = status.New(status.LoginNeeded, "this broker speaks TLS, and wants to know who you are")
@@ -40,7 +40,7 @@ func (c *conn) login(login string) error {
 	if c.srv.cfg.Login == nil {
 		return nil
 	}
-	claim := transport.Claim{Login: login, From: c.nc.RemoteAddr().String()}
+	claim := transport.Credentials{Login: login, From: c.nc.RemoteAddr().String()}
 	if secure, ok := c.nc.(*tls.Conn); ok {
 		state := secure.ConnectionState()
 		claim.Names = transport.Names(&state)
@@ -49,17 +49,17 @@ func (c *conn) login(login string) error {
 	if err != nil {
 		return err
 	}
-	transport.Welcome(c.nc)
+	transport.MarkAuthenticated(c.nc)
 	c.broker, c.meter = l.Broker, l.Meter
 	cut := context.AfterFunc(l.Over, func() {
-		c.stop(errRights)
+		c.stop(errPermissionsChanged)
 		select {
-		case <-time.After(rightsTime):
-			c.kill(errRights)
-		case <-c.cut.Done():
+		case <-time.After(permissionGrace):
+			c.abort(errPermissionsChanged)
+		case <-c.aborted.Done():
 		}
 	})
-	context.AfterFunc(c.cut, func() {
+	context.AfterFunc(c.aborted, func() {
 		cut()
 		l.Done()
 	})

@@ -29,10 +29,10 @@ func (c *conn) joinLoop(f *wire.Frame) (err error) {
 	if c.streak.Add(loops); !c.streak.Long() || c.reader.Buffered() > 0 || c.meter != nil { // throttling would block the loop
 		return nil
 	}
-	c.sendGathered()
+	c.flushStaged()
 	c.streak.Run(c.nc, func(m *transport.Member) {
 		begin := func() { err = c.beginBuffered(loops, c.begin) }
-		worker := workerTurn{c: c}
+		worker := workerBatch{c: c}
 		for err == nil && m.InLoop() && c.reader.Buffered() == 0 && !c.out.full(c.srv.cfg.MaxInFlight) {
 			if err = c.reader.Wait(); err != nil {
 				return
@@ -40,11 +40,11 @@ func (c *conn) joinLoop(f *wire.Frame) (err error) {
 			if loops == &c.srv.workers {
 				err = worker.run(m)
 			} else {
-				c.gathering.Store(true)
+				c.coalescing.Store(true)
 				m.Commit(begin)
-				c.gathering.Store(false)
+				c.coalescing.Store(false)
 			}
-			c.sendGathered()
+			c.flushStaged()
 		}
 	})
 	return err
@@ -68,6 +68,6 @@ func (c *conn) beginBuffered(loops *transport.Loops, begin func(wire.Frame, int6
 
 // commit submits the writes of one loop iteration as a single group commit.
 func (s *Server) commit(begin func()) (more bool) {
-	s.broker.LeadAlone(begin)
+	s.broker.BatchWrites(begin)
 	return false
 }

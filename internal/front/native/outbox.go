@@ -16,7 +16,7 @@ const (
 	// keptBuffer is the size of the largest buffer kept for reuse. It limits the memory of an idle connection.
 	keptBuffer = 16 << 10
 	// coalesceBytes is the buffer size at which stage wakes the writer without waiting for a flush.
-	gatheredBytes = 32 << 10
+	coalesceBytes = 32 << 10
 )
 
 // outbox queues responses for a connection's writer. It is double-buffered: one buffer fills while the other is
@@ -25,8 +25,8 @@ type outbox struct {
 	mu      sync.Mutex
 	more    sync.Cond // signaled when frames are added or the outbox closes
 	room    sync.Cond // signaled when frames are written or the outbox is killed
-	filling load
-	spare   load
+	filling writeBuffer
+	spare   writeBuffer
 	frames  int  // frames queued or being written
 	closed  bool // new frames are dropped, but queued ones are still written
 	dead    bool // nothing more will be written
@@ -35,14 +35,14 @@ type outbox struct {
 }
 
 // writeBuffer is a sequence of frames and their budget reservations.
-type load struct {
-	wire.Parcel
-	frames int
-	loans  []loan
+type writeBuffer struct {
+	wire.WriteBuffer
+	frames       int
+	reservations []reservation
 }
 
 // reservation is the budget held by the frame that ends at byte offset end of a writeBuffer.
-type loan struct {
+type reservation struct {
 	end  int
 	held int64
 	done func() // called when the frame is written; may be nil
@@ -50,22 +50,22 @@ type loan struct {
 
 // releaseWritten removes the reservations of the frames within the first written bytes and calls their done
 // functions. It returns the amount that the caller must release to the budget.
-func (l *load) settle(written int) (held int64) {
+func (l *writeBuffer) releaseWritten(written int) (held int64) {
 	n := 0
-	for ; n < len(l.loans) && l.loans[n].end <= written; n++ {
-		if held += l.loans[n].held; l.loans[n].done != nil {
-			l.loans[n].done()
+	for ; n < len(l.reservations) && l.reservations[n].end <= written; n++ {
+		if held += l.reservations[n].held; l.reservations[n].done != nil {
+			l.reservations[n].done()
 		}
 	}
-	l.loans = slices.Delete(l.loans, 0, n)
+	l.reservations = slices.Delete(l.reservations, 0, n)
 	return held
 }
 
 // reset empties the buffer, keeping its memory unless it is large.
-func (l *load) reset() {
+func (l *writeBuffer) reset() {
 	l.Reset(keptBuffer)
-	clear(l.loans)
-	l.loans, l.frames = l.loans[:0], 0
+	clear(l.reservations)
+	l.reservations, l.frames = l.reservations[:0], 0
 }
 
 func newOutbox(release func(int64), socket transport.TryWriter) *outbox {
@@ -80,14 +80,14 @@ func newOutbox(release func(int64), socket transport.TryWriter) *outbox {
 //
 // add fails only if the frame is too large. A closed outbox drops the frame silently.
 func (o *outbox) add(t wire.Type, id uint64, m wire.Message, payload [][]byte, held int64, done func()) error {
-	err := o.gather(t, id, m, payload, held, done)
+	err := o.stage(t, id, m, payload, held, done)
 	o.more.Signal()
 	return err
 }
 
 // stage is like add but does not wake the writer, so that responses can be coalesced. The caller must call
 // flush before it blocks.
-func (o *outbox) gather(t wire.Type, id uint64, m wire.Message, payload [][]byte, held int64, done func()) error {
+func (o *outbox) stage(t wire.Type, id uint64, m wire.Message, payload [][]byte, held int64, done func()) error {
 	size := 0
 	for _, p := range payload {
 		size += len(p)
@@ -118,11 +118,11 @@ func (o *outbox) gather(t wire.Type, id uint64, m wire.Message, payload [][]byte
 		done = nil
 	}
 	if done != nil || held > 0 {
-		l.loans = append(l.loans, loan{l.Size(), held, done})
+		l.reservations = append(l.reservations, reservation{l.Size(), held, done})
 	}
 	l.frames++
 	o.frames++
-	if len(l.Buf) >= gatheredBytes {
+	if len(l.Buf) >= coalesceBytes {
 		o.more.Signal()
 	}
 	o.mu.Unlock()
@@ -131,7 +131,7 @@ func (o *outbox) gather(t wire.Type, id uint64, m wire.Message, payload [][]byte
 
 // flush sends the staged frames. If the writer is idle, it tries a non-blocking write itself and leaves any
 // remainder to the writer. It returns the number of bytes that it wrote.
-func (o *outbox) push() (n int) {
+func (o *outbox) flush() (n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	l := &o.filling
@@ -144,13 +144,13 @@ func (o *outbox) push() (n int) {
 	}
 	if n = o.socket.TryWrite(l.Buf); n < len(l.Buf) {
 		l.Drop(n)
-		for i := range l.loans {
-			l.loans[i].end -= n
+		for i := range l.reservations {
+			l.reservations[i].end -= n
 		}
 		o.more.Signal()
 		return n
 	}
-	o.release(l.settle(n))
+	o.release(l.releaseWritten(n))
 	o.frames = 0
 	l.reset()
 	return n
@@ -203,19 +203,19 @@ func (o *outbox) full(n int) bool {
 }
 
 // dequeue waits for frames and returns them. It returns false once the outbox is closed and empty.
-func (o *outbox) take() (load, bool) {
+func (o *outbox) dequeue() (writeBuffer, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for o.filling.frames == 0 && !o.closed {
 		o.more.Wait()
 	}
 	l := o.filling
-	o.filling, o.spare = o.spare, load{}
+	o.filling, o.spare = o.spare, writeBuffer{}
 	return l, l.frames > 0
 }
 
 // written records that l was written completely, and recycles it.
-func (o *outbox) written(l load) {
+func (o *outbox) written(l writeBuffer) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.frames -= l.frames
@@ -237,10 +237,10 @@ func (o *outbox) kill() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.closed, o.dead = true, true
-	for _, l := range o.filling.loans {
+	for _, l := range o.filling.reservations {
 		o.release(l.held)
 	}
-	o.filling = load{}
+	o.filling = writeBuffer{}
 	o.more.Signal()
 	o.room.Signal()
 }

@@ -16,7 +16,7 @@ func add(t *testing.T, o *outbox, n int) error {
 	return o.add(wire.TypeDelivery, 1, &quirev1.Delivery{}, [][]byte{make([]byte, n)}, int64(n), nil)
 }
 
-func TestOutboxGivesBackWhatItDoesNotTake(t *testing.T) {
+func TestOutboxReleasesDroppedFrames(t *testing.T) {
 	var back int64
 	o := newOutbox(func(n int64) { back += n }, transport.TryWriterOf(nil))
 	if err := add(t, o, wire.MaxFrame); err == nil || back != wire.MaxFrame {
@@ -34,7 +34,7 @@ func TestOutboxGivesBackWhatItDoesNotTake(t *testing.T) {
 	if err := add(t, o, 300); err != nil || back != 5300 {
 		t.Errorf("%v, %d bytes back, want 5300", err, back)
 	}
-	if l, ok := o.take(); ok {
+	if l, ok := o.dequeue(); ok {
 		t.Errorf("%d frames to write on a connection that was cut", l.frames)
 	}
 	if o.wait(1) {
@@ -42,7 +42,7 @@ func TestOutboxGivesBackWhatItDoesNotTake(t *testing.T) {
 	}
 }
 
-func TestOutboxWritesWhatItTookBeforeItEnds(t *testing.T) {
+func TestOutboxDrainsOnClose(t *testing.T) {
 	o := newOutbox(func(int64) {}, transport.TryWriterOf(nil))
 	for range 3 {
 		if err := add(t, o, 100); err != nil {
@@ -53,18 +53,18 @@ func TestOutboxWritesWhatItTookBeforeItEnds(t *testing.T) {
 	if err := add(t, o, 100); err != nil {
 		t.Fatal(err)
 	}
-	l, ok := o.take()
+	l, ok := o.dequeue()
 	if !ok || l.frames != 3 {
 		t.Errorf("%d frames, want 3", l.frames)
 	}
 	o.written(l)
-	if _, ok := o.take(); ok {
+	if _, ok := o.dequeue(); ok {
 		t.Error("more to write")
 	}
 }
 
 // Staged frames are sent on flush: inline if the writer is idle, and otherwise with the writer's next buffer.
-func TestGatheredAnswersLeaveTogether(t *testing.T) {
+func TestStagedResponsesAreCoalesced(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -79,7 +79,7 @@ func TestGatheredAnswersLeaveTogether(t *testing.T) {
 	o := newOutbox(func(n int64) { back += n }, transport.SocketOf(here))
 	gather := func() {
 		t.Helper()
-		if err := o.gather(wire.TypeReadKeyResponse, 1, &quirev1.ReadKeyResponse{}, [][]byte{make([]byte, 100)}, 100, nil); err != nil {
+		if err := o.stage(wire.TypeReadKeyResponse, 1, &quirev1.ReadKeyResponse{}, [][]byte{make([]byte, 100)}, 100, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -89,18 +89,18 @@ func TestGatheredAnswersLeaveTogether(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		want = 0
 	}
-	if n := o.push(); n != want || n > 0 && back != 200 {
+	if n := o.flush(); n != want || n > 0 && back != 200 {
 		t.Errorf("%d bytes were written and %d given back, want %d and 200", n, back, want)
 	}
 	if err := add(t, o, 5000); err != nil {
 		t.Fatal(err)
 	}
 	gather()
-	if n := o.push(); n != 0 {
+	if n := o.flush(); n != 0 {
 		t.Errorf("%d bytes were written around a large payload", n)
 	}
 	o.close()
-	if l, ok := o.take(); !ok || l.frames < 2 {
+	if l, ok := o.dequeue(); !ok || l.frames < 2 {
 		t.Errorf("the writer takes %d frames, want both", l.frames)
 	}
 }

@@ -10,7 +10,7 @@ import (
 // keepaliveInterval is the interval between keepalives while backpressure has paused reading. The client's
 // pings go unread then, so without keepalives it would assume that the broker is dead, reconnect and resend the
 // same batches.
-const signInterval = 2 * time.Second
+const keepaliveInterval = 2 * time.Second
 
 // ping responds to a ping directly on the reader goroutine, so that the response does not depend on the disk.
 func (c *conn) ping(f wire.Frame) error {
@@ -23,14 +23,14 @@ func (c *conn) ping(f wire.Frame) error {
 }
 
 // startKeepalives sends keepalives until stop is called, if the client accepts unsolicited frames.
-func (c *conn) reassure() (stop func()) {
+func (c *conn) startKeepalives() (stop func()) {
 	if !c.notices {
 		return func() {}
 	}
 	stopped, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
-		t := time.NewTicker(signInterval)
+		t := time.NewTicker(keepaliveInterval)
 		defer t.Stop()
 		for {
 			select {

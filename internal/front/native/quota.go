@@ -14,7 +14,7 @@ func (c *conn) admitWrite(use quota.Use) error {
 	if c.meter == nil {
 		return nil
 	}
-	c.sendGathered()
+	c.flushStaged()
 	return c.meter.Admit(c.stopping, use)
 }
 

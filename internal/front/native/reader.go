@@ -62,22 +62,22 @@ var requestTypes = map[wire.Type]bool{
 // readRequests reads and starts requests until the connection ends. It does not wait for them to finish, except
 // in commitInline.
 func (c *conn) readRequests() error {
-	defer c.sendGathered()
+	defer c.flushStaged()
 	for {
 		// Backpressure: stop reading from a client that does not read its responses.
 		if !c.out.wait(c.srv.cfg.MaxInFlight) {
-			return context.Cause(c.cut)
+			return context.Cause(c.aborted)
 		}
 		f, held, err := c.readFrame()
 		if err != nil {
 			return err
 		}
-		if c.leads(&f) {
-			err = c.lead(f, held)
+		if c.shouldCommitInline(&f) {
+			err = c.commitInline(f, held)
 		} else {
 			err = c.begin(f, held)
 		}
-		if err == errRelieved {
+		if err == errReaderReplaced {
 			return err
 		}
 		if err != nil {
@@ -93,7 +93,7 @@ func (c *conn) readRequests() error {
 // held.
 func (c *conn) readFrame() (f wire.Frame, held int64, err error) {
 	if c.reader.Buffered() == 0 {
-		c.sendGathered()
+		c.flushStaged()
 	}
 	if err := c.reader.Wait(); err != nil {
 		return f, 0, err
@@ -102,9 +102,9 @@ func (c *conn) readFrame() (f wire.Frame, held int64, err error) {
 	whole := func(n int) {
 		// Set a deadline only if the frame is incomplete. Most small frames are already buffered.
 		if c.reader.Buffered() < n {
-			c.sendGathered()
+			c.flushStaged()
 			timed = true
-			c.expect(c.srv.cfg.FrameTimeout)
+			c.setReadTimeout(c.srv.cfg.FrameTimeout)
 		}
 	}
 	whole(wire.HeaderSize)
@@ -115,7 +115,7 @@ func (c *conn) readFrame() (f wire.Frame, held int64, err error) {
 	if err != nil {
 		return f, 0, c.slowFrame(c.readError(h.ID, err))
 	}
-	if held, err = c.borrow(h.Payload); err != nil {
+	if held, err = c.reservePayload(h.Payload); err != nil {
 		return f, 0, err
 	}
 	whole(h.Message + h.Payload)
@@ -124,15 +124,15 @@ func (c *conn) readFrame() (f wire.Frame, held int64, err error) {
 		return f, 0, c.slowFrame(c.readError(h.ID, err))
 	}
 	if timed {
-		c.expect(0)
+		c.setReadTimeout(0)
 	}
 	c.srv.metrics.bytesIn.Add(float64(wire.HeaderSize + h.Message + h.Payload))
 	return f, held, nil
 }
 
 // flushStaged sends the staged responses. The reader must call it before anything that may block.
-func (c *conn) sendGathered() {
-	if n := c.out.push(); n > 0 {
+func (c *conn) flushStaged() {
+	if n := c.out.flush(); n > 0 {
 		c.srv.metrics.bytesOut.Add(float64(n))
 	}
 }
@@ -155,14 +155,14 @@ func checkHeader(h wire.Header) error {
 }
 
 // reservePayload blocks until it has reserved budget for a payload of n bytes.
-func (c *conn) borrow(n int) (int64, error) {
+func (c *conn) reservePayload(n int) (int64, error) {
 	if n == 0 {
 		return 0, nil
 	}
-	if c.produces.short(int64(n)) {
+	if c.produces.wouldBlock(int64(n)) {
 		c.srv.metrics.limit(limitProduceBytes)
-		c.sendGathered()
-		defer c.reassure()()
+		c.flushStaged()
+		defer c.startKeepalives()()
 	}
 	return c.produces.acquire(c.stopping, int64(n))
 }
@@ -203,14 +203,14 @@ func (c *conn) begin(f wire.Frame, held int64) error {
 
 // register adds f to the requests in flight. If there are too many, it sends the client an error and returns
 // false. A non-nil error is a protocol violation.
-func (c *conn) enter(f wire.Frame, r *request) (bool, error) {
+func (c *conn) register(f wire.Frame, r *request) (bool, error) {
 	err := c.requests.begin(f.ID, r)
 	if status.CodeOf(err) != status.LimitReached {
 		return err == nil, err
 	}
 	c.srv.metrics.limit(limitInFlight)
 	c.srv.metrics.ended(f.Type, err)
-	c.tell(f.ID, err)
+	c.sendError(f.ID, err)
 	return false, nil
 }
 
@@ -221,7 +221,7 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 	err := f.Unmarshal(&m)
 	ok := false
 	if err == nil {
-		ok, err = c.enter(f, uncancelable)
+		ok, err = c.register(f, uncancelable)
 	}
 	if !ok {
 		c.produces.release(held)
@@ -243,7 +243,7 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 			return
 		}
 		m := &quirev1.ProduceResponse{
-			AppendTimeUs: int64(res.AppendTime), Cuts: positions(res.Cuts), Repeated: res.Repeated,
+			AppendTimeUs: int64(res.AppendTime), Cuts: positions(res.Cuts), Repeated: res.Duplicate,
 			BatchBytes: uint32(res.BatchBytes), ShortWindowUs: uint64(res.ShortWindow.Microseconds()),
 		}
 		if req.If != (leader.Condition{}) {

@@ -12,7 +12,7 @@ import (
 const (
 	// maxRejections limits the rejected connections that are being sent an error at one time. Further ones are
 	// closed silently.
-	maxRefusals = 64
+	maxRejections = 64
 	// lingerTime and lingerBytes limit how long and how much the server drains from a connection that it is
 	// closing.
 	lingerTime  = 2 * time.Second
@@ -20,15 +20,15 @@ const (
 )
 
 // reject sends reason to a new connection and closes it.
-func (s *Server) refuse(nc net.Conn, reason error) {
+func (s *Server) reject(nc net.Conn, reason error) {
 	select {
-	case s.refused <- struct{}{}:
+	case s.rejecting <- struct{}{}:
 	default:
 		_ = nc.Close()
 		return
 	}
 	s.tasks.Go(func() {
-		defer func() { <-s.refused }()
+		defer func() { <-s.rejecting }()
 		defer nc.Close()
 		_ = nc.SetDeadline(time.Now().Add(lingerTime))
 		bufs, err := wire.Encode(wire.TypeError, 0, wire.ErrorMessage(reason))
@@ -55,7 +55,7 @@ func linger(nc net.Conn) {
 const httpText = "This is the native port of a Quire broker. HTTP is served on its HTTP port.\n"
 
 // httpResponse is a complete HTTP response containing httpText.
-var httpAnswer = "HTTP/1.1 400 Bad Request\r\n" +
+var httpResponse = "HTTP/1.1 400 Bad Request\r\n" +
 	"Content-Type: text/plain; charset=utf-8\r\n" +
 	"Content-Length: " + strconv.Itoa(len(httpText)) + "\r\n" +
 	"Connection: close\r\n\r\n" + httpText

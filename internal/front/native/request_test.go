@@ -18,7 +18,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestHandshakeStatesTheLimits(t *testing.T) {
+func TestHandshakeReportsLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := serve(t, &fakeBroker{}, Config{Name: "quire test", MaxInFlight: 7}).dial()
 		p.write([]byte(wire.Preface))
@@ -30,7 +30,7 @@ func TestHandshakeStatesTheLimits(t *testing.T) {
 	})
 }
 
-func TestProduceIsAnsweredWithItsAppendTime(t *testing.T) {
+func TestProduceReturnsAppendTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got topics.ProduceRequest
 		b := &fakeBroker{produce: func(req topics.ProduceRequest, done func(leader.Result, error)) {
@@ -51,7 +51,7 @@ func TestProduceIsAnsweredWithItsAppendTime(t *testing.T) {
 	})
 }
 
-func TestLongPollBlocksNobody(t *testing.T) {
+func TestLongPollDoesNotBlockOtherRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := serve(t, &fakeBroker{}, Config{}).connect()
 		p.poll(2)
@@ -65,7 +65,7 @@ func TestLongPollBlocksNobody(t *testing.T) {
 	})
 }
 
-func TestProducesThatWaitDoNotWaitForEachOther(t *testing.T) {
+func TestProducesArePipelined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		done := map[string]func(leader.Result, error){}
 		b := &fakeBroker{produce: func(req topics.ProduceRequest, d func(leader.Result, error)) {
@@ -82,7 +82,7 @@ func TestProducesThatWaitDoNotWaitForEachOther(t *testing.T) {
 	})
 }
 
-func TestProducesReachTheBrokerInTheirOrder(t *testing.T) {
+func TestProducesReachBrokerInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got []string
 		b := &fakeBroker{produce: func(req topics.ProduceRequest, done func(leader.Result, error)) {
@@ -109,7 +109,7 @@ func TestProducesReachTheBrokerInTheirOrder(t *testing.T) {
 	})
 }
 
-func TestFetchSaysWhatIsAskedAndWhatIsThere(t *testing.T) {
+func TestFetchTranslatesRequestAndResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got stream.FetchRequest
 		b := &fakeBroker{fetch: func(_ context.Context, req stream.FetchRequest) (stream.Delivery, error) {
@@ -145,7 +145,7 @@ func TestFetchSaysWhatIsAskedAndWhatIsThere(t *testing.T) {
 }
 
 // A long poll at the end of a topic returns the first new record, or an empty result when it times out.
-func TestLongPollEndsWithARecordOrItsTime(t *testing.T) {
+func TestLongPollEndsOnRecordOrTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		arrived := make(chan struct{})
 		there := false
@@ -189,7 +189,7 @@ func TestLongPollEndsWithARecordOrItsTime(t *testing.T) {
 
 // A small long-poll result is delivered directly. A large one is discarded and read again after budget is
 // reserved.
-func TestLongPollReadsALargeRecordOnlyWithRoom(t *testing.T) {
+func TestLongPollReservesBudgetForLargeRecord(t *testing.T) {
 	for size, reads := range map[int]int{1000: 2, maxPoll: 3} {
 		synctest.Test(t, func(t *testing.T) {
 			var asked []stream.FetchRequest
@@ -211,7 +211,7 @@ func TestLongPollReadsALargeRecordOnlyWithRoom(t *testing.T) {
 	}
 }
 
-func TestCancelEndsALongPoll(t *testing.T) {
+func TestCancelEndsLongPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := serve(t, &fakeBroker{}, Config{}).connect()
 		p.poll(2)
@@ -224,7 +224,7 @@ func TestCancelEndsALongPoll(t *testing.T) {
 	})
 }
 
-func TestTooManyRequestsInFlightAreRefusedOneByOne(t *testing.T) {
+func TestInFlightLimitRejectsOnlyExcessRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := serve(t, &fakeBroker{}, Config{}).connect()
 		for id := range uint64(wire.MaxInFlight) {
@@ -239,7 +239,7 @@ func TestTooManyRequestsInFlightAreRefusedOneByOne(t *testing.T) {
 	})
 }
 
-func TestTopicRequestsAreCarriedOut(t *testing.T) {
+func TestTopicRequestsReachBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := serve(t, &fakeBroker{}, Config{}).connect()
 		p.send(wire.TypeCreateTopicRequest, 2, &quirev1.CreateTopicRequest{

@@ -59,7 +59,7 @@ func (r *requests) end(id uint64) int {
 
 // markResponded records that a request's final response is queued. Call it after queuing the response, because
 // the connection may close once no request is pending.
-func (r *requests) settle() {
+func (r *requests) markResponded() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pending--
@@ -78,7 +78,7 @@ func (r *requests) get(id uint64) *request {
 
 // drained returns a channel that is closed once all final responses are queued. No request may begin after this
 // call.
-func (r *requests) last() <-chan struct{} {
+func (r *requests) drained() <-chan struct{} {
 	settled := make(chan struct{})
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -106,7 +106,7 @@ func (w *window) grant(records, bytes uint64) {
 		w.sub.Grant(records, bytes)
 		return
 	}
-	w.records, w.bytes = sum(w.records, records), sum(w.bytes, bytes)
+	w.records, w.bytes = saturatingAdd(w.records, records), saturatingAdd(w.bytes, bytes)
 }
 
 // attach sets the subscription and grants it the accumulated credit.
@@ -118,7 +118,7 @@ func (w *window) attach(sub Subscription) {
 }
 
 // saturatingAdd returns a+b, or math.MaxUint64 on overflow.
-func sum(a, b uint64) uint64 {
+func saturatingAdd(a, b uint64) uint64 {
 	if a > math.MaxUint64-b {
 		return math.MaxUint64
 	}

@@ -20,7 +20,7 @@ type roster struct {
 
 // sendHello queues the handshake response with the current broker list. If notices is set, it also registers c
 // for updates.
-func (r *roster) greet(c *conn, id uint64, m *quirev1.HelloResponse, notices bool) error {
+func (r *roster) sendHello(c *conn, id uint64, m *quirev1.HelloResponse, notices bool) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if notices {
@@ -30,14 +30,14 @@ func (r *roster) greet(c *conn, id uint64, m *quirev1.HelloResponse, notices boo
 	return c.out.add(wire.TypeHelloResponse, id, m, nil, 0, nil)
 }
 
-func (r *roster) leave(c *conn) {
+func (r *roster) remove(c *conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.clients, c)
 }
 
 // update stores the broker list and, if it has changed, sends it to the registered clients.
-func (r *roster) change(b node.Brokers) {
+func (r *roster) update(b node.Brokers) {
 	m := brokersMessage(b)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -72,10 +72,10 @@ func brokersMessage(b node.Brokers) *quirev1.Brokers {
 func (s *Server) announce() {
 	for {
 		brokers, changed := s.broker.Brokers()
-		s.roster.change(brokers)
+		s.roster.update(brokers)
 		select {
 		case <-changed:
-		case <-s.open.Done():
+		case <-s.accepting.Done():
 			return
 		}
 	}

@@ -37,7 +37,7 @@ func (p *peer) greet(notices bool) *quirev1.Brokers {
 	return m.(*quirev1.HelloResponse).Brokers
 }
 
-func TestClientsAreToldOfTheBrokersAndOfEachChange(t *testing.T) {
+func TestBrokerListIsAdvertisedOnChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{node.Brokers{Cluster: "c", Self: "a:1", Others: []string{"b:2"}}, make(chan struct{})}
 		s := serve(t, &fakeBroker{brokers: c.brokers}, Config{})
@@ -63,7 +63,7 @@ func TestClientsAreToldOfTheBrokersAndOfEachChange(t *testing.T) {
 	})
 }
 
-func TestWhatIsToldOfTheBrokersIsBounded(t *testing.T) {
+func TestBrokerListIsBounded(t *testing.T) {
 	long := strings.Repeat("x", wire.MaxAddr)
 	b := node.Brokers{Cluster: "c", Self: long + "x"}
 	for range 2 * wire.MaxBrokers {
@@ -80,7 +80,7 @@ func TestWhatIsToldOfTheBrokersIsBounded(t *testing.T) {
 
 // A broker with a hung disk still responds to pings, and sends keepalives on a connection that it has stopped
 // reading.
-func TestPingsAreAnsweredWhileTheDiskHangs(t *testing.T) {
+func TestPingsSucceedWhileDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var late []func(leader.Result, error)
 		b := &fakeBroker{produce: func(_ topics.ProduceRequest, done func(leader.Result, error)) {
@@ -101,7 +101,7 @@ func TestPingsAreAnsweredWhileTheDiskHangs(t *testing.T) {
 		for range 3 {
 			began := time.Now()
 			p.expect(wire.TypePingResponse, 0, nil)
-			if took := time.Since(began); took != signInterval {
+			if took := time.Since(began); took != keepaliveInterval {
 				t.Errorf("a sign of life after %v", took)
 			}
 		}

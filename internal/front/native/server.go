@@ -16,20 +16,20 @@ type Server struct {
 	cfg     Config
 	metrics *metrics
 	// produces and responses are the byte budgets shared by all connections.
-	produces *budget
-	answers  *budget
+	produces  *budget
+	responses *budget
 	// producing is the number of produces and key writes in flight in the broker.
 	producing atomic.Int64
 	roster    roster
 	// accepting is canceled by stopAccepting when shutdown begins. running is canceled by abort, which aborts
 	// all connections.
-	open    context.Context
-	shut    context.CancelFunc
-	over    context.Context
-	end     context.CancelFunc
-	tasks   sync.WaitGroup // connections
-	refused chan struct{}  // semaphore for connections being rejected
-	warnTLS sync.Once
+	accepting     context.Context
+	stopAccepting context.CancelFunc
+	running       context.Context
+	abort         context.CancelFunc
+	tasks         sync.WaitGroup // connections
+	rejecting     chan struct{}  // semaphore for connections being rejected
+	warnTLS       sync.Once
 	// readers, writers and workers are the event loops for connections that are busy with key reads, small
 	// writes and queue requests, respectively.
 	readers, writers, workers transport.Loops
@@ -58,18 +58,18 @@ func New(broker Broker, cfg Config) (*Server, error) {
 		cfg:       cfg,
 		metrics:   m,
 		produces:  newBudget(cfg.ProduceBytesInAll),
-		answers:   newBudget(cfg.QueuedBytesInAll),
+		responses: newBudget(cfg.QueuedBytesInAll),
 		roster:    roster{clients: map[*conn]struct{}{}},
-		refused:   make(chan struct{}, maxRefusals),
+		rejecting: make(chan struct{}, maxRejections),
 		listeners: map[net.Listener]struct{}{},
 		conns:     map[*conn]struct{}{},
 	}
 	s.writers.Commit, s.workers.Commit = s.commit, s.saves.commit
 	s.workers.Linger = workersLinger
-	s.over, s.end = context.WithCancel(context.Background())
-	s.open, s.shut = context.WithCancel(s.over)
+	s.running, s.abort = context.WithCancel(context.Background())
+	s.accepting, s.stopAccepting = context.WithCancel(s.running)
 	brokers, _ := broker.Brokers()
-	s.roster.change(brokers)
+	s.roster.update(brokers)
 	return s, nil
 }
 
@@ -80,7 +80,7 @@ func (s *Server) Serve(ln net.Listener) error {
 		return ln.Close()
 	}
 	defer s.unlisten(ln)
-	return transport.Accept(s.open, ln, s.cfg.Log, func(nc net.Conn) {
+	return transport.Accept(s.accepting, ln, s.cfg.Log, func(nc net.Conn) {
 		s.metrics.accepted.Inc()
 		s.admit(nc)
 	})
@@ -96,7 +96,7 @@ func (s *Server) admit(nc net.Conn) {
 	}
 	if n := len(s.conns); n >= s.cfg.MaxConnections {
 		s.metrics.limit(limitConnections)
-		s.refuse(nc, status.New(status.LimitReached, "the broker has %d connections, which is the most", n))
+		s.reject(nc, status.New(status.LimitReached, "the broker has %d connections, which is the most", n))
 		return
 	}
 	c := newConn(s, nc)
@@ -109,7 +109,7 @@ func (s *Server) admit(nc net.Conn) {
 // forget unregisters a connection that has ended.
 func (s *Server) forget(c *conn) {
 	defer s.tasks.Done()
-	s.roster.leave(c)
+	s.roster.remove(c)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.conns, c)
@@ -140,7 +140,7 @@ func (s *Server) unlisten(ln net.Listener) {
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	s.closing = true
-	s.shut()
+	s.stopAccepting()
 	for ln := range s.listeners {
 		_ = ln.Close()
 	}
@@ -149,12 +149,12 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	}
 	s.mu.Unlock()
 
-	stop := context.AfterFunc(ctx, s.end)
+	stop := context.AfterFunc(ctx, s.abort)
 	s.tasks.Wait()
 	if !stop() {
 		return context.Cause(ctx)
 	}
-	s.end()
+	s.abort()
 	return nil
 }
 

@@ -65,7 +65,7 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 	})
 }
 
-func TestShutdownCutsWhatDoesNotFinish(t *testing.T) {
+func TestShutdownAbortsAfterDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var late func(leader.Result, error)
 		b := &fakeBroker{produce: func(_ topics.ProduceRequest, d func(leader.Result, error)) { late = d }}
@@ -84,8 +84,8 @@ func TestShutdownCutsWhatDoesNotFinish(t *testing.T) {
 		p.expectEnd()
 		// A late completion from the broker is dropped.
 		late(leader.Result{}, nil)
-		if s.srv.produces.lent != 0 {
-			t.Errorf("%d bytes are still borrowed", s.srv.produces.lent)
+		if s.srv.produces.reserved != 0 {
+			t.Errorf("%d bytes are still borrowed", s.srv.produces.reserved)
 		}
 	})
 }
@@ -100,7 +100,7 @@ func TestStoppedConnectionReadsNothingMore(t *testing.T) {
 		client, server := net.Pipe()
 		c := newConn(srv, server)
 		c.stop(errShutdown)
-		c.expect(time.Hour)
+		c.setReadTimeout(time.Hour)
 		began := time.Now()
 		_, err = server.Read(make([]byte, 1))
 		if !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != 0 {
@@ -110,7 +110,7 @@ func TestStoppedConnectionReadsNothingMore(t *testing.T) {
 	})
 }
 
-func TestServeAfterShutdownEndsAtOnce(t *testing.T) {
+func TestServeReturnsAfterShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := serve(t, &fakeBroker{}, Config{})
 		if err := s.srv.Shutdown(t.Context()); err != nil {
@@ -125,7 +125,7 @@ func TestServeAfterShutdownEndsAtOnce(t *testing.T) {
 }
 
 // A client that half-closes its connection still gets its responses.
-func TestAnswersComeAfterTheClientHasEndedItsSide(t *testing.T) {
+func TestHalfClosedClientGetsResponses(t *testing.T) {
 	_, addr := serveTCP(t, &fakeBroker{}, Config{})
 	p := dialTCP(t, addr)
 	p.hello()

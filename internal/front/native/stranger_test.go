@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestHTTPIsAnsweredInHTTP(t *testing.T) {
+func TestHTTPClientGetsHTTPError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := serve(t, &fakeBroker{}, Config{}).dial()
 		go func() { _, _ = io.WriteString(p.nc, "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n") }()
@@ -48,7 +48,7 @@ func TestTLSIsClosedAndLoggedOnce(t *testing.T) {
 }
 
 // An invalid frame closes the connection with an Error that carries the frame's ID, if it had one.
-func TestViolationsAreNamedAndEndTheConnection(t *testing.T) {
+func TestViolationIsReportedAndClosesConnection(t *testing.T) {
 	frame := func(typ wire.Type, id uint64, m wire.Message, payload ...[]byte) []byte {
 		bufs, err := wire.Encode(typ, id, m, payload...)
 		if err != nil {
@@ -111,7 +111,7 @@ func TestViolationsAreNamedAndEndTheConnection(t *testing.T) {
 	}
 }
 
-func TestHandshakesThatCannotBeAreRefused(t *testing.T) {
+func TestInvalidHandshakeIsRejected(t *testing.T) {
 	hello := func(m *quirev1.HelloRequest) []byte {
 		bufs, err := wire.Encode(wire.TypeHelloRequest, 5, m)
 		if err != nil {

@@ -48,7 +48,7 @@ func TestSubscriptionDeliversWhileThereIsCredit(t *testing.T) {
 	})
 }
 
-func TestCreditThatComesBeforeTheSubscriptionIsKept(t *testing.T) {
+func TestEarlyCreditIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sub := newFakeSubscription()
 		made := make(chan struct{})
@@ -78,7 +78,7 @@ func TestCreditThatComesBeforeTheSubscriptionIsKept(t *testing.T) {
 	})
 }
 
-func TestCancelEndsASubscription(t *testing.T) {
+func TestCancelEndsSubscription(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, sub := subscribed()
 		p := serve(t, b, Config{}).connect()
@@ -93,7 +93,7 @@ func TestCancelEndsASubscription(t *testing.T) {
 	})
 }
 
-func TestSubscriptionThatEndsSaysWhy(t *testing.T) {
+func TestSubscriptionReportsFinalError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, sub := subscribed()
 		p := serve(t, b, Config{}).connect()

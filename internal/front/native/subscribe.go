@@ -17,7 +17,7 @@ func (c *conn) subscribe(f wire.Frame) error {
 	}
 	ctx, cancel := context.WithCancelCause(c.stopping)
 	w := &window{}
-	if ok, err := c.enter(f, &request{cancel: cancel, window: w}); !ok {
+	if ok, err := c.register(f, &request{cancel: cancel, window: w}); !ok {
 		cancel(nil)
 		return err
 	}
@@ -25,7 +25,7 @@ func (c *conn) subscribe(f wire.Frame) error {
 	id := f.ID
 	c.tasks.Go(func() {
 		defer cancel(nil)
-		c.fail(wire.TypeSubscribeRequest, id, told(ctx, c.push(ctx, id, w, &m)))
+		c.fail(wire.TypeSubscribeRequest, id, errOrCause(ctx, c.push(ctx, id, w, &m)))
 	})
 	return nil
 }
@@ -45,11 +45,11 @@ func (c *conn) push(ctx context.Context, id uint64, w *window, m *quirev1.Subscr
 	for {
 		c.meter.Wait(ctx, quota.Read)
 		// Backpressure: do not read more records while the response budget is exhausted.
-		some, err := c.room(ctx, 1)
+		some, err := c.reserveResponse(ctx, 1)
 		if err != nil {
 			return err
 		}
-		c.answers.release(some)
+		c.responses.release(some)
 		d, err := sub.Next(ctx)
 		if err != nil {
 			return err
@@ -61,7 +61,7 @@ func (c *conn) push(ctx context.Context, id uint64, w *window, m *quirev1.Subscr
 }
 
 func (c *conn) pushOne(ctx context.Context, id uint64, d *stream.Delivery) error {
-	held, err := c.room(ctx, deliverySize(d))
+	held, err := c.reserveResponse(ctx, deliverySize(d))
 	if err != nil {
 		return err
 	}

@@ -84,7 +84,7 @@ func TestDeliveriesArriveWholeOverTCP(t *testing.T) {
 }
 
 // A client that is still sending can finish its write and then read the rejection.
-func TestRefusalOfAHugeFrameArrives(t *testing.T) {
+func TestOversizedFrameRejectionReachesClient(t *testing.T) {
 	_, addr := serveTCP(t, &fakeBroker{}, Config{})
 	p := dialTCP(t, addr)
 	p.hello()
@@ -95,7 +95,7 @@ func TestRefusalOfAHugeFrameArrives(t *testing.T) {
 	p.expectEnd()
 }
 
-func TestMetricsCountWhatHappens(t *testing.T) {
+func TestMetricsCountActivity(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	b := &fakeBroker{}
 	_, addr := serveTCP(t, b, Config{Registerer: reg, MaxInFlight: 1})

@@ -27,7 +27,7 @@ func (c *conn) topic(f wire.Frame) error {
 	if err := f.Unmarshal(m); err != nil {
 		return err
 	}
-	if ok, err := c.enter(f, uncancelable); !ok {
+	if ok, err := c.register(f, uncancelable); !ok {
 		return err
 	}
 	t, id := f.Type, f.ID
@@ -35,26 +35,26 @@ func (c *conn) topic(f wire.Frame) error {
 		select {
 		case c.topics <- struct{}{}:
 			defer func() { <-c.topics }()
-		case <-c.cut.Done():
+		case <-c.aborted.Done():
 			return
 		}
-		answer, err := c.metered(c.cut, t, func() (wire.Message, error) { return ask(c.cut, c.broker, m) })
+		answer, err := c.metered(c.aborted, t, func() (wire.Message, error) { return dispatchAdmin(c.aborted, c.broker, m) })
 		var held int64
 		if err == nil {
-			held, err = c.room(c.cut, int64(answer.SizeVT()))
+			held, err = c.reserveResponse(c.aborted, int64(answer.SizeVT()))
 		}
 		if err != nil {
-			c.fail(t, id, told(c.cut, err))
+			c.fail(t, id, errOrCause(c.aborted, err))
 			return
 		}
 		// The response type is always the request type plus one.
-		c.answer(t, id, t+1, answer, nil, held, nil)
+		c.respond(t, id, t+1, answer, nil, held, nil)
 	})
 	return nil
 }
 
 // dispatchAdmin calls the broker method for the request m and returns the response.
-func ask(ctx context.Context, b Topics, m wire.Message) (wire.Message, error) {
+func dispatchAdmin(ctx context.Context, b Topics, m wire.Message) (wire.Message, error) {
 	switch m := m.(type) {
 	case *quirev1.CreateTopicRequest:
 		return createTopic(ctx, b, m)
@@ -87,7 +87,7 @@ func ask(ctx context.Context, b Topics, m wire.Message) (wire.Message, error) {
 	case *quirev1.RemoveNodeRequest:
 		remove := b.RemoveNode
 		if m.AcceptLoss {
-			remove = b.RemoveNodeAndLose
+			remove = b.ForceRemoveNode
 		}
 		return &quirev1.RemoveNodeResponse{}, remove(ctx, m.Name)
 	case *quirev1.PlanRequest:

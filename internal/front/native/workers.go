@@ -15,78 +15,78 @@ import (
 const workersLinger = 250 * time.Microsecond
 
 // maxAcksPerCommit is the number of pending acks at which a connection stops reading until they are committed.
-const turnAcks = 64
+const maxAcksPerCommit = 64
 
 // workerBatch collects a connection's claims and acks during one iteration of the queue event loop.
-type workerTurn struct {
-	c     *conn
-	begun []begun
+type workerBatch struct {
+	c       *conn
+	pending []pendingRequest
 	// declined is set once a request had to take the blocking path, which makes the connection leave the loop.
 	declined bool
 	// expected is the number of workers that have received a response and not yet sent their next request.
-	away int
+	expected int
 }
 
-type begun struct {
-	*wire.Begun
-	asked
+type pendingRequest struct {
+	*wire.PendingResponse
+	coordinatorRequest
 }
 
 // run serves one loop iteration. It responds to claims immediately, and to acks after the iteration's commit.
 // While it waits for the commit, it keeps serving the connection's other workers.
-func (w *workerTurn) run(m *transport.Member) error {
+func (w *workerBatch) run(m *transport.Member) error {
 	c := w.c
 	save := func() { w.save(m) }
 	err := w.beginBuffered()
-	for saved := false; len(w.begun) > 0 && !saved; {
-		if err != nil || w.declined || c.reader.Buffered() > 0 || len(w.begun) >= turnAcks {
+	for saved := false; len(w.pending) > 0 && !saved; {
+		if err != nil || w.declined || c.reader.Buffered() > 0 || len(w.pending) >= maxAcksPerCommit {
 			m.Commit(save)
 			saved = true
-		} else if saved = m.Offer(save, w.away > 0); !saved {
+		} else if saved = m.Offer(save, w.expected > 0); !saved {
 			if err = m.Drain(c.reader.Wait); err == nil {
 				err = w.beginBuffered()
 			}
 		}
 	}
-	if len(w.begun) > 0 {
-		w.away = 0 // do not wait for workers that missed this commit
+	if len(w.pending) > 0 {
+		w.expected = 0 // do not wait for workers that missed this commit
 	}
-	for i := range w.begun {
-		w.answer(&w.begun[i])
+	for i := range w.pending {
+		w.respond(&w.pending[i])
 	}
-	clear(w.begun)
-	if w.begun = w.begun[:0]; w.declined {
+	clear(w.pending)
+	if w.pending = w.pending[:0]; w.declined {
 		m.Leave()
 	}
 	return err
 }
 
-func (w *workerTurn) beginBuffered() error {
-	defer w.c.sendGathered()
+func (w *workerBatch) beginBuffered() error {
+	defer w.c.flushStaged()
 	return w.c.beginBuffered(&w.c.srv.workers, w.begin)
 }
 
-func (w *workerTurn) begin(f wire.Frame, _ int64) error {
-	w.away = max(w.away-1, 0)
-	a, ok, err := w.c.enterAsked(f)
+func (w *workerBatch) begin(f wire.Frame, _ int64) error {
+	w.expected = max(w.expected-1, 0)
+	a, ok, err := w.c.registerCoordinatorRequest(f)
 	if !ok {
 		return err
 	}
-	switch b := (begun{w.c.broker.Begin(a.request), a}); {
-	case b.Begun == nil:
+	switch b := (pendingRequest{w.c.broker.Begin(a.request), a}); {
+	case b.PendingResponse == nil:
 		w.declined = true
-		w.c.ask(a)
+		w.c.callCoordinator(a)
 	case b.Save == nil && b.Ready():
-		w.answer(&b)
+		w.respond(&b)
 	default:
-		w.begun = append(w.begun, b)
+		w.pending = append(w.pending, b)
 	}
 	return nil
 }
 
-func (w *workerTurn) save(m *transport.Member) {
-	for i := range w.begun {
-		switch save := w.begun[i].Save; {
+func (w *workerBatch) save(m *transport.Member) {
+	for i := range w.pending {
+		switch save := w.pending[i].Save; {
 		case save == nil:
 		case m.InLoop():
 			w.c.srv.saves.add(save)
@@ -98,21 +98,21 @@ func (w *workerTurn) save(m *transport.Member) {
 
 // respond stages the response to b. If that would block on the disk or the response budget, it hands b to
 // another goroutine.
-func (w *workerTurn) answer(b *begun) {
+func (w *workerBatch) respond(b *pendingRequest) {
 	c := w.c
 	if !b.Ready() {
-		c.await(b.asked, b.Answer)
+		c.await(b.coordinatorRequest, b.Answer)
 		return
 	}
 	answer, err := b.Answer(b.ctx)
-	if err != nil || !c.answers.try(int64(answer.SizeVT())) {
-		c.await(b.asked, func(context.Context) (wire.Message, error) { return answer, err })
+	if err != nil || !c.responses.try(int64(answer.SizeVT())) {
+		c.await(b.coordinatorRequest, func(context.Context) (wire.Message, error) { return answer, err })
 		return
 	}
-	w.away++
+	w.expected++
 	b.cancel(nil)
 	c.requests.end(b.id)
-	c.answered(b.typ, b.id, c.out.gather(b.typ+1, b.id, answer, nil, int64(answer.SizeVT()), nil))
+	c.finishRequest(b.typ, b.id, c.out.stage(b.typ+1, b.id, answer, nil, int64(answer.SizeVT()), nil))
 }
 
 // saves collects the functions that persist the queues modified in one loop iteration.

@@ -19,7 +19,7 @@ const (
 	// writeTick is the interval at which a blocked write is checked for progress.
 	writeTick = 2 * time.Second
 	// contendedStall replaces Config.WriteStall while goroutines are waiting for the shared response budget.
-	pressedStall = 2 * writeTick
+	contendedStall = 2 * writeTick
 )
 
 // write is the writer goroutine. It sends frames until the outbox is closed, and aborts the connection if a
@@ -27,12 +27,12 @@ const (
 func (c *conn) write() {
 	var list net.Buffers
 	for {
-		l, ok := c.out.take()
+		l, ok := c.out.dequeue()
 		if !ok {
 			return
 		}
 		var err error
-		if list, err = c.writeLoad(&l, list); err != nil {
+		if list, err = c.writeFrames(&l, list); err != nil {
 			return
 		}
 		c.out.written(l)
@@ -44,7 +44,7 @@ func (c *conn) write() {
 
 // writeFrames writes l and releases its budget, even on failure. list is scratch space, and is returned for
 // reuse.
-func (c *conn) writeLoad(l *load, list net.Buffers) (net.Buffers, error) {
+func (c *conn) writeFrames(l *writeBuffer, list net.Buffers) (net.Buffers, error) {
 	for sent := 0; ; {
 		var n int
 		if list, n = l.Next(list[:0], maxWrite); n == 0 {
@@ -56,20 +56,20 @@ func (c *conn) writeLoad(l *load, list net.Buffers) (net.Buffers, error) {
 		if err != nil {
 			// Abort before releasing the budget, so that it is not used for another response on this dead
 			// connection.
-			c.kill(err)
-			c.answers.release(l.settle(l.Size()))
+			c.abort(err)
+			c.responses.release(l.releaseWritten(l.Size()))
 			return list, err
 		}
 		sent += n
-		c.answers.release(l.settle(sent))
+		c.responses.release(l.releaseWritten(sent))
 	}
 }
 
 // writeAll writes all of bufs. It tolerates a slow client, but fails if the client reads nothing for too long.
 func (c *conn) writeAll(bufs *net.Buffers) error {
 	tick := min(writeTick, c.srv.cfg.WriteStall)
-	if c.patient != nil {
-		n, err := c.patient.WriteBuffers(c.nc, bufs)
+	if c.stallConn != nil {
+		n, err := c.stallConn.WriteBuffers(c.nc, bufs)
 		c.srv.metrics.bytesOut.Add(float64(n))
 		return err
 	}
@@ -89,7 +89,7 @@ func (c *conn) writeAll(bufs *net.Buffers) error {
 		if stalled += tick; n > 0 {
 			stalled = 0
 		}
-		if err := c.waited(stalled); err != nil {
+		if err := c.checkStall(stalled); err != nil {
 			return err
 		}
 	}
@@ -97,10 +97,10 @@ func (c *conn) writeAll(bufs *net.Buffers) error {
 }
 
 // checkStall returns an error if the client has read nothing for longer than the stall limit.
-func (c *conn) waited(stalled time.Duration) error {
+func (c *conn) checkStall(stalled time.Duration) error {
 	limit := c.srv.cfg.WriteStall
-	if c.answers.shared.starved() {
-		limit = min(limit, pressedStall)
+	if c.responses.shared.hasWaiters() {
+		limit = min(limit, contendedStall)
 	}
 	if stalled < limit {
 		return nil

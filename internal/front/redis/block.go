@@ -17,7 +17,7 @@ import (
 // arrive.
 func xreadCommand(grouped bool) func(*call) {
 	return func(k *call) {
-		r, fault := parseReading(k.args, grouped)
+		r, fault := parseXRead(k.args, grouped)
 		if fault != "" {
 			k.reply.fail(fault)
 			return
@@ -28,13 +28,13 @@ func xreadCommand(grouped bool) func(*call) {
 			return
 		}
 		for _, key := range r.keys {
-			at := c.db.home(key)
+			at := c.db.locate(key)
 			if at.streams == "" {
 				k.reply.fail(errWrongType)
 				return
 			}
 			if err := c.permitCall(k, at.streams); err != nil {
-				k.reply.fault(err)
+				k.reply.brokerError(err)
 				return
 			}
 		}
@@ -45,18 +45,18 @@ func xreadCommand(grouped bool) func(*call) {
 			c.finishBefore(k)
 			k.readAndWait(r)
 		default:
-			k.readStreams(r, r.stream)
+			k.readStreams(r, r.readStream)
 		}
 	}
 }
 
 // needsCheck reports whether all groups must be checked first, so that a command that fails for one stream
 // takes no entries from the others.
-func (r *reading) needsCheck() bool { return r.grouped && len(r.keys) > 1 }
+func (r *xreadArgs) needsCheck() bool { return r.grouped && len(r.keys) > 1 }
 
 // readAndWait reads all streams of a command and writes its reply. All earlier commands must be complete.
-func (k *call) readAndWait(r *reading) {
-	run := func(operation func(i int) func(*turn)) {
+func (k *call) readAndWait(r *xreadArgs) {
+	run := func(operation func(i int) func(*streamTxn)) {
 		k.reply.buf = k.reply.buf[:0]
 		k.readStreams(r, operation)
 		k.conn.await()
@@ -68,24 +68,24 @@ func (k *call) readAndWait(r *reading) {
 			return
 		}
 	}
-	run(r.stream)
+	run(r.readStream)
 }
 
 // readStreams submits operation(i) for the i-th stream of the command. It does not wait for the results.
-func (k *call) readStreams(r *reading, operation func(i int) func(*turn)) {
+func (k *call) readStreams(r *xreadArgs, operation func(i int) func(*streamTxn)) {
 	k.split(len(r.keys))
 	k.streamOps = slices.Grow(k.streamOps[:0], len(r.keys))[:len(r.keys)]
 	k.begin(len(r.keys))
 	k.join = func(k *call) { k.joinStreams(r) }
 	for i, key := range r.keys {
 		k.streamOps[i] = streamOp{call: k, run: operation(i), out: &k.parts[i], anyType: r.waited}
-		at := k.conn.db.home(key)
+		at := k.conn.db.locate(key)
 		k.conn.s.streams.submit(at.streams, at.key, &k.streamOps[i])
 	}
 }
 
 // joinStreams combines the per-stream results into the reply, omitting streams that returned no entries.
-func (k *call) joinStreams(r *reading) {
+func (k *call) joinStreams(r *xreadArgs) {
 	n := 0
 	var all outcome
 	var rejection []byte // a Redis error reply, such as NOGROUP
@@ -101,10 +101,10 @@ func (k *call) joinStreams(r *reading) {
 	}
 	switch {
 	case all.err != nil:
-		k.reply.fault(all.error())
+		k.reply.brokerError(all.error())
 		return
 	case rejection != nil && all.changed: // a group was destroyed after it was checked
-		k.reply.fault(partialError{errors.New(string(bytes.TrimSpace(rejection[1:])))})
+		k.reply.brokerError(partialError{errors.New(string(bytes.TrimSpace(rejection[1:])))})
 		return
 	case rejection != nil:
 		k.reply.buf = append(k.reply.buf, rejection...)
@@ -115,7 +115,7 @@ func (k *call) joinStreams(r *reading) {
 		return
 	}
 	if k.reply.resp3 {
-		k.reply.pairs(n)
+		k.reply.mapHeader(n)
 	} else {
 		k.reply.array(n)
 	}
@@ -133,7 +133,7 @@ func (k *call) joinStreams(r *reading) {
 
 // block runs a read with the BLOCK option: it waits until one of the streams has entries or the timeout
 // expires. Replies to earlier commands are sent first, and later commands do not start until it returns.
-func (c *conn) block(k *call, r *reading) {
+func (c *conn) block(k *call, r *xreadArgs) {
 	for i := range r.keys {
 		r.keys[i] = bytes.Clone(r.keys[i]) // the read buffer is reused while the command blocks
 	}
@@ -155,7 +155,7 @@ func (c *conn) block(k *call, r *reading) {
 			// follow the log would report that there are no entries.
 			if expired = errors.Is(ctx.Err(), context.DeadlineExceeded); ctx.Err() != nil && !expired {
 				k.reply.buf = k.reply.buf[:0]
-				k.reply.fault(errInterrupted)
+				k.reply.brokerError(errInterrupted)
 				return
 			}
 		}
@@ -196,7 +196,7 @@ func (c *conn) whileConnected(ms int64, f func(context.Context)) {
 	f(ctx)
 	_ = c.nc.SetReadDeadline(time.Unix(1, 0))
 	if err := <-heard; err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-		c.quits = true
+		c.closing = true
 		return
 	}
 	_ = c.nc.SetReadDeadline(time.Time{})
@@ -208,15 +208,15 @@ func (s *database) watch(keys [][]byte) (wait func(context.Context), unwatch fun
 	woken := make(chan struct{}, 1)
 	ctx, cancel := context.WithCancel(s.serving)
 	for _, key := range keys {
-		at := s.home(key)
-		k := s.streams.at(at.streams, at.key)
+		at := s.locate(key)
+		k := s.streams.getOrCreate(at.streams, at.key)
 		news := k.watch()
 		for news == nil { // the stream was evicted in the meantime
-			k = s.streams.at(at.streams, at.key)
+			k = s.streams.getOrCreate(at.streams, at.key)
 			news = k.watch()
 		}
 		go func() {
-			defer k.unwatched()
+			defer k.removeWatcher()
 			select {
 			case <-news:
 				select {
@@ -241,7 +241,7 @@ func (s *database) watch(keys [][]byte) (wait func(context.Context), unwatch fun
 func (k *streamKey) watch() <-chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.news == nil {
+	if k.notify == nil {
 		return nil
 	}
 	if k.watchers++; k.watchers == 1 && k.unwatch == nil {
@@ -249,10 +249,10 @@ func (k *streamKey) watch() <-chan struct{} {
 		k.unwatch = cancel
 		go k.follow(ctx)
 	}
-	return k.news
+	return k.notify
 }
 
-func (k *streamKey) unwatched() {
+func (k *streamKey) removeWatcher() {
 	k.mu.Lock()
 	k.watchers--
 	last := k.watchers == 0
@@ -268,7 +268,7 @@ func (k *streamKey) unwatched() {
 
 // refresh queues an empty operation, which brings the state up to date with the log.
 func (k *streamKey) refresh() {
-	k.all.submit(k.topic, k.key, &streamOp{run: func(*turn) {}, out: &reply{}, anyType: true})
+	k.all.submit(k.topic, k.key, &streamOp{run: func(*streamTxn) {}, out: &reply{}, anyType: true})
 }
 
 // follow tails the log and refreshes the state whenever the stream has new records, until ctx is done.

@@ -78,7 +78,7 @@ func TestReadSucceedsWhileAnotherBrokerWrites(t *testing.T) {
 
 // Retention may keep only the newest retention-bytes of the log, so those records must be enough to rebuild the
 // group.
-func TestGroupIsRestatedWithinRetention(t *testing.T) {
+func TestGroupIsCheckpointedWithinRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
 		c := newServer(t, Config{Broker: broker})

@@ -18,7 +18,7 @@ import (
 )
 
 // This is how long a test waits for a condition before it fails.
-const patience = time.Minute
+const commandTimeout = time.Minute
 
 // start runs a broker on an in-memory disk and returns its Redis address.
 func start(t *testing.T) (redis string) {
@@ -51,9 +51,9 @@ func startBoth(t *testing.T, prefixes ...server.Prefix) (redis, native string) {
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for until := time.Now().Add(patience); !ok(); {
+	for until := time.Now().Add(commandTimeout); !ok(); {
 		if time.Now().After(until) {
-			t.Fatalf("after %s still not: %s", patience, what)
+			t.Fatalf("after %s still not: %s", commandTimeout, what)
 		}
 	}
 }
@@ -72,7 +72,7 @@ func dial(t *testing.T, addr string) *client {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = nc.Close() })
-	if err := nc.SetDeadline(time.Now().Add(2 * patience)); err != nil {
+	if err := nc.SetDeadline(time.Now().Add(2 * commandTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	return &client{t, nc, bufio.NewReader(nc)}
@@ -98,12 +98,12 @@ func (c *client) send(raw string) {
 func (c *client) do(args ...string) string {
 	c.t.Helper()
 	c.send(encode(args...))
-	return c.answer()
+	return c.readReply()
 }
 
-func (c *client) answer() string {
+func (c *client) readReply() string {
 	c.t.Helper()
-	text, err := answer(c.in)
+	text, err := readReply(c.in)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -112,7 +112,7 @@ func (c *client) answer() string {
 
 // readReply reads one reply and renders it: strings in quotes, arrays in brackets, maps in braces, and errors
 // with a leading minus.
-func answer(in *bufio.Reader) (string, error) {
+func readReply(in *bufio.Reader) (string, error) {
 	line, err := in.ReadString('\n')
 	if err != nil {
 		return "", err
@@ -148,7 +148,7 @@ func answer(in *bufio.Reader) (string, error) {
 	}
 	items := make([]string, n)
 	for i := range items {
-		if items[i], err = answer(in); err != nil {
+		if items[i], err = readReply(in); err != nil {
 			return "", err
 		}
 	}

@@ -21,8 +21,8 @@ const (
 type command struct {
 	name string
 	// arity is the number of arguments, including the command name. A negative value -n means at least n.
-	arity int
-	does  action
+	arity  int
+	access action
 	// first, last and step locate the keys among the arguments, as in the reply of COMMAND. A negative last
 	// counts from the end.
 	first, last, step int
@@ -30,15 +30,15 @@ type command struct {
 	// apply runs the command on one string key. blind, if not nil, reports whether the command is a blind
 	// write, which does not depend on the current value. anyType allows the key to hold a stream instead of
 	// failing with WRONGTYPE.
-	apply func(*op, *value)
-	blind func(args [][]byte) bool
-	any   bool
+	apply   func(*op, *value)
+	blind   func(args [][]byte) bool
+	anyType bool
 	// reveals, if not nil, reports whether a write also returns stored data, and so needs the read permission.
 	reveals func(args [][]byte) bool
 	// join combines the per-key results of a multi-key command into one reply.
 	join func(*call)
 	// stream runs the command on one stream key.
-	stream func(*turn)
+	stream func(*streamTxn)
 	// run handles a command that has no keys or that locates its keys itself.
 	run func(*call)
 
@@ -50,21 +50,21 @@ const errLoading = "LOADING Redis is loading the dataset in memory"
 func always([][]byte) bool { return true }
 
 // singleKey returns a command that operates on one string key.
-func key(name string, arity int, does action, apply func(*op, *value)) command {
-	return command{name: name, arity: arity, does: does, first: 1, last: 1, step: 1, apply: apply}
+func singleKey(name string, arity int, does action, apply func(*op, *value)) command {
+	return command{name: name, arity: arity, access: does, first: 1, last: 1, step: 1, apply: apply}
 }
 
 // multiKey returns a command that operates on several string keys, one every step arguments.
-func all(name string, arity int, does action, step int, apply func(*op, *value), join func(*call)) command {
-	return command{name: name, arity: arity, does: does, first: 1, last: -1, step: step, apply: apply, join: join}
+func multiKey(name string, arity int, does action, step int, apply func(*op, *value), join func(*call)) command {
+	return command{name: name, arity: arity, access: does, first: 1, last: -1, step: step, apply: apply, join: join}
 }
 
-func (c command) ofAny() command {
-	c.any = true
+func (c command) acceptingAnyType() command {
+	c.anyType = true
 	return c
 }
 
-func (c command) blindly(when func([][]byte) bool) command {
+func (c command) blindIf(when func([][]byte) bool) command {
 	c.blind = when
 	return c
 }
@@ -78,38 +78,38 @@ func (c command) revealing(when func([][]byte) bool) command {
 // commandTable returns all supported commands.
 func commandTable() []command {
 	return slices.Concat(sessionCommands(), keyspaceCommands(), streamCommands(), pubsubCommands(), []command{
-		key("get", 2, reads, get),
-		key("set", -3, writes, set).blindly(setBlind).ofAny().revealing(setReturnsOld),
-		key("setnx", 3, writes, setNX).ofAny(),
-		key("setex", 4, writes, setEX(seconds)).blindly(always).ofAny(),
-		key("psetex", 4, writes, setEX(millis)).blindly(always).ofAny(),
-		key("getset", 3, writes, getSet).revealing(always),
-		key("getdel", 2, writes, getDel).revealing(always),
-		key("getex", -2, writes, getEX).revealing(always),
-		key("append", 3, writes, appendTo),
-		key("strlen", 2, reads, strLen),
-		key("getrange", 4, reads, getRange),
-		key("substr", 4, reads, getRange),
-		key("setrange", 4, writes, setRange),
-		key("incr", 2, writes, incr(1)).revealing(always),
-		key("decr", 2, writes, incr(-1)).revealing(always),
-		key("incrby", 3, writes, incrBy(1)).revealing(always),
-		key("decrby", 3, writes, incrBy(-1)).revealing(always),
-		key("incrbyfloat", 3, writes, incrByFloat).revealing(always),
-		key("expire", -3, writes, expire(seconds)).ofAny(),
-		key("pexpire", -3, writes, expire(millis)).ofAny(),
-		key("expireat", -3, writes, expire(atSeconds)).ofAny(),
-		key("pexpireat", -3, writes, expire(atMillis)).ofAny(),
-		key("ttl", 2, reads, ttl(seconds)).ofAny(),
-		key("pttl", 2, reads, ttl(millis)).ofAny(),
-		key("expiretime", 2, reads, ttl(atSeconds)).ofAny(),
-		key("pexpiretime", 2, reads, ttl(atMillis)).ofAny(),
-		key("persist", 2, writes, persist).ofAny(),
-		all("mget", -2, reads, 1, get, joinArray).ofAny(),
-		all("mset", -3, writes, 2, mset, joinOK).blindly(always).ofAny(),
-		both("del", -2, writes, remove, dropStream, joinSum),
-		both("unlink", -2, writes, remove, dropStream, joinSum),
-		both("exists", -2, reads, exists, hasStream, joinSum),
+		singleKey("get", 2, reads, get),
+		singleKey("set", -3, writes, set).blindIf(setBlind).acceptingAnyType().revealing(setReturnsOld),
+		singleKey("setnx", 3, writes, setNX).acceptingAnyType(),
+		singleKey("setex", 4, writes, setEX(seconds)).blindIf(always).acceptingAnyType(),
+		singleKey("psetex", 4, writes, setEX(millis)).blindIf(always).acceptingAnyType(),
+		singleKey("getset", 3, writes, getSet).revealing(always),
+		singleKey("getdel", 2, writes, getDel).revealing(always),
+		singleKey("getex", -2, writes, getEX).revealing(always),
+		singleKey("append", 3, writes, appendTo),
+		singleKey("strlen", 2, reads, strLen),
+		singleKey("getrange", 4, reads, getRange),
+		singleKey("substr", 4, reads, getRange),
+		singleKey("setrange", 4, writes, setRange),
+		singleKey("incr", 2, writes, incr(1)).revealing(always),
+		singleKey("decr", 2, writes, incr(-1)).revealing(always),
+		singleKey("incrby", 3, writes, incrBy(1)).revealing(always),
+		singleKey("decrby", 3, writes, incrBy(-1)).revealing(always),
+		singleKey("incrbyfloat", 3, writes, incrByFloat).revealing(always),
+		singleKey("expire", -3, writes, expire(seconds)).acceptingAnyType(),
+		singleKey("pexpire", -3, writes, expire(millis)).acceptingAnyType(),
+		singleKey("expireat", -3, writes, expire(atSeconds)).acceptingAnyType(),
+		singleKey("pexpireat", -3, writes, expire(atMillis)).acceptingAnyType(),
+		singleKey("ttl", 2, reads, ttl(seconds)).acceptingAnyType(),
+		singleKey("pttl", 2, reads, ttl(millis)).acceptingAnyType(),
+		singleKey("expiretime", 2, reads, ttl(atSeconds)).acceptingAnyType(),
+		singleKey("pexpiretime", 2, reads, ttl(atMillis)).acceptingAnyType(),
+		singleKey("persist", 2, writes, persist).acceptingAnyType(),
+		multiKey("mget", -2, reads, 1, get, joinArray).acceptingAnyType(),
+		multiKey("mset", -3, writes, 2, mset, joinOK).blindIf(always).acceptingAnyType(),
+		anyTypeCommand("del", -2, writes, remove, dropStream, joinSum),
+		anyTypeCommand("unlink", -2, writes, remove, dropStream, joinSum),
+		anyTypeCommand("exists", -2, reads, exists, hasStream, joinSum),
 		typeCommand(),
 	})
 }
@@ -127,14 +127,14 @@ func commands(m *metrics) map[string]*command {
 // run validates a command and starts it. The reply may be completed asynchronously.
 func (c *conn) run(k *call) {
 	if k.command == nil {
-		k.reply.fail(unknown(k.args))
+		k.reply.fail(unknownCommandError(k.args))
 		return
 	}
 	if n := k.command.arity; n > 0 && len(k.args) != n || len(k.args) < -n {
 		k.reply.fail("ERR wrong number of arguments for '" + k.command.name + "' command")
 		return
 	}
-	if c.stranger() && !k.command.early() {
+	if c.unauthenticated() && !k.command.allowedBeforeAuth() {
 		k.reply.fail(errNoAuth)
 		return
 	}
@@ -147,9 +147,9 @@ func (c *conn) run(k *call) {
 			"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
 		return
 	}
-	if c.meter != nil && k.command.does != "" {
+	if c.meter != nil && k.command.access != "" {
 		if err := c.checkQuota(k); err != nil {
-			k.reply.fault(err)
+			k.reply.brokerError(err)
 			return
 		}
 	}
@@ -158,10 +158,10 @@ func (c *conn) run(k *call) {
 		k.command.run(k)
 		return
 	case k.command.stream != nil && k.command.apply == nil:
-		c.streamed(k)
+		c.runStreamCommand(k)
 		return
 	}
-	c.keyed(k)
+	c.runStringCommand(k)
 }
 
 // find looks up a command by name, ignoring case. It returns nil for an unknown command.
@@ -180,7 +180,7 @@ func (c *conn) find(name []byte) *command {
 }
 
 // unknownCommandError returns the error text that Redis uses for an unknown command.
-func unknown(args [][]byte) string {
+func unknownCommandError(args [][]byte) string {
 	var said strings.Builder
 	for _, a := range args[1:] {
 		if said.Len() >= 128 {
@@ -192,7 +192,7 @@ func unknown(args [][]byte) string {
 }
 
 // runStringCommand checks permissions and submits one operation for each key of the command.
-func (c *conn) keyed(k *call) {
+func (c *conn) runStringCommand(k *call) {
 	cmd := k.command
 	last := cmd.last
 	if last < 0 {
@@ -213,7 +213,7 @@ func (c *conn) keyed(k *call) {
 	}
 	for i := range k.ops {
 		o, at := &k.ops[i], cmd.first+i*cmd.step
-		*o = op{call: k, home: c.db.home(k.args[at]), args: k.args[at-1:], apply: cmd.apply, any: cmd.any, most: maxString, out: &k.reply}
+		*o = op{call: k, keyLocation: c.db.locate(k.args[at]), args: k.args[at-1:], apply: cmd.apply, anyType: cmd.anyType, maxBytes: maxStringBytes, out: &k.reply}
 		if cmd.join != nil {
 			o.out = &k.parts[i]
 		}
@@ -222,7 +222,7 @@ func (c *conn) keyed(k *call) {
 			err = c.permitCall(k, o.streams)
 		}
 		if err != nil {
-			k.reply.fault(err)
+			k.reply.brokerError(err)
 			return
 		}
 		if o.strings == "" && cmd.stream == nil {
@@ -231,38 +231,38 @@ func (c *conn) keyed(k *call) {
 		}
 	}
 	k.join = cmd.join
-	if n == 1 && c.now(&k.ops[0]) {
+	if n == 1 && c.tryFastRead(&k.ops[0]) {
 		return
 	}
 	k.begin(n)
 	c.reads += n
 	if cmd.stream != nil {
-		c.alsoStreams(k)
+		c.submitStreamOps(k)
 	}
 	for i := range k.ops {
 		o := &k.ops[i]
 		if o.strings == "" {
-			k.settle()
+			k.completePart()
 			continue
 		}
 		o.blind = cmd.blind != nil && cmd.blind(k.args)
-		c.db.lanes.submit(o, c.ahead.value())
+		c.db.keyQueues.submit(o, c.ahead.value())
 	}
 }
 
 // runStreamCommand checks permissions and submits the command to the queue of its stream.
-func (c *conn) streamed(k *call) {
+func (c *conn) runStreamCommand(k *call) {
 	if !c.s.isReady() {
 		k.reply.fail(errLoading)
 		return
 	}
-	at := c.db.home(k.args[k.command.first])
+	at := c.db.locate(k.args[k.command.first])
 	if at.streams == "" {
 		k.reply.fail(errWrongType)
 		return
 	}
 	if err := c.permitCall(k, at.streams); err != nil {
-		k.reply.fault(err)
+		k.reply.brokerError(err)
 		return
 	}
 	k.streamOps = append(k.streamOps[:0], streamOp{call: k, run: k.command.stream, out: &k.reply})
@@ -274,15 +274,15 @@ func (c *conn) streamed(k *call) {
 // tryFastRead runs a read-only operation inline and reports whether it did. That requires a value that can be
 // read without blocking. If this connection has commands in flight, the key must also have no active queue,
 // because the client must see its own writes.
-func (c *conn) now(o *op) bool {
-	if o.call.command.does != reads || o.strings == "" || c.left.Load() > 1 && c.db.lanes.busy(&o.home) {
+func (c *conn) tryFastRead(o *op) bool {
+	if o.call.command.access != reads || o.strings == "" || c.pending.Load() > 1 && c.db.keyQueues.busy(&o.keyLocation) {
 		return false
 	}
 	v := c.ahead.value()
 	if v == nil {
-		v = peek(c.s.broker, &o.home, &c.peeked)
+		v = peek(c.s.broker, &o.keyLocation, &c.peeked)
 	}
-	if !v.Known || !v.Found && !c.s.streams.surelyNone(&o.home) {
+	if !v.Known || !v.Found && !c.s.streams.knownAbsent(&o.keyLocation) {
 		return false
 	}
 	c.read = value{found: v.Found, bytes: v.Value, expiry: v.Expiry, clock: c.s.broker}

@@ -16,7 +16,7 @@ func TestWritePermissionRevealsNoData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
 		owner := newServer(t, Config{Broker: broker})
-		writer := newServer(t, Config{Broker: broker, Login: func(transport.Claim) (Login, error) {
+		writer := newServer(t, Config{Broker: broker, Login: func(transport.Credentials) (Login, error) {
 			return Login{Tenant: catalog.DefaultTenant, Over: context.Background(), Done: func() {}, May: func(change bool, _ string) error {
 				if !change {
 					return status.New(status.NotPermitted, "no read permission")

@@ -34,19 +34,19 @@ type conn struct {
 	meter    quota.Meter
 	// authorize checks the client's permissions, and endSession releases its login. Both are nil before
 	// authentication.
-	may   func(change bool, topic string) error
-	leave func()
+	authorize  func(change bool, topic string) error
+	endSession func()
 	// loginTimer closes the connection unless authenticated is set before it fires.
-	late  *time.Timer
-	known atomic.Bool
-	in    *reader
-	ahead lookahead
-	id    int64
-	name  string
+	loginTimer    *time.Timer
+	authenticated atomic.Bool
+	in            *reader
+	ahead         lookahead
+	id            int64
+	name          string
 	// libName and libVersion are set by CLIENT SETINFO.
 	libName, libVersion string
 	resp3               bool
-	quits               bool
+	closing             bool
 	// inTransaction is set between MULTI and EXEC or DISCARD.
 	inTransaction bool
 
@@ -61,26 +61,26 @@ type conn struct {
 	used  int
 	// pending counts the unfinished commands of the round, plus one that the connection's goroutine holds until
 	// it waits. The command that brings it to zero sends on roundDone.
-	left     atomic.Int32
-	answered chan struct{}
+	pending   atomic.Int32
+	roundDone chan struct{}
 	// read and peeked are scratch space for tryFastRead.
 	read   value
-	peeked [1]keys.Peeked
+	peeked [1]keys.PeekResult
 	// size and reads track the current round against maxRoundBytes and maxRoundReads.
 	size, reads int
 	out         []byte
 	// writeDeadline is the deadline currently set for writes. partial is set while an incomplete command is
 	// buffered.
-	stalls  time.Time
-	partial bool
+	writeDeadline time.Time
+	partial       bool
 
 	// streak decides when the connection joins an event loop. member is its membership in that loop, or nil.
 	streak transport.Streak
 	member atomic.Pointer[transport.Member]
 	// startFunc caches the method value startCommands. mayBlock is set when startCommands stopped at a command
 	// that cannot run in the connection's current event loop.
-	takeFunc func()
-	mayWait  bool
+	startFunc func()
+	mayBlock  bool
 }
 
 // call is one invocation of a command on a connection.
@@ -94,16 +94,16 @@ type call struct {
 	ops       []op
 	streamOps []streamOp
 	parts     []reply
-	left      atomic.Int32
+	pending   atomic.Int32
 	join      func(*call)
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
 	in := newReader(transport.ReaderOf(nc))
-	in.borrow = s.borrow
-	c := &conn{s: s, nc: nc, db: s.main, prepared: true, in: in, id: s.ids.Add(1), answered: make(chan struct{}, 1)}
+	in.reserve = s.reserve
+	c := &conn{s: s, nc: nc, db: s.main, prepared: true, in: in, id: s.ids.Add(1), roundDone: make(chan struct{}, 1)}
 	c.open, c.end = context.WithCancel(context.Background())
-	c.takeFunc = c.take
+	c.startFunc = c.startCommands
 	c.db.clients.Add(1)
 	return c
 }
@@ -113,14 +113,14 @@ func (c *conn) serve() {
 	defer c.nc.Close()
 	defer func() { c.db.clients.Add(-1) }()
 	defer c.in.release()
-	defer c.endMessages()
+	defer c.unsubscribeAll()
 	defer c.logout()
 	defer c.end()
-	if err := c.greet(); err != nil {
-		c.refuse(err)
+	if err := c.startAuth(); err != nil {
+		c.reportFatal(err)
 		return
 	}
-	for !c.quits {
+	for !c.closing {
 		if c.step(); c.wantsLoop() {
 			c.serveInLoop()
 		}
@@ -130,18 +130,18 @@ func (c *conn) serve() {
 // step runs one round of commands and sends the replies.
 func (c *conn) step() {
 	err := c.round()
-	if c.answer() != nil {
-		c.quits = true
+	if c.finishRound() != nil {
+		c.closing = true
 	}
-	if err != nil && !c.quits {
-		c.refuse(err)
+	if err != nil && !c.closing {
+		c.reportFatal(err)
 	}
-	c.quits = c.quits || err != nil || c.s.serving.Err() != nil
+	c.closing = c.closing || err != nil || c.s.serving.Err() != nil
 }
 
 // reportFatal handles an error that ends the connection. It sends a protocol error to the client and logs any
 // other error except io.EOF.
-func (c *conn) refuse(err error) {
+func (c *conn) reportFatal(err error) {
 	var fault protocolError
 	if errors.As(err, &fault) {
 		r := reply{}
@@ -150,7 +150,7 @@ func (c *conn) refuse(err error) {
 		_ = c.flush() // the connection is closing anyway
 		return
 	}
-	if errors.Is(err, errAttack) {
+	if errors.Is(err, errHTTPRequest) {
 		c.s.cfg.Log.Warn("a request of HTTP came to the port of Redis clients, and was refused", "from", c.nc.RemoteAddr())
 	} else if !errors.Is(err, io.EOF) {
 		c.s.cfg.Log.Debug("a connection of a Redis client ended", "error", err)
@@ -159,12 +159,12 @@ func (c *conn) refuse(err error) {
 
 // round starts the buffered commands. If no complete command is buffered, it reads until one arrives.
 func (c *conn) round() error {
-	c.left.Store(1) // keeps the round open while commands are being started
+	c.pending.Store(1) // keeps the round open while commands are being started
 	for m := c.member.Load(); ; {
 		if a := &c.ahead; c.in.start < c.in.end || a.next < a.end {
-			if m.Commit(c.takeFunc); c.mayWait {
+			if m.Commit(c.startFunc); c.mayBlock {
 				m.Leave()
-				c.take()
+				c.startCommands()
 			}
 			if a.fault != nil && a.next == a.end {
 				return a.fault
@@ -172,7 +172,7 @@ func (c *conn) round() error {
 			if c.used > 0 {
 				return nil
 			}
-			c.pause(c.in.start < c.in.end)
+			c.setPartial(c.in.start < c.in.end)
 		}
 		if !m.InLoop() {
 			// Yield first. The next command has often arrived by the time this goroutine runs again, so the
@@ -187,17 +187,17 @@ func (c *conn) round() error {
 
 // startCommands starts the complete commands in the buffer, up to the limits of a round. Inside an event loop
 // it stops at a command that the loop cannot run, and sets mayBlock.
-func (c *conn) take() {
-	for c.used < maxRound && c.size < maxRoundBytes && c.reads < maxRoundReads && !c.quits && c.readAhead() {
+func (c *conn) startCommands() {
+	for c.used < maxRound && c.size < maxRoundBytes && c.reads < maxRoundReads && !c.closing && c.readAhead() {
 		loops := c.s.loopsFor(c.ahead.commands[c.ahead.next])
-		if c.mayWait = !c.streak.Add(loops) && c.member.Load().InLoop(); c.mayWait {
+		if c.mayBlock = !c.streak.Add(loops) && c.member.Load().InLoop(); c.mayBlock {
 			return
 		}
 		k := c.call()
 		c.ahead.pop(k)
 		c.used++
 		c.run(k)
-		if k.left.Load() == 0 { // otherwise another goroutine may still be writing the reply
+		if k.pending.Load() == 0 { // otherwise another goroutine may still be writing the reply
 			c.size += len(k.reply.buf)
 		}
 	}
@@ -205,7 +205,7 @@ func (c *conn) take() {
 
 // setPartial records whether an incomplete command is buffered. If one is, it sets a read deadline for the rest
 // of the command; otherwise it clears the deadline.
-func (c *conn) pause(partial bool) {
+func (c *conn) setPartial(partial bool) {
 	if partial == c.partial {
 		return
 	}
@@ -227,23 +227,23 @@ func (c *conn) call() *call {
 	k := c.calls[c.used]
 	k.reply.buf, k.reply.resp3 = k.reply.buf[:0], c.resp3
 	k.ops, k.streamOps, k.parts, k.join, k.command = k.ops[:0], k.streamOps[:0], k.parts[:0], nil, nil
-	k.left.Store(0)
+	k.pending.Store(0)
 	return k
 }
 
 // maxIdleCalls and maxIdleBytes limit the calls and reply buffers that a connection keeps for reuse.
 const (
-	keptCalls = 64
-	keptBytes = 16 << 10
+	maxIdleCalls = 64
+	maxIdleBytes = 16 << 10
 )
 
 // finishRound waits for all commands of the round and sends their replies.
-func (c *conn) answer() error {
+func (c *conn) finishRound() error {
 	c.await()
 	c.write(c.calls[:c.used])
-	if len(c.calls) > keptCalls {
-		clear(c.calls[keptCalls:])
-		c.calls = c.calls[:keptCalls]
+	if len(c.calls) > maxIdleCalls {
+		clear(c.calls[maxIdleCalls:])
+		c.calls = c.calls[:maxIdleCalls]
 	}
 	c.used, c.size, c.reads = 0, 0, 0
 	return c.flush()
@@ -252,10 +252,10 @@ func (c *conn) answer() error {
 // await blocks until all started commands have completed.
 func (c *conn) await() {
 	c.ahead.forgetValues()
-	if c.left.Add(-1) != 0 {
-		c.member.Load().Await(c.answered)
+	if c.pending.Add(-1) != 0 {
+		c.member.Load().Await(c.roundDone)
 	}
-	c.left.Store(1)
+	c.pending.Store(1)
 }
 
 // finishBefore waits for the commands that precede k and sends their replies. It is called before k blocks, so
@@ -277,11 +277,11 @@ func (c *conn) write(calls []*call) {
 			k.join(k)
 		}
 		c.out = append(c.out, k.reply.buf...)
-		if c.meter != nil && k.command != nil && k.command.does != "" && k.command.use() == quota.Read {
+		if c.meter != nil && k.command != nil && k.command.access != "" && k.command.use() == quota.Read {
 			c.meter.CountRead(len(k.reply.buf))
 		}
 		k.count()
-		if cap(k.reply.buf) > keptBytes {
+		if cap(k.reply.buf) > maxIdleBytes {
 			k.reply.buf = nil
 		}
 	}
@@ -298,7 +298,7 @@ func (c *conn) flush() error {
 		defer s.writing.Unlock()
 	}
 	err := c.send(c.out)
-	if c.out = c.out[:0]; cap(c.out) > 4*keptBytes {
+	if c.out = c.out[:0]; cap(c.out) > 4*maxIdleBytes {
 		c.out = nil
 	}
 	return err
@@ -310,9 +310,9 @@ func (c *conn) send(b []byte) error {
 		return nil
 	}
 	// Setting a deadline is expensive, so extend it only when less than Stall remains.
-	if now := time.Now(); c.stalls.Sub(now) < c.s.cfg.Stall {
-		c.stalls = now.Add(2 * c.s.cfg.Stall)
-		if err := c.nc.SetWriteDeadline(c.stalls); err != nil {
+	if now := time.Now(); c.writeDeadline.Sub(now) < c.s.cfg.Stall {
+		c.writeDeadline = now.Add(2 * c.s.cfg.Stall)
+		if err := c.nc.SetWriteDeadline(c.writeDeadline); err != nil {
 			return err
 		}
 	}
@@ -322,8 +322,8 @@ func (c *conn) send(b []byte) error {
 
 // begin marks the command as in flight with n asynchronous operations. Each must call completePart.
 func (k *call) begin(n int) {
-	k.left.Store(int32(n))
-	k.conn.left.Add(1)
+	k.pending.Store(int32(n))
+	k.conn.pending.Add(1)
 }
 
 // split allocates a separate reply for each of the command's n operations.
@@ -336,12 +336,12 @@ func (k *call) split(n int) {
 
 // completePart marks one operation of the command as finished, and wakes the connection if that completes the
 // round. It may be called from any goroutine.
-func (k *call) settle() {
-	if k.left.Add(-1) != 0 {
+func (k *call) completePart() {
+	if k.pending.Add(-1) != 0 {
 		return
 	}
-	if c := k.conn; c.left.Add(-1) == 0 {
-		c.answered <- struct{}{}
+	if c := k.conn; c.pending.Add(-1) == 0 {
+		c.roundDone <- struct{}{}
 		c.member.Load().Wake()
 	}
 }

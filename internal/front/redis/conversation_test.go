@@ -14,7 +14,7 @@ var against = flag.String("against", "", "address of a Redis that answers the co
 // the previous line. To record them again, run this against an empty Redis:
 //
 //	go test ./internal/front/redis -run Conversations -against 127.0.0.1:6379
-func TestConversationsAreThoseOfRedis(t *testing.T) {
+func TestConversationsMatchRedis(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
@@ -45,7 +45,7 @@ func converse(t *testing.T, addr, file string) {
 			continue
 		}
 		c.send(line + "\r\n") // as an inline command
-		got := c.answer()
+		got := c.readReply()
 		heard.WriteString("  " + got + "\n")
 		if *against != "" {
 			continue

@@ -14,14 +14,14 @@ type database struct {
 	tenant                   string
 	stringTopic, streamTopic string
 	prefixes                 []Prefix
-	lanes                    *lanes
+	keyQueues                *keyQueues
 	hub                      *hub
 	// clients counts the tenant's connections, and blocked counts those in a blocking read.
 	clients, blocked atomic.Int64
 }
 
 // maxCachedDatabases is the number of tenant databases at which those without clients are evicted.
-const keptDatabases = 1000
+const maxCachedDatabases = 1000
 
 func topicOf(tenant, topic string) string {
 	return catalog.Name{Tenant: tenant, Namespace: catalog.DefaultNamespace, Topic: topic}.Short()
@@ -29,7 +29,7 @@ func topicOf(tenant, topic string) string {
 
 // stringTopicFor returns the string topic that shares its key space with a stream topic, and reports whether
 // there is one.
-func stringsBeside(topic string) (string, bool) {
+func stringTopicFor(topic string) (string, bool) {
 	scope, ok := strings.CutSuffix(topic, StreamTopic)
 	return scope + StringTopic, ok && (scope == "" || strings.HasSuffix(scope, "/"+catalog.DefaultNamespace+"/"))
 }
@@ -37,9 +37,9 @@ func stringsBeside(topic string) (string, bool) {
 func (s *Server) newDatabase(tenant string) *database {
 	db := &database{
 		Server: s, tenant: tenant, stringTopic: topicOf(tenant, StringTopic), streamTopic: topicOf(tenant, StreamTopic),
-		lanes: newLanes(s.broker, &s.gathered), hub: newHub(s.broker, topicOf(tenant, MessageTopic), s.serving),
+		keyQueues: newKeyQueues(s.broker, &s.commitBatch), hub: newHub(s.broker, topicOf(tenant, MessageTopic), s.serving),
 	}
-	db.lanes.streams = s.streams
+	db.keyQueues.streams = s.streams
 	for _, p := range s.cfg.Prefixes {
 		if name, _ := catalog.ParseName(p.Topic); name.Tenant == tenant || s.cfg.Login == nil {
 			db.prefixes = append(db.prefixes, p)
@@ -49,7 +49,7 @@ func (s *Server) newDatabase(tenant string) *database {
 }
 
 // selectTenant switches the connection to a tenant's database, creating the database if necessary.
-func (c *conn) enter(tenant string) {
+func (c *conn) selectTenant(tenant string) {
 	s := c.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,7 +57,7 @@ func (c *conn) enter(tenant string) {
 	if tenant == catalog.DefaultTenant {
 		c.db = s.main
 	} else if c.db = s.tenants[tenant]; c.db == nil {
-		if len(s.tenants) >= keptDatabases {
+		if len(s.tenants) >= maxCachedDatabases {
 			maps.DeleteFunc(s.tenants, func(_ string, db *database) bool { return db.clients.Load() == 0 })
 		}
 		c.db = s.newDatabase(tenant)

@@ -92,7 +92,7 @@ func expire(u timeUnit) func(*op, *value) {
 			return true
 		}
 		if v.stream {
-			o.out.fail(errStreamStays)
+			o.out.fail(errStreamTTL)
 			return
 		}
 		if !v.found || nx && v.expiry != 0 || xx && v.expiry == 0 || !is(gt, lt) {

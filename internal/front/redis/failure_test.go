@@ -46,12 +46,12 @@ func (b *faultyBroker) before(method, topic string) error {
 	return b.hook(method, topic)
 }
 
-func (b *faultyBroker) Peek(string, []keys.Peeked) {}
+func (b *faultyBroker) Peek(string, []keys.PeekResult) {}
 
-func (b *faultyBroker) VersionNow(string, []byte) (string, bool) { return "", false }
+func (b *faultyBroker) TryVersion(string, []byte) (string, bool) { return "", false }
 
 func (b *faultyBroker) WriteGroup(_ string, writes []*leader.GroupWrite, landed func()) {
-	leader.LeaveGroup(writes)
+	leader.FailGroup(writes)
 	landed()
 }
 
@@ -247,7 +247,7 @@ func TestDataCommandsCoverCommandTable(t *testing.T) {
 		covered[strings.Fields(command)[0]] = true
 	}
 	for _, c := range commandTable() {
-		if c.does != "" && !covered[c.name] && !strings.HasSuffix(c.name, "subscribe") {
+		if c.access != "" && !covered[c.name] && !strings.HasSuffix(c.name, "subscribe") {
 			t.Errorf("dataCommands has no example of %s", c.name)
 		}
 	}

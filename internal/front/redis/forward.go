@@ -19,28 +19,28 @@ import (
 
 // isPlainWrite reports whether a write needs no evaluation by the leader: it has no condition and no TTL, which
 // would depend on the leader's clock.
-func plain(g *leader.GroupWrite) bool {
+func isPlainWrite(g *leader.GroupWrite) bool {
 	return g.If == keytable.Version{} && !g.IfAbsent && g.TTL == 0 && !g.KeepTTL
 }
 
 // forward sends the plain writes in group to their remote leaders and returns the remaining writes. It calls
 // done once all forwarded writes have completed.
-func (w *writer) forward(group []*leader.GroupWrite, landed func()) (rest []*leader.GroupWrite) {
+func (w *writer) forward(group []*leader.GroupWrite, done func()) (rest []*leader.GroupWrite) {
 	t, err := w.broker.Lookup(group[0].Topic)
-	elsewhere := func(r *topics.Range) bool { return !r.Elsewhere().IsZero() }
+	elsewhere := func(r *topics.Range) bool { return !r.RemoteLeader().IsZero() }
 	if err != nil || !slices.ContainsFunc(t.ActiveRanges(), elsewhere) {
-		landed()
+		done()
 		return group
 	}
 	parts := map[*topics.Range][]*leader.GroupWrite{}
 	for _, g := range group {
-		if r := t.ActiveRange(keyspace.PositionOf(g.Key)); plain(g) && elsewhere(r) {
+		if r := t.ActiveRange(keyspace.PositionOf(g.Key)); isPlainWrite(g) && elsewhere(r) {
 			parts[r] = append(parts[r], g)
 		} else {
 			rest = append(rest, g)
 		}
 	}
-	end := tasks.Countdown(len(parts)+1, landed)
+	end := tasks.Countdown(len(parts)+1, done)
 	for _, part := range parts {
 		w.produce(part, end)
 	}
@@ -51,7 +51,7 @@ func (w *writer) forward(group []*leader.GroupWrite, landed func()) (rest []*lea
 // produce appends writes to one range as a single batch and calls end when it completes. If the batch fails
 // without effect, each write is handed back to be retried individually.
 func (w *writer) produce(part []*leader.GroupWrite, end func()) {
-	by, as := w.numbers.next(uint64(len(part)))
+	by, as := w.sequencer.next(uint64(len(part)))
 	b := batch.NewBuilder(batch.Options{Producer: as})
 	now := w.broker.Now()
 	for i, g := range part {
@@ -60,17 +60,17 @@ func (w *writer) produce(part []*leader.GroupWrite, end func()) {
 			r.Kind, r.Value = batch.Tombstone, nil
 		}
 		if b.Add(&r) != nil { // the individual retry reports the actual error
-			w.numbers.settle(by, as.First)
-			leader.LeaveGroup(part)
+			w.sequencer.complete(by, as.First)
+			leader.FailGroup(part)
 			end()
 			return
 		}
 	}
 	w.broker.Produce(topics.ProduceRequest{Topic: part[0].Topic, Batch: b.Finish()}, func(res leader.Result, err error) {
-		w.numbers.settle(by, as.First)
+		w.sequencer.complete(by, as.First)
 		end()
 		if err != nil && status.Lookup(status.CodeOf(err)).Outcome == status.No {
-			leader.LeaveGroup(part)
+			leader.FailGroup(part)
 			return
 		}
 		for i, g := range part {

@@ -14,7 +14,7 @@ func matches(pattern, name []byte) bool {
 			p++
 			continue
 		}
-		if size, ok := one(pattern[p:], name[n]); ok {
+		if size, ok := matchByte(pattern[p:], name[n]); ok {
 			p += size
 			n++
 			continue
@@ -29,7 +29,7 @@ func matches(pattern, name []byte) bool {
 }
 
 // matchByte reports whether b matches the first element of pattern, and returns the length of that element.
-func one(pattern []byte, b byte) (size int, ok bool) {
+func matchByte(pattern []byte, b byte) (size int, ok bool) {
 	if len(pattern) == 0 {
 		return 0, false
 	}
@@ -37,7 +37,7 @@ func one(pattern []byte, b byte) (size int, ok bool) {
 	case '?':
 		return 1, true
 	case '[':
-		return class(pattern, b)
+		return matchClass(pattern, b)
 	case '\\':
 		if len(pattern) > 1 {
 			return 2, pattern[1] == b
@@ -47,7 +47,7 @@ func one(pattern []byte, b byte) (size int, ok bool) {
 }
 
 // matchClass is matchByte for a bracketed set. An unterminated set extends to the end of the pattern.
-func class(pattern []byte, b byte) (size int, ok bool) {
+func matchClass(pattern []byte, b byte) (size int, ok bool) {
 	i := 1
 	not := i < len(pattern) && pattern[i] == '^'
 	if not {
@@ -70,7 +70,7 @@ func class(pattern []byte, b byte) (size int, ok bool) {
 }
 
 // literalPrefix returns the part of pattern before the first special character. Every match starts with it.
-func literal(pattern []byte) []byte {
+func literalPrefix(pattern []byte) []byte {
 	if i := bytes.IndexAny(pattern, `*?[\`); i >= 0 {
 		return pattern[:i]
 	}

@@ -11,7 +11,7 @@ import (
 type Prefix struct{ Text, Topic string }
 
 // keyLocation identifies where a Redis key is stored.
-type home struct {
+type keyLocation struct {
 	// strings and streams are the topics that hold the key if it has that type. One of them may be empty, which
 	// means that the key cannot have that type.
 	strings, streams string
@@ -19,7 +19,7 @@ type home struct {
 }
 
 // locate returns the topics of a key, and the key with any configured prefix removed.
-func (s *database) home(key []byte) home {
+func (s *database) locate(key []byte) keyLocation {
 	for _, p := range s.prefixes {
 		rest, ok := bytes.CutPrefix(key, []byte(p.Text))
 		if !ok {
@@ -28,11 +28,11 @@ func (s *database) home(key []byte) home {
 		t, err := s.broker.Lookup(p.Topic)
 		switch {
 		case err != nil:
-			return home{p.Topic, p.Topic, rest} // the operation on the key reports the error
+			return keyLocation{p.Topic, p.Topic, rest} // the operation on the key reports the error
 		case t.Info().Type == catalog.Log:
-			return home{"", p.Topic, rest}
+			return keyLocation{"", p.Topic, rest}
 		}
-		return home{p.Topic, "", rest}
+		return keyLocation{p.Topic, "", rest}
 	}
-	return home{s.stringTopic, s.streamTopic, key}
+	return keyLocation{s.stringTopic, s.streamTopic, key}
 }

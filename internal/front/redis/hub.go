@@ -32,7 +32,7 @@ func newHub(b Broker, topic string, serving context.Context) *hub {
 }
 
 // subscriptions returns the subscribers by pattern if pattern is set, and by channel otherwise.
-func (h *hub) lists(pattern bool) map[string]map[*conn]struct{} {
+func (h *hub) subscriptions(pattern bool) map[string]map[*conn]struct{} {
 	if pattern {
 		return h.patterns
 	}
@@ -44,7 +44,7 @@ func (h *hub) subscribe(c *conn, name string, pattern bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.stop == nil {
-		ctx, cancel := context.WithTimeout(h.serving, patience)
+		ctx, cancel := context.WithTimeout(h.serving, commandTimeout)
 		defer cancel()
 		d, err := h.broker.Fetch(ctx, stream.FetchRequest{Topic: h.topic, Start: stream.Start{Kind: stream.StartEnd}})
 		if err != nil {
@@ -53,7 +53,7 @@ func (h *hub) subscribe(c *conn, name string, pattern bool) error {
 		ctx, h.stop = context.WithCancel(h.serving)
 		go h.follow(ctx, d.Cursor)
 	}
-	list := h.lists(pattern)
+	list := h.subscriptions(pattern)
 	if list[name] == nil {
 		list[name] = map[*conn]struct{}{}
 	}
@@ -64,7 +64,7 @@ func (h *hub) subscribe(c *conn, name string, pattern bool) error {
 func (h *hub) unsubscribe(c *conn, name string, pattern bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	list := h.lists(pattern)
+	list := h.subscriptions(pattern)
 	if delete(list[name], c); len(list[name]) == 0 {
 		delete(list, name)
 	}
@@ -81,7 +81,7 @@ func (h *hub) follow(ctx context.Context, cursor string) {
 			Topic: h.topic, Start: stream.Start{Kind: stream.StartCursor, Cursor: cursor}, Wait: stream.MaxWait,
 		})
 		if err != nil {
-			tasks.Pause(ctx, leader.Retry)
+			tasks.Pause(ctx, leader.RetryInterval)
 			continue
 		}
 		cursor = d.Cursor
@@ -93,13 +93,13 @@ func (h *hub) follow(ctx context.Context, cursor string) {
 func (h *hub) deliver(d *stream.Delivery) {
 	var r batch.Reader
 	_ = d.Each(&r, func(v *batch.View, _ int) error { // the broker reports corrupt data when it reads it
-		h.tell(v.Key, v.Value)
+		h.broadcast(v.Key, v.Value)
 		return nil
 	})
 }
 
 // broadcast queues a message for every subscriber whose channel or pattern matches.
-func (h *hub) tell(channel, message []byte) {
+func (h *hub) broadcast(channel, message []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for c := range h.channels[string(channel)] {

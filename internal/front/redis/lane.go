@@ -17,15 +17,15 @@ import (
 // op is a command's operation on one string key.
 type op struct {
 	call *call
-	home
+	keyLocation
 	// args is a window of the command's arguments in which args[1] is this key.
 	args  [][]byte
 	apply func(*op, *value)
 	// blind is set if the operation does not depend on the current value. anyType allows the key to hold a
 	// stream.
-	blind, any bool
+	blind, anyType bool
 	// maxBytes is the maximum length of the resulting value.
-	most int
+	maxBytes int
 	// out receives the reply. n is this key's contribution to the result of a multi-key command.
 	out *reply
 	n   int64
@@ -50,21 +50,21 @@ func (o *op) name() string { return o.call.command.name }
 // batch that starts with a blind write, such as a plain SET, needs neither the read nor the condition.
 //
 // A queue has no goroutine of its own. Each step runs on the goroutine that completed the previous one.
-type lanes struct {
+type keyQueues struct {
 	broker  Broker
 	streams *streams
 	writer  writer
 	shards  [64]shard
-	spare   sync.Pool // free list of keyQueue values
+	pool    sync.Pool // free list of keyQueue values
 }
 
 // keyQueue is the command queue of one string key.
-type lane struct {
-	all   *lanes
+type keyQueue struct {
+	all   *keyQueues
 	shard *shard
 	hash  uint64
 	// chained is the next queue in the same hash bucket.
-	chained *lane
+	chained *keyQueue
 	// waiting holds the operations that arrived after the running batch started. It is guarded by shard.mu.
 	waiting []*op
 	running []*op
@@ -76,45 +76,45 @@ type lane struct {
 	value   value
 	// change is the write in flight, and next is the value that it stores. firstConflict is when the running
 	// batch first failed its condition.
-	change leader.GroupWrite
-	next   value
-	began  time.Time
+	change        leader.GroupWrite
+	next          value
+	firstConflict time.Time
 	// replacesStream is set if the key may hold a stream, which must be deleted once the write succeeds.
-	replaces bool
-	peeked   [1]keys.Peeked
+	replacesStream bool
+	peeked         [1]keys.PeekResult
 }
 
-func newLanes(b Broker, g *gathered) *lanes {
-	return &lanes{broker: b, writer: writer{broker: b, gathered: g}}
+func newKeyQueues(b Broker, g *commitBatch) *keyQueues {
+	return &keyQueues{broker: b, writer: writer{broker: b, commitBatch: g}}
 }
 
 // submit queues o after all earlier operations on its key, and starts the queue if there was none. prefetched,
 // if not nil, is a recently read value of the key.
-func (l *lanes) submit(o *op, had *keys.Peeked) {
+func (l *keyQueues) submit(o *op, prefetched *keys.PeekResult) {
 	s, hash := l.shardOf(o.key)
 	s.mu.Lock()
-	if at := s.find(hash, &o.home); at != nil {
+	if at := s.find(hash, &o.keyLocation); at != nil {
 		at.waiting = append(at.waiting, o)
 		s.mu.Unlock()
 		return
 	}
-	at, _ := l.spare.Get().(*lane)
+	at, _ := l.pool.Get().(*keyQueue)
 	if at == nil {
-		at = new(lane)
-		at.change.Done = at.wrote
+		at = new(keyQueue)
+		at.change.Done = at.onGroupWrite
 	}
 	at.all, at.shard, at.hash, at.first[0] = l, s, hash, o
 	at.running = at.first[:]
 	s.add(at)
 	s.mu.Unlock()
-	if had != nil && had.Found {
-		at.learn(had, false)
+	if prefetched != nil && prefetched.Found {
+		at.setCurrent(prefetched, false)
 	}
 	at.run()
 }
 
 // busy reports whether a key has operations in flight.
-func (l *lanes) busy(of *home) bool {
+func (l *keyQueues) busy(of *keyLocation) bool {
 	s, hash := l.shardOf(of.key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,37 +122,37 @@ func (l *lanes) busy(of *home) bool {
 }
 
 // commandTimeout limits how long a command is retried while its key is contended or has no reachable leader.
-const patience = 10 * time.Second
+const commandTimeout = 10 * time.Second
 
 // run starts the running batch, reading the key first unless its value is known or not needed.
-func (at *lane) run() {
+func (at *keyQueue) run() {
 	if at.known || at.running[0].blind {
 		at.apply(false)
 		return
 	}
-	at.look()
+	at.read()
 }
 
 // read reads the key and then applies the running batch. For a write during an event loop's commit, the read is
 // deferred so that the loop can batch it with others.
-func (at *lane) look() {
-	if g := at.all.writer.gathered; at.running[0].call.command.does == reads || !gather(g, &g.looks, at) {
-		at.looked(peek(at.all.broker, &at.running[0].home, &at.peeked))
+func (at *keyQueue) read() {
+	if g := at.all.writer.commitBatch; at.running[0].call.command.access == reads || !addToBatch(g, &g.keyReads, at) {
+		at.onPeek(peek(at.all.broker, &at.running[0].keyLocation, &at.peeked))
 	}
 }
 
 // readBatch reads the keys of several queues and resumes each queue. A lookup is dominated by CPU cache misses,
 // which overlap when keys are looked up together.
-func lookTogether(b Broker, looks []*lane) {
-	peeked := make([]keys.Peeked, min(len(looks), keytable.PrefetchKeys))
+func readBatch(b Broker, looks []*keyQueue) {
+	peeked := make([]keys.PeekResult, min(len(looks), keytable.PrefetchKeys))
 	for len(looks) > 0 {
 		topic, n := looks[0].running[0].strings, 0
 		for ; n < min(len(looks), len(peeked)) && looks[n].running[0].strings == topic; n++ {
-			peeked[n] = keys.Peeked{Key: looks[n].running[0].key}
+			peeked[n] = keys.PeekResult{Key: looks[n].running[0].key}
 		}
 		b.Peek(topic, peeked[:n])
 		for i, at := range looks[:n] {
-			at.looked(&peeked[i])
+			at.onPeek(&peeked[i])
 		}
 		looks = looks[n:]
 	}
@@ -160,15 +160,15 @@ func lookTogether(b Broker, looks []*lane) {
 
 // onPeek applies the running batch to the result of a non-blocking read. If that result is inconclusive, it
 // first does a blocking read in a new goroutine.
-func (at *lane) looked(v *keys.Peeked) {
-	of := &at.running[0].home
-	if v.Known && (v.Found || at.all.streams.surelyNone(of)) {
-		at.learn(v, false)
+func (at *keyQueue) onPeek(v *keys.PeekResult) {
+	of := &at.running[0].keyLocation
+	if v.Known && (v.Found || at.all.streams.knownAbsent(of)) {
+		at.setCurrent(v, false)
 		at.apply(true)
 		return
 	}
 	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 		defer cancel()
 		v, err := at.all.broker.ReadKey(ctx, keys.KeyRead{Topic: of.strings, Key: of.key})
 		stream := false
@@ -179,14 +179,14 @@ func (at *lane) looked(v *keys.Peeked) {
 			at.fail(err)
 			return
 		}
-		at.learn(&keys.Peeked{Found: v.Found, Value: v.Value, Version: versionOf(v.Version), Expiry: v.Expiry}, stream)
+		at.setCurrent(&keys.PeekResult{Found: v.Found, Value: v.Value, Version: versionOf(v.Version), Expiry: v.Expiry}, stream)
 		at.apply(true)
 	}()
 }
 
 // peek reads one key without blocking, using into as storage for the result.
-func peek(b Broker, of *home, into *[1]keys.Peeked) *keys.Peeked {
-	into[0] = keys.Peeked{Key: of.key}
+func peek(b Broker, of *keyLocation, into *[1]keys.PeekResult) *keys.PeekResult {
+	into[0] = keys.PeekResult{Key: of.key}
 	b.Peek(of.strings, into[:])
 	return &into[0]
 }
@@ -198,7 +198,7 @@ func versionOf(text string) keytable.Version {
 }
 
 // setCurrent records v as the key's current state. stream is set if the key holds a stream.
-func (at *lane) learn(v *keys.Peeked, stream bool) {
+func (at *keyQueue) setCurrent(v *keys.PeekResult, stream bool) {
 	at.known, at.version = true, keytable.Version{}
 	if at.value, at.change.HeldAt = (value{stream: stream}), (keytable.Version{}); v.Expiry == 0 {
 		at.change.HeldAt = v.Head
@@ -212,7 +212,7 @@ func (at *lane) learn(v *keys.Peeked, stream bool) {
 // apply runs the batch against a copy of the current value and writes the result if it changed. fresh is set if
 // the value was read for this batch. A batch that changed nothing has no conditional write to validate a
 // remembered value, which another broker may have overwritten, so it runs again after a fresh read.
-func (at *lane) apply(fresh bool) {
+func (at *keyQueue) apply(fresh bool) {
 	v := &at.next
 	if *v = (value{}); at.known {
 		*v = at.value
@@ -220,10 +220,10 @@ func (at *lane) apply(fresh bool) {
 	v.clock, v.at, v.changed = at.all.broker, 0, false
 	for _, o := range at.running {
 		if !at.known && !v.changed && !o.blind {
-			at.look() // the preceding blind writes were rejected, so the value is still unknown
+			at.read() // the preceding blind writes were rejected, so the value is still unknown
 			return
 		}
-		if o.out.buf = o.out.buf[:0]; v.stream && !o.any {
+		if o.out.buf = o.out.buf[:0]; v.stream && !o.anyType {
 			o.out.fail(errWrongType)
 			continue
 		}
@@ -233,14 +233,14 @@ func (at *lane) apply(fresh bool) {
 	case v.changed:
 		at.write()
 	case fresh || !at.known:
-		at.answer()
+		at.complete()
 	default:
-		at.look()
+		at.read()
 	}
 }
 
 // write stores the value that the batch produced, conditional on the key's version if that is known.
-func (at *lane) write() {
+func (at *keyQueue) write() {
 	v, w := &at.next, &at.change.KeyWrite
 	*w = leader.KeyWrite{Topic: at.running[0].strings, Key: at.running[0].key, Change: leader.KeyDelete}
 	if at.change.If = (keytable.Version{}); at.known {
@@ -257,39 +257,39 @@ func (at *lane) write() {
 		}
 	}
 	v.stream = false
-	at.replaces = v.found && (!at.known || at.value.stream) && at.all.streams.mayHave(&at.running[0].home)
+	at.replacesStream = v.found && (!at.known || at.value.stream) && at.all.streams.mayExist(&at.running[0].keyLocation)
 	at.all.writer.write(&at.change)
 }
 
 // onGroupWrite handles the result of a batched write. A write that failed with status.Unavailable had no effect
 // and is retried individually.
-func (at *lane) wrote(version keytable.Version, err error) {
+func (at *keyQueue) onGroupWrite(version keytable.Version, err error) {
 	if status.CodeOf(err) == status.Unavailable {
-		at.all.writer.alone(at.change.Alone(), func(res keys.KeyResult, err error) { at.ended(versionOf(res.Version), err) })
+		at.all.writer.writeUnbatched(at.change.Unbatched(), func(res keys.KeyResult, err error) { at.onWrite(versionOf(res.Version), err) })
 		return
 	}
-	at.ended(version, err)
+	at.onWrite(version, err)
 }
 
 // onWrite handles the final result of a write. After a failed condition it reruns the batch, for up to
 // commandTimeout.
-func (at *lane) ended(version keytable.Version, err error) {
+func (at *keyQueue) onWrite(version keytable.Version, err error) {
 	code := status.CodeOf(err)
-	if code == status.ConditionFailed && at.began.IsZero() {
-		at.began = time.Now()
+	if code == status.ConditionFailed && at.firstConflict.IsZero() {
+		at.firstConflict = time.Now()
 	}
 	switch {
 	case err == nil:
-		if at.replaces {
-			of := &at.running[0].home
+		if at.replacesStream {
+			of := &at.running[0].keyLocation
 			at.all.streams.submit(of.streams, of.key, &streamOp{run: dropStream, out: &reply{}, anyType: true})
 		}
 		at.known, at.version, at.value = true, keytable.Version{}, at.next
 		if at.next.found {
 			at.version = version
 		}
-		at.answer()
-	case code == status.ConditionFailed && time.Since(at.began) < patience:
+		at.complete()
+	case code == status.ConditionFailed && time.Since(at.firstConflict) < commandTimeout:
 		at.known = false
 		at.run()
 	case code == status.ConditionFailed:
@@ -309,27 +309,27 @@ func ttlUntil(expiry, now ident.Timestamp) time.Duration {
 }
 
 // fail completes all running operations with err.
-func (at *lane) fail(err error) {
+func (at *keyQueue) fail(err error) {
 	at.known = false
 	for _, o := range at.running {
 		o.out.buf = o.out.buf[:0]
-		o.out.fault(err)
+		o.out.brokerError(err)
 		o.n, o.err = 0, err
 	}
-	at.answer()
+	at.complete()
 }
 
 // complete releases the replies of the running batch and starts the next batch, if there is one.
-func (at *lane) answer() {
-	if at.answerLast() {
+func (at *keyQueue) complete() {
+	if at.retireIfIdle() {
 		done := at.running
 		at.shard.mu.Lock()
 		at.running, at.waiting = at.waiting, nil
 		at.shard.mu.Unlock()
 		at.value.bytes = bytes.Clone(at.value.bytes) // the bytes may point into the arguments of a finished command
-		at.began = time.Time{}
+		at.firstConflict = time.Time{}
 		for _, o := range done {
-			o.call.settle()
+			o.call.completePart()
 		}
 		at.run()
 	}
@@ -337,7 +337,7 @@ func (at *lane) answer() {
 
 // retireIfIdle completes the running batch and recycles the queue if no operations are waiting. Otherwise it
 // does nothing and returns true.
-func (at *lane) answerLast() (more bool) {
+func (at *keyQueue) retireIfIdle() (more bool) {
 	at.shard.mu.Lock()
 	if len(at.waiting) > 0 {
 		at.shard.mu.Unlock()
@@ -346,10 +346,10 @@ func (at *lane) answerLast() (more bool) {
 	at.shard.remove(at)
 	at.shard.mu.Unlock()
 	for _, o := range at.running {
-		o.call.settle()
+		o.call.completePart()
 	}
-	spare, done := &at.all.spare, at.change.Done
-	*at = lane{}
+	spare, done := &at.all.pool, at.change.Done
+	*at = keyQueue{}
 	at.change.Done = done
 	spare.Put(at)
 	return false

@@ -25,7 +25,7 @@ type Login struct {
 }
 
 // loginTimeout is how long a new connection may remain unauthenticated.
-const loginTime = 10 * time.Second
+const loginTimeout = 10 * time.Second
 
 const (
 	errNoAuth    = "NOAUTH Authentication required."
@@ -34,8 +34,8 @@ const (
 
 // startAuth authenticates a new connection by its TLS client certificate, if it has one, and starts the login
 // timer. It rejects a plaintext connection to a TLS port, and does nothing if authentication is disabled.
-func (c *conn) greet() error {
-	if c.in.stranger = c.stranger(); !c.in.stranger {
+func (c *conn) startAuth() error {
+	if c.in.unauthenticated = c.unauthenticated(); !c.in.unauthenticated {
 		return nil
 	}
 	if _, plain := c.nc.(*transport.Plain); plain {
@@ -44,12 +44,12 @@ func (c *conn) greet() error {
 	if secure, ok := c.nc.(*tls.Conn); ok {
 		state := secure.ConnectionState()
 		if names := transport.Names(&state); len(names) > 0 {
-			_ = c.identify(transport.Claim{Names: names}) // on failure the client can still use AUTH
+			_ = c.identify(transport.Credentials{Names: names}) // on failure the client can still use AUTH
 		}
 	}
-	c.late = time.AfterFunc(loginTime, func() {
-		if !c.known.Load() {
-			_ = transport.Cut(c.nc)
+	c.loginTimer = time.AfterFunc(loginTimeout, func() {
+		if !c.authenticated.Load() {
+			_ = transport.Abort(c.nc)
 		}
 	})
 	return nil
@@ -68,7 +68,7 @@ func (c *conn) login(user, password string) (fault string) {
 	if user != "default" {
 		password = user + "." + password
 	}
-	switch err := c.identify(transport.Claim{Login: password}); {
+	switch err := c.identify(transport.Credentials{Login: password}); {
 	case err == nil:
 		return ""
 	case status.CodeOf(err) == status.Unavailable:
@@ -79,23 +79,23 @@ func (c *conn) login(user, password string) (fault string) {
 	return errWrongPass
 }
 
-func (c *conn) identify(claim transport.Claim) error {
+func (c *conn) identify(claim transport.Credentials) error {
 	claim.From = c.nc.RemoteAddr().String()
 	l, err := c.s.cfg.Login(claim)
 	if err != nil {
 		return err
 	}
-	transport.Welcome(c.nc)
+	transport.MarkAuthenticated(c.nc)
 	c.logout()
 	if c.sub != nil && (l.Tenant != c.db.tenant || l.May(false, c.db.hub.topic) != nil) {
-		c.endMessages()
+		c.unsubscribeAll()
 	}
-	c.enter(l.Tenant)
+	c.selectTenant(l.Tenant)
 	c.meter = l.Meter
-	c.in.stranger = false
-	c.known.Store(true)
-	stop := context.AfterFunc(l.Over, func() { _ = transport.Cut(c.nc) }) // the client reconnects and gets its new permissions
-	c.may, c.leave = l.May, func() {
+	c.in.unauthenticated = false
+	c.authenticated.Store(true)
+	stop := context.AfterFunc(l.Over, func() { _ = transport.Abort(c.nc) }) // the client reconnects and gets its new permissions
+	c.authorize, c.endSession = l.May, func() {
 		stop()
 		l.Done()
 	}
@@ -104,18 +104,18 @@ func (c *conn) identify(claim transport.Claim) error {
 
 // logout ends the client's session and drops its permissions.
 func (c *conn) logout() {
-	if c.late != nil && (c.known.Load() || c.open.Err() != nil) {
-		c.late.Stop() // the client has authenticated or disconnected
+	if c.loginTimer != nil && (c.authenticated.Load() || c.open.Err() != nil) {
+		c.loginTimer.Stop() // the client has authenticated or disconnected
 	}
-	if c.leave != nil {
-		c.leave()
+	if c.endSession != nil {
+		c.endSession()
 	}
-	c.may, c.leave, c.meter = nil, nil, nil
-	c.in.stranger = c.s.cfg.Login != nil
+	c.authorize, c.endSession, c.meter = nil, nil, nil
+	c.in.unauthenticated = c.s.cfg.Login != nil
 }
 
 // allowedBeforeAuth reports whether an unauthenticated client may run the command.
-func (c *command) early() bool {
+func (c *command) allowedBeforeAuth() bool {
 	switch c.name {
 	case "auth", "hello", "quit", "reset":
 		return true
@@ -124,7 +124,7 @@ func (c *command) early() bool {
 }
 
 // unauthenticated reports whether authentication is required and the client has not completed it.
-func (c *conn) stranger() bool { return c.s.cfg.Login != nil && c.may == nil }
+func (c *conn) unauthenticated() bool { return c.s.cfg.Login != nil && c.authorize == nil }
 
 // permitCall returns an error unless the client has every permission on topic that the command needs.
 func (c *conn) permitCall(k *call, topic string) error {
@@ -133,7 +133,7 @@ func (c *conn) permitCall(k *call, topic string) error {
 			return err
 		}
 	}
-	return c.permit(k.command.does, topic)
+	return c.permit(k.command.access, topic)
 }
 
 // permit returns an error unless the client is authorized to perform the action on topic. Every command that
@@ -142,10 +142,10 @@ func (c *conn) permit(does action, topic string) error {
 	switch {
 	case c.s.cfg.Login == nil:
 		return nil
-	case c.may == nil:
+	case c.authorize == nil:
 		return status.New(status.LoginNeeded, "AUTH comes first")
 	}
-	err := c.may(does == writes, topic)
+	err := c.authorize(does == writes, topic)
 	if status.CodeOf(err) == status.TopicNotFound { // a client without permission gets this code even if the topic exists
 		err = status.New(status.NotPermitted, "no right to %s this key", does)
 	}

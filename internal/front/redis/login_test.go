@@ -110,7 +110,7 @@ func TestRedisClientsLogIn(t *testing.T) {
 	if err := admin.Revoke(t.Context(), quire.Access{Name: "shop"}, ""); err != nil {
 		t.Fatal(err)
 	}
-	if text, err := answer(c.in); err == nil {
+	if text, err := readReply(c.in); err == nil {
 		t.Errorf("whoever was revoked hears %s", text)
 	}
 }

@@ -16,7 +16,7 @@ type lookahead struct {
 	next, end int
 	fault     error
 	// values are the prefetched values for the first len(values) commands.
-	values []keys.Peeked
+	values []keys.PeekResult
 }
 
 // readAhead reports whether a command is ready to run. If the lookahead is empty, it parses more commands and
@@ -34,17 +34,17 @@ func (c *conn) readAhead() bool {
 		if a.fault = err; !whole {
 			break
 		}
-		if c.pause(false); len(args) == 0 {
+		if c.setPartial(false); len(args) == 0 {
 			continue
 		}
 		a.args[a.end], a.commands[a.end] = args, c.find(args[0])
-		if a.end++; c.stranger() || !a.readsString(a.end-1) {
+		if a.end++; c.unauthenticated() || !a.readsString(a.end-1) {
 			break
 		}
 	}
 	// Prefetch for reads only if no command is in flight, because a client must see its own writes. A write can
 	// start from a stale value, since it is conditional on that value's version.
-	if a.end > 1 && (a.commands[0].does == writes || c.left.Load() == 1) {
+	if a.end > 1 && (a.commands[0].access == writes || c.pending.Load() == 1) {
 		c.prefetch()
 	}
 	return a.end > 0
@@ -54,18 +54,18 @@ func (c *conn) readAhead() bool {
 // (read or write) as the first command.
 func (a *lookahead) readsString(i int) bool {
 	cmd := a.commands[i]
-	return cmd != nil && cmd.apply != nil && cmd.blind == nil && cmd.join == nil && len(a.args[i]) > 1 && cmd.does == a.commands[0].does
+	return cmd != nil && cmd.apply != nil && cmd.blind == nil && cmd.join == nil && len(a.args[i]) > 1 && cmd.access == a.commands[0].access
 }
 
 func (c *conn) prefetch() {
 	a := &c.ahead
-	topic := c.db.home(a.args[0][1]).strings
+	topic := c.db.locate(a.args[0][1]).strings
 	for i := 0; i < a.end && a.readsString(i); i++ {
-		at := c.db.home(a.args[i][1])
+		at := c.db.locate(a.args[i][1])
 		if at.strings != topic {
 			break
 		}
-		a.values = append(a.values, keys.Peeked{Key: at.key})
+		a.values = append(a.values, keys.PeekResult{Key: at.key})
 	}
 	c.s.broker.Peek(topic, a.values)
 }
@@ -78,7 +78,7 @@ func (a *lookahead) pop(k *call) {
 }
 
 // value returns the prefetched value for the command popped last, or nil if there is none.
-func (a *lookahead) value() *keys.Peeked {
+func (a *lookahead) value() *keys.PeekResult {
 	if a.next > len(a.values) || !a.values[a.next-1].Known {
 		return nil
 	}

@@ -11,9 +11,9 @@ import (
 func (s *Server) loopsFor(cmd *command) *transport.Loops {
 	switch {
 	case cmd == nil || cmd.run != nil:
-	case cmd.does == writes:
+	case cmd.access == writes:
 		return &s.writers
-	case cmd.does == reads && cmd.stream == nil:
+	case cmd.access == reads && cmd.stream == nil:
 		return &s.readers
 	}
 	return nil
@@ -22,12 +22,12 @@ func (s *Server) loopsFor(cmd *command) *transport.Loops {
 // wantsLoop reports whether the connection should join an event loop. It must have sent a long run of suitable
 // commands, and must be authenticated and unable to block on a quota, on topic creation or on pub/sub.
 func (c *conn) wantsLoop() bool {
-	return c.streak.Long() && c.meter == nil && c.prepared && c.sub == nil && !c.stranger()
+	return c.streak.Long() && c.meter == nil && c.prepared && c.sub == nil && !c.unauthenticated()
 }
 
 func (c *conn) serveInLoop() {
 	c.streak.Run(c.nc, func(m *transport.Member) {
-		for c.member.Store(m); m.InLoop() && !c.quits; {
+		for c.member.Store(m); m.InLoop() && !c.closing; {
 			c.step()
 		}
 	})
@@ -44,51 +44,51 @@ func (c *conn) serveInLoop() {
 // Commands that were queued behind these writes go into the next iteration. The result reports whether any such
 // work is pending.
 func (s *Server) commit(begin func()) (more bool) {
-	s.gathered.open()
+	s.commitBatch.open()
 	begin()
-	lookTogether(s.broker, take(&s.gathered, &s.gathered.looks))
-	writers, streams := take(&s.gathered, &s.gathered.writers), take(&s.gathered, &s.gathered.streams)
+	readBatch(s.broker, drainBatchList(&s.commitBatch, &s.commitBatch.keyReads))
+	writers, streams := drainBatchList(&s.commitBatch, &s.commitBatch.writers), drainBatchList(&s.commitBatch, &s.commitBatch.streams)
 	if len(streams) == 1 && len(writers) == 0 {
-		more = s.gathered.close()
+		more = s.commitBatch.close()
 		streams[0].runOnce()
 		return more
 	}
-	s.broker.LeadAlone(func() {
+	s.broker.BatchWrites(func() {
 		for _, k := range streams {
 			go k.run()
 		}
 		for _, w := range writers {
-			w.fly()
+			w.flush()
 		}
 	})
-	return s.gathered.close()
+	return s.commitBatch.close()
 }
 
 // commitBatch collects the key queues, writers and streams that become runnable while an event loop is in
 // commit.
-type gathered struct {
-	mu      sync.Mutex
-	loops   int
-	looks   []*lane
-	writers []*writer
-	streams []*streamKey
+type commitBatch struct {
+	mu       sync.Mutex
+	loops    int
+	keyReads []*keyQueue
+	writers  []*writer
+	streams  []*streamKey
 }
 
-func (g *gathered) open() {
+func (g *commitBatch) open() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.loops++
 }
 
-func (g *gathered) close() (more bool) {
+func (g *commitBatch) close() (more bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.loops--
-	return len(g.looks)+len(g.writers)+len(g.streams) > 0
+	return len(g.keyReads)+len(g.writers)+len(g.streams) > 0
 }
 
 // drainBatchList removes and returns the contents of list, which is a field of g.
-func take[T any](g *gathered, list *[]T) (all []T) {
+func drainBatchList[T any](g *commitBatch, list *[]T) (all []T) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(*list) > 0 {
@@ -99,7 +99,7 @@ func take[T any](g *gathered, list *[]T) (all []T) {
 
 // addToBatch appends one to list, which is a field of g. It returns false if no loop is in commit, in which
 // case the caller must do the work itself.
-func gather[T any](g *gathered, list *[]T, one T) bool {
+func addToBatch[T any](g *commitBatch, list *[]T, one T) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.loops > 0 {

@@ -20,7 +20,7 @@ func busy(t *testing.T, addr string) *client {
 }
 
 // This helper is like busy, but the client sends reads and so joins a read loop.
-func reading(t *testing.T, addr string) *client {
+func xreadArgs(t *testing.T, addr string) *client {
 	t.Helper()
 	c := dial(t, addr)
 	c.do("set", "k", "1")
@@ -30,7 +30,7 @@ func reading(t *testing.T, addr string) *client {
 	return c
 }
 
-func TestABusyClientMayAskForAnythingNext(t *testing.T) {
+func TestEventLoopClientCanSendAnyCommand(t *testing.T) {
 	addr := start(t)
 	incr, get := encode("incr", "k"), encode("get", "k")
 	for sent, want := range map[string][]string{
@@ -40,12 +40,12 @@ func TestABusyClientMayAskForAnythingNext(t *testing.T) {
 		incr + encode("quit") + incr:                                           {"2", "OK"},
 		incr + incr + "*1\r\n$-5\r\n":                                          {"2", "3", "invalid bulk length"},
 	} {
-		for _, busy := range []func(*testing.T, string) *client{busy, reading} {
+		for _, busy := range []func(*testing.T, string) *client{busy, xreadArgs} {
 			dial(t, addr).do("del", "s")
 			c := busy(t, addr)
 			c.send(sent)
 			for _, want := range want {
-				if got := c.answer(); !strings.HasSuffix(got, want) {
+				if got := c.readReply(); !strings.HasSuffix(got, want) {
 					t.Errorf("%.80q: got %s, want %s", sent, got, want)
 				}
 			}
@@ -53,9 +53,9 @@ func TestABusyClientMayAskForAnythingNext(t *testing.T) {
 	}
 }
 
-func TestABusyReaderSeesEachWrite(t *testing.T) {
+func TestEventLoopReaderSeesEveryWrite(t *testing.T) {
 	addr := start(t)
-	writer, reader := busy(t, addr), reading(t, addr)
+	writer, reader := busy(t, addr), xreadArgs(t, addr)
 	for n := range 200 {
 		value := strings.Repeat("x", n*n*4)
 		writer.do("set", "k", value)
@@ -65,12 +65,12 @@ func TestABusyReaderSeesEachWrite(t *testing.T) {
 	}
 }
 
-func TestAWriterThatBlocksHoldsUpNoOther(t *testing.T) {
+func TestBlockedClientDoesNotStallEventLoop(t *testing.T) {
 	addr := start(t)
 	reader, writer := busy(t, addr), busy(t, addr)
 	reader.send(encode("xread", "block", "0", "streams", "s", "0"))
 	writer.do("xadd", "s", "1-1", "f", "v")
-	if got := reader.answer(); !strings.Contains(got, "1-1") {
+	if got := reader.readReply(); !strings.Contains(got, "1-1") {
 		t.Errorf("got %s", got)
 	}
 }
@@ -93,7 +93,7 @@ func TestPipelinesCountEachIncrementOnce(t *testing.T) {
 		}
 		for i, c := range all {
 			for k := range keys {
-				n, err := strconv.Atoi(c.answer())
+				n, err := strconv.Atoi(c.readReply())
 				if err != nil || n > clients*rounds || seen[[2]int{k, n}] {
 					t.Fatalf("key %d is told %d, %v", k, n, err)
 				}

@@ -14,9 +14,9 @@ import (
 
 // sequencer assigns producer IDs and sequence numbers to the server's writes, so that the broker can
 // deduplicate a write that is retried after a leader failover.
-type numbers struct {
-	mu  sync.Mutex
-	now *producer
+type sequencer struct {
+	mu      sync.Mutex
+	current *producer
 }
 
 // producer is one idempotent producer of the server. last is the last sequence number assigned, and open holds
@@ -29,18 +29,18 @@ type producer struct {
 
 // maxSequenceWindow limits how far the sequence numbers may advance past the oldest write in flight before the
 // sequencer switches to a new producer ID. A range must remember every write accepted after an unfinished one.
-const maxAhead = 4096
+const maxSequenceWindow = 4096
 
 // next reserves sequence numbers for a write with the given number of records. The caller must call complete
 // when the write has finished.
-func (n *numbers) next(records uint64) (by *producer, as *batch.Producer) {
+func (n *sequencer) next(records uint64) (by *producer, as *batch.Producer) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if by = n.now; by == nil || len(by.open) > 0 && by.last-by.open[0] >= maxAhead {
+	if by = n.current; by == nil || len(by.open) > 0 && by.last-by.open[0] >= maxSequenceWindow {
 		var random [16]byte
 		_, _ = rand.Read(random[:]) // rand.Read never fails
-		by = &producer{id: producers.DrawnID(random)}
-		n.now = by
+		by = &producer{id: producers.RandomID(random)}
+		n.current = by
 	}
 	first := by.last + 1
 	by.last += records
@@ -49,7 +49,7 @@ func (n *numbers) next(records uint64) (by *producer, as *batch.Producer) {
 }
 
 // complete marks the write that starts at sequence as finished.
-func (n *numbers) settle(by *producer, sequence uint64) {
+func (n *sequencer) complete(by *producer, sequence uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if i, ok := slices.BinarySearch(by.open, sequence); ok {
@@ -58,11 +58,11 @@ func (n *numbers) settle(by *producer, sequence uint64) {
 }
 
 // write writes one key idempotently, so that a failover does not apply it twice.
-func (n *numbers) write(b Broker, w leader.KeyWrite, done func(keys.KeyResult, error)) {
+func (n *sequencer) write(b Broker, w leader.KeyWrite, done func(keys.KeyResult, error)) {
 	by, as := n.next(1)
 	w.Number = as
 	b.WriteKey(w, func(res keys.KeyResult, err error) {
-		n.settle(by, as.First)
+		n.complete(by, as.First)
 		if status.CodeOf(err) == status.LimitReached {
 			// The range has reached its producer limit, so fall back to a write without deduplication.
 			w.Number = nil

@@ -46,7 +46,7 @@ func (e partialError) Error() string {
 // failed reports whether a command with several keys failed for any of them, and if so writes the error.
 func (k *call) failed() bool {
 	var all outcome
-	mutates := k.command.does == writes
+	mutates := k.command.access == writes
 	for i := range k.ops {
 		o := &k.ops[i]
 		all.add(mutates && o.n > 0, o.err)
@@ -58,6 +58,6 @@ func (k *call) failed() bool {
 	if all.err == nil {
 		return false
 	}
-	k.reply.fault(all.error())
+	k.reply.brokerError(all.error())
 	return true
 }

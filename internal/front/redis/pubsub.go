@@ -11,15 +11,15 @@ import (
 
 func pubsubCommands() []command {
 	subscribe := func(name string, arity int, pattern, on bool) command {
-		return command{name: name, arity: arity, does: reads, run: func(k *call) { k.conn.subscribeAll(k, pattern, on) }}
+		return command{name: name, arity: arity, access: reads, run: func(k *call) { k.conn.updateSubscriptions(k, pattern, on) }}
 	}
 	return []command{
-		{name: "publish", arity: 3, does: writes, run: publish},
+		{name: "publish", arity: 3, access: writes, run: publish},
 		subscribe("subscribe", -2, false, true),
 		subscribe("unsubscribe", -1, false, false),
 		subscribe("psubscribe", -2, true, true),
 		subscribe("punsubscribe", -1, true, false),
-		{name: "pubsub", arity: -2, does: reads, run: pubsub},
+		{name: "pubsub", arity: -2, access: reads, run: pubsub},
 	}
 }
 
@@ -30,18 +30,18 @@ func publish(k *call) {
 		return
 	}
 	if err := c.permit(writes, c.db.hub.topic); err != nil {
-		k.reply.fault(err)
+		k.reply.brokerError(err)
 		return
 	}
 	k.begin(1)
 	hub := c.db.hub
 	hub.publish(k.args[1], k.args[2], func(err error) {
 		if err != nil {
-			k.reply.fault(err)
+			k.reply.brokerError(err)
 		} else {
 			k.reply.int(int64(hub.count(k.args[1])))
 		}
-		k.settle()
+		k.completePart()
 	})
 }
 
@@ -64,7 +64,7 @@ type subscriber struct {
 
 // maxQueueBytes limits the undelivered messages of a subscriber. A client that falls further behind is
 // disconnected.
-const maxQueue = 32 << 20
+const maxQueueBytes = 32 << 20
 
 func (s *subscriber) names(pattern bool) map[string]struct{} {
 	if pattern {
@@ -77,16 +77,16 @@ func (s *subscriber) count() int { return len(s.channels) + len(s.patterns) }
 
 // updateSubscriptions adds (if on is set) or removes the subscriptions that k names, and writes one reply for
 // each. Unsubscribing without names removes all channels, or all patterns.
-func (c *conn) subscribeAll(k *call, pattern, on bool) {
+func (c *conn) updateSubscriptions(k *call, pattern, on bool) {
 	if !c.s.isReady() {
 		k.reply.fail(errLoading)
 		return
 	}
 	if err := c.permit(reads, c.db.hub.topic); err != nil {
-		k.reply.fault(err)
+		k.reply.brokerError(err)
 		return
 	}
-	c.beginMessages()
+	c.enterPubSub()
 	kind, names := k.command.name, k.args[1:]
 	if len(names) == 0 {
 		for _, name := range slices.Sorted(maps.Keys(c.sub.names(pattern))) {
@@ -103,7 +103,7 @@ func (c *conn) subscribeAll(k *call, pattern, on bool) {
 	for _, name := range names {
 		if on {
 			if err := c.db.hub.subscribe(c, string(name), pattern); err != nil {
-				k.reply.fault(err)
+				k.reply.brokerError(err)
 				return
 			}
 			c.sub.names(pattern)[string(name)] = struct{}{}
@@ -120,10 +120,10 @@ func (c *conn) subscribeAll(k *call, pattern, on bool) {
 
 // enterPubSub starts message delivery for the connection if necessary, and holds messages back until the
 // round's replies have been sent.
-func (c *conn) beginMessages() {
+func (c *conn) enterPubSub() {
 	if c.sub == nil {
 		c.sub = &subscriber{channels: map[string]struct{}{}, patterns: map[string]struct{}{}, queued: make(chan struct{}, 1)}
-		c.s.tasks.Go(c.pushAll)
+		c.s.tasks.Go(c.writeMessages)
 	}
 	if !c.sub.held {
 		c.sub.writing.Lock()
@@ -135,7 +135,7 @@ func (c *conn) beginMessages() {
 }
 
 // unsubscribeAll removes all channel and pattern subscriptions of the connection.
-func (c *conn) endMessages() {
+func (c *conn) unsubscribeAll() {
 	if c.sub == nil {
 		return
 	}
@@ -163,7 +163,7 @@ func (c *conn) push(kind string, pattern, channel, message []byte) {
 	}
 	r.bulk(channel)
 	r.bulk(message)
-	if s.queue = r.buf; len(s.queue) > maxQueue {
+	if s.queue = r.buf; len(s.queue) > maxQueueBytes {
 		c.s.cfg.Log.Warn("a subscriber did not take its messages, and was cut off", "client", c.nc.RemoteAddr())
 		s.queue = nil
 		_ = c.nc.Close()
@@ -175,7 +175,7 @@ func (c *conn) push(kind string, pattern, channel, message []byte) {
 }
 
 // writeMessages sends queued messages to the client until the connection closes.
-func (c *conn) pushAll() {
+func (c *conn) writeMessages() {
 	for {
 		select {
 		case <-c.sub.queued:
@@ -215,7 +215,7 @@ func (c *conn) restricted(cmd *command) bool {
 func pubsub(k *call) {
 	h, r := k.conn.db.hub, &k.reply
 	if err := k.conn.permit(reads, k.conn.db.hub.topic); err != nil {
-		r.fault(err)
+		r.brokerError(err)
 		return
 	}
 	h.mu.Lock()

@@ -6,7 +6,7 @@ import "github.com/quirelog/quire/internal/quota"
 // key and the total size of its arguments.
 func (c *conn) checkQuota(k *call) error {
 	cmd, use := k.command, k.command.use()
-	if c.meter.Behind(use) {
+	if c.meter.InDebt(use) {
 		c.finishBefore(k)
 	}
 	if err := c.meter.Admit(c.s.serving, use); err != nil || use == quota.Read {
@@ -31,7 +31,7 @@ func (c *command) use() quota.Use {
 	case "xreadgroup", "xclaim", "xautoclaim":
 		return quota.Read
 	}
-	if c.does == writes {
+	if c.access == writes {
 		return quota.Write
 	}
 	return quota.Read

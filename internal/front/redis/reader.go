@@ -21,8 +21,8 @@ const (
 	// maxInline limits the length of an inline command or of a RESP length line.
 	maxInline = 64 << 10
 	// maxUnauthArguments and maxUnauthBytes limit the number and size of arguments before authentication.
-	strangerArguments = 10
-	strangerBytes     = 16 << 10
+	maxUnauthArguments = 10
+	maxUnauthBytes     = 16 << 10
 )
 
 // protocolError is malformed input, which closes the connection. Its text matches Redis, because clients and
@@ -33,7 +33,7 @@ func (e protocolError) Error() string { return "Protocol error: " + string(e) }
 
 // errHTTPRequest reports an HTTP request on the Redis port. A web page can make a browser send one to smuggle
 // in commands.
-var errAttack = errors.New("a request of HTTP, not of Redis")
+var errHTTPRequest = errors.New("a request of HTTP, not of Redis")
 
 // span is the position of an argument, relative to the start of its command.
 type span struct{ from, to int }
@@ -53,22 +53,22 @@ type reader struct {
 	at, missing, length int
 	spans               []span
 	// unauthenticated enables the smaller limits that apply before login.
-	stranger bool
+	unauthenticated bool
 	// reserve accounts for growing the buffer beyond idleBufferBytes, and reports whether the memory is
 	// available. A negative size releases memory.
-	borrow func(bytes int) bool
+	reserve func(bytes int) bool
 }
 
 // idleBufferBytes is the initial size of the read buffer, to which a large buffer shrinks between commands.
-const idleBuffer = 16 << 10
+const idleBufferBytes = 16 << 10
 
 func newReader(src io.Reader) *reader {
-	return &reader{src: src, buf: make([]byte, idleBuffer), missing: -1, length: -1, borrow: func(int) bool { return true }}
+	return &reader{src: src, buf: make([]byte, idleBufferBytes), missing: -1, length: -1, reserve: func(int) bool { return true }}
 }
 
 // release drops the buffer and returns its reserved memory.
 func (r *reader) release() {
-	r.borrow(idleBuffer - len(r.buf))
+	r.reserve(idleBufferBytes - len(r.buf))
 	r.buf = nil
 }
 
@@ -77,9 +77,9 @@ func (r *reader) fill() error {
 	switch {
 	case r.start == r.end && r.at == 0:
 		r.start, r.end = 0, 0
-		if len(r.buf) > 4*idleBuffer {
+		if len(r.buf) > 4*idleBufferBytes {
 			r.release()
-			r.buf = make([]byte, idleBuffer)
+			r.buf = make([]byte, idleBufferBytes)
 		}
 	case r.end == len(r.buf) && r.start > 0:
 		r.end = copy(r.buf, r.buf[r.start:r.end])
@@ -88,7 +88,7 @@ func (r *reader) fill() error {
 		if r.end >= maxCommandBytes+maxInline {
 			return protocolError("the command is too large")
 		}
-		if !r.borrow(len(r.buf)) {
+		if !r.reserve(len(r.buf)) {
 			return protocolError("the commands of all clients take too much memory: send less at once")
 		}
 		r.buf = slices.Concat(r.buf, make([]byte, len(r.buf)))
@@ -117,12 +117,12 @@ func (r *reader) next(args [][]byte) ([][]byte, bool, error) {
 	for _, s := range r.spans {
 		args = append(args, command[s.from:s.to:s.to])
 	}
-	r.taken()
+	r.consume()
 	return args, true, nil
 }
 
 // consume advances past the parsed command and resets the parser's state.
-func (r *reader) taken() {
+func (r *reader) consume() {
 	r.start += r.at
 	r.at, r.missing, r.length = 0, -1, -1
 	if r.spans = r.spans[:0]; cap(r.spans) > 1024 {
@@ -140,7 +140,7 @@ func (r *reader) array() (whole bool, err error) {
 		if n > maxArguments {
 			return false, protocolError("invalid multibulk length")
 		}
-		if r.stranger && n > strangerArguments {
+		if r.unauthenticated && n > maxUnauthArguments {
 			return false, protocolError("unauthenticated multibulk length")
 		}
 		r.missing = max(n, 0)
@@ -168,7 +168,7 @@ func (r *reader) argument() (whole bool, err error) {
 			return false, err
 		case n < 0 || r.at+n > maxCommandBytes:
 			return false, protocolError("invalid bulk length")
-		case r.stranger && n > strangerBytes:
+		case r.unauthenticated && n > maxUnauthBytes:
 			return false, protocolError("unauthenticated bulk length")
 		}
 		r.length = n
@@ -234,9 +234,9 @@ func (r *reader) inline(args [][]byte) ([][]byte, bool, error) {
 	case !ok:
 		return args, false, protocolError("unbalanced quotes in request")
 	case len(words) > 0 && (bytes.EqualFold(words[0], []byte("post")) || bytes.EqualFold(words[0], []byte("host:"))):
-		return args, false, errAttack
+		return args, false, errHTTPRequest
 	}
-	r.taken()
+	r.consume()
 	return append(args, words...), true, nil
 }
 
@@ -275,7 +275,7 @@ func word(line []byte) (word, rest []byte, ok bool) {
 			i++
 			word = append(word, '\'')
 		case c == '\\' && quote == '"' && i+1 < len(line):
-			c, n := escaped(line[i+1:])
+			c, n := unescape(line[i+1:])
 			word = append(word, c)
 			i += n
 		default:
@@ -287,7 +287,7 @@ func word(line []byte) (word, rest []byte, ok bool) {
 
 // unescape decodes the escape sequence that follows a backslash, and returns the byte and the length of the
 // sequence.
-func escaped(s []byte) (c byte, n int) {
+func unescape(s []byte) (c byte, n int) {
 	if s[0] == 'x' && len(s) > 2 {
 		if b, err := strconv.ParseUint(string(s[1:3]), 16, 8); err == nil {
 			return byte(b), 3

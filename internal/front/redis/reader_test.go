@@ -29,8 +29,8 @@ func commandsOf(src io.Reader) (commands []string, err error) {
 	}
 }
 
-func TestCommandsAreReadWhereverTheyAreCut(t *testing.T) {
-	big := strings.Repeat("x", 3*idleBuffer)
+func TestReaderHandlesFragmentedInput(t *testing.T) {
+	big := strings.Repeat("x", 3*idleBufferBytes)
 	input := "*1\r\n$4\r\nPING\r\n" +
 		"*2\r\n$3\r\nGET\r\n$5\r\na\r\nb\x00\r\n" +
 		"set \"a \\x41\\n\" 'it\\'s'\r\n" +
@@ -48,7 +48,7 @@ func TestCommandsAreReadWhereverTheyAreCut(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoCommandIsRefusedBeforeMemoryIsTaken(t *testing.T) {
+func TestMalformedInputIsRejectedBeforeAllocation(t *testing.T) {
 	for input, want := range map[string]string{
 		"*2000000\r\n":                    "invalid multibulk length",
 		"*x\r\n":                          "invalid multibulk length",
@@ -57,8 +57,8 @@ func TestWhatIsNoCommandIsRefusedBeforeMemoryIsTaken(t *testing.T) {
 		"*1\r\n$9999999999\r\n":           "invalid bulk length",
 		"*1\r\nPING\r\n":                  "expected '$', got 'P'",
 		"set a \"b\r\n":                   "unbalanced quotes in request",
-		strings.Repeat("x", maxInline+2*idleBuffer): "too big inline request",
-		"*" + strings.Repeat("1", 2*maxInline):      "too big mbulk count string",
+		strings.Repeat("x", maxInline+2*idleBufferBytes): "too big inline request",
+		"*" + strings.Repeat("1", 2*maxInline):           "too big mbulk count string",
 	} {
 		r := newReader(strings.NewReader(input))
 		var err error
@@ -70,20 +70,20 @@ func TestWhatIsNoCommandIsRefusedBeforeMemoryIsTaken(t *testing.T) {
 		if err.Error() != "Protocol error: "+want {
 			t.Errorf("%.20q: %v, want %s", input, err, want)
 		}
-		if len(r.buf) > 16*idleBuffer {
+		if len(r.buf) > 16*idleBufferBytes {
 			t.Errorf("%.20q: took %d bytes", input, len(r.buf))
 		}
 	}
 }
 
-func TestLargeCommandsGiveTheirMemoryBack(t *testing.T) {
-	large := strings.Repeat("x", 10*idleBuffer)
+func TestLargeCommandsReleaseMemory(t *testing.T) {
+	large := strings.Repeat("x", 10*idleBufferBytes)
 	input := strings.Repeat("*1\r\n$"+strconv.Itoa(len(large))+"\r\n"+large+"\r\n", 5)
 	r, borrowed, most := newReader(strings.NewReader(input)), 0, 0
-	r.borrow = func(n int) bool {
+	r.reserve = func(n int) bool {
 		borrowed += n
 		most = max(most, borrowed)
-		return borrowed < 40*idleBuffer
+		return borrowed < 40*idleBufferBytes
 	}
 	for err := error(nil); !errors.Is(err, io.EOF); err = r.fill() {
 		if err != nil {
@@ -95,11 +95,11 @@ func TestLargeCommandsGiveTheirMemoryBack(t *testing.T) {
 			}
 		}
 	}
-	if r.release(); borrowed != 0 || most < 10*idleBuffer {
+	if r.release(); borrowed != 0 || most < 10*idleBufferBytes {
 		t.Errorf("%d bytes are not given back of %d", borrowed, most)
 	}
 	r = newReader(strings.NewReader(input))
-	r.borrow = func(int) bool { return false }
+	r.reserve = func(int) bool { return false }
 	err := error(nil)
 	for err == nil {
 		if _, _, err = r.next(nil); err == nil {
@@ -111,10 +111,10 @@ func TestLargeCommandsGiveTheirMemoryBack(t *testing.T) {
 	}
 }
 
-func TestStrangersSendSmallCommands(t *testing.T) {
+func TestUnauthenticatedCommandSizeIsLimited(t *testing.T) {
 	for _, input := range []string{"*11\r\n", "*1\r\n$16385\r\n"} {
 		r := newReader(strings.NewReader(input))
-		r.stranger = true
+		r.unauthenticated = true
 		if err := r.fill(); err != nil {
 			t.Fatal(err)
 		}

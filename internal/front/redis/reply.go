@@ -77,7 +77,7 @@ func (r *reply) none(resp2 string) {
 func (r *reply) array(n int) { r.head('*', n) }
 
 // mapHeader starts a map of n key-value pairs. RESP2 encodes it as a flat array of 2n elements.
-func (r *reply) pairs(n int) {
+func (r *reply) mapHeader(n int) {
 	if r.resp3 {
 		r.head('%', n)
 		return
@@ -86,7 +86,7 @@ func (r *reply) pairs(n int) {
 }
 
 // intField writes a map entry with an integer value.
-func (r *reply) count(name string, n int64) {
+func (r *reply) intField(name string, n int64) {
 	r.text(name)
 	r.int(n)
 }
@@ -102,7 +102,7 @@ func (r *reply) push(n int) {
 
 // brokerError translates a broker error into a Redis error reply. Clients automatically retry after TRYAGAIN,
 // so that code is used only if the command had no effect.
-func (r *reply) fault(err error) {
+func (r *reply) brokerError(err error) {
 	code := status.CodeOf(err)
 	row := status.Lookup(code)
 	prefix := "ERR "

@@ -8,32 +8,32 @@ import (
 )
 
 // checkpointInterval is how often a changing stream is checkpointed if retention does not require it sooner.
-const restateInterval = 10 * time.Minute
+const checkpointInterval = 10 * time.Minute
 
 // checkpointsPerRetention is how many times a stream with groups is checkpointed within the topic's retention
 // limit.
-const restatesPerRetention = 4
+const checkpointsPerRetention = 4
 
 // checkpoint appends the stream's last ID, groups and pending entries again if that is due, so that they
 // survive when retention removes the records that created them. wrote is set if the stream has just changed. A
 // failure is not reported to the client, whose command has succeeded; the next checkpoint covers it.
-func (k *streamKey) restate(wrote bool) {
+func (k *streamKey) checkpoint(wrote bool) {
 	now := time.Now()
 	if k.intervalStart.IsZero() && wrote {
 		k.intervalStart = now
 	}
-	if !k.retentionIsNear(now) && (!wrote || now.Sub(k.intervalStart) < restateInterval) {
+	if !k.retentionIsNear(now) && (!wrote || now.Sub(k.intervalStart) < checkpointInterval) {
 		return
 	}
-	k.restated, k.restatedAtBytes, k.intervalStart = now, k.all.logBytes.Load(), now
-	for events := k.state.Restate(); len(events) > 0; {
+	k.lastCheckpoint, k.checkpointLogBytes, k.intervalStart = now, k.all.logBytes.Load(), now
+	for events := k.state.Checkpoint(); len(events) > 0; {
 		n := 0
 		for size := 0; n < min(len(events), maxEvents) && size < maxEventBytes; n++ {
 			k.state.Apply(&events[n], keytable.Version{})
 			size += sizeOf(events[n : n+1])
 		}
 		if k.append(events[:n]) != nil {
-			k.state.Undo()
+			k.state.Rollback()
 			k.loaded = false
 			return
 		}
@@ -52,11 +52,11 @@ func (k *streamKey) retentionIsNear(now time.Time) bool {
 		return false // the next command reports it
 	}
 	age, bytes := t.Info().Settings.RetentionAge, t.Info().Settings.RetentionBytes
-	if k.restated.IsZero() {
+	if k.lastCheckpoint.IsZero() {
 		return age > 0 || bytes > 0
 	}
-	return age > 0 && now.Sub(k.restated) >= min(age/restatesPerRetention, restateInterval) ||
-		bytes > 0 && k.all.logBytes.Load()-k.restatedAtBytes >= bytes/restatesPerRetention
+	return age > 0 && now.Sub(k.lastCheckpoint) >= min(age/checkpointsPerRetention, checkpointInterval) ||
+		bytes > 0 && k.all.logBytes.Load()-k.checkpointLogBytes >= bytes/checkpointsPerRetention
 }
 
 // sizeOf estimates the bytes that events take in the log, without their keys.

@@ -32,7 +32,7 @@ type scanCursor struct {
 }
 
 // maxCursorsPerGeneration is the capacity of each of the cache's two maps.
-const keptCursors = 10_000
+const maxCursorsPerGeneration = 10_000
 
 func cursorOf(key []byte, streams bool) uint64 {
 	n := xxh3.Hash(key) &^ 1
@@ -45,7 +45,7 @@ func cursorOf(key []byte, streams bool) uint64 {
 func (c *cursors) put(cursor scanCursor, key []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.young) >= keptCursors || c.young == nil {
+	if len(c.young) >= maxCursorsPerGeneration || c.young == nil {
 		c.old, c.young = c.young, map[scanCursor][]byte{}
 	}
 	c.young[cursor] = key
@@ -84,7 +84,7 @@ func (s *database) walk(ctx context.Context, topic string, prefix, after []byte,
 
 // resolveCursor returns the key that a cursor stands for. If it finds none, it returns nil and the scan
 // restarts, so every key is still returned at least once.
-func (s *database) find(ctx context.Context, topic string, cursor uint64) (key []byte, err error) {
+func (s *database) resolveCursor(ctx context.Context, topic string, cursor uint64) (key []byte, err error) {
 	if key, ok := s.cursors.get(scanCursor{s.tenant, cursor}); ok {
 		return key, nil
 	}
@@ -114,7 +114,7 @@ func (s *database) topicsOf(typ string) []string {
 
 // longRunning wraps the handler of a slow command that covers the whole key space. The wrapper checks
 // permissions, sends the replies to earlier commands, and cancels f if the client disconnects.
-func waits(f func(context.Context, *call) error) func(*call) {
+func longRunning(f func(context.Context, *call) error) func(*call) {
 	return func(k *call) {
 		c := k.conn
 		if !c.s.isReady() {
@@ -123,7 +123,7 @@ func waits(f func(context.Context, *call) error) func(*call) {
 		}
 		for _, topic := range c.db.topicsOf("") {
 			if err := c.permitCall(k, topic); err != nil {
-				k.reply.fault(err)
+				k.reply.brokerError(err)
 				return
 			}
 		}
@@ -134,7 +134,7 @@ func waits(f func(context.Context, *call) error) func(*call) {
 		c.whileConnected(0, func(ctx context.Context) {
 			if err := f(ctx, k); err != nil {
 				k.reply.buf = k.reply.buf[:0]
-				k.reply.fault(err)
+				k.reply.brokerError(err)
 			}
 		})
 	}
@@ -142,12 +142,12 @@ func waits(f func(context.Context, *call) error) func(*call) {
 
 func keyspaceCommands() []command {
 	return []command{
-		{name: "scan", arity: -2, does: reads, run: scan},
-		{name: "keys", arity: 2, does: reads, run: waits(keysCommand)},
-		{name: "dbsize", arity: 1, does: reads, run: waits(dbSize)},
-		{name: "randomkey", arity: 1, does: reads, run: waits(randomKey)},
-		{name: "flushdb", arity: -1, does: writes, run: flushCommand},
-		{name: "flushall", arity: -1, does: writes, run: flushCommand},
+		{name: "scan", arity: -2, access: reads, run: scan},
+		{name: "keys", arity: 2, access: reads, run: longRunning(keysCommand)},
+		{name: "dbsize", arity: 1, access: reads, run: longRunning(dbSize)},
+		{name: "randomkey", arity: 1, access: reads, run: longRunning(randomKey)},
+		{name: "flushdb", arity: -1, access: writes, run: flushCommand},
+		{name: "flushall", arity: -1, access: writes, run: flushCommand},
 	}
 }
 
@@ -182,7 +182,7 @@ func scan(k *call) {
 			return
 		}
 	}
-	waits(func(ctx context.Context, k *call) error {
+	longRunning(func(ctx context.Context, k *call) error {
 		return k.conn.db.scan(ctx, cursor, pattern, k.conn.db.topicsOf(typ), int(min(count, 10_000)), &k.reply)
 	})(k)
 }
@@ -194,14 +194,14 @@ func (s *database) scan(ctx context.Context, cursor uint64, pattern []byte, topi
 		topics = topics[1:]
 	}
 	if cursor != 0 && len(topics) > 0 {
-		if after, err = s.find(ctx, topics[0], cursor); err != nil {
+		if after, err = s.resolveCursor(ctx, topics[0], cursor); err != nil {
 			return err
 		}
 	}
 	var found [][]byte
 	next := uint64(0)
 	for i, topic := range topics {
-		err := s.walk(ctx, topic, literal(pattern), after, count, func(page []keys.KeyValue, more []byte) bool {
+		err := s.walk(ctx, topic, literalPrefix(pattern), after, count, func(page []keys.KeyValue, more []byte) bool {
 			for j := range page {
 				if matches(pattern, page[j].Key) {
 					found = append(found, page[j].Key)
@@ -236,7 +236,7 @@ func (s *database) scan(ctx context.Context, cursor uint64, pattern []byte, topi
 
 // forEachPage calls f with each page of the string and stream keys that have the prefix. It stops at the first
 // error.
-func (s *database) every(ctx context.Context, prefix []byte, f func(topic string, page []keys.KeyValue) error) (err error) {
+func (s *database) forEachPage(ctx context.Context, prefix []byte, f func(topic string, page []keys.KeyValue) error) (err error) {
 	for _, topic := range s.topicsOf("") {
 		e := s.walk(ctx, topic, prefix, nil, 0, func(page []keys.KeyValue, _ []byte) bool {
 			err = f(topic, page)
@@ -254,7 +254,7 @@ const maxKeysBytes = 64 << 20
 
 func keysCommand(ctx context.Context, k *call) error {
 	pattern, n, list := k.args[1], 0, reply{}
-	err := k.conn.db.every(ctx, literal(pattern), func(_ string, page []keys.KeyValue) error {
+	err := k.conn.db.forEachPage(ctx, literalPrefix(pattern), func(_ string, page []keys.KeyValue) error {
 		for i := range page {
 			if matches(pattern, page[i].Key) {
 				list.bulk(page[i].Key)
@@ -273,7 +273,7 @@ func keysCommand(ctx context.Context, k *call) error {
 
 func dbSize(ctx context.Context, k *call) error {
 	n := 0
-	err := k.conn.db.every(ctx, nil, func(_ string, page []keys.KeyValue) error {
+	err := k.conn.db.forEachPage(ctx, nil, func(_ string, page []keys.KeyValue) error {
 		n += len(page)
 		return nil
 	})
@@ -309,14 +309,14 @@ func flushCommand(k *call) {
 		k.reply.fail(errSyntax)
 		return
 	}
-	waits(flush)(k)
+	longRunning(flush)(k)
 }
 
 // flush deletes all keys individually. It is not atomic: keys written concurrently may survive.
 func flush(ctx context.Context, k *call) error {
 	s := k.conn.db
 	var all outcome
-	err := s.every(ctx, nil, func(topic string, page []keys.KeyValue) error {
+	err := s.forEachPage(ctx, nil, func(topic string, page []keys.KeyValue) error {
 		done := make(chan error, len(page))
 		for i := range page {
 			if topic == s.streamTopic {
@@ -324,7 +324,7 @@ func flush(ctx context.Context, k *call) error {
 				continue
 			}
 			change := leader.KeyWrite{Topic: topic, Key: page[i].Key, Change: leader.KeyDelete}
-			s.lanes.writer.alone(change, func(_ keys.KeyResult, err error) { done <- err })
+			s.keyQueues.writer.writeUnbatched(change, func(_ keys.KeyResult, err error) { done <- err })
 		}
 		for range page {
 			all.add(true, <-done)

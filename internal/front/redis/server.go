@@ -41,7 +41,7 @@ const (
 )
 
 // maxStringBytes is the maximum size of a string value.
-const maxString = 8128 << 10
+const maxStringBytes = 8128 << 10
 
 // Broker is the subset of node.Broker that the server uses. Errors with a code are of type *status.Error.
 type Broker interface {
@@ -58,13 +58,13 @@ type Broker interface {
 	WriteGroup(topic string, writes []*leader.GroupWrite, landed func())
 	// BatchWrites calls f and batches the writes that it submits. On a single node it then runs their group
 	// commit inline, unless a commit is already running.
-	LeadAlone(f func())
+	BatchWrites(f func())
 	// Peek reads the listed keys without blocking. A key that cannot be read that way is not marked Known.
-	Peek(topic string, list []keys.Peeked)
+	Peek(topic string, list []keys.PeekResult)
 	ReadKey(ctx context.Context, q keys.KeyRead) (keys.KeyValue, error)
-	// VersionNow returns the version of a key's newest record, or "" if there is none. ok is false if finding
+	// TryVersion returns the version of a key's newest record, or "" if there is none. ok is false if finding
 	// out would block.
-	VersionNow(topic string, key []byte) (version string, ok bool)
+	TryVersion(topic string, key []byte) (version string, ok bool)
 	ScanKeys(ctx context.Context, q keys.KeyScan) (keys.KeyPage, error)
 	// Produce appends a batch without blocking and calls done as WriteKey does. The broker takes ownership of
 	// the batch.
@@ -87,7 +87,7 @@ type Config struct {
 	// the client's tenant wins.
 	Prefixes []Prefix
 	// Login authenticates a client. If it is nil, authentication is disabled and every client has full access.
-	Login func(transport.Claim) (Login, error)
+	Login func(transport.Credentials) (Login, error)
 	// MaxConnections limits the number of open connections. The default is 10,000.
 	MaxConnections int
 	// Stall is how long a client may stall while reading a reply or sending the rest of a command. It is
@@ -105,14 +105,14 @@ type Server struct {
 	cursors cursors
 	// writers and readers are the event loops for connections that only write or only read.
 	writers, readers transport.Loops
-	gathered         gathered
+	commitBatch      commitBatch
 	// table lists the commands in the order that COMMAND reports, and commands indexes them by name.
 	table    []command
 	commands map[string]*command
 	metrics  *metrics
 	started  time.Time
 	ids      atomic.Int64
-	borrowed atomic.Int64 // read buffer memory counted against maxCommandMemory
+	reserved atomic.Int64 // read buffer memory counted against maxCommandMemory
 	// serving is canceled when the server shuts down.
 	serving context.Context
 	stop    context.CancelFunc
@@ -150,8 +150,8 @@ func New(cfg Config) (*Server, error) {
 	s.serving, s.stop = context.WithCancel(context.Background())
 	s.writers.Commit = s.commit
 	s.main = s.newDatabase(catalog.DefaultTenant)
-	s.streams = newStreams(cfg.Broker, &s.main.lanes.writer, s.serving)
-	s.main.lanes.streams = s.streams
+	s.streams = newStreams(cfg.Broker, &s.main.keyQueues.writer, s.serving)
+	s.main.keyQueues.streams = s.streams
 	return s, nil
 }
 
@@ -208,14 +208,14 @@ func (s *Server) isReady() bool {
 
 // maxCommandMemory limits the total bytes by which all connections may grow their read buffers for large
 // commands.
-const commandMemory = 1 << 30
+const maxCommandMemory = 1 << 30
 
 // reserve counts bytes against maxCommandMemory and reports whether they fit. A negative value releases memory.
-func (s *Server) borrow(bytes int) bool {
-	if s.borrowed.Add(int64(bytes)) <= commandMemory || bytes < 0 {
+func (s *Server) reserve(bytes int) bool {
+	if s.reserved.Add(int64(bytes)) <= maxCommandMemory || bytes < 0 {
 		return true
 	}
-	s.borrowed.Add(-int64(bytes))
+	s.reserved.Add(-int64(bytes))
 	return false
 }
 

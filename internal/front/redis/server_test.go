@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-func TestManyConnectionsCountOnOneKeyAndLoseNothing(t *testing.T) {
+func TestConcurrentIncrementsAreNotLost(t *testing.T) {
 	addr := start(t)
 	const clients, each = 50, 40
 	seen := make([]map[string]bool, clients)
@@ -24,7 +24,7 @@ func TestManyConnectionsCountOnOneKeyAndLoseNothing(t *testing.T) {
 			seen[i] = map[string]bool{}
 			c.send(strings.Repeat(encode("incr", "n"), each))
 			for range each {
-				text, _ := answer(c.in)
+				text, _ := readReply(c.in)
 				seen[i][text] = true
 			}
 		})
@@ -44,7 +44,7 @@ func TestManyConnectionsCountOnOneKeyAndLoseNothing(t *testing.T) {
 	}
 }
 
-func TestAPipelineIsAnsweredInItsOrderAndReadsWhatItWrote(t *testing.T) {
+func TestPipelineKeepsOrderAndReadsOwnWrites(t *testing.T) {
 	c := dial(t, start(t))
 	var all, want strings.Builder
 	for i := range 3000 {
@@ -55,21 +55,21 @@ func TestAPipelineIsAnsweredInItsOrderAndReadsWhatItWrote(t *testing.T) {
 	go func() { _, _ = io.WriteString(c.nc, all.String()) }() // a failed write shows up in the replies
 	var got strings.Builder
 	for range 4 * 3000 {
-		got.WriteString(c.answer() + " ")
+		got.WriteString(c.readReply() + " ")
 	}
 	if got.String() != want.String() {
 		t.Errorf("got %.300s", got.String())
 	}
 }
 
-func TestWhatFollowsAQuitIsNotRun(t *testing.T) {
+func TestCommandsAfterQuitAreIgnored(t *testing.T) {
 	addr := start(t)
 	c := dial(t, addr)
 	c.send(encode("quit") + encode("set", "late", "1"))
-	if got := c.answer(); got != "OK" {
+	if got := c.readReply(); got != "OK" {
 		t.Errorf("quit: %s", got)
 	}
-	if _, err := answer(c.in); err == nil {
+	if _, err := readReply(c.in); err == nil {
 		t.Error("the connection is open")
 	}
 	if got := dial(t, addr).do("exists", "late"); got != "0" {
@@ -77,7 +77,7 @@ func TestWhatFollowsAQuitIsNotRun(t *testing.T) {
 	}
 }
 
-func TestKeysAreThoseOfACache(t *testing.T) {
+func TestStringKeysAreSharedWithCacheAPI(t *testing.T) {
 	redis, native := startBoth(t)
 	c := dial(t, redis)
 	q, err := quire.Dial(t.Context(), native)
@@ -101,7 +101,7 @@ func TestKeysAreThoseOfACache(t *testing.T) {
 	}
 }
 
-func TestKeysThatBeginAlikeHaveATopicOfTheirOwn(t *testing.T) {
+func TestPrefixMapsKeysToTopic(t *testing.T) {
 	redis, native := startBoth(t, server.Prefix{Text: "session:", Topic: "sessions"}, server.Prefix{Text: "order:", Topic: "orders"})
 	c := dial(t, redis)
 	if got := c.do("get", "session:ada"); !strings.HasPrefix(got, "-ERR there is no topic") {
@@ -142,13 +142,13 @@ func TestKeysThatBeginAlikeHaveATopicOfTheirOwn(t *testing.T) {
 	}
 }
 
-func TestAKeyWithTwoNamesIsCountedOnceByEach(t *testing.T) {
+func TestAliasedKeyIncrementsAreSerialized(t *testing.T) {
 	addr, _ := startBoth(t, server.Prefix{Text: "alias:", Topic: server.StringTopic})
 	const pairs = 500
 	c := dial(t, addr)
 	c.send(strings.Repeat(encode("incr", "n")+encode("incr", "alias:n"), pairs))
 	for n := 1; n <= 2*pairs; n++ {
-		if got := c.answer(); got != strconv.Itoa(n) {
+		if got := c.readReply(); got != strconv.Itoa(n) {
 			t.Fatalf("increment %d is told %s", n, got)
 		}
 	}
@@ -167,13 +167,13 @@ func TestValuesOfEachSmallLengthAreReadBack(t *testing.T) {
 	c.do("set", "empty", "")
 	c.send(gets + encode("get", "empty"))
 	for _, want := range append(want, `""`) {
-		if got := c.answer(); got != want {
+		if got := c.readReply(); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 }
 
-func TestAShortValueExpiresWhenItWasTold(t *testing.T) {
+func TestShortValueKeepsPreciseExpiry(t *testing.T) {
 	c := dial(t, start(t))
 	const at = 4_000_000_000_001
 	c.do("set", "k", "1", "pxat", strconv.Itoa(at))
@@ -185,11 +185,11 @@ func TestAShortValueExpiresWhenItWasTold(t *testing.T) {
 }
 
 // A web page can make a browser send an HTTP request to any local port.
-func TestRequestsOfHTTPAreCutOff(t *testing.T) {
+func TestHTTPRequestClosesConnection(t *testing.T) {
 	addr := start(t)
 	c := dial(t, addr)
 	c.send("POST / HTTP/1.1\r\nHost: localhost\r\n\r\nset stolen 1\r\n")
-	if text, err := answer(c.in); err == nil {
+	if text, err := readReply(c.in); err == nil {
 		t.Errorf("answered with %s", text)
 	}
 	if got := dial(t, addr).do("exists", "stolen"); got != "0" {
@@ -197,7 +197,7 @@ func TestRequestsOfHTTPAreCutOff(t *testing.T) {
 	}
 }
 
-func TestBadCommandsAreToldAndTheConnectionLivesOn(t *testing.T) {
+func TestCommandErrorKeepsConnectionOpen(t *testing.T) {
 	c := dial(t, start(t))
 	for _, bad := range [][]string{{"client", "tracking", "on"}, {"eval", "return 1", "0"}, {"lpush", "l", "1"}, {"set", strings.Repeat("k", 5000), "v"}} {
 		if got := c.do(bad...); !strings.HasPrefix(got, "-ERR ") {

@@ -91,7 +91,7 @@ func hello(k *call) {
 			return
 		}
 	}
-	if c.stranger() {
+	if c.unauthenticated() {
 		k.reply.fail("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time")
 		return
 	}
@@ -105,7 +105,7 @@ func hello(k *call) {
 		c.sub.mu.Unlock()
 	}
 	r := &k.reply
-	r.pairs(7)
+	r.mapHeader(7)
 	r.text("server")
 	r.text("redis")
 	r.text("version")
@@ -116,7 +116,7 @@ func hello(k *call) {
 	} else {
 		r.int(2)
 	}
-	r.count("id", c.id)
+	r.intField("id", c.id)
 	r.text("mode")
 	r.text("standalone")
 	r.text("role")
@@ -164,13 +164,13 @@ func selectDB(k *call) {
 }
 
 func quit(k *call) {
-	k.conn.quits = true
+	k.conn.closing = true
 	k.reply.ok()
 }
 
 func reset(k *call) {
 	c := k.conn
-	c.endMessages()
+	c.unsubscribeAll()
 	c.logout()
 	c.resp3, c.name, c.inTransaction = false, "", false
 	k.reply.resp3 = false
@@ -256,7 +256,7 @@ func commandCommand(k *call) {
 	case "count":
 		r.int(int64(len(all)))
 	case "docs":
-		r.pairs(0) // an interactive client then offers completion without help text
+		r.mapHeader(0) // an interactive client then offers completion without help text
 	case "info":
 		r.array(len(k.args) - 2)
 		for _, name := range k.args[2:] {
@@ -275,7 +275,7 @@ func (r *reply) command(c *command) {
 	r.array(6)
 	r.text(c.name)
 	r.int(int64(c.arity))
-	switch c.does {
+	switch c.access {
 	case reads:
 		r.array(1)
 		r.simple("readonly")

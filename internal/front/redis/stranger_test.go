@@ -13,9 +13,9 @@ import (
 )
 
 // An unauthenticated client is disconnected after loginTimeout and cannot send large commands.
-func TestStrangersGetLittle(t *testing.T) {
+func TestUnauthenticatedClientIsLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := New(Config{Login: func(transport.Claim) (Login, error) { return Login{}, errors.New("nobody") }})
+		s, err := New(Config{Login: func(transport.Credentials) (Login, error) { return Login{}, errors.New("nobody") }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,7 +38,7 @@ func TestStrangersGetLittle(t *testing.T) {
 				}
 			}
 			<-ended
-			if took := time.Since(begin); took > loginTime {
+			if took := time.Since(begin); took > loginTimeout {
 				t.Errorf("%q keeps a connection for %v", says, took)
 			}
 			if large := strings.Contains(says, "1000000"); large != strings.Contains(string(heard[:n]), "unauthenticated bulk length") {
@@ -51,7 +51,7 @@ func TestStrangersGetLittle(t *testing.T) {
 
 // FuzzStranger sends arbitrary bytes without valid credentials. The broker is nil, so reaching it would panic.
 func FuzzStranger(f *testing.F) {
-	s, err := New(Config{Login: func(transport.Claim) (Login, error) { return Login{}, errors.New("nobody") }})
+	s, err := New(Config{Login: func(transport.Credentials) (Login, error) { return Login{}, errors.New("nobody") }})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func FuzzStranger(f *testing.F) {
 			_ = here.Close()
 		}()
 		newConn(s, there).serve()
-		if n := s.borrowed.Load(); n != 0 {
+		if n := s.reserved.Load(); n != 0 {
 			t.Errorf("%d bytes stay borrowed", n)
 		}
 	})

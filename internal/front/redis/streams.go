@@ -42,23 +42,23 @@ type streams struct {
 // rebuilt from the log on demand. largeEntryCacheBytes limits the newest entries that each stream keeps in
 // memory while at most half of the budget is used, and smallEntryCacheBytes applies above that.
 const (
-	streamMemory = 256 << 20
-	manyBytes    = 64 << 20
-	fewBytes     = 1 << 20
+	maxStreamMemory      = 256 << 20
+	largeEntryCacheBytes = 64 << 20
+	smallEntryCacheBytes = 1 << 20
 )
 
 // entryCacheLimit returns how many bytes of entries one stream may currently keep in memory.
-func (s *streams) room() int {
-	if s.bytes.Load() > streamMemory/2 {
-		return fewBytes
+func (s *streams) entryCacheLimit() int {
+	if s.bytes.Load() > maxStreamMemory/2 {
+		return smallEntryCacheBytes
 	}
-	return manyBytes
+	return largeEntryCacheBytes
 }
 
 // streamOp is a command's operation on one stream. call is nil for an internal operation.
 type streamOp struct {
 	call *call
-	run  func(*turn)
+	run  func(*streamTxn)
 	out  *reply
 	// done, if set, receives the result of an operation that has no call.
 	done func(error)
@@ -75,7 +75,7 @@ type streamOp struct {
 
 // streamTxn is the context in which a command handler runs: the stream's state, the operation, and the events
 // to append.
-type turn struct {
+type streamTxn struct {
 	*redisstream.Stream
 	*streamOp
 	key *streamKey
@@ -86,7 +86,7 @@ type turn struct {
 }
 
 // emit applies an event to the in-memory state and queues it to be appended to the log.
-func (t *turn) do(e redisstream.Event) {
+func (t *streamTxn) emit(e redisstream.Event) {
 	t.Apply(&e, keytable.Version{})
 	t.events = append(t.events, e)
 }
@@ -104,23 +104,23 @@ type streamKey struct {
 	used    time.Time
 	// notify is closed and replaced to wake blocked readers, and is nil once the stream has been evicted.
 	// watchers counts those readers, and unwatch stops the goroutine that tails the log for them.
-	news     chan struct{}
+	notify   chan struct{}
 	watchers int
 	unwatch  context.CancelFunc
 
 	// The following fields belong to the goroutine that runs the queue. version identifies the last record
 	// applied to state, and cursor is where the next replay starts.
-	state  redisstream.Stream
-	of     ident.TopicID
-	loaded bool
+	state   redisstream.Stream
+	topicID ident.TopicID
+	loaded  bool
 	// outdated is set when retention has removed records that state refers to, so that it must be rebuilt.
 	outdated bool
 	version  keytable.Version
 	cursor   string
 	size     int64
 	// lastCheckpoint and checkpointLogBytes are the time and streams.logBytes at the last checkpoint.
-	restated        time.Time
-	restatedAtBytes uint64
+	lastCheckpoint     time.Time
+	checkpointLogBytes uint64
 	// intervalStart is when the current checkpointInterval began.
 	intervalStart time.Time
 }
@@ -130,14 +130,14 @@ func newStreams(b Broker, w *writer, serving context.Context) *streams {
 }
 
 // getOrCreate returns the queue of a stream, creating it if necessary.
-func (s *streams) at(topic string, key []byte) *streamKey {
+func (s *streams) getOrCreate(topic string, key []byte) *streamKey {
 	var room [128]byte
 	name := append(append(append(room[:0], topic...), 0), key...)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k := s.keys[string(name)]
 	if k == nil {
-		k = &streamKey{all: s, topic: topic, key: append([]byte{}, key...), news: make(chan struct{})}
+		k = &streamKey{all: s, topic: topic, key: append([]byte{}, key...), notify: make(chan struct{})}
 		s.keys[string(name)] = k
 	}
 	return k
@@ -145,22 +145,22 @@ func (s *streams) at(topic string, key []byte) *streamKey {
 
 // submit queues o after all earlier operations on its stream.
 func (s *streams) submit(topic string, key []byte, o *streamOp) {
-	for !s.at(topic, key).take(o) {
+	for !s.getOrCreate(topic, key).enqueue(o) {
 	}
 }
 
 // enqueue adds o to the queue and starts the queue if it is idle. It returns false if the stream has been
 // evicted.
-func (k *streamKey) take(o *streamOp) bool {
+func (k *streamKey) enqueue(o *streamOp) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.news == nil {
+	if k.notify == nil {
 		return false
 	}
 	k.waiting = append(k.waiting, o)
 	if !k.running {
 		k.running = true
-		if g := k.all.writer.gathered; o.call == nil || o.call.command.does == reads || !gather(g, &g.streams, k) {
+		if g := k.all.writer.commitBatch; o.call == nil || o.call.command.access == reads || !addToBatch(g, &g.streams, k) {
 			go k.run()
 		}
 	}
@@ -187,10 +187,10 @@ func (k *streamKey) runWaiting() (more bool) {
 	k.waiting = nil
 	k.mu.Unlock()
 	for len(ops) > 0 {
-		n := k.round(ops, now.Add(patience))
+		n := k.round(ops, now.Add(commandTimeout))
 		for _, o := range ops[:n] {
 			if o.call != nil {
-				o.call.settle()
+				o.call.completePart()
 			} else if o.done != nil {
 				o.done(o.err)
 			}
@@ -202,40 +202,40 @@ func (k *streamKey) runWaiting() (more bool) {
 	k.running, k.used = more, time.Now()
 	k.mu.Unlock()
 	if !more {
-		k.all.weigh(k)
+		k.all.accountAndEvict(k)
 	}
 	return more
 }
 
 // accountAndEvict updates the memory accounting for k, and evicts k if it is unused and its stream does not
 // exist. If the total exceeds maxStreamMemory, it evicts idle streams until half of the budget is free.
-func (s *streams) weigh(k *streamKey) {
+func (s *streams) accountAndEvict(k *streamKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k.mu.Lock()
-	if !k.running && k.watchers == 0 && !k.state.Exists && k.news != nil {
-		k.news = nil // marks k as evicted, so the next command creates a new entry
+	if !k.running && k.watchers == 0 && !k.state.Exists && k.notify != nil {
+		k.notify = nil // marks k as evicted, so the next command creates a new entry
 		delete(s.keys, k.topic+"\x00"+string(k.key))
 		s.bytes.Add(-k.size)
 		k.size = 0
-	} else if !k.running && k.news != nil {
+	} else if !k.running && k.notify != nil {
 		size := k.state.Size()
 		s.bytes.Add(size - k.size)
 		k.size = size
 	}
 	k.mu.Unlock()
-	if s.bytes.Load() <= streamMemory {
+	if s.bytes.Load() <= maxStreamMemory {
 		return
 	}
 	for name, k := range s.keys {
 		k.mu.Lock()
 		if !k.running && k.watchers == 0 && time.Since(k.used) > time.Second {
-			k.news = nil
+			k.notify = nil
 			delete(s.keys, name)
 			s.bytes.Add(-k.size)
 		}
 		k.mu.Unlock()
-		if s.bytes.Load() <= streamMemory/2 {
+		if s.bytes.Load() <= maxStreamMemory/2 {
 			return
 		}
 	}
@@ -253,7 +253,7 @@ const (
 // are appended on the condition that the stream has not changed, and reads compare versions. If the state
 // was stale, it is brought up to date and the commands run again, up to the time until.
 func (k *streamKey) round(ops []*streamOp, until time.Time) int {
-	ctx, cancel := context.WithDeadline(context.Background(), until.Add(patience))
+	ctx, cancel := context.WithDeadline(context.Background(), until.Add(commandTimeout))
 	defer cancel()
 	// floor is a version that the stream had after the commands arrived. A state that includes it is fresh
 	// enough for reads, even if other brokers have appended more since.
@@ -261,7 +261,7 @@ func (k *streamKey) round(ops []*streamOp, until time.Time) int {
 	for retried := false; ; retried = true {
 		err := k.load(ctx, retried)
 		if err != nil {
-			k.tell() // blocked readers may have missed an entry, so make them read again
+			k.wakeReaders() // blocked readers may have missed an entry, so make them read again
 			return k.fail(ops, err)
 		}
 		n, events := k.apply(ops)
@@ -271,10 +271,10 @@ func (k *streamKey) round(ops []*streamOp, until time.Time) int {
 		case len(events) > 0:
 			if err = k.append(events); err == nil {
 				k.all.logBytes.Add(uint64(sizeOf(events) + len(events)*len(k.key)))
-				k.restate(true)
+				k.checkpoint(true)
 				return n
 			}
-			k.state.Undo()
+			k.state.Rollback()
 			code := status.CodeOf(err)
 			if n > 1 && (code == status.BatchTooLarge || code == status.RecordTooLarge) {
 				ops = ops[:n/2] // bisect, so that only the oversized command fails
@@ -287,11 +287,11 @@ func (k *streamKey) round(ops []*streamOp, until time.Time) int {
 		default:
 			var current bool
 			if floor, current, err = k.current(ctx); err != nil {
-				k.tell()
+				k.wakeReaders()
 				return k.fail(ops[:n], err)
 			}
 			if current {
-				k.restate(false)
+				k.checkpoint(false)
 				return n
 			}
 		}
@@ -314,7 +314,7 @@ func (k *streamKey) fail(ops []*streamOp, err error) int {
 // fail replaces the result of the operation with an error.
 func (o *streamOp) fail(err error) {
 	o.out.buf, o.n, o.err = o.out.buf[:0], 0, err
-	o.out.fault(err)
+	o.out.brokerError(err)
 }
 
 // apply runs operations against the in-memory state until their events fill a batch. It returns the number of
@@ -323,9 +323,9 @@ func (k *streamKey) apply(ops []*streamOp) (n int, events []redisstream.Event) {
 	now, size := int64(k.all.broker.Now())/1_000, 0
 	var typeErr error
 	if !k.state.Exists && slices.ContainsFunc(ops, func(o *streamOp) bool { return !o.anyType }) {
-		typeErr = k.isString()
+		typeErr = k.checkNotString()
 	}
-	var t turn
+	var t streamTxn
 	events = make([]redisstream.Event, 0, min(len(ops), maxEvents))
 	for n < len(ops) && len(events) < maxEvents && size < maxEventBytes {
 		o := ops[n]
@@ -335,7 +335,7 @@ func (k *streamKey) apply(ops []*streamOp) (n int, events []redisstream.Event) {
 			o.fail(typeErr)
 			continue
 		}
-		t = turn{Stream: &k.state, streamOp: o, key: k, now: now, events: events}
+		t = streamTxn{Stream: &k.state, streamOp: o, key: k, now: now, events: events}
 		o.run(&t)
 		size += sizeOf(t.events[len(events):])
 		o.changed, events = len(t.events) > len(events), t.events
@@ -347,16 +347,16 @@ func (k *streamKey) apply(ops []*streamOp) (n int, events []redisstream.Event) {
 }
 
 // checkNotString returns a status.WrongTopicType error if the key holds a string.
-func (k *streamKey) isString() error {
-	stringTopic, ok := stringsBeside(k.topic)
+func (k *streamKey) checkNotString() error {
+	stringTopic, ok := stringTopicFor(k.topic)
 	if !ok {
 		return nil
 	}
-	version, ok := k.all.broker.VersionNow(stringTopic, k.key)
+	version, ok := k.all.broker.TryVersion(stringTopic, k.key)
 	if ok && version == "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(k.all.serving, patience)
+	ctx, cancel := context.WithTimeout(k.all.serving, commandTimeout)
 	defer cancel()
 	v, err := k.all.broker.ReadKey(ctx, keys.KeyRead{Topic: stringTopic, Key: k.key})
 	if err == nil && v.Found {
@@ -368,7 +368,7 @@ func (k *streamKey) isString() error {
 // current reports whether the state matches the log, and returns the version of the stream's newest record.
 // The version is zero if there is no such record, and may be zero if that record deletes the stream.
 func (k *streamKey) current(ctx context.Context) (newest keytable.Version, current bool, err error) {
-	version, ok := k.all.broker.VersionNow(k.topic, k.key)
+	version, ok := k.all.broker.TryVersion(k.topic, k.key)
 	if !ok {
 		v, err := k.all.broker.ReadKey(ctx, keys.KeyRead{Topic: k.topic, Key: k.key})
 		if err != nil {
@@ -389,14 +389,14 @@ func (k *streamKey) current(ctx context.Context) (newest keytable.Version, curre
 // On success it commits them in the state and wakes blocked readers if necessary. On failure the caller must
 // roll the state back.
 func (k *streamKey) append(events []redisstream.Event) error {
-	by, as := k.all.writer.numbers.next(uint64(len(events)))
-	b := batch.Borrow(batch.Options{Producer: as})
+	by, as := k.all.writer.sequencer.next(uint64(len(events)))
+	b := batch.Acquire(batch.Options{Producer: as})
 	defer b.Release()
 	now := time.Now()
 	for i := range events {
 		r := events[i].Record(k.key, now)
-		if err := b.AddNumbered(&r, as.First+uint64(i)); err != nil {
-			k.all.writer.numbers.settle(by, as.First)
+		if err := b.AddSequenced(&r, as.First+uint64(i)); err != nil {
+			k.all.writer.sequencer.complete(by, as.First)
 			return leader.InvalidBatch(err)
 		}
 	}
@@ -406,17 +406,17 @@ func (k *streamKey) append(events []redisstream.Event) error {
 		err error
 	}
 	done := make(chan answer, 1)
-	k.all.broker.LeadAlone(func() {
+	k.all.broker.BatchWrites(func() {
 		k.all.broker.Produce(topics.ProduceRequest{
 			Topic: k.topic, Batch: b.Finish(), If: leader.Condition{IfAbsent: version == "", IfVersion: version},
 		}, func(res leader.Result, err error) { done <- answer{res, err} })
 	})
 	a := <-done
-	k.all.writer.numbers.settle(by, as.First)
+	k.all.writer.sequencer.complete(by, as.First)
 	if a.err != nil {
 		return a.err
 	}
-	k.state.Keep()
+	k.state.Commit()
 	k.version = a.res.Version
 	wakes := false
 	for i := range events {
@@ -427,19 +427,19 @@ func (k *streamKey) append(events []redisstream.Event) error {
 			}
 		}
 	}
-	k.state.Forget(k.all.room())
+	k.state.EvictFields(k.all.entryCacheLimit())
 	if wakes {
-		k.tell()
+		k.wakeReaders()
 	}
 	return nil
 }
 
 // wakeReaders wakes all readers that are blocked on the stream.
-func (k *streamKey) tell() {
+func (k *streamKey) wakeReaders() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	close(k.news)
-	k.news = make(chan struct{})
+	close(k.notify)
+	k.notify = make(chan struct{})
 }
 
 // reset discards the state, so that the next load rebuilds it from the log.
@@ -458,8 +458,8 @@ func (k *streamKey) load(ctx context.Context, stale bool) error {
 		return err
 	}
 	before := k.version
-	if k.of != t.ID() { // a recreated topic must not inherit the state of the deleted one
-		k.of = t.ID()
+	if k.topicID != t.ID() { // a recreated topic must not inherit the state of the deleted one
+		k.topicID = t.ID()
 		k.reset()
 	}
 	// A new stream needs no replay. On a broker other than the leader a deleted stream looks the same, but an
@@ -485,7 +485,7 @@ func (k *streamKey) load(ctx context.Context, stale bool) error {
 	}
 	k.loaded = true
 	if k.version != before {
-		k.tell()
+		k.wakeReaders()
 	}
 	return nil
 }
@@ -523,7 +523,7 @@ func (k *streamKey) replay(d *stream.Delivery) error {
 		}
 		return nil
 	})
-	k.state.Forget(k.all.room())
+	k.state.EvictFields(k.all.entryCacheLimit())
 	return err
 }
 
@@ -531,11 +531,11 @@ var errOutdated = status.New(status.Unavailable, "retention has removed entries 
 
 // fields returns the encoded fields of an entry, reading them from the log if they were evicted. On failure it
 // sets t.fault and returns nil.
-func (t *turn) fields(e *redisstream.Entry) []byte {
+func (t *streamTxn) fields(e *redisstream.Entry) []byte {
 	if e.Fields != nil {
 		return e.Fields
 	}
-	ctx, cancel := context.WithTimeout(t.key.all.serving, patience)
+	ctx, cancel := context.WithTimeout(t.key.all.serving, commandTimeout)
 	defer cancel()
 	v, err := t.key.all.broker.ReadKey(ctx, keys.KeyRead{Topic: t.key.topic, Key: t.key.key, Version: e.At.String()})
 	if err == nil && !v.Found {

@@ -152,7 +152,7 @@ func getEX(o *op, v *value) {
 }
 
 func appendTo(o *op, v *value) {
-	if len(v.bytes)+len(o.args[2]) > o.most {
+	if len(v.bytes)+len(o.args[2]) > o.maxBytes {
 		o.out.fail(errTooLong)
 		return
 	}
@@ -178,7 +178,7 @@ func setRange(o *op, v *value) {
 		o.out.fail(errInteger)
 		return
 	}
-	v.setRange(offset, o.args[3], o.most, o.out)
+	v.setRange(offset, o.args[3], o.maxBytes, o.out)
 }
 
 func incr(by int64) func(*op, *value) {

@@ -11,14 +11,14 @@ import (
 // A key holds either a string or a stream. This file supports commands such as DEL that accept both.
 
 // anyTypeCommand returns a multi-key command that runs apply on strings and stream on streams.
-func both(name string, arity int, does action, apply func(*op, *value), stream func(*turn), join func(*call)) command {
-	c := all(name, arity, does, 1, apply, join)
-	c.any, c.stream = true, stream
+func anyTypeCommand(name string, arity int, does action, apply func(*op, *value), stream func(*streamTxn), join func(*call)) command {
+	c := multiKey(name, arity, does, 1, apply, join)
+	c.anyType, c.stream = true, stream
 	return c
 }
 
 func typeCommand() command {
-	c := both("type", 2, reads, exists, hasStream, func(k *call) {
+	c := anyTypeCommand("type", 2, reads, exists, hasStream, func(k *call) {
 		switch {
 		case k.failed():
 		case k.ops[0].n > 0:
@@ -33,14 +33,14 @@ func typeCommand() command {
 	return c
 }
 
-func dropStream(t *turn) {
+func dropStream(t *streamTxn) {
 	if t.Exists {
 		t.n = 1
-		t.do(redisstream.Drop())
+		t.emit(redisstream.Drop())
 	}
 }
 
-func hasStream(t *turn) {
+func hasStream(t *streamTxn) {
 	if t.Exists {
 		t.n = 1
 	}
@@ -48,13 +48,13 @@ func hasStream(t *turn) {
 
 // submitStreamOps submits the command's stream handler for each key that may hold a stream. It must be called
 // before the string operations are submitted, so that the call cannot complete early.
-func (c *conn) alsoStreams(k *call) {
+func (c *conn) submitStreamOps(k *call) {
 	n := len(k.ops)
 	k.streamOps = slices.Grow(k.streamOps[:0], n)[:n]
 	clear(k.streamOps)
 	for i := range k.ops {
-		if at := &k.ops[i].home; !c.s.streams.surelyNone(at) {
-			k.left.Add(1)
+		if at := &k.ops[i].keyLocation; !c.s.streams.knownAbsent(at) {
+			k.pending.Add(1)
 			k.streamOps[i] = streamOp{call: k, run: k.command.stream, out: &reply{}, anyType: true}
 			c.s.streams.submit(at.streams, at.key, &k.streamOps[i])
 		}
@@ -62,21 +62,21 @@ func (c *conn) alsoStreams(k *call) {
 }
 
 // knownAbsent reports whether a non-blocking check proves that the key holds no stream.
-func (s *streams) surelyNone(at *home) bool {
+func (s *streams) knownAbsent(at *keyLocation) bool {
 	if at.streams == "" {
 		return true
 	}
-	version, ok := s.broker.VersionNow(at.streams, at.key)
+	version, ok := s.broker.TryVersion(at.streams, at.key)
 	return ok && version == ""
 }
 
 // mayExist reports whether the key may hold a stream, judging only by this broker's local state. It is on the
 // path of string writes and does not block.
-func (s *streams) mayHave(at *home) bool {
+func (s *streams) mayExist(at *keyLocation) bool {
 	if at.streams == "" {
 		return false
 	}
-	version, ok := s.broker.VersionNow(at.streams, at.key)
+	version, ok := s.broker.TryVersion(at.streams, at.key)
 	if ok {
 		return version != ""
 	}
@@ -86,7 +86,7 @@ func (s *streams) mayHave(at *home) bool {
 }
 
 // exists reports whether the key holds a stream. A deleted stream ends with a tombstone, so it is not found.
-func (s *streams) exists(ctx context.Context, at *home) (bool, error) {
+func (s *streams) exists(ctx context.Context, at *keyLocation) (bool, error) {
 	if at.streams == "" {
 		return false, nil
 	}

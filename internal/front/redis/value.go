@@ -52,18 +52,18 @@ func (v *value) remove() {
 
 // Error replies. Their text follows Redis, because clients and their tests match on it.
 const (
-	errSyntax      = "ERR syntax error"
-	errInteger     = "ERR value is not an integer or out of range"
-	errFloat       = "ERR value is not a valid float"
-	errOverflow    = "ERR increment or decrement would overflow"
-	errOffset      = "ERR offset is out of range"
-	errTooLong     = "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
-	errWrongType   = "WRONGTYPE Operation against a key holding the wrong kind of value"
-	errNotFinite   = "ERR increment would produce NaN or Infinity"
-	errDecrement   = "ERR decrement would overflow"
-	errStreamStays = "ERR a stream has no time to live"
-	errExpiryMode  = "ERR NX and XX, GT or LT options at the same time are not compatible"
-	errGTandLT     = "ERR GT and LT options at the same time are not compatible"
+	errSyntax     = "ERR syntax error"
+	errInteger    = "ERR value is not an integer or out of range"
+	errFloat      = "ERR value is not a valid float"
+	errOverflow   = "ERR increment or decrement would overflow"
+	errOffset     = "ERR offset is out of range"
+	errTooLong    = "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
+	errWrongType  = "WRONGTYPE Operation against a key holding the wrong kind of value"
+	errNotFinite  = "ERR increment would produce NaN or Infinity"
+	errDecrement  = "ERR decrement would overflow"
+	errStreamTTL  = "ERR a stream has no time to live"
+	errExpiryMode = "ERR NX and XX, GT or LT options at the same time are not compatible"
+	errGTandLT    = "ERR GT and LT options at the same time are not compatible"
 )
 
 // integer parses a decimal integer as strictly as Redis does: no plus sign, spaces or leading zeros.

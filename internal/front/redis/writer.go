@@ -11,21 +11,21 @@ import (
 // writer batches the writes of all key queues of a database. Writes that become ready while a batch is in
 // flight form the next batch, so all connections share the cost of a sync.
 type writer struct {
-	broker   Broker
-	numbers  numbers
-	gathered *gathered
+	broker      Broker
+	sequencer   sequencer
+	commitBatch *commitBatch
 
 	mu sync.Mutex
 	// ready holds the unsent writes, each for a different key. inFlight counts the batches sent but not
 	// completed.
-	ready  []*leader.GroupWrite
-	flying int
+	ready    []*leader.GroupWrite
+	inFlight int
 }
 
 const (
 	// maxInFlight limits the number of concurrent batches. With more, each would be smaller and need its own
 	// sync.
-	maxFlying = 1
+	maxInFlight = 1
 	// groupBytes limits the size of a group so that it fits into one batch. groupOverhead is the estimated
 	// encoding overhead of each write.
 	groupBytes    = leader.GroupBytes * 3 / 4
@@ -40,24 +40,24 @@ func (w *writer) write(change *leader.GroupWrite) {
 	first := len(w.ready) == 1 // otherwise a flush is already due for the earlier writes
 	w.mu.Unlock()
 	if first {
-		w.flySoon()
+		w.scheduleFlush()
 	}
 }
 
 // scheduleFlush defers the flush to an event loop that is in commit, or flushes immediately if there is none.
-func (w *writer) flySoon() {
-	if !gather(w.gathered, &w.gathered.writers, w) {
-		w.fly()
+func (w *writer) scheduleFlush() {
+	if !addToBatch(w.commitBatch, &w.commitBatch.writers, w) {
+		w.flush()
 	}
 }
 
 // writeUnbatched writes a single key idempotently, bypassing the batch.
-func (w *writer) alone(change leader.KeyWrite, done func(keys.KeyResult, error)) {
-	w.numbers.write(w.broker, change, done)
+func (w *writer) writeUnbatched(change leader.KeyWrite, done func(keys.KeyResult, error)) {
+	w.sequencer.write(w.broker, change, done)
 }
 
 // flush sends the ready writes in batches until none remain or maxInFlight is reached.
-func (w *writer) fly() {
+func (w *writer) flush() {
 	for {
 		group := w.next()
 		if group == nil {
@@ -65,11 +65,11 @@ func (w *writer) fly() {
 		}
 		landed := tasks.Countdown(2, func() {
 			w.mu.Lock()
-			w.flying--
+			w.inFlight--
 			more := len(w.ready) > 0
 			w.mu.Unlock()
 			if more {
-				w.flySoon()
+				w.scheduleFlush()
 			}
 		})
 		if rest := w.forward(group, landed); len(rest) > 0 {
@@ -85,7 +85,7 @@ func (w *writer) fly() {
 func (w *writer) next() (group []*leader.GroupWrite) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.ready) == 0 || w.flying == maxFlying {
+	if len(w.ready) == 0 || w.inFlight == maxInFlight {
 		return nil
 	}
 	n, size := 0, 0
@@ -100,6 +100,6 @@ func (w *writer) next() (group []*leader.GroupWrite) {
 	if w.ready = w.ready[n:]; len(w.ready) == 0 {
 		w.ready = make([]*leader.GroupWrite, 0, min(n, 1024)) // the next batch is likely to be of similar size
 	}
-	w.flying++
+	w.inFlight++
 	return group
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/quirelog/quire/internal/redisstream"
 )
 
-func noGroup(t *turn, group string) string {
+func noGroup(t *streamTxn, group string) string {
 	return "NOGROUP No such key '" + string(t.key.key) + "' or consumer group '" + group + "'"
 }
 
-func xgroup(t *turn) {
+func xgroup(t *streamTxn) {
 	args := t.call.args
 	sub, group := strings.ToLower(string(args[1])), ""
 	if len(args) > 3 {
@@ -51,34 +51,34 @@ func xgroup(t *turn) {
 			t.out.fail("BUSYGROUP Consumer Group name already exists")
 			return
 		}
-		t.do(redisstream.SetGroup(group, last, read))
+		t.emit(redisstream.SetGroup(group, last, read))
 		t.out.ok()
 	case "setid":
-		t.do(redisstream.SetGroup(group, last, read))
+		t.emit(redisstream.SetGroup(group, last, read))
 		t.out.ok()
 	case "destroy":
 		if g != nil {
-			t.do(redisstream.DropGroup(group))
+			t.emit(redisstream.DropGroup(group))
 		}
 		t.out.bool(g != nil)
 	case "createconsumer":
 		made := g.Consumer(string(args[4])) == nil
 		if made {
-			t.do(redisstream.AddConsumer(group, string(args[4]), t.now))
+			t.emit(redisstream.AddConsumer(group, string(args[4]), t.now))
 		}
 		t.out.bool(made)
 	case "delconsumer":
 		pending := 0
 		if c := g.Consumer(string(args[4])); c != nil {
 			pending = c.Pending
-			t.do(redisstream.DropConsumer(group, string(args[4])))
+			t.emit(redisstream.DropConsumer(group, string(args[4])))
 		}
 		t.out.int(int64(pending))
 	}
 }
 
 // groupOptions parses the start ID and the options of XGROUP CREATE or XGROUP SETID.
-func (t *turn) groupOptions(args [][]byte, create bool) (last redisstream.ID, read int64, mkstream bool, fault string) {
+func (t *streamTxn) groupOptions(args [][]byte, create bool) (last redisstream.ID, read int64, mkstream bool, fault string) {
 	read, ok := -1, true
 	switch string(args[0]) {
 	case "$":
@@ -110,7 +110,7 @@ func (t *turn) groupOptions(args [][]byte, create bool) (last redisstream.ID, re
 	return last, read, mkstream, ""
 }
 
-func xack(t *turn) {
+func xack(t *streamTxn) {
 	args := t.call.args
 	list, ok := idsOf(args[3:])
 	if !ok {
@@ -126,12 +126,12 @@ func xack(t *turn) {
 		}
 	}
 	if len(had) > 0 {
-		t.do(redisstream.Acknowledge(string(args[2]), had))
+		t.emit(redisstream.Acknowledge(string(args[2]), had))
 	}
 	t.out.int(int64(len(had)))
 }
 
-func xpending(t *turn) {
+func xpending(t *streamTxn) {
 	args := t.call.args
 	group := string(args[2])
 	if len(args) == 3 {
@@ -156,8 +156,8 @@ func xpending(t *turn) {
 		t.out.fail(errInteger)
 		return
 	}
-	from, fault := bound(args[0], true)
-	to, other := bound(args[1], false)
+	from, fault := parseBound(args[0], true)
+	to, other := parseBound(args[1], false)
 	if fault = cmp.Or(fault, other); fault != "" {
 		t.out.fail(fault)
 		return
@@ -186,7 +186,7 @@ func xpending(t *turn) {
 	t.out.buf = append(t.out.buf, list.buf...)
 }
 
-func (t *turn) pendingSummary(group string) {
+func (t *streamTxn) pendingSummary(group string) {
 	g := t.Group(group)
 	if g == nil {
 		t.out.fail(noGroup(t, group))
@@ -221,7 +221,7 @@ func (t *turn) pendingSummary(group string) {
 }
 
 // claimArgs holds the parsed arguments of XCLAIM or XAUTOCLAIM.
-type claiming struct {
+type claimArgs struct {
 	group, consumer string
 	idle            int64
 	force, justID   bool
@@ -233,7 +233,7 @@ type claiming struct {
 
 // tryClaim reports whether the consumer can claim an entry. If so, it adds the entry to claims and writes it to
 // out.
-func (c *claiming) take(t *turn, g *redisstream.Group, id redisstream.ID, claims *[]redisstream.Claim, out *reply) bool {
+func (c *claimArgs) tryClaim(t *streamTxn, g *redisstream.Group, id redisstream.ID, claims *[]redisstream.Claim, out *reply) bool {
 	e, p := t.Entry(id), g.Pending(id)
 	switch {
 	case e == nil, p == nil && !c.force, p != nil && t.now-p.Delivered < c.idle:
@@ -260,9 +260,9 @@ func (c *claiming) take(t *turn, g *redisstream.Group, id redisstream.ID, claims
 	return true
 }
 
-func xclaim(t *turn) {
+func xclaim(t *streamTxn) {
 	args := t.call.args
-	c := claiming{group: string(args[2]), consumer: string(args[3]), retries: -1, delivered: t.now}
+	c := claimArgs{group: string(args[2]), consumer: string(args[3]), retries: -1, delivered: t.now}
 	idle, ok := integer(args[4])
 	if !ok {
 		t.out.fail("ERR Invalid min-idle-time argument for XCLAIM")
@@ -294,34 +294,34 @@ func xclaim(t *turn) {
 	for _, id := range list {
 		if t.Entry(id) == nil && g.Pending(id) != nil {
 			gone = append(gone, id)
-		} else if c.take(t, g, id, &claims, &out) {
+		} else if c.tryClaim(t, g, id, &claims, &out) {
 			n++
 		}
 	}
-	t.claimed(g, &c, gone, claims)
+	t.applyClaims(g, &c, gone, claims)
 	t.out.array(n)
 	t.out.buf = append(t.out.buf, out.buf...)
 }
 
 // applyClaims emits the events of a claim command. gone lists the pending entries that are no longer in the
 // stream, which are removed from the pending list.
-func (t *turn) claimed(g *redisstream.Group, c *claiming, gone []redisstream.ID, claims []redisstream.Claim) {
+func (t *streamTxn) applyClaims(g *redisstream.Group, c *claimArgs, gone []redisstream.ID, claims []redisstream.Claim) {
 	if t.fault != nil {
 		return
 	}
 	if c.last.Compare(g.Last) > 0 {
-		t.do(redisstream.SetGroup(c.group, c.last, t.CountTo(c.last)))
+		t.emit(redisstream.SetGroup(c.group, c.last, t.CountTo(c.last)))
 	}
-	t.heard(g, c.group, c.consumer)
+	t.touchConsumer(g, c.group, c.consumer)
 	if len(gone) > 0 {
-		t.do(redisstream.Acknowledge(c.group, gone))
+		t.emit(redisstream.Acknowledge(c.group, gone))
 	}
 	if len(claims) > 0 {
-		t.do(redisstream.Assign(c.group, c.consumer, c.delivered, claims))
+		t.emit(redisstream.Assign(c.group, c.consumer, c.delivered, claims))
 	}
 }
 
-func (c *claiming) options(args [][]byte, now int64) (fault string) {
+func (c *claimArgs) options(args [][]byte, now int64) (fault string) {
 	for i := 0; i < len(args); i++ {
 		option, more, ok := strings.ToLower(string(args[i])), i+1 < len(args), true
 		switch {
@@ -366,16 +366,16 @@ func (c *claiming) options(args [][]byte, now int64) (fault string) {
 	return ""
 }
 
-func xautoclaim(t *turn) {
+func xautoclaim(t *streamTxn) {
 	args := t.call.args
-	c := claiming{group: string(args[2]), consumer: string(args[3]), retries: -1, delivered: t.now}
+	c := claimArgs{group: string(args[2]), consumer: string(args[3]), retries: -1, delivered: t.now}
 	idle, ok := integer(args[4])
 	if !ok {
 		t.out.fail("ERR Invalid min-idle-time argument for XAUTOCLAIM")
 		return
 	}
 	c.idle = max(idle, 0)
-	from, fault := bound(args[5], true)
+	from, fault := parseBound(args[5], true)
 	if fault != "" {
 		t.out.fail(fault)
 		return
@@ -416,13 +416,13 @@ func xautoclaim(t *turn) {
 		if t.Entry(id) == nil {
 			gone = append(gone, id)
 			count--
-		} else if c.take(t, g, id, &claims, &out) {
+		} else if c.tryClaim(t, g, id, &claims, &out) {
 			n++
 			count--
 		}
 		return true
 	})
-	t.claimed(g, &c, gone, claims)
+	t.applyClaims(g, &c, gone, claims)
 	t.out.array(3)
 	t.out.id(next)
 	t.out.array(n)

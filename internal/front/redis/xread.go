@@ -12,7 +12,7 @@ import (
 )
 
 // entry writes an entry with its fields.
-func (t *turn) entry(id redisstream.ID, e *redisstream.Entry) {
+func (t *streamTxn) entry(id redisstream.ID, e *redisstream.Entry) {
 	if t.fault != nil {
 		return // the reply will be the error, and each further read could wait for its timeout
 	}
@@ -22,11 +22,11 @@ func (t *turn) entry(id redisstream.ID, e *redisstream.Entry) {
 }
 
 // maxReplyBytes limits the total size of the entries in one reply.
-const maxAnswer = 64 << 20
+const maxReplyBytes = 64 << 20
 
 // entries writes up to count entries of an inclusive ID range and returns how many it wrote. A count of 0 means
 // no limit.
-func (t *turn) entries(from, to redisstream.ID, count int64, back bool) (n int64) {
+func (t *streamTxn) entries(from, to redisstream.ID, count int64, back bool) (n int64) {
 	if count <= 0 {
 		count = math.MaxInt64
 	}
@@ -36,13 +36,13 @@ func (t *turn) entries(from, to redisstream.ID, count int64, back bool) (n int64
 	t.out = &list
 	each := t.Each
 	if back {
-		each = t.Back
+		each = t.EachReverse
 	}
 	if from.Compare(to) <= 0 {
 		each(from, to, func(id redisstream.ID, e *redisstream.Entry) bool {
 			t.entry(id, e)
-			if n++; len(list.buf) > maxAnswer {
-				t.fault = status.New(status.InvalidArgument, "the entries take more than %d MiB: ask for fewer with COUNT", maxAnswer>>20)
+			if n++; len(list.buf) > maxReplyBytes {
+				t.fault = status.New(status.InvalidArgument, "the entries take more than %d MiB: ask for fewer with COUNT", maxReplyBytes>>20)
 			}
 			return n < count && t.fault == nil
 		})
@@ -53,11 +53,11 @@ func (t *turn) entries(from, to redisstream.ID, count int64, back bool) (n int64
 	return n
 }
 
-func xlen(t *turn) { t.out.int(int64(t.Len())) }
+func xlen(t *streamTxn) { t.out.int(int64(t.Len())) }
 
 // parseBound parses the start (if from is set) or end of an ID range. "-" and "+" are the lowest and highest
 // ID, and the prefix "(" makes the bound exclusive.
-func bound(b []byte, from bool) (id redisstream.ID, fault string) {
+func parseBound(b []byte, from bool) (id redisstream.ID, fault string) {
 	switch string(b) {
 	case "-":
 		return redisstream.ID{}, ""
@@ -85,15 +85,15 @@ func bound(b []byte, from bool) (id redisstream.ID, fault string) {
 	return id, ""
 }
 
-func xrange(back bool) func(*turn) {
-	return func(t *turn) {
+func xrange(back bool) func(*streamTxn) {
+	return func(t *streamTxn) {
 		args := t.call.args
 		first, last := args[2], args[3]
 		if back {
 			first, last = last, first
 		}
-		from, fault := bound(first, true)
-		to, other := bound(last, false)
+		from, fault := parseBound(first, true)
+		to, other := parseBound(last, false)
 		if fault = cmp.Or(fault, other); fault != "" {
 			t.out.fail(fault)
 			return
@@ -120,7 +120,7 @@ func xrange(back bool) func(*turn) {
 }
 
 // xreadArgs holds the parsed arguments and the progress of XREAD or XREADGROUP.
-type reading struct {
+type xreadArgs struct {
 	group, consumer string
 	grouped, noack  bool
 	count           int64
@@ -134,8 +134,8 @@ type reading struct {
 	fromEnd []bool
 }
 
-func parseReading(args [][]byte, grouped bool) (r *reading, fault string) {
-	r = &reading{block: -1}
+func parseXRead(args [][]byte, grouped bool) (r *xreadArgs, fault string) {
+	r = &xreadArgs{block: -1}
 	i := 1
 	for ; i < len(args); i++ {
 		more, ok := len(args)-i-1, true
@@ -175,7 +175,7 @@ func parseReading(args [][]byte, grouped bool) (r *reading, fault string) {
 			if grouped && !r.grouped {
 				return nil, "ERR Missing GROUP option for XREADGROUP"
 			}
-			return r, r.check()
+			return r, r.parseIDs()
 		default:
 			return nil, errSyntax
 		}
@@ -184,7 +184,7 @@ func parseReading(args [][]byte, grouped bool) (r *reading, fault string) {
 }
 
 // parseIDs validates the ID arguments and parses those that do not depend on the stream's state.
-func (r *reading) check() (fault string) {
+func (r *xreadArgs) parseIDs() (fault string) {
 	for i, id := range r.ids {
 		switch string(id) {
 		case "$":
@@ -210,10 +210,10 @@ func (r *reading) check() (fault string) {
 
 // readStream returns the operation that reads the i-th stream. If there are no new entries, it sets none and
 // writes no reply.
-func (r *reading) stream(i int) func(*turn) {
-	return func(t *turn) {
+func (r *xreadArgs) readStream(i int) func(*streamTxn) {
+	return func(t *streamTxn) {
 		if r.grouped {
-			r.shared(t, i)
+			r.readGroup(t, i)
 			return
 		}
 		// $ is the last ID when the command arrived. The first read may run on a stale state and be repeated,
@@ -233,7 +233,7 @@ func (r *reading) stream(i int) func(*turn) {
 }
 
 // findGroup returns the group in stream number i. If there is none, it writes an error and returns nil.
-func (r *reading) findGroup(t *turn, i int) *redisstream.Group {
+func (r *xreadArgs) findGroup(t *streamTxn, i int) *redisstream.Group {
 	g := t.Group(r.group)
 	switch {
 	case g == nil && r.waited && !t.Exists:
@@ -245,19 +245,19 @@ func (r *reading) findGroup(t *turn, i int) *redisstream.Group {
 }
 
 // checkGroup returns an operation that only checks that stream number i has the group.
-func (r *reading) checkGroup(i int) func(*turn) {
-	return func(t *turn) { t.none = r.findGroup(t, i) != nil }
+func (r *xreadArgs) checkGroup(i int) func(*streamTxn) {
+	return func(t *streamTxn) { t.none = r.findGroup(t, i) != nil }
 }
 
 // readGroup implements XREADGROUP for the i-th stream. With the ID ">" it delivers new entries; with any other
 // ID it redelivers the consumer's pending entries after that ID.
-func (r *reading) shared(t *turn, i int) {
+func (r *xreadArgs) readGroup(t *streamTxn, i int) {
 	g := r.findGroup(t, i)
 	if g == nil {
 		return
 	}
 	if r.from[i] != nil {
-		r.again(t, g, *r.from[i])
+		r.readPending(t, g, *r.from[i])
 		return
 	}
 	var list []redisstream.ID
@@ -267,18 +267,18 @@ func (r *reading) shared(t *turn, i int) {
 		t.Each(from, redisstream.MaxID, func(id redisstream.ID, e *redisstream.Entry) bool {
 			t.entry(id, e)
 			list = append(list, id)
-			return int64(len(list)) != r.count && len(list) < maxDelivered && len(entries.buf) < maxAnswer/4 && t.fault == nil
+			return int64(len(list)) != r.count && len(list) < maxDelivered && len(entries.buf) < maxReplyBytes/4 && t.fault == nil
 		})
 	}
 	t.out = out
 	if t.none = len(list) == 0; t.none {
-		t.heard(g, r.group, r.consumer)
+		t.touchConsumer(g, r.group, r.consumer)
 		return
 	}
 	out.array(len(list))
 	out.buf = append(out.buf, entries.buf...)
 	if t.fault == nil {
-		t.do(redisstream.Deliver(r.group, r.consumer, t.now, list, !r.noack))
+		t.emit(redisstream.Deliver(r.group, r.consumer, t.now, list, !r.noack))
 	}
 }
 
@@ -287,17 +287,17 @@ func (r *reading) shared(t *turn, i int) {
 const maxDelivered = 10_000
 
 // touchConsumer updates a consumer's last-seen time in memory, or creates the consumer if it does not exist.
-func (t *turn) heard(g *redisstream.Group, group, consumer string) {
+func (t *streamTxn) touchConsumer(g *redisstream.Group, group, consumer string) {
 	if c := g.Consumer(consumer); c != nil {
 		c.Seen = t.now
 		return
 	}
-	t.do(redisstream.AddConsumer(group, consumer, t.now))
+	t.emit(redisstream.AddConsumer(group, consumer, t.now))
 }
 
 // readPending writes the consumer's unacknowledged entries after an ID, including those deleted from the
 // stream. As in Redis, this counts as another delivery of each entry that still exists.
-func (r *reading) again(t *turn, g *redisstream.Group, after redisstream.ID) {
+func (r *xreadArgs) readPending(t *streamTxn, g *redisstream.Group, after redisstream.ID) {
 	var list []redisstream.ID
 	if from, more := after.Next(); more {
 		g.EachPending(from, redisstream.MaxID, func(id redisstream.ID, p *redisstream.Pending) bool {
@@ -322,8 +322,8 @@ func (r *reading) again(t *turn, g *redisstream.Group, after redisstream.ID) {
 	if t.fault != nil {
 		return
 	}
-	t.heard(g, r.group, r.consumer)
+	t.touchConsumer(g, r.group, r.consumer)
 	for part := range slices.Chunk(claims, maxDelivered) {
-		t.do(redisstream.Assign(r.group, r.consumer, t.now, part))
+		t.emit(redisstream.Assign(r.group, r.consumer, t.now, part))
 	}
 }

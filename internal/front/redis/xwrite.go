@@ -26,19 +26,19 @@ const (
 )
 
 // trimOptions holds the parsed options of XADD or XTRIM.
-type trimming struct {
+type trimOptions struct {
 	byLength, byID bool
 	length         int64
 	first          redisstream.ID
 	limit          int64 // maximum number of entries to remove; 0 means no limit
-	make           bool  // create a missing stream; cleared by NOMKSTREAM
+	create         bool  // create a missing stream; cleared by NOMKSTREAM
 	// rest holds the arguments after the options.
 	rest [][]byte
 }
 
 // parseTrimOptions parses the options of XTRIM or, if add is set, those of XADD, which precede the ID.
-func parseTrimming(args [][]byte, add bool) (t trimming, fault string) {
-	t.make = true
+func parseTrimOptions(args [][]byte, add bool) (t trimOptions, fault string) {
+	t.create = true
 	limited, about := false, false
 	i := 0
 	for ; i < len(args); i++ {
@@ -46,7 +46,7 @@ func parseTrimming(args [][]byte, add bool) (t trimming, fault string) {
 		option := strings.ToLower(string(args[i]))
 		switch {
 		case add && option == "nomkstream":
-			t.make = false
+			t.create = false
 			continue
 		case (option == "maxlen" || option == "minid") && more > 0:
 			if t.byLength || t.byID {
@@ -96,7 +96,7 @@ func parseTrimming(args [][]byte, add bool) (t trimming, fault string) {
 }
 
 // trim removes the oldest entries as the options require and returns how many it removed.
-func (t *turn) trim(how *trimming) int64 {
+func (t *streamTxn) trim(how *trimOptions) int64 {
 	if !how.byLength && !how.byID {
 		return 0
 	}
@@ -112,18 +112,18 @@ func (t *turn) trim(how *trimming) int64 {
 	})
 	if n > 0 {
 		if next, ok := first.Next(); ok {
-			t.do(redisstream.Trim(next))
+			t.emit(redisstream.Trim(next))
 		} else { // no ID is greater, so a trim cannot remove this entry
-			t.do(redisstream.Trim(first))
-			t.do(redisstream.Remove([]redisstream.ID{first}))
+			t.emit(redisstream.Trim(first))
+			t.emit(redisstream.Remove([]redisstream.ID{first}))
 		}
 	}
 	return n
 }
 
-func xadd(t *turn) {
+func xadd(t *streamTxn) {
 	args := t.call.args[2:]
-	how, fault := parseTrimming(args, true)
+	how, fault := parseTrimOptions(args, true)
 	switch {
 	case fault != "":
 		t.out.fail(fault)
@@ -137,21 +137,21 @@ func xadd(t *turn) {
 	case fault != "":
 		t.out.fail(fault)
 		return
-	case !t.Exists && !how.make:
+	case !t.Exists && !how.create:
 		t.out.null()
 		return
 	}
-	t.do(redisstream.Add(id, redisstream.AppendStrings(nil, how.rest[1:]...)))
+	t.emit(redisstream.Add(id, redisstream.AppendStrings(nil, how.rest[1:]...)))
 	t.trim(&how)
 	t.out.id(id)
 }
 
 // nextID resolves and validates the ID argument of XADD. "*" generates an ID from the current time, and
 // "<ms>-*" generates only the sequence number.
-func (t *turn) nextID(said []byte) (id redisstream.ID, fault string) {
-	ms, auto := bytes.CutSuffix(said, []byte("-*"))
+func (t *streamTxn) nextID(arg []byte) (id redisstream.ID, fault string) {
+	ms, auto := bytes.CutSuffix(arg, []byte("-*"))
 	switch {
-	case string(said) == "*":
+	case string(arg) == "*":
 		id = redisstream.ID{Ms: uint64(t.now)}
 		if id.Compare(t.Last) > 0 {
 			return id, ""
@@ -175,7 +175,7 @@ func (t *turn) nextID(said []byte) (id redisstream.ID, fault string) {
 		}
 	default:
 		ok := false
-		if id, ok = redisstream.ParseID(said, 0); !ok {
+		if id, ok = redisstream.ParseID(arg, 0); !ok {
 			return id, errStreamID
 		}
 		if id == (redisstream.ID{}) {
@@ -191,8 +191,8 @@ func (t *turn) nextID(said []byte) (id redisstream.ID, fault string) {
 	return id, ""
 }
 
-func xtrim(t *turn) {
-	how, fault := parseTrimming(t.call.args[2:], false)
+func xtrim(t *streamTxn) {
+	how, fault := parseTrimOptions(t.call.args[2:], false)
 	if fault != "" {
 		t.out.fail(fault)
 		return
@@ -200,7 +200,7 @@ func xtrim(t *turn) {
 	t.out.int(t.trim(&how))
 }
 
-func xdel(t *turn) {
+func xdel(t *streamTxn) {
 	list, ok := idsOf(t.call.args[2:])
 	if !ok {
 		t.out.fail(errStreamID)
@@ -214,7 +214,7 @@ func xdel(t *turn) {
 		}
 	}
 	if len(there) > 0 {
-		t.do(redisstream.Remove(there))
+		t.emit(redisstream.Remove(there))
 	}
 	t.out.int(int64(len(there)))
 }
@@ -230,7 +230,7 @@ func idsOf(args [][]byte) (list []redisstream.ID, ok bool) {
 	return list, true
 }
 
-func xsetid(t *turn) {
+func xsetid(t *streamTxn) {
 	args := t.call.args
 	last, ok := redisstream.ParseID(args[2], 0)
 	if !ok {
@@ -265,7 +265,7 @@ func xsetid(t *turn) {
 		}
 	}
 	top := redisstream.ID{}
-	t.Back(redisstream.ID{}, redisstream.MaxID, func(id redisstream.ID, _ *redisstream.Entry) bool {
+	t.EachReverse(redisstream.ID{}, redisstream.MaxID, func(id redisstream.ID, _ *redisstream.Entry) bool {
 		top = id
 		return false
 	})
@@ -286,7 +286,7 @@ func xsetid(t *turn) {
 	if deleted == (redisstream.ID{}) {
 		deleted = t.Deleted
 	}
-	t.do(redisstream.SetLast(last, deleted, uint64(added)))
+	t.emit(redisstream.SetLast(last, deleted, uint64(added)))
 	t.out.ok()
 }
 

@@ -33,21 +33,21 @@ type State struct{ *keytable.Index }
 
 // New returns the empty state of a range.
 func New(id ident.RangeID, keyRange keyspace.KeyRange) State {
-	return State{keytable.New(id, keyRange, reading{})}
+	return State{keytable.New(id, keyRange, semantics{})}
 }
 
 // semantics implements keytable.Semantics for caches.
-type reading struct{}
+type semantics struct{}
 
-func (reading) Takes(k batch.RecordKind) bool { return k == batch.Value || k == batch.Tombstone }
+func (semantics) Accepts(k batch.RecordKind) bool { return k == batch.Value || k == batch.Tombstone }
 
 // Replaces is true except for copies made by compaction, whose version may be older than the key's current one
 // (K1).
-func (reading) Replaces(v *batch.View) bool { return v.Original.Epoch == 0 }
+func (semantics) Replaces(v *batch.View) bool { return v.Original.Epoch == 0 }
 
 // Next keeps the entry with the highest version. A copy has the version of its original, so it only changes the
 // entry's location.
-func (reading) Next(before, next *keytable.Entry, v *batch.View) keytable.Entry {
+func (semantics) Next(before, next *keytable.Entry, v *batch.View) keytable.Entry {
 	if next.Version.Compare(before.Version) < 0 {
 		return *before
 	}
@@ -73,7 +73,7 @@ func (s State) item(e *keytable.Entry) Item {
 }
 
 // GetResult is the result of Get.
-type Answer struct {
+type GetResult struct {
 	Item  Item
 	Found bool
 	// Tick is set if the value has expired by now, but not yet by the log clock. The caller must commit a
@@ -83,12 +83,12 @@ type Answer struct {
 
 // Get looks up a key in the committed log. now is used only to set Tick. A stale read, which cannot append,
 // should treat a result with Tick as not found.
-func (s State) Get(key []byte, now ident.Timestamp) Answer {
+func (s State) Get(key []byte, now ident.Timestamp) GetResult {
 	e := s.Index.Get(key)
 	if !e.Live(s.Clock()) {
-		return Answer{}
+		return GetResult{}
 	}
-	return Answer{Item: s.item(&e), Found: true, Tick: e.Expired(now)}
+	return GetResult{Item: s.item(&e), Found: true, Tick: e.Expired(now)}
 }
 
 // At returns the location of one version of a key. It finds the newest version even if that was moved or has

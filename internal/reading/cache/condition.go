@@ -14,7 +14,7 @@ type Condition struct {
 }
 
 // Decision is the result of Evaluate.
-type Verdict struct {
+type Decision struct {
 	// Holds is set if the record may be appended. It must get the time at which the condition was evaluated.
 	Holds bool
 	// Current is the key's version, or zero if it has no value. Expiry is the value's expiry, for puts that
@@ -28,10 +28,10 @@ type Verdict struct {
 
 // Evaluate checks a condition at the given time for the next append. It sees uncommitted appends too (K7), so a
 // rejection must not be sent until the log is committed up to the current End (I13).
-func (s State) Judge(key []byte, c Condition, at ident.Timestamp) Verdict {
+func (s State) Evaluate(key []byte, c Condition, at ident.Timestamp) Decision {
 	at = max(at, s.AppendedClock())
 	e := s.Latest(key)
-	var v Verdict
+	var v Decision
 	if e.Live(at) {
 		v.Current, v.Expiry = e.Version, e.Expiry
 	}

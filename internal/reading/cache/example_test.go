@@ -15,11 +15,11 @@ func ExampleState() {
 	const second = ident.Timestamp(1_000_000)
 	key, now := []byte("session"), 100*second
 	s := cache.New(1, keyspace.Full())
-	if err := s.Begin(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}); err != nil {
+	if err := s.BeginExtent(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}); err != nil {
 		panic(err)
 	}
 
-	fmt.Println("may be created:", s.Judge(key, cache.Condition{Absent: true}, now).Holds)
+	fmt.Println("may be created:", s.Evaluate(key, cache.Condition{Absent: true}, now).Holds)
 	b := batch.NewBuilder(batch.Options{})
 	if err := b.Add(&batch.Record{Key: key, Value: []byte("ada"), Expiry: now + 30*second}); err != nil {
 		panic(err)
@@ -34,7 +34,7 @@ func ExampleState() {
 		panic(err)
 	}
 
-	fmt.Println("may be created again:", s.Judge(key, cache.Condition{Absent: true}, now).Holds)
+	fmt.Println("may be created again:", s.Evaluate(key, cache.Condition{Absent: true}, now).Holds)
 	fmt.Println("found before the commit:", s.Get(key, now).Found)
 	s.Commit(1, nil)
 	a := s.Get(key, now)

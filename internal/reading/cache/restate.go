@@ -9,8 +9,8 @@ import (
 
 // CopyLive adds copies of the source's live values to b; see keytable.Index.CopyLive. A copy keeps the version,
 // timestamps and expiry of its original (K2). Deleted and expired keys are not copied (K3).
-func (s State) Restate(from *keytable.Source, b *batch.Builder, budget int) (more bool, err error) {
-	return s.Index.Restate(from, b, budget, func(e *keytable.Entry, v *batch.View) error {
+func (s State) CopyLive(from *keytable.Source, b *batch.Builder, budget int) (more bool, err error) {
+	return s.Index.CopyLive(from, b, budget, func(e *keytable.Entry, v *batch.View) error {
 		v.Original = batch.Original{Epoch: e.Version.Epoch, Offset: e.Version.Offset, AppendTime: v.AppendTime}
 		return b.AddView(v)
 	})

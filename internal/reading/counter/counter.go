@@ -23,7 +23,7 @@ type State struct{ *keytable.Index }
 
 // New returns the empty state of a range.
 func New(id ident.RangeID, keyRange keyspace.KeyRange) State {
-	return State{keytable.New(id, keyRange, reading{})}
+	return State{keytable.New(id, keyRange, semantics{})}
 }
 
 // AppendNumber appends a delta or sum to b as a zigzag varint, the encoding used in records.
@@ -37,11 +37,11 @@ func ParseNumber(b []byte) (int64, bool) {
 }
 
 // semantics implements keytable.Semantics for counters.
-type reading struct{}
+type semantics struct{}
 
-func (reading) Takes(k batch.RecordKind) bool { return k != batch.Value }
+func (semantics) Accepts(k batch.RecordKind) bool { return k != batch.Value }
 
-func (reading) Replaces(*batch.View) bool { return false }
+func (semantics) Replaces(*batch.View) bool { return false }
 
 // Next applies one record to a counter. A delta adds to the sum. A checkpoint replaces the sum (K4), unless it
 // is older than the last delta. After a tombstone or expiry, the next delta starts from zero. Every record sets
@@ -49,7 +49,7 @@ func (reading) Replaces(*batch.View) bool { return false }
 //
 // The entry keeps pointing to the oldest record that the sum depends on: the last checkpoint, or else the first
 // delta. When a trimmed log is replayed, a sum is wrong, and may wrap, until its checkpoint is reached.
-func (reading) Next(before, next *keytable.Entry, v *batch.View) keytable.Entry {
+func (semantics) Next(before, next *keytable.Entry, v *batch.View) keytable.Entry {
 	n, _ := ParseNumber(v.Value) // validated before it was appended
 	if next.Version.Compare(before.Version) < 0 {
 		return *before
@@ -62,7 +62,7 @@ func (reading) Next(before, next *keytable.Entry, v *batch.View) keytable.Entry 
 		next.Number = n
 	case before.Live(v.AppendTime):
 		next.Number = before.Number + n
-		next.StayAt(before)
+		next.KeepPlace(before)
 	default:
 		next.Number = n
 	}
@@ -100,7 +100,7 @@ func (s State) Get(key []byte) Sum {
 
 // LatestSum returns a counter as the next append would see it at the given time, including uncommitted deltas
 // (K7).
-func (s State) Present(key []byte, at ident.Timestamp) Sum {
+func (s State) LatestSum(key []byte, at ident.Timestamp) Sum {
 	e := s.Latest(key)
 	return sumOf(&e, max(at, s.AppendedClock()))
 }
@@ -111,7 +111,7 @@ func (s *Sum) Plus(delta int64) (int64, error) { return plus(s.Sum, delta) }
 // Sum returns the sum that a key would have if delta were appended next at the current log time, or
 // sum_overflow. See Evaluate.
 func (s State) Sum(key []byte, delta int64) (int64, error) {
-	now := s.Present(key, 0)
+	now := s.LatestSum(key, 0)
 	return now.Plus(delta)
 }
 
@@ -127,7 +127,7 @@ func plus(sum, delta int64) (int64, error) {
 //
 // It sees uncommitted appends too (K7), so even a rejection must not be sent until the log is committed up to
 // the current End (I13).
-func (s State) Judge(r *batch.Reader) ([]int64, error) {
+func (s State) Evaluate(r *batch.Reader) ([]int64, error) {
 	sums := make([]int64, 0, r.Header().Count)
 	here := map[string]int64{}
 	for r.Next() {
@@ -138,7 +138,7 @@ func (s State) Judge(r *batch.Reader) ([]int64, error) {
 		}
 		sum, ok := here[string(v.Key)]
 		if !ok {
-			sum = s.Present(v.Key, 0).Sum
+			sum = s.LatestSum(v.Key, 0).Sum
 		}
 		sum, err := plus(sum, delta)
 		if err != nil {
@@ -152,9 +152,9 @@ func (s State) Judge(r *batch.Reader) ([]int64, error) {
 
 // CopyLive adds a checkpoint to b for each counter that still depends on a record of the source; see
 // keytable.Index.CopyLive. A checkpoint has the version of the last delta that it includes.
-func (s State) Restate(from *keytable.Source, b *batch.Builder, budget int) (more bool, err error) {
+func (s State) CopyLive(from *keytable.Source, b *batch.Builder, budget int) (more bool, err error) {
 	now := s.AppendedClock()
-	return s.Index.Restate(from, b, budget, func(e *keytable.Entry, v *batch.View) error {
+	return s.Index.CopyLive(from, b, budget, func(e *keytable.Entry, v *batch.View) error {
 		return b.Add(&batch.Record{
 			Kind: batch.Checkpoint, Key: v.Key, Value: AppendNumber(nil, e.Number), Time: now, Expiry: e.Expiry,
 			Original: batch.Original{Epoch: e.Version.Epoch, Offset: e.Version.Offset, AppendTime: now},

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func judge(t *testing.T, records ...batch.Record) ([]int64, error) {
+func evaluate(t *testing.T, records ...batch.Record) ([]int64, error) {
 	t.Helper()
 	b := batch.NewBuilder(batch.Options{})
 	for i := range records {
@@ -22,7 +22,7 @@ func judge(t *testing.T, records ...batch.Record) ([]int64, error) {
 	if err := r.Reset(b.Finish()); err != nil {
 		t.Fatal(err)
 	}
-	return New(ident.RangeID(1), keyspace.Full()).Judge(&r)
+	return New(ident.RangeID(1), keyspace.Full()).Evaluate(&r)
 }
 
 func delta(key string, n int64) batch.Record {
@@ -30,17 +30,17 @@ func delta(key string, n int64) batch.Record {
 }
 
 // Each delta of a batch sees the earlier ones, and one overflow rejects the whole batch.
-func TestABatchIsJudgedAsAWhole(t *testing.T) {
-	sums, err := judge(t, delta("a", math.MaxInt64), delta("b", 1), delta("a", math.MinInt64))
+func TestBatchIsEvaluatedAtomically(t *testing.T) {
+	sums, err := evaluate(t, delta("a", math.MaxInt64), delta("b", 1), delta("a", math.MinInt64))
 	if err != nil || len(sums) != 3 || sums[2] != -1 {
 		t.Errorf("%v, %v", sums, err)
 	}
-	if _, err := judge(t, delta("a", 1), delta("a", math.MaxInt64)); status.CodeOf(err) != status.SumOverflow {
+	if _, err := evaluate(t, delta("a", 1), delta("a", math.MaxInt64)); status.CodeOf(err) != status.SumOverflow {
 		t.Errorf("an overflow: %v", err)
 	}
 }
 
-func TestOnlyDeltasOfKeysAreAdded(t *testing.T) {
+func TestEvaluateRejectsInvalidDeltas(t *testing.T) {
 	for name, r := range map[string]batch.Record{
 		"a value":         {Key: []byte("a"), Value: AppendNumber(nil, 1)},
 		"without a key":   {Kind: batch.Delta, Value: AppendNumber(nil, 1)},
@@ -48,7 +48,7 @@ func TestOnlyDeltasOfKeysAreAdded(t *testing.T) {
 		"more than one":   {Kind: batch.Delta, Key: []byte("a"), Value: []byte{2, 2}},
 		"a long one":      {Kind: batch.Delta, Key: []byte("a"), Value: []byte{0x82, 0}},
 	} {
-		if _, err := judge(t, r); status.CodeOf(err) != status.InvalidArgument {
+		if _, err := evaluate(t, r); status.CodeOf(err) != status.InvalidArgument {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

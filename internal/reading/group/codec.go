@@ -28,7 +28,7 @@ const (
 // session timeout after Load.
 func (s *State) Append(b []byte) []byte {
 	version := byte(version2)
-	if s.Whole {
+	if s.WholeRanges {
 		version = version1
 	}
 	b = append(b, version)
@@ -37,17 +37,17 @@ func (s *State) Append(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(s.members)))
 	for _, m := range s.members {
 		b = binary.AppendUvarint(b, m.ID)
-		b = binary.AppendUvarint(b, m.Turn)
+		b = binary.AppendUvarint(b, m.Generation)
 		b = binary.AppendUvarint(b, uint64(m.Session/time.Millisecond))
 		b = append(binary.AppendUvarint(b, uint64(len(m.Name))), m.Name...)
-		b = appendKeyRanges(b, version, m.has)
-		if version == version2 && slices.Equal(m.keeps, m.has) {
+		b = appendKeyRanges(b, version, m.owned)
+		if version == version2 && slices.Equal(m.assigned, m.owned) {
 			b = append(b, 0)
 			continue
 		} else if version == version2 {
 			b = append(b, 1)
 		}
-		b = appendKeyRanges(b, version, m.keeps)
+		b = appendKeyRanges(b, version, m.assigned)
 	}
 	if version == version2 {
 		b = binary.AppendUvarint(b, uint64(s.parts))
@@ -86,11 +86,11 @@ func Load(b []byte, now time.Duration) (*State, error) {
 	}
 	s := New(at)
 	for n := in.Uvarint(); n > 0 && !in.Bad && len(s.members) < MaxMembers; n-- {
-		m := &Member{ID: in.Uvarint(), Turn: in.Uvarint(), Session: time.Duration(in.Uvarint()) * time.Millisecond, seen: now}
+		m := &Member{ID: in.Uvarint(), Generation: in.Uvarint(), Session: time.Duration(in.Uvarint()) * time.Millisecond, lastSeen: now}
 		m.Name = string(in.Take(in.Uvarint()))
-		m.has = keyRangesOf(&in, version)
-		if m.keeps = m.has; version == version1 || in.Uvarint() != 0 {
-			m.keeps = keyRangesOf(&in, version)
+		m.owned = readKeyRanges(&in, version)
+		if m.assigned = m.owned; version == version1 || in.Uvarint() != 0 {
+			m.assigned = readKeyRanges(&in, version)
 		}
 		s.members = append(s.members, m)
 	}
@@ -103,7 +103,7 @@ func Load(b []byte, now time.Duration) (*State, error) {
 	return s, nil
 }
 
-func keyRangesOf(in *varint.Scanner, version byte) (keyRanges []keyspace.KeyRange) {
+func readKeyRanges(in *varint.Scanner, version byte) (keyRanges []keyspace.KeyRange) {
 	for n := in.Uvarint(); n > 0 && !in.Bad; n-- {
 		if version == version2 {
 			keyRanges = append(keyRanges, keyspace.KeyRange{

@@ -64,14 +64,14 @@ type Member struct {
 	// Session is how long the member may go without a heartbeat before it is removed.
 	Session time.Duration
 	// Generation is incremented whenever the member's assignment changes.
-	Turn uint64
+	Generation uint64
 
-	seen time.Duration
+	lastSeen time.Duration
 	// committed is set by the member's first commit. It is not stored.
 	committed bool
 	// owned holds the sorted key ranges that the member may be reading. assigned is the subset that it should
 	// keep. The member releases the rest by acknowledging the current generation.
-	has, keeps []keyspace.KeyRange
+	owned, assigned []keyspace.KeyRange
 
 	// Scratch space for rebalance: next is the new assignment, load the number of ranges or pieces counted so
 	// far, room the remaining capacity in ranges, and free the remaining capacity as a fraction of the
@@ -85,18 +85,18 @@ type Member struct {
 type State struct {
 	// WholeRanges restricts each range of the topic to one member. It is set while the cluster has brokers that
 	// cannot serve a partial range; see Upgrade.
-	Whole bool
+	WholeRanges bool
 
 	cursor  lineage.Cursor
 	members []*Member // sorted by ID
 	// parts is the number of parts into which the keyspace is divided. plan is the target assignment, or nil if
 	// it must be recomputed.
 	parts int
-	plan  []reading
+	plan  []assignment
 	// now is the latest time passed by the caller, and lastRebalance the time of the last rebalance.
 	// rebalanceDeferred is true if a rebalance is needed but was postponed by the rate limit.
-	now, shared time.Duration
-	late        bool
+	now, lastRebalance time.Duration
+	rebalanceDeferred  bool
 }
 
 // New returns a group without members that starts at the given cursor.
@@ -119,9 +119,9 @@ func (s *State) Join(now time.Duration, id uint64, name string, session time.Dur
 		return nil, ErrFull
 	}
 	s.now = now
-	m := &Member{ID: id, Name: name, Session: session, seen: now}
+	m := &Member{ID: id, Name: name, Session: session, lastSeen: now}
 	s.members = slices.Insert(s.members, i, m)
-	s.shareAnew()
+	s.replan()
 	return m, nil
 }
 
@@ -139,36 +139,36 @@ func (s *State) index(id uint64) (i int, is bool) {
 
 // Heartbeat renews a member's session. If the member acknowledges its current generation, the key ranges that
 // are no longer assigned to it are released. changed reports whether the state must be saved.
-func (s *State) See(now time.Duration, id, turn uint64) (m *Member, changed bool, err error) {
+func (s *State) Heartbeat(now time.Duration, id, turn uint64) (m *Member, changed bool, err error) {
 	m = s.Find(id)
 	if m == nil {
 		return nil, false, ErrFenced
 	}
-	m.seen, s.now = now, now
-	if turn == m.Turn && !slices.Equal(m.has, m.keeps) {
-		m.has = m.keeps
-		s.share()
+	m.lastSeen, s.now = now, now
+	if turn == m.Generation && !slices.Equal(m.owned, m.assigned) {
+		m.owned = m.assigned
+		s.rebalance()
 		changed = true
 	}
-	return m, s.shareLate() || changed, nil
+	return m, s.runDeferredRebalance() || changed, nil
 }
 
 // Owned returns the key ranges that the member owns, including those that it has yet to release.
-func (m *Member) Has() []keyspace.KeyRange { return m.has }
+func (m *Member) Owned() []keyspace.KeyRange { return m.owned }
 
 // Parts returns the size of m's owned key ranges in parts of the keyspace, or in ranges if WholeRanges is set.
 // It is at least 1 if m owns any keys.
 func (s *State) Parts(m *Member) (n int) {
-	if !s.Whole {
+	if !s.WholeRanges {
 		all := 0.0
-		for _, b := range m.has {
+		for _, b := range m.owned {
 			all += width(b)
 		}
 		n = int(math.Round(all * float64(s.parts)))
-		return max(n, min(len(m.has), 1))
+		return max(n, min(len(m.owned), 1))
 	}
-	for _, e := range s.cursor.Share(m.has).Entries {
-		if !e.Elsewhere() {
+	for _, e := range s.cursor.Share(m.owned).Entries {
+		if !e.Unassigned() {
 			n++
 		}
 	}
@@ -176,7 +176,7 @@ func (s *State) Parts(m *Member) (n int) {
 }
 
 // Assignment returns the group's cursor restricted to the key ranges assigned to m.
-func (s *State) Share(m *Member) lineage.Cursor { return s.cursor.Share(m.keeps) }
+func (s *State) Assignment(m *Member) lineage.Cursor { return s.cursor.Share(m.assigned) }
 
 // Commit advances the group's cursor to share, which must be in normal form. A share may cover fewer key ranges
 // than the member reads.
@@ -190,25 +190,25 @@ func (s *State) Commit(m *Member, share lineage.Cursor) error {
 	}
 	behind, ahead := compare(share, s.cursor)
 	for _, b := range ahead {
-		if !slices.ContainsFunc(m.has, func(h keyspace.KeyRange) bool { return h.First <= b.First && b.Last <= h.Last }) {
+		if !slices.ContainsFunc(m.owned, func(h keyspace.KeyRange) bool { return h.First <= b.First && b.Last <= h.Last }) {
 			return ErrFenced
 		}
 	}
 	accepted := slices.Clone(ahead)
-	for _, b := range m.has {
+	for _, b := range m.owned {
 		accepted = append(accepted, b.Outside(behind)...)
 	}
-	s.cursor = s.cursor.With(share.Share(joined(accepted)))
+	s.cursor = s.cursor.With(share.Share(mergeKeyRanges(accepted)))
 	m.committed = true
-	s.moved()
+	s.onCursorMoved()
 	return nil
 }
 
 // IsStale reports whether the member has already committed a later position than share. A request with such a
 // share is a late duplicate, and must not make the member release any key range.
-func (s *State) Overtaken(m *Member, share lineage.Cursor) bool {
+func (s *State) IsStale(m *Member, share lineage.Cursor) bool {
 	behind, _ := compare(share, s.cursor)
-	return slices.ContainsFunc(behind, func(b keyspace.KeyRange) bool { return len(b.Within(m.has)) > 0 })
+	return slices.ContainsFunc(behind, func(b keyspace.KeyRange) bool { return len(b.Within(m.owned)) > 0 })
 }
 
 // HasCommitted reports whether the member has committed since this state was loaded.
@@ -217,20 +217,20 @@ func (m *Member) HasCommitted() bool { return m.committed }
 // Release commits share and releases those of its key ranges that are no longer assigned to m. It lets a member
 // hand over keys before it is ready to acknowledge the whole generation. Key ranges that are still assigned are
 // never released.
-func (s *State) LetGo(m *Member, share lineage.Cursor) error {
-	overtaken := s.Overtaken(m, share)
+func (s *State) Release(m *Member, share lineage.Cursor) error {
+	overtaken := s.IsStale(m, share)
 	if err := s.Commit(m, share); err != nil || overtaken {
 		return err
 	}
 	var gone, has []keyspace.KeyRange
 	for _, b := range share.KeyRanges() {
-		gone = append(gone, b.Outside(m.keeps)...)
+		gone = append(gone, b.Outside(m.assigned)...)
 	}
-	for _, b := range m.has {
+	for _, b := range m.owned {
 		has = append(has, b.Outside(gone)...)
 	}
-	m.has = has
-	s.share()
+	m.owned = has
+	s.rebalance()
 	return nil
 }
 
@@ -240,7 +240,7 @@ func compare(share, cursor lineage.Cursor) (behind, ahead []keyspace.KeyRange) {
 		for j := range cursor.Entries {
 			e, c := &share.Entries[i], &cursor.Entries[j]
 			overlap, ok := e.KeyRange.Intersect(c.KeyRange)
-			if !ok || e.Elsewhere() {
+			if !ok || e.Unassigned() {
 				continue
 			}
 			switch cmp.Or(cmp.Compare(e.Place.Range, c.Place.Range), cmp.Compare(e.Place.Offset, c.Place.Offset)) {
@@ -257,57 +257,57 @@ func compare(share, cursor lineage.Cursor) (behind, ahead []keyspace.KeyRange) {
 // Advance replaces the group's cursor with its normal form, whose entries reflect splits and merges.
 func (s *State) Advance(normal lineage.Cursor) {
 	s.cursor = normal
-	s.moved()
+	s.onCursorMoved()
 }
 
 // onCursorMoved rebalances if there is no plan, or if the plan depends on the cursor's ranges.
-func (s *State) moved() {
-	if s.Whole || s.plan == nil {
-		s.share()
+func (s *State) onCursorMoved() {
+	if s.WholeRanges || s.plan == nil {
+		s.rebalance()
 	}
 }
 
 // ResetBalance undoes OffloadLagging by giving all members an equal share of the keyspace again. It reports
 // whether the plan changed.
-func (s *State) Even() bool {
-	if s.Whole || len(s.members) == 0 {
+func (s *State) ResetBalance() bool {
+	if s.WholeRanges || len(s.members) == 0 {
 		return false
 	}
 	before := s.plan
-	s.shareAnew()
+	s.replan()
 	return !slices.Equal(before, s.plan)
 }
 
 // replan discards the plan and rebalances.
-func (s *State) shareAnew() {
+func (s *State) replan() {
 	s.plan = nil
-	s.share()
+	s.rebalance()
 }
 
 // rebalanceAllowed reports whether the rate limit permits a rebalance. Rebalancing a large group is expensive,
 // so the limit coalesces joins and leaves that happen close together.
-func (s *State) due() bool {
+func (s *State) rebalanceAllowed() bool {
 	const many, each = 1000, 50 * time.Microsecond
 	n := len(s.members)
-	return n < many || s.shared == 0 || s.now-s.shared >= time.Duration(n)*each
+	return n < many || s.lastRebalance == 0 || s.now-s.lastRebalance >= time.Duration(n)*each
 }
 
 // runDeferredRebalance runs a postponed rebalance if the rate limit permits, and reports whether it did.
-func (s *State) shareLate() bool {
-	if !s.late || !s.due() {
+func (s *State) runDeferredRebalance() bool {
+	if !s.rebalanceDeferred || !s.rebalanceAllowed() {
 		return false
 	}
-	s.share()
+	s.rebalance()
 	return true
 }
 
 // Upgrade sets whether several members may share a range, and reports whether that caused a rebalance.
 func (s *State) Upgrade(parts bool) (changed bool) {
-	if s.Whole == !parts {
+	if s.WholeRanges == !parts {
 		return false
 	}
-	s.Whole = !parts
-	s.shareAnew()
+	s.WholeRanges = !parts
+	s.replan()
 	return len(s.members) > 0
 }
 
@@ -320,7 +320,7 @@ func (s *State) Reset(at lineage.Cursor) {
 func (s *State) Leave(id uint64) {
 	if i, is := s.index(id); is {
 		s.members = slices.Delete(s.members, i, i+1)
-		s.shareAnew()
+		s.replan()
 	}
 }
 
@@ -329,18 +329,18 @@ func (s *State) Leave(id uint64) {
 func (s *State) Expire(now time.Duration) bool {
 	n := len(s.members)
 	s.now = now
-	s.members = slices.DeleteFunc(s.members, func(m *Member) bool { return now-m.seen >= m.Session })
+	s.members = slices.DeleteFunc(s.members, func(m *Member) bool { return now-m.lastSeen >= m.Session })
 	if len(s.members) == n {
-		return s.shareLate()
+		return s.runDeferredRebalance()
 	}
-	s.shareAnew()
+	s.replan()
 	return true
 }
 
 // NextDeadline returns the earliest time at which a session expires, if the group has members.
-func (s *State) Next() (at time.Duration, any bool) {
+func (s *State) NextDeadline() (at time.Duration, any bool) {
 	for _, m := range s.members {
-		if end := m.seen + m.Session; !any || end < at {
+		if end := m.lastSeen + m.Session; !any || end < at {
 			at, any = end, true
 		}
 	}

@@ -36,7 +36,7 @@ func newWorld(whole bool) *world {
 	w := &world{graph: lineage.Graph{Next: 1, Whole: whole}}
 	w.add(keyspace.Full())
 	w.group = New(w.graph.Start(topic))
-	w.group.Whole = whole
+	w.group.WholeRanges = whole
 	return w
 }
 
@@ -126,7 +126,7 @@ func (w *world) read(t *rapid.T, r *reader, records func() int) {
 // sync commits a member's position and adopts its assignment. It returns false if the member has been fenced.
 func (w *world) sync(t *rapid.T, r *reader) bool {
 	r.at = w.normal(t, r.at)
-	m, _, err := w.group.See(w.now, r.id, r.turn)
+	m, _, err := w.group.Heartbeat(w.now, r.id, r.turn)
 	if err == nil && len(r.at.KeyRanges()) > 0 {
 		err = w.group.Commit(m, r.at)
 	}
@@ -138,8 +138,8 @@ func (w *world) sync(t *rapid.T, r *reader) bool {
 		return false
 	}
 	w.group.Advance(w.normal(t, w.group.Cursor()))
-	if r.turn != m.Turn {
-		r.at, r.turn = w.group.Share(m), m.Turn
+	if r.turn != m.Generation {
+		r.at, r.turn = w.group.Assignment(m), m.Generation
 	}
 	return true
 }
@@ -152,8 +152,8 @@ func (w *world) check(t *rapid.T) {
 			continue
 		}
 		for _, b := range r.at.KeyRanges() {
-			if !slices.Equal(b.Within(m.has), []keyspace.KeyRange{b}) {
-				t.Fatalf("member %d reads %v, and has %v", r.id, b, m.has)
+			if !slices.Equal(b.Within(m.owned), []keyspace.KeyRange{b}) {
+				t.Fatalf("member %d reads %v, and has %v", r.id, b, m.owned)
 			}
 		}
 		for _, o := range w.members[:i] {
@@ -171,7 +171,7 @@ func (w *world) check(t *rapid.T) {
 
 // Members never read the same keys, whatever happens to them or to the ranges. Once the changes stop, the whole
 // topic is assigned evenly.
-func TestMembersShareATopic(t *testing.T) {
+func TestMembersOwnDisjointKeysAndCoverTopic(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(rapid.Bool().Draw(t, "whole"))
 		each := func(f func(*rapid.T, *reader)) func(*rapid.T) {
@@ -206,7 +206,7 @@ func TestMembersShareATopic(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				again.Whole = w.graph.Whole
+				again.WholeRanges = w.graph.Whole
 				w.group = again
 			},
 			"upgrade": func(*rapid.T) {
@@ -242,7 +242,7 @@ func (w *world) sharedByRange(t *rapid.T) {
 	for _, r := range w.members {
 		n := 0
 		for i := range r.at.Entries {
-			if !r.at.Entries[i].Elsewhere() {
+			if !r.at.Entries[i].Unassigned() {
 				n++
 			}
 		}
@@ -265,7 +265,7 @@ func (w *world) sharedByKey(t *rapid.T) {
 		all = append(all, has...)
 		most, least = max(most, n), min(least, n)
 	}
-	if all = joined(all); len(all) != 1 || all[0] != keyspace.Full() || most > 1.26*least {
+	if all = mergeKeyRanges(all); len(all) != 1 || all[0] != keyspace.Full() || most > 1.26*least {
 		t.Fatalf("%v are read, from %.3f to %.3f of all by one member", all, least, most)
 	}
 }

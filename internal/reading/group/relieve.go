@@ -5,17 +5,17 @@ import "github.com/quirelog/quire/internal/lineage"
 // OffloadLagging moves parts from members that have not reached end to members that have. Over time, a member
 // whose keys have more or slower records is left with fewer keys, down to one part. It reports whether any
 // member is behind and whether the plan changed.
-func (s *State) Relieve(end lineage.Cursor) (behind, changed bool) {
+func (s *State) OffloadLagging(end lineage.Cursor) (behind, changed bool) {
 	lag := s.cursor.Behind(end)
-	if behind = len(lag) > 0; !behind || s.Whole || s.plan == nil {
+	if behind = len(lag) > 0; !behind || s.WholeRanges || s.plan == nil {
 		return behind, false
 	}
 	late, parts := map[*Member]bool{}, map[*Member][]int{}
-	for _, r := range s.readers() {
-		late[r.by] = late[r.by] || len(r.keyRange.Within(lag)) > 0
+	for _, r := range s.currentAssignments() {
+		late[r.member] = late[r.member] || len(r.keyRange.Within(lag)) > 0
 	}
 	for i, p := range s.plan {
-		parts[p.by] = append(parts[p.by], i)
+		parts[p.member] = append(parts[p.member], i)
 	}
 	var idle []*Member
 	shared, all := 0, 0
@@ -24,7 +24,7 @@ func (s *State) Relieve(end lineage.Cursor) (behind, changed bool) {
 		case late[m]:
 			shared += len(parts[m])
 			all++
-		case len(m.keeps) > 0: // a member without keys is still waiting for its own share
+		case len(m.assigned) > 0: // a member without keys is still waiting for its own share
 			idle = append(idle, m)
 		}
 	}
@@ -38,12 +38,12 @@ func (s *State) Relieve(end lineage.Cursor) (behind, changed bool) {
 			continue
 		}
 		for _, i := range parts[m][each:] {
-			s.plan[i].by = idle[given/each%len(idle)]
+			s.plan[i].member = idle[given/each%len(idle)]
 			given++
 		}
 	}
 	if given > 0 {
-		s.share()
+		s.rebalance()
 	}
 	return behind, given > 0
 }

@@ -10,35 +10,35 @@ import (
 )
 
 // assignments is a sorted list of disjoint key ranges with their owners.
-type readers []reading
+type assignments []assignment
 
-type reading struct {
+type assignment struct {
 	keyRange keyspace.KeyRange
-	by       *Member
+	member   *Member
 }
 
-func (s *State) readers() readers {
-	var list readers
+func (s *State) currentAssignments() assignments {
+	var list assignments
 	for _, m := range s.members {
-		for _, b := range m.has {
-			list = append(list, reading{b, m})
+		for _, b := range m.owned {
+			list = append(list, assignment{b, m})
 		}
 	}
-	slices.SortFunc(list, func(a, b reading) int { return cmp.Compare(a.keyRange.First, b.keyRange.First) })
+	slices.SortFunc(list, func(a, b assignment) int { return cmp.Compare(a.keyRange.First, b.keyRange.First) })
 	return list
 }
 
 // overlapping returns the assignments that intersect b.
-func (r readers) of(b keyspace.KeyRange) readers {
+func (r assignments) overlapping(b keyspace.KeyRange) assignments {
 	from := sort.Search(len(r), func(i int) bool { return r[i].keyRange.Last >= b.First })
 	to := sort.Search(len(r), func(i int) bool { return r[i].keyRange.First > b.Last })
 	return r[from:to]
 }
 
 // excluding returns the key ranges owned by members other than m.
-func (r readers) but(m *Member) (keyRanges []keyspace.KeyRange) {
+func (r assignments) excluding(m *Member) (keyRanges []keyspace.KeyRange) {
 	for _, o := range r {
-		if o.by != m {
+		if o.member != m {
 			keyRanges = append(keyRanges, o.keyRange)
 		}
 	}
@@ -46,9 +46,9 @@ func (r readers) but(m *Member) (keyRanges []keyspace.KeyRange) {
 }
 
 // ownerAt returns the member that owns position p, or nil.
-func (r readers) at(p ident.Position) *Member {
-	if of := r.of(keyspace.KeyRange{First: p, Last: p}); len(of) > 0 {
-		return of[0].by
+func (r assignments) ownerAt(p ident.Position) *Member {
+	if of := r.overlapping(keyspace.KeyRange{First: p, Last: p}); len(of) > 0 {
+		return of[0].member
 	}
 	return nil
 }
@@ -56,56 +56,56 @@ func (r readers) at(p ident.Position) *Member {
 // rebalance moves the assignments toward the plan, computing a new plan if necessary. Each member is assigned
 // those of its planned keys that no other member still owns. With WholeRanges, a member gets a range only once
 // all others have released it, and until then keeps the part that it already owns.
-func (s *State) share() {
-	if s.late = len(s.members) > 0 && !s.due(); s.late || len(s.members) == 0 {
+func (s *State) rebalance() {
+	if s.rebalanceDeferred = len(s.members) > 0 && !s.rebalanceAllowed(); s.rebalanceDeferred || len(s.members) == 0 {
 		return
 	}
-	s.shared = s.now
-	now := s.readers()
-	if s.plan == nil || s.Whole {
-		s.plan = s.divide(now)
+	s.lastRebalance = s.now
+	now := s.currentAssignments()
+	if s.plan == nil || s.WholeRanges {
+		s.plan = s.newPlan(now)
 	}
 	for _, m := range s.members {
 		m.next = nil
 	}
 	for _, p := range s.plan {
-		others := now.of(p.keyRange).but(p.by)
+		others := now.overlapping(p.keyRange).excluding(p.member)
 		switch {
 		case len(others) == 0:
-			p.by.next = append(p.by.next, p.keyRange)
-		case s.Whole:
-			p.by.next = append(p.by.next, p.keyRange.Within(p.by.has)...)
+			p.member.next = append(p.member.next, p.keyRange)
+		case s.WholeRanges:
+			p.member.next = append(p.member.next, p.keyRange.Within(p.member.owned)...)
 		default:
-			p.by.next = append(p.by.next, p.keyRange.Outside(others)...)
+			p.member.next = append(p.member.next, p.keyRange.Outside(others)...)
 		}
 	}
 	for _, m := range s.members {
-		if keeps := joined(m.next); !slices.Equal(keeps, m.keeps) {
-			m.keeps = keeps
-			m.Turn++
+		if keeps := mergeKeyRanges(m.next); !slices.Equal(keeps, m.assigned) {
+			m.assigned = keeps
+			m.Generation++
 			// The newly assigned key ranges had no owner, so m owns them at once.
-			m.has = joined(append(slices.Clone(m.has), keeps...))
+			m.owned = mergeKeyRanges(append(slices.Clone(m.owned), keeps...))
 		}
 	}
 }
 
 // newPlan computes the target assignment from the current one.
-func (s *State) divide(now readers) []reading {
-	if s.Whole {
-		plan := make([]reading, len(s.cursor.Entries))
-		for i, m := range s.byRange(now) {
-			plan[i] = reading{s.cursor.Entries[i].KeyRange, m}
+func (s *State) newPlan(now assignments) []assignment {
+	if s.WholeRanges {
+		plan := make([]assignment, len(s.cursor.Entries))
+		for i, m := range s.planByRange(now) {
+			plan[i] = assignment{s.cursor.Entries[i].KeyRange, m}
 		}
 		return plan
 	}
-	return s.byKey(now)
+	return s.planByKey(now)
 }
 
 // planByRange returns the target member for each entry of the cursor. All entries in the same range go to one
 // member: after a merge, the readers of the parent ranges reach the child at different offsets, and a single
 // owner reads it only once. The owner of a range's first key keeps the range unless it has more than its fair
 // share.
-func (s *State) byRange(now readers) []*Member {
+func (s *State) planByRange(now assignments) []*Member {
 	ranges := map[ident.RangeID]int{}
 	of := make([]int, len(s.cursor.Entries))
 	var wanted []*Member
@@ -115,11 +115,11 @@ func (s *State) byRange(now readers) []*Member {
 		if !known {
 			n = len(wanted)
 			ranges[e.Place.Range] = n
-			wanted = append(wanted, now.at(e.KeyRange.First))
+			wanted = append(wanted, now.ownerAt(e.KeyRange.First))
 		}
 		of[i] = n
 	}
-	s.deal(wanted)
+	s.balanceRanges(wanted)
 	members := make([]*Member, len(of))
 	for i, n := range of {
 		members[i] = wanted[n]
@@ -129,7 +129,7 @@ func (s *State) byRange(now readers) []*Member {
 
 // balanceRanges updates wanted, which holds the current owner of each range or nil, so that the members' range
 // counts differ by at most one. The larger counts go to the members that own the most now.
-func (s *State) deal(wanted []*Member) {
+func (s *State) balanceRanges(wanted []*Member) {
 	for _, m := range s.members {
 		m.load = 0
 	}
@@ -167,7 +167,7 @@ func (s *State) deal(wanted []*Member) {
 }
 
 // mergeKeyRanges sorts keyRanges in place and merges those that are adjacent or overlap.
-func joined(keyRanges []keyspace.KeyRange) []keyspace.KeyRange {
+func mergeKeyRanges(keyRanges []keyspace.KeyRange) []keyspace.KeyRange {
 	slices.SortFunc(keyRanges, func(a, b keyspace.KeyRange) int { return cmp.Compare(a.First, b.First) })
 	out := keyRanges[:0]
 	for _, b := range keyRanges {

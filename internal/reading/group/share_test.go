@@ -16,7 +16,7 @@ func (s *State) assigned(t *testing.T) []uint64 {
 	t.Helper()
 	for range 3 {
 		for _, m := range s.Members() {
-			if _, _, err := s.See(0, m.ID, m.Turn); err != nil {
+			if _, _, err := s.Heartbeat(0, m.ID, m.Generation); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -24,7 +24,7 @@ func (s *State) assigned(t *testing.T) []uint64 {
 	by := make([]uint64, len(s.cursor.Entries))
 	for i := range s.cursor.Entries {
 		for _, m := range s.Members() {
-			if len(s.cursor.Entries[i].KeyRange.Within(m.Has())) > 0 {
+			if len(s.cursor.Entries[i].KeyRange.Within(m.Owned())) > 0 {
 				by[i] = m.ID
 			}
 		}
@@ -45,17 +45,17 @@ func spread(entries int) lineage.Cursor {
 
 // A joining member takes its share from the others, and a leaving member's keys go to the others. No other keys
 // move.
-func TestFewBandsChangeHands(t *testing.T) {
-	t.Run("parts of ranges", func(t *testing.T) { fewChangeHands(t, false, 2) })
-	t.Run("whole ranges", func(t *testing.T) { fewChangeHands(t, true, 0) })
+func TestRebalanceMovesFewKeyRanges(t *testing.T) {
+	t.Run("parts of ranges", func(t *testing.T) { checkMinimalMovement(t, false, 2) })
+	t.Run("whole ranges", func(t *testing.T) { checkMinimalMovement(t, true, 0) })
 }
 
 // checkMinimalMovement adds and removes members and checks how many key ranges move. It tolerates more extra
 // moves, because part boundaries differ from those of the cursor's entries.
-func fewChangeHands(t *testing.T, whole bool, more uint64) {
+func checkMinimalMovement(t *testing.T, whole bool, more uint64) {
 	const entries, most = 64, 8
 	s := New(spread(entries))
-	s.Whole = whole
+	s.WholeRanges = whole
 	var before []uint64
 	step := func(id, part uint64) {
 		after := s.assigned(t)
@@ -95,7 +95,7 @@ func TestOneRangeIsSharedByAll(t *testing.T) {
 		all, least, most := 0.0, 1.0, 0.0
 		for _, m := range s.Members() {
 			share := 0.0
-			for _, b := range m.Has() {
+			for _, b := range m.Owned() {
 				share += float64(b.Last-b.First) / (1 << 64)
 			}
 			all, least, most = all+share, min(least, share), max(most, share)
@@ -124,7 +124,7 @@ func TestRangesStayWholeWhereTheyFit(t *testing.T) {
 		whole := 0
 		for _, m := range s.Members() {
 			for i := range s.cursor.Entries {
-				if m.reads(s.cursor.Entries[i].KeyRange) {
+				if m.ownsAll(s.cursor.Entries[i].KeyRange) {
 					whole++
 				}
 			}
@@ -135,7 +135,7 @@ func TestRangesStayWholeWhereTheyFit(t *testing.T) {
 	}
 }
 
-func TestAFullGroupTakesNobodyIn(t *testing.T) {
+func TestFullGroupRejectsJoin(t *testing.T) {
 	s := New(spread(1))
 	for id := range uint64(MaxMembers) {
 		s.members = append(s.members, &Member{ID: id + 1})
@@ -149,7 +149,7 @@ func TestAFullGroupTakesNobodyIn(t *testing.T) {
 }
 
 // BenchmarkLeaveAndJoin replaces one member of a full group.
-func BenchmarkComeAndGo(b *testing.B) {
+func BenchmarkLeaveAndJoin(b *testing.B) {
 	s := New(spread(64))
 	id, now := uint64(0), time.Second
 	join := func() {
@@ -170,9 +170,9 @@ func BenchmarkComeAndGo(b *testing.B) {
 
 // After a merge, two members reach the start of the child range, one before and one after its first epoch ended
 // without records. One of them must then read the range.
-func TestMembersMeetInAMergedRangeWhateverItsEpoch(t *testing.T) {
+func TestMergedRangeGetsOneOwnerAcrossEpochs(t *testing.T) {
 	s := New(spread(2))
-	s.Whole = true
+	s.WholeRanges = true
 	for id := range uint64(2) {
 		if _, err := s.Join(0, id+1, "", session); err != nil {
 			t.Fatal(err)
@@ -180,9 +180,9 @@ func TestMembersMeetInAMergedRangeWhateverItsEpoch(t *testing.T) {
 	}
 	s.assigned(t)
 	for _, m := range s.Members() {
-		share := s.Share(m)
+		share := s.Assignment(m)
 		for i := range share.Entries {
-			if e := &share.Entries[i]; !e.Elsewhere() {
+			if e := &share.Entries[i]; !e.Unassigned() {
 				e.Place = lineage.Place{Range: 9, Epoch: ident.Epoch(m.ID)}
 			}
 		}
@@ -197,11 +197,11 @@ func TestMembersMeetInAMergedRangeWhateverItsEpoch(t *testing.T) {
 
 // Older versions could store a state in which members wait for each other at the start of a merged range. The
 // next coordinator must resolve that deadlock.
-func TestAStateWhoseMembersWaitForEachOtherIsTakenOver(t *testing.T) {
+func TestLegacyDeadlockedStateRecovers(t *testing.T) {
 	at := spread(2)
 	at.Entries[1].KeyRange.Last = keyspace.Full().Last
 	s := New(at)
-	s.Whole = true
+	s.WholeRanges = true
 	for id := range uint64(2) {
 		if _, err := s.Join(0, id+1, "", session); err != nil {
 			t.Fatal(err)
@@ -215,7 +215,7 @@ func TestAStateWhoseMembersWaitForEachOtherIsTakenOver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Whole = true
+	s.WholeRanges = true
 	s.Advance(s.Cursor())
 	if by := s.assigned(t); by[0] != by[1] {
 		t.Errorf("one range is read by members %v", by)
@@ -223,7 +223,7 @@ func TestAStateWhoseMembersWaitForEachOtherIsTakenOver(t *testing.T) {
 }
 
 // A stalled member is left with one part, and the others take over the rest without giving up their own keys.
-func TestWhoIsBehindIsRelieved(t *testing.T) {
+func TestLaggingMemberIsOffloaded(t *testing.T) {
 	s := New(lineage.Cursor{Topic: topic, Entries: []lineage.Entry{{KeyRange: keyspace.Full(), Place: lineage.Place{Range: 1, Epoch: 1}}}})
 	for id := range uint64(4) {
 		if _, err := s.Join(0, id+1, "", session); err != nil {
@@ -231,10 +231,10 @@ func TestWhoIsBehindIsRelieved(t *testing.T) {
 		}
 	}
 	s.assigned(t)
-	before := slices.Clone(s.Find(2).Has())
+	before := slices.Clone(s.Find(2).Owned())
 	end := lineage.Cursor{Topic: topic, Entries: []lineage.Entry{{KeyRange: keyspace.Full(), Place: lineage.Place{Range: 1, Epoch: 1, Offset: 100}}}}
 	for range 5 {
-		if behind, _ := s.Relieve(end); !behind {
+		if behind, _ := s.OffloadLagging(end); !behind {
 			t.Fatal("nobody is behind")
 		}
 		s.assigned(t)
@@ -242,9 +242,9 @@ func TestWhoIsBehindIsRelieved(t *testing.T) {
 			if m.ID == 1 {
 				continue
 			}
-			share := s.Share(m)
+			share := s.Assignment(m)
 			for i := range share.Entries {
-				if e := &share.Entries[i]; !e.Elsewhere() {
+				if e := &share.Entries[i]; !e.Unassigned() {
 					e.Place.Offset = 100
 				}
 			}
@@ -253,16 +253,16 @@ func TestWhoIsBehindIsRelieved(t *testing.T) {
 			}
 		}
 	}
-	if slow := s.Find(1).Has(); len(slow) != 1 || slow[0] != part(0, s.parts) {
+	if slow := s.Find(1).Owned(); len(slow) != 1 || slow[0] != part(0, s.parts) {
 		t.Errorf("who is behind still has %v", slow)
 	}
 	for _, b := range before {
-		if !slices.Equal(b.Within(s.Find(2).Has()), []keyspace.KeyRange{b}) {
+		if !slices.Equal(b.Within(s.Find(2).Owned()), []keyspace.KeyRange{b}) {
 			t.Errorf("member 2 has lost a part of %v", b)
 		}
 	}
 	// Once all members keep up, their shares become equal again.
-	if !s.Even() {
+	if !s.ResetBalance() {
 		t.Error("nothing changes when the shares become even")
 	}
 	s.assigned(t)
@@ -271,7 +271,7 @@ func TestWhoIsBehindIsRelieved(t *testing.T) {
 			t.Errorf("member %d has %d of %d parts", m.ID, s.Parts(m), s.parts)
 		}
 	}
-	if s.Even() {
+	if s.ResetBalance() {
 		t.Error("shares that are even change")
 	}
 }

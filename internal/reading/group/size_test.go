@@ -11,14 +11,14 @@ import (
 )
 
 // The state written on every commit stays small even if every member is at a different offset.
-func TestTheStateOfAGroupIsSmall(t *testing.T) {
+func TestEncodedStateStaysSmall(t *testing.T) {
 	for _, test := range []struct{ members, most int }{{8, 2000}, {50, 8000}, {MaxMembers, 1_000_000}} {
 		s := New(lineage.Cursor{Topic: topic, Entries: []lineage.Entry{{KeyRange: keyspace.Full(), Place: lineage.Place{Range: 1, Epoch: 1}}}})
 		now := time.Duration(0)
 		follow := func() {
 			now += time.Second
 			for _, m := range s.Members() {
-				if _, _, err := s.See(now, m.ID, m.Turn); err != nil {
+				if _, _, err := s.Heartbeat(now, m.ID, m.Generation); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -38,9 +38,9 @@ func TestTheStateOfAGroupIsSmall(t *testing.T) {
 			if i > 500 {
 				break // the other members can stay at the start
 			}
-			share := s.Share(m)
+			share := s.Assignment(m)
 			for j := range share.Entries {
-				if e := &share.Entries[j]; !e.Elsewhere() {
+				if e := &share.Entries[j]; !e.Unassigned() {
 					e.Place.Offset = ident.Offset(1_000_000_000 + i*1237%100_000)
 				}
 			}

@@ -18,17 +18,17 @@ type State struct{ *keytable.Index }
 
 // New returns the empty state of a range.
 func New(id ident.RangeID, keyRange keyspace.KeyRange) State {
-	return State{keytable.New(id, keyRange, reading{})}
+	return State{keytable.New(id, keyRange, semantics{})}
 }
 
 // semantics implements keytable.Semantics for logs: every record becomes the newest record of its key.
-type reading struct{}
+type semantics struct{}
 
-func (reading) Takes(batch.RecordKind) bool { return true }
+func (semantics) Accepts(batch.RecordKind) bool { return true }
 
-func (reading) Replaces(*batch.View) bool { return true }
+func (semantics) Replaces(*batch.View) bool { return true }
 
-func (reading) Next(_, next *keytable.Entry, _ *batch.View) keytable.Entry { return *next }
+func (semantics) Next(_, next *keytable.Entry, _ *batch.View) keytable.Entry { return *next }
 
 // Condition is a precondition of an append. Exactly one field must be set.
 type Condition struct {
@@ -43,7 +43,7 @@ type Condition struct {
 //
 // It sees uncommitted appends too (K7), so a rejection must not be sent until the log is committed up to the
 // current End (I13).
-func (s State) Judge(key []byte, c Condition, kept func(keytable.Place) bool) (current keytable.Version, holds bool) {
+func (s State) Evaluate(key []byte, c Condition, kept func(keytable.Place) bool) (current keytable.Version, holds bool) {
 	e := s.Latest(key)
 	if e.Version != (keytable.Version{}) && kept(s.PlaceOf(&e)) {
 		current = e.Version

@@ -14,8 +14,8 @@ import (
 // positive per thousand blocks, and no false negatives. It is not safe for concurrent use.
 type Map struct {
 	// end is the end of the last batch that was added.
-	end       Point
-	stretches []stretch
+	end    Point
+	blocks []block
 	// open holds the keys of the last block until that is full, and bytes is the block's size so far.
 	open  []ident.Position
 	bytes int
@@ -29,18 +29,18 @@ type Point struct {
 }
 
 // block is a run of consecutive batches. It ends where the next block starts.
-type stretch struct {
+type block struct {
 	from Point
-	keys filter // nil until the block is full
+	keys bloomFilter // nil until the block is full
 }
 
 const (
 	// BlockBytes is the minimum size of a full block.
-	StretchBytes = 64 << 10
+	BlockBytes = 64 << 10
 	// blockOverheadBytes is the memory used by a block, excluding its filter.
-	stretchSize = 40
+	blockOverheadBytes = 40
 	// maxBlocksPerNext limits the number of blocks that one call of Next checks.
-	nextStep = 1000
+	maxBlocksPerNext = 1000
 )
 
 // NewMap returns an empty Map for a segment whose first offset is base.
@@ -59,8 +59,8 @@ func (m *Map) Add(r *batch.Reader) error {
 		return nil
 	}
 	if m.bytes == 0 {
-		m.stretches = append(m.stretches, stretch{from: Point{h.Base, uint64(h.Base) - h.UserBefore}})
-		m.size += stretchSize
+		m.blocks = append(m.blocks, block{from: Point{h.Base, uint64(h.Base) - h.UserBefore}})
+		m.size += blockOverheadBytes
 	}
 	for r.Next() {
 		if v := r.Record(); v.Key != nil && h.Kind == batch.Data {
@@ -71,8 +71,8 @@ func (m *Map) Add(r *batch.Reader) error {
 	if h.Kind != batch.Data {
 		m.end.Hidden += uint64(h.Count)
 	}
-	if m.bytes += int(h.Size); m.bytes >= StretchBytes {
-		last := &m.stretches[len(m.stretches)-1]
+	if m.bytes += int(h.Size); m.bytes >= BlockBytes {
+		last := &m.blocks[len(m.blocks)-1]
 		last.keys = newFilter(m.open)
 		m.size += 8 * len(last.keys)
 		m.open, m.bytes = m.open[:0], 0
@@ -82,12 +82,12 @@ func (m *Map) Add(r *batch.Reader) error {
 
 // Truncate removes the offsets at and after from. It removes whole blocks, so End may be less than from
 // afterwards.
-func (m *Map) Cut(from ident.Offset) {
+func (m *Map) Truncate(from ident.Offset) {
 	for m.end.Offset > from {
-		last := len(m.stretches) - 1
-		m.end = m.stretches[last].from
-		m.size -= stretchSize + 8*len(m.stretches[last].keys)
-		m.stretches = m.stretches[:last]
+		last := len(m.blocks) - 1
+		m.end = m.blocks[last].from
+		m.size -= blockOverheadBytes + 8*len(m.blocks[last].keys)
+		m.blocks = m.blocks[:last]
 		m.open, m.bytes = m.open[:0], 0
 	}
 }
@@ -99,24 +99,24 @@ func (m *Map) Next(from Point, end ident.Offset, key ident.Position) (to Point, 
 	if from.Offset >= m.end.Offset {
 		return from, false
 	}
-	i, begins := slices.BinarySearchFunc(m.stretches, from.Offset, func(s stretch, at ident.Offset) int {
+	i, begins := slices.BinarySearchFunc(m.blocks, from.Offset, func(s block, at ident.Offset) int {
 		return cmp.Compare(s.from.Offset, at)
 	})
 	if !begins {
 		i = max(i-1, 0)
 	}
-	for n := 0; i < len(m.stretches); i, n = i+1, n+1 {
-		s := &m.stretches[i]
+	for n := 0; i < len(m.blocks); i, n = i+1, n+1 {
+		s := &m.blocks[i]
 		if s.from.Offset > end {
 			return from, false
 		}
 		if s.from.Offset > from.Offset {
 			from = s.from
 		}
-		if s.keys.has(key) || s.keys == nil && slices.Contains(m.open, key) {
+		if s.keys.mayContain(key) || s.keys == nil && slices.Contains(m.open, key) {
 			return from, false
 		}
-		if n == nextStep {
+		if n == maxBlocksPerNext {
 			return from, true
 		}
 	}
@@ -127,17 +127,17 @@ func (m *Map) Next(from Point, end ident.Offset, key ident.Position) (to Point, 
 }
 
 // bloomFilter is a Bloom filter of key positions that uses double hashing.
-type filter []uint64
+type bloomFilter []uint64
 
 const (
 	bitsPerKey = 16
 	probes     = 8
 )
 
-func newFilter(keys []ident.Position) filter {
-	f := make(filter, len(keys)*bitsPerKey/64+1)
+func newFilter(keys []ident.Position) bloomFilter {
+	f := make(bloomFilter, len(keys)*bitsPerKey/64+1)
 	for _, k := range keys {
-		at, step := f.begin(k)
+		at, step := f.hashes(k)
 		for range probes {
 			word, bit := f.bit(at)
 			f[word] |= bit
@@ -148,11 +148,11 @@ func newFilter(keys []ident.Position) filter {
 }
 
 // mayContain reports whether the filter may contain k. It is false for a nil filter.
-func (f filter) has(k ident.Position) bool {
+func (f bloomFilter) mayContain(k ident.Position) bool {
 	if f == nil {
 		return false
 	}
-	at, step := f.begin(k)
+	at, step := f.hashes(k)
 	for range probes {
 		if word, bit := f.bit(at); f[word]&bit == 0 {
 			return false
@@ -164,13 +164,13 @@ func (f filter) has(k ident.Position) bool {
 
 // hashes returns the two hashes of a position. It reverses the bits because the positions in one range share
 // their high bits.
-func (f filter) begin(k ident.Position) (at, step uint64) {
+func (f bloomFilter) hashes(k ident.Position) (at, step uint64) {
 	at = bits.Reverse64(uint64(k))
 	return at, at*0x9e3779b97f4a7c15 | 1
 }
 
 // bit maps a hash to a word index and a bit mask.
-func (f filter) bit(hash uint64) (word int, bit uint64) {
+func (f bloomFilter) bit(hash uint64) (word int, bit uint64) {
 	i, _ := bits.Mul64(hash, uint64(len(f)*64))
 	return int(i / 64), 1 << (i % 64)
 }

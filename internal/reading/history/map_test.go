@@ -12,19 +12,19 @@ import (
 )
 
 // modelLog is the reference model of a log.
-type written struct {
+type modelLog struct {
 	batches [][]byte
 	bases   []ident.Offset // base offset of each batch, followed by the end
 	keys    []string       // key at each offset; empty for internal records
 	hidden  []uint64       // number of internal records before each offset
 }
 
-func newLog() *written { return &written{bases: []ident.Offset{0}, hidden: []uint64{0}} }
+func newLog() *modelLog { return &modelLog{bases: []ident.Offset{0}, hidden: []uint64{0}} }
 
-func (w *written) end() ident.Offset { return w.bases[len(w.batches)] }
+func (w *modelLog) end() ident.Offset { return w.bases[len(w.batches)] }
 
 // append writes a batch.
-func (w *written) append(t *testing.T, kind batch.Kind, size int, keys ...string) {
+func (w *modelLog) append(t *testing.T, kind batch.Kind, size int, keys ...string) {
 	t.Helper()
 	b := batch.NewBuilder(batch.Options{Kind: kind})
 	stamp := batch.Stamp{Epoch: 1, Base: w.end(), UserBefore: uint64(w.end()) - w.hidden[w.end()]}
@@ -45,14 +45,14 @@ func (w *written) append(t *testing.T, kind batch.Kind, size int, keys ...string
 }
 
 // cut removes the last n batches.
-func (w *written) cut(n int) {
+func (w *modelLog) cut(n int) {
 	left := len(w.batches) - n
 	w.batches, w.bases = w.batches[:left], w.bases[:left+1]
 	w.keys, w.hidden = w.keys[:w.end()], w.hidden[:w.end()+1]
 }
 
 // show adds to m all batches that it does not have yet.
-func (w *written) show(t *testing.T, m *history.Map) {
+func (w *modelLog) show(t *testing.T, m *history.Map) {
 	t.Helper()
 	var r batch.Reader
 	for i, raw := range w.batches {
@@ -73,7 +73,7 @@ func (w *written) show(t *testing.T, m *history.Map) {
 
 // Iterating with Next visits every record of a key and counts internal records correctly, even after
 // truncations.
-func TestNoRecordOfAKeyIsPassedOver(t *testing.T) {
+func TestMapHasNoFalseNegatives(t *testing.T) {
 	for seed := range uint64(10) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		w, m := newLog(), history.NewMap(0)
@@ -87,7 +87,7 @@ func TestNoRecordOfAKeyIsPassedOver(t *testing.T) {
 				w.append(t, batch.Control, 10, keys...)
 			case 1:
 				w.cut(random.IntN(min(len(w.batches), 10) + 1))
-				m.Cut(w.end())
+				m.Truncate(w.end())
 			default:
 				w.append(t, batch.Data, random.IntN(5000), keys...)
 			}
@@ -103,7 +103,7 @@ func TestNoRecordOfAKeyIsPassedOver(t *testing.T) {
 }
 
 // walk searches the log for a key up to end, as a reader would, and checks that no record is skipped.
-func (w *written) walk(t *testing.T, m *history.Map, key string, end ident.Offset) {
+func (w *modelLog) walk(t *testing.T, m *history.Map, key string, end ident.Offset) {
 	t.Helper()
 	for at := (history.Point{}); at.Offset < end; {
 		to, more := m.Next(at, end, keyspace.PositionOf([]byte(key)))
@@ -123,7 +123,7 @@ func (w *written) walk(t *testing.T, m *history.Map, key string, end ident.Offse
 }
 
 // The filters have a low false positive rate and use little memory.
-func TestLittleIsReadInVain(t *testing.T) {
+func TestMapHasFewFalsePositives(t *testing.T) {
 	w, m := newLog(), history.NewMap(0)
 	const batches = 2000
 	for i := range batches {

@@ -36,7 +36,7 @@ func BenchmarkReplay(b *testing.B) {
 	b.Run("fold", func(b *testing.B) {
 		for b.Loop() {
 			s = cache.New(1, keyspace.Full())
-			if err := s.Begin(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}); err != nil {
+			if err := s.BeginExtent(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}); err != nil {
 				b.Fatal(err)
 			}
 			var r batch.Reader

@@ -9,30 +9,32 @@ import (
 // separators holds the sorted lower bounds of the children of a tree node. For each bound, heads has the 8
 // bytes after the common prefix as an integer, so a search reads a few adjacent words and rarely compares a
 // full key.
-type bounds struct {
-	lows  []string
-	heads []uint64
-	skip  int // length of the common prefix
+type separators struct {
+	lows      []string
+	heads     []uint64
+	prefixLen int // length of the common prefix
 }
 
-func newBounds(lows []string) bounds {
-	b := bounds{lows: slices.Clone(lows), heads: make([]uint64, len(lows), len(lows)+len(lows)/4+1)}
-	b.number()
+func newSeparators(lows []string) separators {
+	b := separators{lows: slices.Clone(lows), heads: make([]uint64, len(lows), len(lows)+len(lows)/4+1)}
+	b.computeHeads()
 	return b
 }
 
-func (b *bounds) clone() bounds { return bounds{slices.Clone(b.lows), slices.Clone(b.heads), b.skip} }
+func (b *separators) clone() separators {
+	return separators{slices.Clone(b.lows), slices.Clone(b.heads), b.prefixLen}
+}
 
 // computeHeads recomputes the common prefix and the heads. The bounds are sorted, so the prefix shared by the
 // second and the last is shared by all in between. The first bound is never compared, and may be empty.
-func (b *bounds) number() {
+func (b *separators) computeHeads() {
 	first, last := b.lows[min(1, len(b.lows)-1)], b.lows[len(b.lows)-1]
-	b.skip = 0
-	for b.skip < len(first) && first[b.skip] == last[b.skip] {
-		b.skip++
+	b.prefixLen = 0
+	for b.prefixLen < len(first) && first[b.prefixLen] == last[b.prefixLen] {
+		b.prefixLen++
 	}
 	for i, low := range b.lows[1:] {
-		b.heads[i+1] = head(low[b.skip:])
+		b.heads[i+1] = head(low[b.prefixLen:])
 	}
 }
 
@@ -47,20 +49,20 @@ func head[K string | []byte](key K) uint64 {
 }
 
 // find returns the index of the last bound that is not greater than key, or 0 if there is none.
-func (b *bounds) find(key []byte) int {
+func (b *separators) find(key []byte) int {
 	if len(b.lows) == 1 {
 		return 0
 	}
-	if b.skip > 0 {
-		start := b.lows[1][:b.skip]
-		if n := min(b.skip, len(key)); string(key[:n]) != start {
+	if b.prefixLen > 0 {
+		start := b.lows[1][:b.prefixLen]
+		if n := min(b.prefixLen, len(key)); string(key[:n]) != start {
 			if string(key) < start {
 				return 0
 			}
 			return len(b.lows) - 1
 		}
 	}
-	h := head(key[b.skip:])
+	h := head(key[b.prefixLen:])
 	// Find the last head <= h. The search is branchless because half of the branches would be mispredicted.
 	last := 0
 	for n := len(b.heads); n > 1; n -= n / 2 {
@@ -82,17 +84,17 @@ func (b *bounds) find(key []byte) int {
 	return low - 1
 }
 
-func (b *bounds) insert(i int, low string) {
+func (b *separators) insert(i int, low string) {
 	b.lows = slices.Insert(b.lows, i, low)
 	b.heads = slices.Insert(b.heads, i, 0)
 	if i <= 1 || i == len(b.lows)-1 {
-		b.number()
+		b.computeHeads()
 	} else {
-		b.heads[i] = head(low[b.skip:])
+		b.heads[i] = head(low[b.prefixLen:])
 	}
 }
 
 // remove deletes a bound. The common prefix may now be longer, but the old one is still correct.
-func (b *bounds) remove(i int) {
+func (b *separators) remove(i int) {
 	b.lows, b.heads = slices.Delete(b.lows, i, i+1), slices.Delete(b.heads, i, i+1)
 }

@@ -12,15 +12,15 @@ import (
 )
 
 // compact runs one compaction step on a random range.
-func (w *world) compact(t *rapid.T) {
+func (w *model) compact(t *rapid.T) {
 	w.compactOne(w.anyLeaf(), rapid.SampledFrom([]int{1, 200, 1 << 20}).Draw(t, "budget"))
 }
 
-func (w *world) compactOne(r *rng, budget int) (worked bool) {
+func (w *model) compactOne(r *rng, budget int) (worked bool) {
 	if r.x.Sweep(1) {
 		return true
 	}
-	if rec, due := r.x.Emptied(); due {
+	if rec, due := r.x.EmptiedRecord(); due {
 		w.store(r, w.encode(batch.Control, &rec), w.now)
 		return true
 	}
@@ -47,13 +47,13 @@ func (w *world) compactOne(r *rng, budget int) (worked bool) {
 }
 
 // restate appends one batch of copies, and checks that each matches the newest write of its key in the model.
-func (w *world) restate(r *rng, k *work, budget int) {
+func (w *model) restate(r *rng, k *work, budget int) {
 	b := batch.NewBuilder(batch.Options{Kind: batch.Restated})
 	var err error
 	if w.counters {
-		k.more, err = counter.State{Index: r.x}.Restate(&k.source, b, budget)
+		k.more, err = counter.State{Index: r.x}.CopyLive(&k.source, b, budget)
 	} else {
-		k.more, err = cache.State{Index: r.x}.Restate(&k.source, b, budget)
+		k.more, err = cache.State{Index: r.x}.CopyLive(&k.source, b, budget)
 	}
 	w.must(err)
 	stored := b.Finish()
@@ -81,16 +81,16 @@ func (w *world) restate(r *rng, k *work, budget int) {
 }
 
 // unchanged checks that a record or its copy matches the original write.
-func (w *world) unchanged(o *op, v *batch.View) {
+func (w *model) unchanged(o *op, v *batch.View) {
 	if string(v.Value) != o.value || v.Time != o.time || roundedUp(v.Expiry) != o.expiry || v.Kind != batch.Value {
 		w.t.Fatalf("%q has %+v in the log, and was written as %+v", o.key, v, o)
 	}
 }
 
 // trim deletes the oldest segment of a random range if no descendant needs it.
-func (w *world) trim(t *rapid.T) { w.trimOne(rapid.SampledFrom(w.ranges).Draw(t, "of")) }
+func (w *model) trim(t *rapid.T) { w.trimOne(rapid.SampledFrom(w.ranges).Draw(t, "of")) }
 
-func (w *world) trimOne(of *rng) (trimmed bool) {
+func (w *model) trimOne(of *rng) (trimmed bool) {
 	if len(of.segments) == 0 {
 		return false
 	}
@@ -101,7 +101,7 @@ func (w *world) trimOne(of *rng) (trimmed bool) {
 			continue
 		}
 		children = append(children, r)
-		free := r.x.Free()
+		free := r.x.Trimmable()
 		if !slices.ContainsFunc(free, func(e keytable.Extent) bool { return e.Range == of.id && e.Base == oldest.meta.Base }) {
 			return false
 		}
@@ -118,7 +118,7 @@ func (w *world) trimOne(of *rng) (trimmed bool) {
 }
 
 // look compares the index entry of every key with the model.
-func (w *world) look(t *rapid.T) {
+func (w *model) look(t *rapid.T) {
 	if rapid.IntRange(0, 9).Draw(t, "sweep") == 0 {
 		w.anyLeaf().x.Sweep(1)
 	}
@@ -138,7 +138,7 @@ func (w *world) look(t *rapid.T) {
 	w.scan(t)
 }
 
-func (w *world) lookUp(r *rng, key string) {
+func (w *model) lookUp(r *rng, key string) {
 	s := cache.State{Index: r.x}
 	clock := w.clock(r, r.commit)
 	got, want := s.Get([]byte(key), w.now), w.value(key, true, clock)
@@ -162,7 +162,7 @@ func (w *world) lookUp(r *rng, key string) {
 }
 
 // scan checks a paginated scan of all ranges against the model.
-func (w *world) scan(t *rapid.T) {
+func (w *model) scan(t *rapid.T) {
 	prefix := rapid.SampledFrom([]string{"", "a", "b", "x"}).Draw(t, "prefix")
 	limit := rapid.IntRange(1, 3).Draw(t, "limit")
 	var got, want []string
@@ -190,7 +190,7 @@ func (w *world) scan(t *rapid.T) {
 
 // quiesce compacts until no work is left. It then checks that only the open segments remain and that no live
 // key was lost.
-func (w *world) quiesce() {
+func (w *model) quiesce() {
 	for _, r := range w.leaves() {
 		w.commit(r, r.end)
 		w.begin(r)

@@ -35,7 +35,7 @@ type Extent struct {
 // BeginExtent starts a new segment, identified by the Range, KeyRange, Epoch and Base of e. Segments must be
 // added in order of range ID, which puts parents first, and then of offset. All earlier appends must have been
 // committed or discarded. An empty last segment of the same range is replaced.
-func (x *Index) Begin(e Extent) error {
+func (x *Index) BeginExtent(e Extent) error {
 	n := len(x.extents)
 	if n > 0 && x.extents[n-1].Range == e.Range && x.extents[n-1].End == x.extents[n-1].Base {
 		n--
@@ -54,7 +54,7 @@ func (e *Extent) compare(f *Extent) int {
 }
 
 // checkContiguous returns ErrLog unless the batch directly continues the last extent and fits into it.
-func (x *Index) follows(h *batch.Header) error {
+func (x *Index) checkContiguous(h *batch.Header) error {
 	n := len(x.extents)
 	if n == 0 || x.extents[n-1].Epoch != h.Epoch || x.End() != h.Base {
 		return fmt.Errorf("%w: a batch of epoch %d at %d behind %d", ErrLog, h.Epoch, h.Base, x.End())
@@ -66,20 +66,20 @@ func (x *Index) follows(h *batch.Header) error {
 }
 
 // commitBatch updates the last extent, the log clock and the compaction markers for a committed batch.
-func (x *Index) passed(f flight) {
+func (x *Index) commitBatch(f pendingBatch) {
 	e := &x.extents[len(x.extents)-1]
 	e.End, e.LastTime, x.clock = f.end, f.clock, f.clock
 	e.Bytes += uint64(f.bytes)
-	if x.told.before(f.told) {
-		x.told = f.told
+	if x.copiedThrough.before(f.copiedThrough) {
+		x.copiedThrough = f.copiedThrough
 	}
 	if f.through != (Place{}) {
-		x.emptied(f.through)
+		x.markEmptied(f.through)
 	}
 }
 
 // account adds (sign 1) or subtracts (sign -1) an entry from the live counts of its extent.
-func (x *Index) count(e *Entry, sign int) {
+func (x *Index) account(e *Entry, sign int) {
 	if e.Size == 0 {
 		return
 	}
@@ -98,7 +98,7 @@ func (x *Index) extentOf(e *Entry) *Extent {
 }
 
 // dropGoneExtents removes leading extents that have been trimmed. No entry may refer to them any more.
-func (x *Index) drop() {
+func (x *Index) dropGoneExtents() {
 	n := 0
 	for n < len(x.extents)-1 && x.extents[n].Gone {
 		n++
@@ -110,7 +110,7 @@ func (x *Index) drop() {
 // PlaceOf returns the location of an entry's record.
 func (x *Index) PlaceOf(e *Entry) Place {
 	at := x.extentOf(e)
-	return Place{at.Range, at.Base + ident.Offset(e.behind)}
+	return Place{at.Range, at.Base + ident.Offset(e.relOffset)}
 }
 
 // PlaceOfVersion returns the original location of a version of a key, if that is still in the log. Versions
@@ -139,7 +139,7 @@ func (x *Index) Extents() []Extent {
 // Tombstones and expired records are not copied. They must stay until all older records of their key, including
 // copies, are gone, or a replay would bring the key back (K3). Those records all come earlier in the log. The
 // log is therefore trimmed only from its start, and a range only after its ancestors.
-func (x *Index) Free() []Extent {
+func (x *Index) Trimmable() []Extent {
 	left := x.Extents()
 	for i := range left {
 		if left[i].Keys > 0 || !left[i].Emptied || left[i].Range != left[0].Range || i == len(left)-1 {

@@ -18,7 +18,7 @@ type Gaps []lineage.Gap
 
 // Visible reports whether the reader should see record v of the batch with header h. Control records are never
 // visible, and a copy only if its original is in a gap.
-func (g Gaps) Shows(h *batch.Header, v *batch.View) bool {
+func (g Gaps) Visible(h *batch.Header, v *batch.View) bool {
 	if h.Kind != batch.Restated {
 		return h.Kind != batch.Control
 	}
@@ -36,8 +36,8 @@ func (g Gaps) Shows(h *batch.Header, v *batch.View) bool {
 //
 // The gaps of a key range are closed together or not at all, because a copy from the first gap may have been in
 // the second, and been copied again from there.
-func (g Gaps) Pass(keyRange keyspace.KeyRange, v *batch.View) Gaps {
-	end, ok := through(v)
+func (g Gaps) AfterControl(keyRange keyspace.KeyRange, v *batch.View) Gaps {
+	end, ok := parseEmptied(v)
 	if !ok {
 		return g
 	}

@@ -11,11 +11,11 @@ import (
 
 // Index is the key index of one range. It is not safe for concurrent use.
 type Index struct {
-	id       ident.RangeID
-	keyRange keyspace.KeyRange
-	reading  Reading
-	table    *Table // committed entries
-	extents  []Extent
+	id        ident.RangeID
+	keyRange  keyspace.KeyRange
+	semantics Semantics
+	table     *Table // committed entries
+	extents   []Extent
 	// dropped is the number of extents that were removed from the front of extents.
 	dropped uint32
 	// replaced holds bitmaps of dead records for the first few extents.
@@ -26,20 +26,20 @@ type Index struct {
 	prefetched int
 	// copiedThrough is the highest location named by a committed EmptiedRecord, in this range's log or an
 	// ancestor's.
-	told Place
+	copiedThrough Place
 	// unswept is set while the table may contain keys that were trimmed or belong to another range. sweep is
 	// the key at which Sweep continues.
 	unswept bool
 	sweep   []byte
 	// part restricts the keys that are indexed during a parallel replay; see Parts.
-	part stretch
+	part keySpan
 	// before and next are the arguments of Semantics.Next. Keeping them here avoids an allocation per record.
 	before, next Entry
 }
 
 // New returns an empty index for a range.
-func New(id ident.RangeID, keyRange keyspace.KeyRange, r Reading) *Index {
-	return &Index{id: id, keyRange: keyRange, reading: r, table: NewTable(), tail: newTail()}
+func New(id ident.RangeID, keyRange keyspace.KeyRange, r Semantics) *Index {
+	return &Index{id: id, keyRange: keyRange, semantics: r, table: NewTable(), tail: newTail()}
 }
 
 // Memory returns the approximate size of the committed entries, in bytes.
@@ -82,23 +82,23 @@ func (x *Index) Head() Version {
 // Append adds the batch in r as uncommitted, to be followed by Commit or Discard. It consumes r.
 func (x *Index) Append(r *batch.Reader) error {
 	h := r.Header()
-	if err := x.follows(h); err != nil {
+	if err := x.checkContiguous(h); err != nil {
 		return err
 	}
-	f := flight{base: h.Base, end: h.End(), bytes: h.Size, clock: max(x.AppendedClock(), h.AppendTime)}
+	f := pendingBatch{base: h.Base, end: h.End(), bytes: h.Size, clock: max(x.AppendedClock(), h.AppendTime)}
 	for r.Next() {
 		v := r.Record()
-		x.mark(h, v, &f)
-		if x.concerns(h, v) {
+		x.noteControlRecord(h, v, &f)
+		if x.affectsIndex(h, v) {
 			at := keyspace.PositionOf(v.Key)
-			if x.before, x.next = (Entry{}), x.entry(h, v); !x.reading.Replaces(v) {
+			if x.before, x.next = (Entry{}), x.newEntry(h, v); !x.semantics.Replaces(v) {
 				x.before = x.latest(v.Key, at)
 			}
-			record := x.next.spot()
-			x.tail.change(change{key: v.Key, at: at, record: record, entry: x.reading.Next(&x.before, &x.next, v)})
+			record := x.next.pos()
+			x.tail.addChange(change{key: v.Key, at: at, record: record, entry: x.semantics.Next(&x.before, &x.next, v)})
 		}
 	}
-	x.tail.close(f)
+	x.tail.finishBatch(f)
 	return r.Err()
 }
 
@@ -108,21 +108,21 @@ func (x *Index) Replay(r *batch.Reader) error {
 	if len(x.tail.batches) > 0 {
 		return fmt.Errorf("%w: a committed batch at %d behind others that are not", ErrLog, h.Base)
 	}
-	if err := x.follows(h); err != nil {
+	if err := x.checkContiguous(h); err != nil {
 		return err
 	}
-	f := flight{base: h.Base, end: h.End(), bytes: h.Size, clock: max(x.clock, h.AppendTime)}
+	f := pendingBatch{base: h.Base, end: h.End(), bytes: h.Size, clock: max(x.clock, h.AppendTime)}
 	for r.Next() {
 		v := r.Record()
-		x.mark(h, v, &f)
-		if x.concerns(h, v) {
+		x.noteControlRecord(h, v, &f)
+		if x.affectsIndex(h, v) {
 			p := x.table.Set(v.Key, keyspace.PositionOf(v.Key))
-			x.before, x.next = x.seen(p), x.entry(h, v)
-			record := x.next.spot()
-			x.apply(p, record, x.reading.Next(&x.before, &x.next, v))
+			x.before, x.next = x.loadEntry(p), x.newEntry(h, v)
+			record := x.next.pos()
+			x.apply(p, record, x.semantics.Next(&x.before, &x.next, v))
 		}
 	}
-	x.passed(f)
+	x.commitBatch(f)
 	return r.Err()
 }
 
@@ -143,7 +143,7 @@ func (x *Index) Commit(to ident.Offset, seen func(key string, e *Entry)) {
 				seen(string(c.key), &c.entry)
 			}
 		}
-		x.passed(f)
+		x.commitBatch(f)
 	}
 }
 
@@ -168,11 +168,11 @@ func (x *Index) get(key []byte, at ident.Position) Entry {
 	if !x.keyRange.Contains(at) {
 		return Entry{} // an unswept table may still have an outdated entry
 	}
-	return x.seen(x.table.Get(key, at))
+	return x.loadEntry(x.table.Get(key, at))
 }
 
 // loadEntry returns a copy of a table entry, or the zero Entry if p is nil or its record was trimmed.
-func (x *Index) seen(p *Entry) Entry {
+func (x *Index) loadEntry(p *Entry) Entry {
 	if p == nil || p.Version == (Version{}) || x.extentOf(p).Gone {
 		return Entry{}
 	}
@@ -183,16 +183,16 @@ func (x *Index) seen(p *Entry) Entry {
 
 // affectsIndex reports whether a record changes a key of this index. Only records of ancestor ranges can be
 // outside the key range, so only their keys are hashed.
-func (x *Index) concerns(h *batch.Header, v *batch.View) bool {
-	return h.Kind != batch.Control && v.Key != nil && x.reading.Takes(v.Kind) && x.part.has(v.Key) &&
+func (x *Index) affectsIndex(h *batch.Header, v *batch.View) bool {
+	return h.Kind != batch.Control && v.Key != nil && x.semantics.Accepts(v.Kind) && x.part.has(v.Key) &&
 		(x.extents[len(x.extents)-1].Range == x.id || x.keyRange.Contains(keyspace.PositionOf(v.Key)))
 }
 
 // newEntry returns the entry for a record in the last extent.
-func (x *Index) entry(h *batch.Header, v *batch.View) Entry {
+func (x *Index) newEntry(h *batch.Header, v *batch.View) Entry {
 	n := len(x.extents) - 1
 	return Entry{
-		Version: VersionOf(h, v), extent: x.dropped + uint32(n), behind: uint32(v.Offset - x.extents[n].Base),
+		Version: VersionOf(h, v), extent: x.dropped + uint32(n), relOffset: uint32(v.Offset - x.extents[n].Base),
 		Size: uint32(recordSize + len(v.Key) + len(v.Value)),
 	}
 }
@@ -202,20 +202,20 @@ const recordSize = 12
 
 // apply stores e, the result of a committed record, in p. If e does not point to that record, the record is
 // marked as dead.
-func (x *Index) apply(p *Entry, record spot, e Entry) {
-	if e.spot() != record {
-		x.replace(record)
+func (x *Index) apply(p *Entry, record recordPos, e Entry) {
+	if e.pos() != record {
+		x.markReplaced(record)
 	}
 	x.put(p, e)
 }
 
 // put overwrites a table entry, and updates the live counts and the dead-record bitmaps.
 func (x *Index) put(p *Entry, e Entry) {
-	if p.Size > 0 && p.spot() != e.spot() {
-		x.replace(p.spot())
+	if p.Size > 0 && p.pos() != e.pos() {
+		x.markReplaced(p.pos())
 	}
-	x.count(p, -1)
-	x.count(&e, 1)
+	x.account(p, -1)
+	x.account(&e, 1)
 	e.keyEnd = p.keyEnd
 	*p = e
 }
@@ -228,7 +228,7 @@ func (x *Index) From(key []byte) iter.Seq2[[]byte, Entry] {
 			if x.unswept && !x.keyRange.Contains(keyspace.PositionOf(key)) {
 				continue
 			}
-			if e := x.seen(p); e.Version != (Version{}) && !yield(key, e) {
+			if e := x.loadEntry(p); e.Version != (Version{}) && !yield(key, e) {
 				return
 			}
 		}

@@ -72,7 +72,7 @@ type Entry struct {
 	// Expiry is the log time at which the entry expires, or zero for never.
 	Expiry ident.Timestamp
 	// extent and relOffset locate the record: the number of its extent, and its offset from the extent's base.
-	extent, behind uint32
+	extent, relOffset uint32
 	// Size is the approximate size of the record, or 0 if the key is deleted.
 	Size uint32
 	// keyEnd is the end of the key's bytes in leaf.keys.
@@ -81,12 +81,12 @@ type Entry struct {
 
 // KeepPlace makes e point to the same record as before. A counter uses it to keep pointing to the oldest record
 // that its sum depends on.
-func (e *Entry) StayAt(before *Entry) { e.extent, e.behind = before.extent, before.behind }
+func (e *Entry) KeepPlace(before *Entry) { e.extent, e.relOffset = before.extent, before.relOffset }
 
 // Semantics defines how records change index entries. Each topic type has an implementation.
-type Reading interface {
+type Semantics interface {
 	// Accepts reports whether records of the given kind affect their keys.
-	Takes(batch.RecordKind) bool
+	Accepts(batch.RecordKind) bool
 	// Replaces reports whether the result of Next for v is independent of the previous entry, which saves a
 	// lookup.
 	Replaces(v *batch.View) bool

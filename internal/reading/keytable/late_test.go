@@ -15,7 +15,7 @@ import (
 // replay feeds each record to the index in its own batch of the appropriate kind.
 func replay(t *testing.T, x *keytable.Index, records ...batch.Record) {
 	t.Helper()
-	if err := x.Begin(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}); err != nil {
+	if err := x.BeginExtent(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}); err != nil {
 		t.Fatal(err)
 	}
 	for i := range records {
@@ -41,7 +41,7 @@ func replay(t *testing.T, x *keytable.Index, records ...batch.Record) {
 
 // A copy that follows a newer put does not override it. Brokers never write such a log, so this tests a safety
 // net.
-func TestACopyThatCameLateChangesNothing(t *testing.T) {
+func TestLateCopyIsIgnored(t *testing.T) {
 	s := cache.New(1, keyspace.Full())
 	replay(t, s.Index,
 		batch.Record{Key: []byte("k"), Value: []byte("old")},
@@ -53,7 +53,7 @@ func TestACopyThatCameLateChangesNothing(t *testing.T) {
 }
 
 // A checkpoint that follows a newer delta does not override it.
-func TestACheckpointThatCameLateLosesNoDelta(t *testing.T) {
+func TestLateCheckpointLosesNoDelta(t *testing.T) {
 	s := counter.New(1, keyspace.Full())
 	replay(t, s.Index,
 		batch.Record{Kind: batch.Delta, Key: []byte("k"), Value: counter.AppendNumber(nil, 5)},
@@ -68,15 +68,15 @@ func TestACheckpointThatCameLateLosesNoDelta(t *testing.T) {
 }
 
 // A reader that missed some deltas must see the checkpoint, because it cannot compute the sum otherwise.
-func TestACheckpointIsShownBehindAGapWithDeltas(t *testing.T) {
+func TestCheckpointIsVisibleAfterGap(t *testing.T) {
 	h := batch.Header{Kind: batch.Restated, Epoch: 1}
 	v := batch.View{Kind: batch.Checkpoint, Offset: 9, Key: []byte("k"), Original: batch.Original{Epoch: 1, Offset: 5}}
 	var gaps keytable.Gaps
-	if gaps.Shows(&h, &v) {
+	if gaps.Visible(&h, &v) {
 		t.Error("a reader that missed nothing is shown a checkpoint")
 	}
 	gaps = append(gaps, lineage.Gap{KeyRange: keyspace.Full(), Epoch: 1, Offset: 2, To: 1, ToEpoch: 1, ToOffset: 4})
-	if !gaps.Shows(&h, &v) {
+	if !gaps.Visible(&h, &v) {
 		t.Error("a reader that missed deltas before the last one is not shown the checkpoint")
 	}
 }

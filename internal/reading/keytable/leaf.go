@@ -51,15 +51,15 @@ func (l *leaf) find(tag byte, key []byte) int {
 // add appends a new key and returns a pointer to its entry.
 func (l *leaf) add(tag byte, key []byte, e Entry) *Entry {
 	l.tags[len(l.cells)] = tag
-	l.keys = append(room(l.keys, len(key)), key...)
+	l.keys = append(reserve(l.keys, len(key)), key...)
 	e.keyEnd = uint32(len(l.keys))
-	l.cells = append(room(l.cells, 1), e)
+	l.cells = append(reserve(l.cells, 1), e)
 	return &l.cells[len(l.cells)-1]
 }
 
 // reserve ensures capacity for n more elements. It grows by a quarter, because doubling would waste too much
 // memory.
-func room[T any](s []T, n int) []T {
+func reserve[T any](s []T, n int) []T {
 	if cap(s)-len(s) >= n {
 		return s
 	}
@@ -67,7 +67,7 @@ func room[T any](s []T, n int) []T {
 }
 
 // sortedIndexes returns the cell indexes in key order, reusing places.
-func (l *leaf) order(places []int) []int {
+func (l *leaf) sortedIndexes(places []int) []int {
 	places = places[:0]
 	for i := range l.cells {
 		places = append(places, i)
@@ -77,7 +77,7 @@ func (l *leaf) order(places []int) []int {
 }
 
 // subset returns a new leaf with the cells at the given indexes.
-func (l *leaf) pick(o *owner, places []int) *leaf {
+func (l *leaf) subset(o *owner, places []int) *leaf {
 	size := 0
 	for _, i := range places {
 		size += len(l.key(i))
@@ -92,5 +92,5 @@ func (l *leaf) pick(o *owner, places []int) *leaf {
 
 // copy returns a copy of the leaf for a new owner, with capacity for one more cell.
 func (l *leaf) copy(o *owner) *leaf {
-	return &leaf{o, l.tags, room(slices.Clip(l.cells), 1), room(slices.Clip(l.keys), 1)}
+	return &leaf{o, l.tags, reserve(slices.Clip(l.cells), 1), reserve(slices.Clip(l.keys), 1)}
 }

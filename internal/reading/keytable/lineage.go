@@ -16,10 +16,10 @@ func (x *Index) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*Index, err
 		return nil, fmt.Errorf("a child of the index of %s for %s: outside, or the log has no end yet", x.keyRange, keyRange)
 	}
 	c := &Index{
-		id: id, keyRange: keyRange, reading: x.reading, table: x.table.Clone(), extents: x.sealed(), dropped: x.dropped,
+		id: id, keyRange: keyRange, semantics: x.semantics, table: x.table.Clone(), extents: x.sealed(), dropped: x.dropped,
 		clock: x.clock, tail: newTail(), unswept: true,
 	}
-	c.unmark()
+	c.clearEmptied()
 	return c, nil
 }
 
@@ -33,7 +33,7 @@ func (x *Index) sealed() []Extent {
 }
 
 // clearEmptied clears the Emptied flags, because a child range must record them in its own log.
-func (x *Index) unmark() {
+func (x *Index) clearEmptied() {
 	for i := range x.extents {
 		x.extents[i].Emptied = false
 	}
@@ -50,11 +50,11 @@ func (x *Index) Sweep(steps int) bool {
 			if x.keyRange.Contains(keyspace.PositionOf(key)) {
 				return true
 			}
-			x.count(e, -1)
+			x.account(e, -1)
 			return false
 		})
 		if !x.unswept {
-			x.drop()
+			x.dropGoneExtents()
 		}
 	}
 	return x.unswept
@@ -74,22 +74,22 @@ func Merge(lower, upper *Index, id ident.RangeID) (*Index, error) {
 		most, other = upper, lower
 	}
 	m := &Index{
-		id: id, keyRange: keyspace.KeyRange{First: lower.keyRange.First, Last: upper.keyRange.Last}, reading: lower.reading,
+		id: id, keyRange: keyspace.KeyRange{First: lower.keyRange.First, Last: upper.keyRange.Last}, semantics: lower.semantics,
 		table: most.table.Clone(), extents: most.sealed(), dropped: most.dropped, clock: max(lower.clock, upper.clock), tail: newTail(),
 	}
-	numbers := m.adopt(other.sealed())
+	numbers := m.mergeExtents(other.sealed())
 	for key, e := range other.table.From(nil) {
 		moved := *e
 		moved.extent = m.dropped + numbers[e.extent-other.dropped]
 		m.put(m.table.Set(key, keyspace.PositionOf(key)), moved)
 	}
-	m.unmark()
+	m.clearEmptied()
 	return m, nil
 }
 
 // mergeExtents adds the extents of another index and returns their positions in x.extents. Extents that both
 // inherited from a common ancestor are not duplicated.
-func (x *Index) adopt(extents []Extent) (numbers []uint32) {
+func (x *Index) mergeExtents(extents []Extent) (numbers []uint32) {
 	for _, e := range extents {
 		n := slices.IndexFunc(x.extents, func(f Extent) bool { return f.compare(&e) == 0 })
 		if n < 0 {

@@ -6,9 +6,9 @@ import (
 )
 
 // keySpan is the key interval [from, to). An empty to means no upper bound.
-type stretch struct{ from, to []byte }
+type keySpan struct{ from, to []byte }
 
-func (s *stretch) has(key []byte) bool {
+func (s *keySpan) has(key []byte) bool {
 	return bytes.Compare(key, s.from) >= 0 && (len(s.to) == 0 || bytes.Compare(key, s.to) < 0)
 }
 
@@ -18,9 +18,9 @@ func (s *stretch) has(key []byte) bool {
 func (x *Index) Parts(bounds [][]byte) []*Index {
 	parts := []*Index{x}
 	for _, from := range bounds {
-		p := New(x.id, x.keyRange, x.reading)
+		p := New(x.id, x.keyRange, x.semantics)
 		// Share one owner, so that the joined table can modify all nodes without copying them.
-		p.table.adopt(x.table.owner)
+		p.table.setOwner(x.table.owner)
 		p.part.from, parts[len(parts)-1].part.to = from, from
 		parts = append(parts, p)
 	}
@@ -32,26 +32,26 @@ func (x *Index) Parts(bounds [][]byte) []*Index {
 func Join(parts []*Index) {
 	x := parts[0]
 	for _, p := range parts[1:] {
-		x.table.follow(p.table, string(p.part.from))
+		x.table.concat(p.table, string(p.part.from))
 		for i := range p.extents {
 			x.extents[i].Live += p.extents[i].Live
 			x.extents[i].Keys += p.extents[i].Keys
 		}
 	}
-	x.part = stretch{}
+	x.part = keySpan{}
 }
 
 // setOwner changes the owner of an empty table.
-func (t *Table) adopt(o *owner) {
+func (t *Table) setOwner(o *owner) {
 	t.owner, t.nodes[0].owner, t.nodes[0].leaves[0].owner = o, o, o
 }
 
 // concat appends the nodes of another table with the same owner. All its keys must be at or after from, and all
 // keys of t before from.
-func (t *Table) follow(behind *Table, from string) {
+func (t *Table) concat(behind *Table, from string) {
 	lows := slices.Clone(behind.bounds.lows)
 	lows[0] = from
-	t.bounds = newBounds(append(slices.Clone(t.bounds.lows), lows...))
+	t.bounds = newSeparators(append(slices.Clone(t.bounds.lows), lows...))
 	t.nodes = append(t.nodes, behind.nodes...)
 	t.len, t.bytes = t.len+behind.len, t.bytes+behind.bytes
 }

@@ -15,7 +15,7 @@ import (
 
 // A parallel replay followed by Join yields the same index as a sequential replay, and that index accepts
 // further writes.
-func TestPartsBecomeTheWhole(t *testing.T) {
+func TestParallelReplayMatchesSequential(t *testing.T) {
 	draw := rand.New(rand.NewPCG(1, 2))
 	name := func() []byte { return binary.BigEndian.AppendUint32(nil, draw.Uint32N(30_000)<<8) }
 	builder, end := batch.NewBuilder(batch.Options{}), ident.Offset(0)
@@ -48,7 +48,7 @@ func TestPartsBecomeTheWhole(t *testing.T) {
 	slices.SortFunc(bounds, slices.Compare[[]byte])
 	parts := other.Parts(bounds)
 	for _, x := range append(slices.Clone(parts), whole) {
-		if err := x.Begin(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}); err != nil {
+		if err := x.BeginExtent(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}); err != nil {
 			t.Fatal(err)
 		}
 	}

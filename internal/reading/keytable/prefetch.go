@@ -27,7 +27,7 @@ func checkOf(at ident.Position) uint16 { return uint16(at / hintCount) }
 
 // enableHints allocates the hints once the table is large enough to benefit, and reports whether they are in
 // use.
-func (t *Table) takesHints() bool {
+func (t *Table) enableHints() bool {
 	if t.hints == nil && t.len >= smallTable {
 		t.hints = new([hintCount]hint)
 	}
@@ -59,7 +59,7 @@ func (t *Table) hintedLeaf(at ident.Position) *leaf {
 // has three dependent cache misses. Performing each step for all keys at once makes the misses overlap.
 func (x *Index) Prefetch(count int, keyOf func(int) []byte) {
 	t := x.table
-	if count < 2 || !t.takesHints() {
+	if count < 2 || !t.enableHints() {
 		return
 	}
 	var hints [PrefetchKeys]*hint

@@ -10,7 +10,7 @@ import (
 )
 
 // Lookups stay correct when splits, sweeps and copy-on-write move keys after their hints were recorded.
-func TestAnOldHintMisleadsNobody(t *testing.T) {
+func TestStaleHintsAreHarmless(t *testing.T) {
 	x, model, draw := &Index{table: NewTable()}, map[string]int64{}, rand.New(rand.NewPCG(1, 1))
 	key := func(int) []byte { return fmt.Append(nil, draw.IntN(2*smallTable)) }
 	hinted := 0

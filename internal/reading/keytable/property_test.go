@@ -28,14 +28,14 @@ func anyKey(t *rapid.T) string {
 
 // TestCacheMatchesModel compares a cache with a reference model under random conditional writes, deletes,
 // reads, expiries, splits, merges, restarts, truncations and compactions.
-func TestCachesKeepTheirWord(t *testing.T) { check(t, false) }
+func TestCacheMatchesModel(t *testing.T) { check(t, false) }
 
 // TestCounterMatchesModel is the same test for counters.
-func TestCountersKeepTheirWord(t *testing.T) { check(t, true) }
+func TestCounterMatchesModel(t *testing.T) { check(t, true) }
 
 func check(t *testing.T, counters bool) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t, counters)
+		w := newModel(t, counters)
 		write := w.put
 		if counters {
 			write = w.adding
@@ -51,10 +51,10 @@ func check(t *testing.T, counters bool) {
 	})
 }
 
-func (w *world) anyLeaf() *rng { return rapid.SampledFrom(w.leaves()).Draw(w.t, "range") }
+func (w *model) anyLeaf() *rng { return rapid.SampledFrom(w.leaves()).Draw(w.t, "range") }
 
 // latest returns the newest write of a key, optionally among committed writes only.
-func (w *world) latest(key string, committed bool) *op {
+func (w *model) latest(key string, committed bool) *op {
 	for i := len(w.ops) - 1; i >= 0; i-- {
 		if o := &w.ops[i]; o.key == key && (!committed || o.version.Offset < o.in.commit) {
 			return o
@@ -64,7 +64,7 @@ func (w *world) latest(key string, committed bool) *op {
 }
 
 // value returns the newest write of a key, or nil if the key is deleted or expired at the given time.
-func (w *world) value(key string, committed bool, at ident.Timestamp) *op {
+func (w *model) value(key string, committed bool, at ident.Timestamp) *op {
 	o := w.latest(key, committed)
 	if o == nil || o.deleted || o.expiry != 0 && o.expiry <= at {
 		return nil
@@ -73,7 +73,7 @@ func (w *world) value(key string, committed bool, at ident.Timestamp) *op {
 }
 
 // wrote adds the next write of a range to the model.
-func (w *world) wrote(r *rng, o op) {
+func (w *model) wrote(r *rng, o op) {
 	o.in, o.version = r, keytable.Version{Epoch: r.epoch, Offset: r.end}
 	if before := w.latest(o.key, false); before != nil && o.version.Compare(before.version) <= 0 {
 		w.t.Fatalf("%+v of %q follows %+v", o.version, o.key, before.version)
@@ -81,7 +81,7 @@ func (w *world) wrote(r *rng, o op) {
 	w.ops = append(w.ops, o)
 }
 
-func (w *world) put(t *rapid.T) {
+func (w *model) put(t *rapid.T) {
 	key := anyKey(t)
 	r := w.leafOf(key)
 	at := max(w.now, w.clock(r, r.end))
@@ -95,13 +95,13 @@ func (w *world) put(t *rapid.T) {
 		}
 	}
 	s := cache.State{Index: r.x}
-	v := s.Judge([]byte(key), c, at)
+	v := s.Evaluate([]byte(key), c, at)
 	if v.Tick {
 		if w.value(key, false, w.clock(r, r.end)) == nil || w.value(key, false, at) != nil {
 			t.Fatalf("%q is said to expire now", key)
 		}
 		w.tick(r)
-		if v = s.Judge([]byte(key), c, at); v.Tick {
+		if v = s.Evaluate([]byte(key), c, at); v.Tick {
 			t.Fatal("a tick is not enough")
 		}
 	}
@@ -123,7 +123,7 @@ func (w *world) put(t *rapid.T) {
 }
 
 // drawPut draws a tombstone or a value with an optional expiry.
-func (w *world) drawPut(t *rapid.T, r *rng, key string, at ident.Timestamp) *batch.Record {
+func (w *model) drawPut(t *rapid.T, r *rng, key string, at ident.Timestamp) *batch.Record {
 	o := op{key: key, time: at - 7}
 	rec := &batch.Record{Key: []byte(key), Time: o.time}
 	if o.deleted = rapid.IntRange(0, 4).Draw(t, "delete") == 0; o.deleted {
@@ -141,7 +141,7 @@ func (w *world) drawPut(t *rapid.T, r *rng, key string, at ident.Timestamp) *bat
 }
 
 // adding draws a counter operation: an add, an add with an expiry, or a delete.
-func (w *world) adding(t *rapid.T) {
+func (w *model) adding(t *rapid.T) {
 	key := anyKey(t)
 	r := w.leafOf(key)
 	switch rapid.IntRange(0, 5).Draw(t, "change") {
@@ -156,9 +156,9 @@ func (w *world) adding(t *rapid.T) {
 }
 
 // addOne adds one delta as a broker would, with the counter's expiry in the record.
-func (w *world) addOne(t *rapid.T, r *rng, key string) {
+func (w *model) addOne(t *rapid.T, r *rng, key string) {
 	at := max(w.now, w.clock(r, r.end))
-	now, want := counter.State{Index: r.x}.Present([]byte(key), at), w.sum(key, false, at)
+	now, want := counter.State{Index: r.x}.LatestSum([]byte(key), at), w.sum(key, false, at)
 	if now.Sum != want.Int64() {
 		t.Fatalf("%q is %+v at %d, want %v", key, now, at, want)
 	}
@@ -172,12 +172,12 @@ func (w *world) addOne(t *rapid.T, r *rng, key string) {
 	}
 	w.wrote(r, op{key: key, delta: 7, time: at, expiry: roundedUp(rec.Expiry)})
 	w.store(r, w.encode(batch.Data, rec), at)
-	if got := (counter.State{Index: r.x}).Present([]byte(key), at); got.Sum != sum || !got.Found {
+	if got := (counter.State{Index: r.x}).LatestSum([]byte(key), at); got.Sum != sum || !got.Found {
 		t.Fatalf("%q is %+v after an add, want %d", key, got, sum)
 	}
 }
 
-func (w *world) addMany(t *rapid.T, r *rng, key string) {
+func (w *model) addMany(t *rapid.T, r *rng, key string) {
 	w.tick(r)
 	at := w.clock(r, r.end)
 	b := batch.NewBuilder(batch.Options{})
@@ -197,7 +197,7 @@ func (w *world) addMany(t *rapid.T, r *rng, key string) {
 	stored := b.Finish()
 	var read batch.Reader
 	w.must(read.Reset(stored))
-	sums, err := counter.State{Index: r.x}.Judge(&read)
+	sums, err := counter.State{Index: r.x}.Evaluate(&read)
 	switch {
 	case fits && (err != nil || !slices.Equal(sums, want)):
 		t.Fatalf("the sums of %q are %v (%v), want %v", key, sums, err, want)
@@ -211,17 +211,17 @@ func (w *world) addMany(t *rapid.T, r *rng, key string) {
 }
 
 // sum returns the model's value of a counter at the given time.
-func (w *world) sum(key string, committed bool, at ident.Timestamp) *big.Int {
+func (w *model) sum(key string, committed bool, at ident.Timestamp) *big.Int {
 	return w.sumOf(at, func(o *op) bool { return o.key == key && (!committed || o.version.Offset < o.in.commit) })
 }
 
 // sumThrough returns the sum of a key's deltas up to a version.
-func (w *world) sumThrough(key string, v keytable.Version) int64 {
+func (w *model) sumThrough(key string, v keytable.Version) int64 {
 	return w.sumOf(0, func(o *op) bool { return o.key == key && o.version.Compare(v) <= 0 }).Int64()
 }
 
 // sumOf adds the selected deltas, restarting from zero after each delete or expiry.
-func (w *world) sumOf(at ident.Timestamp, counts func(*op) bool) *big.Int {
+func (w *model) sumOf(at ident.Timestamp, counts func(*op) bool) *big.Int {
 	sum, expiry := new(big.Int), ident.Timestamp(0)
 	reset := func(at ident.Timestamp) {
 		if expiry != 0 && expiry <= at {
@@ -252,27 +252,27 @@ func roundedUp(expiry ident.Timestamp) ident.Timestamp {
 }
 
 // tick advances the range's log clock to the current time.
-func (w *world) tick(r *rng) {
+func (w *model) tick(r *rng) {
 	w.store(r, w.encode(batch.Control, &batch.Record{Time: w.now}), w.now)
 }
 
-func (w *world) wait(t *rapid.T) {
+func (w *model) wait(t *rapid.T) {
 	w.now += rapid.SampledFrom([]ident.Timestamp{1, 99_999, 100_000, 400_000}).Draw(t, "wait")
 }
 
-func (w *world) committing(t *rapid.T) {
+func (w *model) committing(t *rapid.T) {
 	r := w.anyLeaf()
 	w.commit(r, rapid.SampledFrom(append(r.tails(), r.end)).Draw(t, "commit"))
 }
 
-func (w *world) discard(t *rapid.T) {
+func (w *model) discard(t *rapid.T) {
 	r := w.anyLeaf()
 	if at := r.tails(); len(at) > 0 {
 		w.cut(r, rapid.SampledFrom(at).Draw(t, "from"))
 	}
 }
 
-func (w *world) roll(*rapid.T) {
+func (w *model) roll(*rapid.T) {
 	r := w.anyLeaf()
 	w.settle(r)
 	if len(r.segments[len(r.segments)-1].batches) > 0 {
@@ -281,7 +281,7 @@ func (w *world) roll(*rapid.T) {
 }
 
 // restart simulates a new leader, which rebuilds the index by replaying the logs.
-func (w *world) restart(*rapid.T) {
+func (w *model) restart(*rapid.T) {
 	r := w.anyLeaf()
 	w.settle(r)
 	w.same(r)
@@ -292,14 +292,14 @@ func (w *world) restart(*rapid.T) {
 }
 
 // same checks that a range's index equals a fresh replay of its logs.
-func (w *world) same(r *rng) {
+func (w *model) same(r *rng) {
 	is := w.dump(r.x)
 	if replayed := w.dump(w.replay(r)); replayed != is {
 		w.t.Fatalf("%v has\n%s\nand its logs\n%s", r.id, is, replayed)
 	}
 }
 
-func (w *world) split(t *rapid.T) {
+func (w *model) split(t *rapid.T) {
 	p := w.anyLeaf()
 	at := keyspace.PositionOf([]byte(rapid.SampledFrom(keys).Draw(t, "at")))
 	if at == p.keyRange.First || !p.keyRange.Contains(at) || len(w.leaves()) > 3 {
@@ -316,7 +316,7 @@ func (w *world) split(t *rapid.T) {
 	}
 }
 
-func (w *world) merge(t *rapid.T) {
+func (w *model) merge(t *rapid.T) {
 	leaves := w.leaves()
 	slices.SortFunc(leaves, func(a, b *rng) int {
 		if a.keyRange.First < b.keyRange.First {

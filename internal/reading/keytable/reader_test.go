@@ -25,7 +25,7 @@ type reader struct {
 }
 
 // reading creates up to three readers and advances one of them by a few batches.
-func (w *world) reading(t *rapid.T) {
+func (w *model) reading(t *rapid.T) {
 	if len(w.readers) < 3 {
 		w.readers = append(w.readers, &reader{key: anyKey(t), in: w.ranges[0], epoch: w.ranges[0].first, cursor: lineage.Cursor{Entries: make([]lineage.Entry, 1)}})
 	}
@@ -36,7 +36,7 @@ func (w *world) reading(t *rapid.T) {
 }
 
 // readOne reads one batch, skips a gap, or moves to the child range.
-func (w *world) readOne(r *reader) (more bool) {
+func (w *model) readOne(r *reader) (more bool) {
 	for _, s := range r.in.segments {
 		if s.end <= r.next {
 			continue
@@ -65,20 +65,20 @@ func (w *world) readOne(r *reader) (more bool) {
 	return true
 }
 
-func (w *world) cross(r *reader, epoch ident.Epoch, to ident.Offset) {
+func (w *model) cross(r *reader, epoch ident.Epoch, to ident.Offset) {
 	r.cursor.CrossGap(lineage.Gap{KeyRange: r.in.keyRange, Epoch: r.epoch, Offset: r.next, To: r.in.id, ToEpoch: epoch, ToOffset: to})
 	r.epoch, r.next = epoch, to
 	r.crossed++
 }
 
-func (w *world) show(r *reader, b []byte) {
+func (w *model) show(r *reader, b []byte) {
 	var read batch.Reader
 	w.must(read.Reset(b))
 	for read.Next() {
 		if read.Header().Kind == batch.Control {
-			r.cursor.Gaps = keytable.Gaps(r.cursor.Gaps).Pass(r.in.keyRange, read.Record())
+			r.cursor.Gaps = keytable.Gaps(r.cursor.Gaps).AfterControl(r.in.keyRange, read.Record())
 		}
-		if !keytable.Gaps(r.cursor.Gaps).Shows(read.Header(), read.Record()) || read.Header().Kind == batch.Control || string(read.Record().Key) != r.key {
+		if !keytable.Gaps(r.cursor.Gaps).Visible(read.Header(), read.Record()) || read.Header().Kind == batch.Control || string(read.Record().Key) != r.key {
 			continue
 		}
 		version := keytable.VersionOf(read.Header(), read.Record())
@@ -96,7 +96,7 @@ func (w *world) show(r *reader, b []byte) {
 
 // finish reads to the end. A reader without gaps must have seen every write, and every reader must have seen
 // the key's live value.
-func (w *world) finish(r *reader) {
+func (w *model) finish(r *reader) {
 	for w.readOne(r) {
 	}
 	var all []keytable.Version

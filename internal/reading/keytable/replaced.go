@@ -22,19 +22,19 @@ const (
 )
 
 // recordPos is the location of a record, in the compact form used by Entry.
-type spot struct{ extent, behind uint32 }
+type recordPos struct{ extent, relOffset uint32 }
 
-func (e *Entry) spot() spot { return spot{e.extent, e.behind} }
+func (e *Entry) pos() recordPos { return recordPos{e.extent, e.relOffset} }
 
 // markReplaced records that no entry points to a committed record.
-func (x *Index) replace(e spot) {
-	n, word := e.extent-x.dropped, int(e.behind/64)
-	if n >= maxReplacedExtents || e.behind >= maxReplaced {
+func (x *Index) markReplaced(e recordPos) {
+	n, word := e.extent-x.dropped, int(e.relOffset/64)
+	if n >= maxReplacedExtents || e.relOffset >= maxReplaced {
 		return
 	}
 	x.replaced = grown(x.replaced, int(n)+1)
 	x.replaced[n] = grown(x.replaced[n], word+1)
-	x.replaced[n][word] |= 1 << (e.behind % 64)
+	x.replaced[n][word] |= 1 << (e.relOffset % 64)
 }
 
 func grown[S ~[]T, T any](s S, n int) S {

@@ -35,7 +35,7 @@ func (x *Index) Usage() (all, live uint64) {
 }
 
 // maxRecordsPerCopy limits the number of records that one call of CopyLive examines.
-const restateStep = 1000
+const maxRecordsPerCopy = 1000
 
 // Source iterates over one committed batch of an extent that is being compacted.
 type Source struct {
@@ -63,10 +63,10 @@ func (s *Source) End() ident.Offset { return s.reader.Header().End() }
 //
 // The caller must append b before any other batch. The copies are only valid at the current End: if a put came
 // in between, the log would have the key's old value after its new one (K2).
-func (x *Index) Restate(s *Source, b *batch.Builder, budget int, add func(*Entry, *batch.View) error) (more bool, err error) {
+func (x *Index) CopyLive(s *Source, b *batch.Builder, budget int, add func(*Entry, *batch.View) error) (more bool, err error) {
 	replaced, base := x.replacedAt(Place{s.id, s.reader.Header().Base})
 	for looked := 0; s.held || s.reader.Next(); looked++ {
-		if looked == restateStep {
+		if looked == maxRecordsPerCopy {
 			s.held = true
 			return true, nil
 		}
@@ -80,7 +80,7 @@ func (x *Index) Restate(s *Source, b *batch.Builder, budget int, add func(*Entry
 			continue
 		}
 		if e.Expired(x.clock) {
-			x.retire(v.Key)
+			x.markExpired(v.Key)
 			continue
 		}
 		s.held = b.Count() > 0 && b.Size() >= budget
@@ -99,7 +99,7 @@ func (x *Index) Restate(s *Source, b *batch.Builder, budget int, add func(*Entry
 }
 
 // markExpired marks an expired key as deleted, so that it no longer keeps its extent alive.
-func (x *Index) retire(key []byte) {
+func (x *Index) markExpired(key []byte) {
 	p := x.table.Set(key, keyspace.PositionOf(key))
 	e := *p
 	e.Size = 0
@@ -115,7 +115,7 @@ const throughKey = "restated-through"
 // A segment may be trimmed only after this record, because readers that hit the gap use it to tell when they
 // have seen all copies (K5). Only records in the range's own log count, so each child must declare what it has
 // copied from its parents' logs.
-func (x *Index) Emptied() (batch.Record, bool) {
+func (x *Index) EmptiedRecord() (batch.Record, bool) {
 	var end Place
 	for left := x.Extents(); len(left) > 1 && left[0].Keys == 0; left = left[1:] {
 		if !left[0].Emptied {
@@ -127,7 +127,7 @@ func (x *Index) Emptied() (batch.Record, bool) {
 }
 
 // parseEmptied decodes a record created by EmptiedRecord. It returns false for any other record.
-func through(v *batch.View) (Place, bool) {
+func parseEmptied(v *batch.View) (Place, bool) {
 	if string(v.Key) != throughKey {
 		return Place{}, false
 	}
@@ -138,12 +138,12 @@ func through(v *batch.View) (Place, bool) {
 
 // noteControlRecord stores the location from an EmptiedRecord in f. Only records in the range's own log mark
 // extents as emptied.
-func (x *Index) mark(h *batch.Header, v *batch.View, f *flight) {
+func (x *Index) noteControlRecord(h *batch.Header, v *batch.View, f *pendingBatch) {
 	if h.Kind != batch.Control {
 		return
 	}
-	if end, ok := through(v); ok {
-		f.told = end
+	if end, ok := parseEmptied(v); ok {
+		f.copiedThrough = end
 		if x.extents[len(x.extents)-1].Range == x.id {
 			f.through = end
 		}
@@ -152,12 +152,12 @@ func (x *Index) mark(h *batch.Header, v *batch.View, f *flight) {
 
 // Covers reports whether the index is still complete now that range id has been trimmed up to start. That
 // requires it to have replayed the copies of the trimmed records and the EmptiedRecord that follows them.
-func (x *Index) Knows(id ident.RangeID, start ident.Offset) bool {
-	return start == 0 || !x.told.before(Place{id, start})
+func (x *Index) Covers(id ident.RangeID, start ident.Offset) bool {
+	return start == 0 || !x.copiedThrough.before(Place{id, start})
 }
 
 // markEmptied sets Emptied on all extents that end at or before end.
-func (x *Index) emptied(end Place) {
+func (x *Index) markEmptied(end Place) {
 	for i := range x.extents {
 		if e := &x.extents[i]; !end.before(Place{e.Range, e.End}) {
 			e.Emptied = true

@@ -7,7 +7,7 @@ import (
 )
 
 // ScanItem is a live key with its entry and the location of its record.
-type Listed struct {
+type ScanItem struct {
 	Key   []byte
 	Entry Entry
 	Place Place
@@ -15,7 +15,7 @@ type Listed struct {
 
 // Page is the result of one call of Scan.
 type Page struct {
-	Items []Listed
+	Items []ScanItem
 	// Next is the key after which the scan continues, or nil at the end.
 	Next []byte
 	// Tick is set if a key has expired by now, but not yet by the log clock. The caller must commit a control
@@ -26,8 +26,8 @@ type Page struct {
 // maxScanKeys limits the keys that one Scan examines, since many of them may be deleted. maxScanBytes limits
 // the approximate size of the page's records.
 const (
-	scanStep  = 10_000
-	scanBytes = 4 << 20
+	maxScanKeys  = 10_000
+	maxScanBytes = 4 << 20
 )
 
 // Scan returns up to limit live keys with a prefix, in key order. place is the Next of the previous page, or
@@ -47,7 +47,7 @@ func (x *Index) Scan(prefix, place []byte, limit int, now ident.Timestamp) Page 
 		if !bytes.HasPrefix(key, prefix) {
 			break
 		}
-		if looked == scanStep || len(p.Items) == limit || size >= scanBytes {
+		if looked == maxScanKeys || len(p.Items) == limit || size >= maxScanBytes {
 			p.Next = append([]byte{}, last...)
 			break
 		}
@@ -56,7 +56,7 @@ func (x *Index) Scan(prefix, place []byte, limit int, now ident.Timestamp) Page 
 		if e.Live(x.clock) {
 			p.Tick = p.Tick || e.Expired(now)
 			size += uint64(e.Size)
-			p.Items = append(p.Items, Listed{append([]byte{}, key...), e, x.PlaceOf(&e)})
+			p.Items = append(p.Items, ScanItem{append([]byte{}, key...), e, x.PlaceOf(&e)})
 		}
 	}
 	return p

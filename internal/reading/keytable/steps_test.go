@@ -15,10 +15,10 @@ import (
 )
 
 // CopyLive and Scan return after a bounded number of dead keys, so they never hold the range lock for long.
-func TestLongWorkIsDoneInSteps(t *testing.T) {
+func TestCopyAndScanAreIncremental(t *testing.T) {
 	const keys = 12_000
 	s := cache.New(1, keyspace.Full())
-	if err := s.Begin(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}); err != nil {
+	if err := s.BeginExtent(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}); err != nil {
 		t.Fatal(err)
 	}
 	b := batch.NewBuilder(batch.Options{})
@@ -49,7 +49,7 @@ func TestLongWorkIsDoneInSteps(t *testing.T) {
 	steps := 0
 	for more := true; more; steps++ {
 		var err error
-		if more, err = s.Restate(&from, b, 1<<20); err != nil {
+		if more, err = s.CopyLive(&from, b, 1<<20); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -66,7 +66,7 @@ func TestLongWorkIsDoneInSteps(t *testing.T) {
 	}
 }
 
-func TestCompactionLooksUpOneDeltaOfACounter(t *testing.T) {
+func TestCompactionLooksUpOneDeltaPerCounter(t *testing.T) {
 	b := batch.NewBuilder(batch.Options{})
 	for _, key := range []string{"a", "b", "a", "a", "c", "b"} {
 		if err := b.Add(&batch.Record{Key: []byte(key), Kind: batch.Delta, Value: counter.AppendNumber(nil, 1)}); err != nil {
@@ -92,7 +92,7 @@ func TestCompactionLooksUpOneDeltaOfACounter(t *testing.T) {
 	} {
 		s := counter.New(1, keyspace.Full())
 		var r batch.Reader
-		if err := errors.Join(s.Begin(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}), r.Reset(stored), read(s, &r)); err != nil {
+		if err := errors.Join(s.BeginExtent(keytable.Extent{Range: 1, KeyRange: keyspace.Full(), Epoch: 1}), r.Reset(stored), read(s, &r)); err != nil {
 			t.Fatal(err)
 		}
 		if got := skipped(s); !slices.Equal(got, []ident.Offset{2, 3, 5}) {

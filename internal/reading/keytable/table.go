@@ -20,8 +20,8 @@ const maxNode = 512
 // goroutine.
 type Table struct {
 	owner  *owner
-	bounds bounds  // lower bounds of the nodes
-	nodes  []*node // at least one, each with at least one leaf
+	bounds separators // lower bounds of the nodes
+	nodes  []*node    // at least one, each with at least one leaf
 	len    int
 	bytes  int // total length of the keys
 	// hints is nil until the first lookup in a large table.
@@ -36,14 +36,14 @@ type owner struct{ _ byte }
 // table is the empty key.
 type node struct {
 	owner  *owner
-	bounds bounds
+	bounds separators
 	leaves []*leaf
 }
 
 // NewTable returns an empty Table.
 func NewTable() *Table {
 	o := new(owner)
-	return &Table{o, newBounds([]string{""}), []*node{{o, newBounds([]string{""}), []*leaf{{owner: o}}}}, 0, 0, nil}
+	return &Table{o, newSeparators([]string{""}), []*node{{o, newSeparators([]string{""}), []*leaf{{owner: o}}}}, 0, 0, nil}
 }
 
 // Len returns the number of keys.
@@ -76,7 +76,7 @@ func (t *Table) Get(key []byte, at ident.Position) *Entry {
 	n, l := t.seek(key)
 	leaf := t.nodes[n].leaves[l]
 	if i := leaf.find(byte(at), key); i >= 0 {
-		if t.takesHints() {
+		if t.enableHints() {
 			t.hints[at%hintCount] = hint{checkOf(at), uint16(n), uint16(l), uint8(i)}
 		}
 		return &leaf.cells[i]
@@ -91,7 +91,7 @@ func (t *Table) Set(key []byte, at ident.Position) *Entry {
 		return &leaf.cells[i]
 	}
 	n, l := t.seek(key)
-	leaf := t.own(n, l)
+	leaf := t.mutableLeaf(n, l)
 	if i := leaf.find(byte(at), key); i >= 0 {
 		return &leaf.cells[i]
 	}
@@ -106,15 +106,15 @@ func (t *Table) Set(key []byte, at ident.Position) *Entry {
 }
 
 // mutableLeaf returns a leaf for writing, copying it and its node first if they are shared.
-func (t *Table) own(n, l int) *leaf {
-	nd := t.ownNode(n)
+func (t *Table) mutableLeaf(n, l int) *leaf {
+	nd := t.mutableNode(n)
 	if nd.leaves[l].owner != t.owner {
 		nd.leaves[l] = nd.leaves[l].copy(t.owner)
 	}
 	return nd.leaves[l]
 }
 
-func (t *Table) ownNode(n int) *node {
+func (t *Table) mutableNode(n int) *node {
 	nd := t.nodes[n]
 	if nd.owner != t.owner {
 		nd = &node{t.owner, nd.bounds.clone(), slices.Clone(nd.leaves)}
@@ -125,17 +125,17 @@ func (t *Table) ownNode(n int) *node {
 
 // split splits a leaf in two, and then its node if that has too many leaves.
 func (t *Table) split(n, l int) {
-	nd := t.ownNode(n)
+	nd := t.mutableNode(n)
 	full := nd.leaves[l]
-	places := full.order(nil)
+	places := full.sortedIndexes(nil)
 	half := len(places) / 2
-	nd.leaves[l] = full.pick(t.owner, places[:half])
-	nd.leaves = slices.Insert(nd.leaves, l+1, full.pick(t.owner, places[half:]))
+	nd.leaves[l] = full.subset(t.owner, places[:half])
+	nd.leaves = slices.Insert(nd.leaves, l+1, full.subset(t.owner, places[half:]))
 	nd.bounds.insert(l+1, string(full.key(places[half])))
 	if half := len(nd.leaves) / 2; len(nd.leaves) > maxNode {
 		lows := nd.bounds.lows
-		t.nodes[n] = &node{t.owner, newBounds(lows[:half]), slices.Clone(nd.leaves[:half])}
-		t.nodes = slices.Insert(t.nodes, n+1, &node{t.owner, newBounds(lows[half:]), slices.Clone(nd.leaves[half:])})
+		t.nodes[n] = &node{t.owner, newSeparators(lows[:half]), slices.Clone(nd.leaves[:half])}
+		t.nodes = slices.Insert(t.nodes, n+1, &node{t.owner, newSeparators(lows[half:]), slices.Clone(nd.leaves[half:])})
 		t.bounds.insert(n+1, lows[half])
 	}
 }
@@ -148,7 +148,7 @@ func (t *Table) From(key []byte) iter.Seq2[[]byte, *Entry] {
 		n, l := t.seek(key)
 		for ; n < len(t.nodes); n, l = n+1, 0 {
 			for _, leaf := range t.nodes[n].leaves[l:] {
-				places = leaf.order(places)
+				places = leaf.sortedIndexes(places)
 				for _, i := range places {
 					if k := leaf.key(i); bytes.Compare(k, key) >= 0 && !yield(k, &leaf.cells[i]) {
 						return
@@ -182,7 +182,7 @@ func (t *Table) Sweep(key []byte, keep func([]byte, *Entry) bool) (next []byte, 
 		for _, i := range places {
 			t.bytes += len(old.key(i))
 		}
-		t.ownNode(n).leaves[l] = old.pick(t.owner, places)
+		t.mutableNode(n).leaves[l] = old.subset(t.owner, places)
 	}
 	t.join(n, l)
 	return next, more
@@ -201,7 +201,7 @@ func (t *Table) join(n, l int) {
 	if len(nd.leaves[l-1].cells)+len(nd.leaves[l].cells) > maxLeaf/2 {
 		return
 	}
-	into, from := t.own(n, l-1), nd.leaves[l]
+	into, from := t.mutableLeaf(n, l-1), nd.leaves[l]
 	for i := range from.cells {
 		into.add(from.tags[i], from.key(i), from.cells[i])
 	}
@@ -214,12 +214,12 @@ func (t *Table) join(n, l int) {
 // the first.
 func (t *Table) removeNode(n int) {
 	if n == 0 {
-		first := t.ownNode(1)
+		first := t.mutableNode(1)
 		first.bounds.lows[0] = ""
-		first.bounds.number()
+		first.bounds.computeHeads()
 		t.bounds.lows[1] = ""
 	}
 	t.nodes = slices.Delete(t.nodes, n, n+1)
 	t.bounds.remove(n)
-	t.bounds.number()
+	t.bounds.computeHeads()
 }

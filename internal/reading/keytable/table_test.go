@@ -14,7 +14,7 @@ import (
 )
 
 // Tables and their clones are compared with Go maps under random operations.
-func TestATableIsASortedMap(t *testing.T) {
+func TestTableMatchesSortedMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		type pair struct {
 			table *Table

@@ -10,35 +10,35 @@ import (
 // changes. Changes are numbered consecutively from 1. Committing does not update the hash table: a number below
 // first simply ends a chain.
 type tail struct {
-	batches []flight
+	batches []pendingBatch
 	changes []change
 	first   int // the number of changes[0]
 	// last holds the number of the newest change in each hash bucket. Its length is a power of two.
 	last []int
 	// keys and changeBuf are the backing storage of changes.
-	keys []byte
-	room []change
+	keys      []byte
+	changeBuf []change
 	// batchBuf is the backing storage of batches.
-	flights []flight
+	batchBuf []pendingBatch
 }
 
 // pendingBatch describes an uncommitted batch.
-type flight struct {
-	base, end ident.Offset
-	bytes     uint32
-	clock     ident.Timestamp
-	through   Place // location from an EmptiedRecord in the range's own log
-	told      Place // like through, but also from an ancestor's log
-	changes   int   // number of its last change, plus one
+type pendingBatch struct {
+	base, end     ident.Offset
+	bytes         uint32
+	clock         ident.Timestamp
+	through       Place // location from an EmptiedRecord in the range's own log
+	copiedThrough Place // like through, but also from an ancestor's log
+	changes       int   // number of its last change, plus one
 }
 
 // change is the effect of one record on its key.
 type change struct {
 	key    []byte
 	at     ident.Position
-	record spot
+	record recordPos
 	entry  Entry
-	before int // number of the previous change in the same bucket
+	prev   int // number of the previous change in the same bucket
 }
 
 func newTail() tail { return tail{first: 1} }
@@ -61,16 +61,16 @@ func (t *tail) latest(key []byte, at ident.Position) (Entry, bool) {
 		if c.at == at && bytes.Equal(c.key, key) {
 			return c.entry, true
 		}
-		n = c.before
+		n = c.prev
 	}
 	return Entry{}, false
 }
 
 // addChange appends c with a copy of its key.
-func (t *tail) change(c change) {
+func (t *tail) addChange(c change) {
 	key := c.key
 	if len(t.changes) == cap(t.changes) {
-		t.makeRoom()
+		t.grow()
 	}
 	if len(t.keys)+len(key) > cap(t.keys) {
 		t.keys = make([]byte, 0, max(len(key), min(2*cap(t.keys), keyChunk)))
@@ -85,45 +85,45 @@ func (t *tail) change(c change) {
 func (t *tail) link(i int) {
 	c := &t.changes[i]
 	last := t.bucket(c.at)
-	c.before, *last = *last, t.first+i
+	c.prev, *last = *last, t.first+i
 }
 
 // grow makes space for another change, by moving the changes to the front of their buffer or to a larger one.
-func (t *tail) makeRoom() {
-	if 2*len(t.changes) < len(t.room) {
-		t.changes = append(t.room[:0], t.changes...)
+func (t *tail) grow() {
+	if 2*len(t.changes) < len(t.changeBuf) {
+		t.changes = append(t.changeBuf[:0], t.changes...)
 		return
 	}
-	n := max(2*len(t.room), 1)
-	t.room, t.last = make([]change, n), make([]int, 2*n)
-	t.changes = append(t.room[:0], t.changes...)
+	n := max(2*len(t.changeBuf), 1)
+	t.changeBuf, t.last = make([]change, n), make([]int, 2*n)
+	t.changes = append(t.changeBuf[:0], t.changes...)
 	for i := range t.changes {
 		t.link(i)
 	}
 }
 
 // finishBatch appends a batch that consists of all changes added since the previous batch.
-func (t *tail) close(f flight) {
+func (t *tail) finishBatch(f pendingBatch) {
 	f.changes = t.first + len(t.changes)
 	if len(t.batches) == 0 {
-		t.batches = t.flights
+		t.batches = t.batchBuf
 	}
 	grows := len(t.batches) == cap(t.batches)
 	if t.batches = append(t.batches, f); grows && len(t.batches) <= keptChanges {
-		t.flights = t.batches[:0]
+		t.batchBuf = t.batches[:0]
 	}
 }
 
 // pop removes and returns the oldest batch and its changes. They are valid until the next addChange.
-func (t *tail) pop() (flight, []change) {
+func (t *tail) pop() (pendingBatch, []change) {
 	f := t.batches[0]
 	done := t.changes[:f.changes-t.first]
 	t.batches, t.changes, t.first = t.batches[1:], t.changes[len(done):], f.changes
 	if len(t.changes) == 0 {
-		if len(t.room) > keptChanges {
-			t.room, t.last = nil, nil
+		if len(t.changeBuf) > keptChanges {
+			t.changeBuf, t.last = nil, nil
 		}
-		t.changes, t.keys = t.room[:0], t.keys[:0]
+		t.changes, t.keys = t.changeBuf[:0], t.keys[:0]
 	}
 	return f, done
 }
@@ -141,7 +141,7 @@ func (t *tail) discard(from ident.Offset) {
 	}
 	for i := len(t.changes) - 1; t.first+i >= keep; i-- {
 		c := &t.changes[i]
-		*t.bucket(c.at) = c.before
+		*t.bucket(c.at) = c.prev
 	}
 	t.changes = t.changes[:keep-t.first]
 }

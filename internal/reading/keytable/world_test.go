@@ -17,7 +17,7 @@ import (
 
 // model simulates a keyed topic: its ranges with their logs and indexes, and a plain list of all writes as the
 // reference.
-type world struct {
+type model struct {
 	t        *rapid.T
 	counters bool
 	ranges   []*rng // in ID order, including sealed ranges
@@ -76,15 +76,15 @@ type work struct {
 
 const t0 = ident.Timestamp(1_700_000_000_000_000)
 
-func newWorld(t *rapid.T, counters bool) *world {
-	w := &world{t: t, counters: counters, now: t0}
+func newModel(t *rapid.T, counters bool) *model {
+	w := &model{t: t, counters: counters, now: t0}
 	r := w.add(keyspace.Full(), 1)
 	r.x = w.fresh(r)
 	w.begin(r)
 	return w
 }
 
-func (w *world) add(keyRange keyspace.KeyRange, epoch ident.Epoch, parents ...*rng) *rng {
+func (w *model) add(keyRange keyspace.KeyRange, epoch ident.Epoch, parents ...*rng) *rng {
 	r := &rng{id: ident.RangeID(len(w.ranges) + 1), keyRange: keyRange, first: epoch, epoch: epoch, parents: parents}
 	w.ranges = append(w.ranges, r)
 	for _, p := range parents {
@@ -94,7 +94,7 @@ func (w *world) add(keyRange keyspace.KeyRange, epoch ident.Epoch, parents ...*r
 	return r
 }
 
-func (w *world) fresh(r *rng) *keytable.Index {
+func (w *model) fresh(r *rng) *keytable.Index {
 	if w.counters {
 		return counter.New(r.id, r.keyRange).Index
 	}
@@ -102,24 +102,24 @@ func (w *world) fresh(r *rng) *keytable.Index {
 }
 
 // begin opens a new segment, replacing an empty one.
-func (w *world) begin(r *rng) {
+func (w *model) begin(r *rng) {
 	r.dropEmpty()
 	s := &segment{meta: keytable.Extent{Range: r.id, KeyRange: r.keyRange, Epoch: r.epoch, Base: r.end}, end: r.end}
 	r.segments = append(r.segments, s)
-	w.must(r.x.Begin(s.meta))
+	w.must(r.x.BeginExtent(s.meta))
 }
 
 func (r *rng) dropEmpty() {
 	r.segments = slices.DeleteFunc(r.segments, func(s *segment) bool { return len(s.batches) == 0 })
 }
 
-func (w *world) must(err error) {
+func (w *model) must(err error) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *world) leaves() (leaves []*rng) {
+func (w *model) leaves() (leaves []*rng) {
 	for _, r := range w.ranges {
 		if r.x != nil {
 			leaves = append(leaves, r)
@@ -128,14 +128,14 @@ func (w *world) leaves() (leaves []*rng) {
 	return leaves
 }
 
-func (w *world) leafOf(key string) *rng {
+func (w *model) leafOf(key string) *rng {
 	at := keyspace.PositionOf([]byte(key))
 	leaves := w.leaves()
 	return leaves[slices.IndexFunc(leaves, func(r *rng) bool { return r.keyRange.Contains(at) })]
 }
 
 // store appends a batch at the end of a range's log.
-func (w *world) store(r *rng, b []byte, at ident.Timestamp) {
+func (w *model) store(r *rng, b []byte, at ident.Timestamp) {
 	if b == nil {
 		return
 	}
@@ -152,14 +152,14 @@ func (w *world) store(r *rng, b []byte, at ident.Timestamp) {
 	w.must(r.x.Append(&read))
 }
 
-func (w *world) encode(k batch.Kind, r *batch.Record) []byte {
+func (w *model) encode(k batch.Kind, r *batch.Record) []byte {
 	b := batch.NewBuilder(batch.Options{Kind: k})
 	w.must(b.Add(r))
 	return b.Finish()
 }
 
 // clock returns the log clock of a range at an offset.
-func (w *world) clock(r *rng, at ident.Offset) (clock ident.Timestamp) {
+func (w *model) clock(r *rng, at ident.Offset) (clock ident.Timestamp) {
 	for _, p := range r.parents {
 		clock = max(clock, w.clock(p, p.end))
 	}
@@ -172,7 +172,7 @@ func (w *world) clock(r *rng, at ident.Offset) (clock ident.Timestamp) {
 }
 
 // cut truncates a range's uncommitted log at a batch boundary.
-func (w *world) cut(r *rng, from ident.Offset) {
+func (w *model) cut(r *rng, from ident.Offset) {
 	s := r.segments[len(r.segments)-1]
 	s.batches = slices.DeleteFunc(s.batches, func(b []byte) bool { return baseOf(b) >= from })
 	r.clocks = slices.DeleteFunc(r.clocks, func(m moment) bool { return m.end > from })
@@ -202,7 +202,7 @@ func (r *rng) tails() (at []ident.Offset) {
 	return at
 }
 
-func (w *world) commit(r *rng, to ident.Offset) {
+func (w *model) commit(r *rng, to ident.Offset) {
 	r.commit = to
 	r.x.Commit(to, func(key string, e *keytable.Entry) {
 		if w.counters && e.Number != w.sumThrough(key, e.Version) {
@@ -212,7 +212,7 @@ func (w *world) commit(r *rng, to ident.Offset) {
 }
 
 // settle commits a random prefix of a range's uncommitted batches and discards the rest, as a seal does.
-func (w *world) settle(r *rng) {
+func (w *model) settle(r *rng) {
 	if at := r.tails(); len(at) > 0 {
 		if i := rapid.IntRange(0, len(at)).Draw(w.t, "survive"); i < len(at) {
 			w.cut(r, at[i])
@@ -232,12 +232,12 @@ func (r *rng) lineage() []*rng {
 }
 
 // replay rebuilds the index of a range from the retained logs.
-func (w *world) replay(r *rng) *keytable.Index {
+func (w *model) replay(r *rng) *keytable.Index {
 	x := w.fresh(r)
 	var read batch.Reader
 	for _, in := range r.lineage() {
 		for _, s := range in.segments {
-			w.must(x.Begin(s.meta))
+			w.must(x.BeginExtent(s.meta))
 			for _, b := range s.batches {
 				if in != r || baseOf(b) < r.commit {
 					w.must(read.Reset(b))
@@ -250,7 +250,7 @@ func (w *world) replay(r *rng) *keytable.Index {
 }
 
 // read finds a record in the logs.
-func (w *world) read(p keytable.Place) (batch.Header, *batch.View) {
+func (w *model) read(p keytable.Place) (batch.Header, *batch.View) {
 	for _, s := range w.ranges[p.Range-1].segments {
 		for _, b := range s.batches {
 			var r batch.Reader
@@ -267,7 +267,7 @@ func (w *world) read(p keytable.Place) (batch.Header, *batch.View) {
 }
 
 // dump renders an index's live keys and extents for comparison, and checks the extents' key counts.
-func (w *world) dump(x *keytable.Index) string {
+func (w *model) dump(x *keytable.Index) string {
 	for x.Sweep(1) {
 	}
 	var b bytes.Buffer

@@ -53,7 +53,7 @@ func (s *State) Store(b []byte, now time.Duration, day ident.Timestamp, level in
 
 // store appends the part of the state that follows the layout.
 func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level int) []byte {
-	s.settling, s.settled = append(s.settling, s.settled...), nil
+	s.ackedWriting, s.ackedUnwritten = append(s.ackedWriting, s.ackedUnwritten...), nil
 	version, flags := byte(version1), byte(0)
 	if level >= level2 {
 		version = version2
@@ -71,12 +71,12 @@ func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level in
 	b = append(binary.AppendUvarint(b, uint64(len(token))), token...)
 	b = binary.AppendUvarint(b, uint64(len(s.records)))
 	var next keytable.Place
-	for r := s.first; r != nil; r = r.after {
+	for r := s.first; r != nil; r = r.next {
 		b = varint.AppendDifference(b, uint64(r.place.Range), uint64(next.Range))
 		b = varint.AppendDifference(b, uint64(r.place.Offset), uint64(next.Offset))
 		if r.untouched() {
 			more := uint64(0)
-			for ; r.after != nil && r.after.untouched() && r.after.follows(r.place); r = r.after {
+			for ; r.next != nil && r.next.untouched() && r.next.follows(r.place); r = r.next {
 				more++
 			}
 			b = binary.AppendUvarint(binary.AppendUvarint(b, isRun), more)
@@ -86,24 +86,24 @@ func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level in
 		next = keytable.Place{Range: r.place.Range, Offset: r.place.Offset + 1}
 	}
 	if s.Ordered {
-		for r := s.first; r != nil; r = r.after {
+		for r := s.first; r != nil; r = r.next {
 			b = binary.LittleEndian.AppendUint64(b, r.key)
 		}
 	}
-	if marks := s.verdicts.store(); version >= version2 {
-		b = s.appendMore(b, marks)
+	if marks := s.acks.store(); version >= version2 {
+		b = s.appendV2(b, marks)
 	}
 	return b
 }
 
 // MarkDurable notifies the queue that the last encoded state is durable. In an ordered queue this unblocks the
 // successors of the records whose acks that state contains. It reports whether there were any successors.
-func (s *State) Stored() (any bool) {
-	for _, r := range s.settling {
-		any = any || r.behind != nil
-		s.leaveLine(r)
+func (s *State) MarkDurable() (any bool) {
+	for _, r := range s.ackedWriting {
+		any = any || r.nextInKey != nil
+		s.unlinkFromKey(r)
 	}
-	s.settling = nil
+	s.ackedWriting = nil
 	return any
 }
 
@@ -118,21 +118,21 @@ func (r *record) follows(p keytable.Place) bool {
 
 // append encodes r's attempt count, flags and deadlines.
 func (r *record) append(b []byte, now time.Duration, day ident.Timestamp) []byte {
-	says := uint64(r.attempts) << recordBits
+	bits := uint64(r.attempts) << recordBits
 	late := r.until > 0 && r.phase != leased
 	if late {
-		says |= isDelayed
+		bits |= isDelayed
 	}
 	switch {
 	case r.phase == dying:
-		says |= isDying
+		bits |= isDying
 	case r.phase == parking:
-		says |= isParking
+		bits |= isParking
 	}
 	if r.due > 0 {
-		says |= isScheduled
+		bits |= isScheduled
 	}
-	b = binary.AppendUvarint(b, says)
+	b = binary.AppendUvarint(b, bits)
 	if r.due > 0 {
 		b = binary.AppendUvarint(b, uint64(r.due))
 	}
@@ -164,7 +164,7 @@ func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 	missed, scheduled, dead := in.Uvarint(), in.Uvarint(), in.Uvarint()
 	token := in.Take(in.Uvarint())
 	n := in.Uvarint()
-	if in.Bad || head[0] < version1 || head[0] > version2 || head[1]&^(isOrdered|hasLeases) != 0 || attempts > 1<<32-1 || n > mostLoaded {
+	if in.Bad || head[0] < version1 || head[0] > version2 || head[1]&^(isOrdered|hasLeases) != 0 || attempts > 1<<32-1 || n > maxLoadedRecords {
 		return nil, fmt.Errorf("%w: its head", ErrCorrupt)
 	}
 	at, err := lineage.Decode(string(token))
@@ -181,21 +181,21 @@ func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 		r := record{place: keytable.Place{
 			Range: ident.RangeID(in.Difference(uint64(next.Range))), Offset: ident.Offset(in.Difference(uint64(next.Offset))),
 		}}
-		says, more, delay := in.Uvarint(), uint64(0), time.Duration(0)
-		r.attempts = uint32(says >> recordBits)
-		if says&isRun != 0 {
+		bits, more, delay := in.Uvarint(), uint64(0), time.Duration(0)
+		r.attempts = uint32(bits >> recordBits)
+		if bits&isRun != 0 {
 			more = min(in.Uvarint(), n)
 		}
-		if says&isScheduled != 0 {
+		if bits&isScheduled != 0 {
 			r.due = ident.Timestamp(in.Uvarint())
 		}
-		if says&isDelayed != 0 {
+		if bits&isDelayed != 0 {
 			delay = time.Duration(max(ident.Timestamp(in.Uvarint())-day, 0)) * time.Microsecond
 		}
 		switch {
-		case says&isDying != 0:
+		case bits&isDying != 0:
 			r.phase = dying
-		case says&isParking != 0:
+		case bits&isParking != 0:
 			r.phase = parking
 		}
 		for range more + 1 {
@@ -220,7 +220,7 @@ func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 		return nil, fmt.Errorf("%w: its records", ErrCorrupt)
 	}
 	if head[0] >= version2 {
-		s.loadMore(&in, now)
+		s.loadV2(&in, now)
 	}
 	if head[1]&hasLeases != 0 {
 		s.loadLeases(&in, now)

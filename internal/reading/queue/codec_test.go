@@ -24,12 +24,12 @@ const day = 1_700_000_000_000_000
 func example() *State {
 	at := lineage.Cursor{Topic: ident.TopicID{1}, Entries: []lineage.Entry{{KeyRange: keyspace.Full(), Place: lineage.Place{Range: 3, Epoch: 2, Offset: 20}}}}
 	s := New(Settings{MaxAttempts: 2, Ordered: true}, at)
-	var read []Taken
+	var read []FetchedRecord
 	for i := range ident.Offset(12) {
-		read = append(read, Taken{Place: keytable.Place{Range: 3, Offset: 8 + i}, Key: uint64(i % 5)})
+		read = append(read, FetchedRecord{Place: keytable.Place{Range: 3, Offset: 8 + i}, Key: uint64(i % 5)})
 	}
 	read[10].Due = 5_000_000
-	s.Take(1, Reading{Records: read, From: at.Encode(), Next: at})
+	s.Ingest(1, FetchResult{Records: read, From: at.Encode(), Next: at})
 	l := s.Claim(1, 4, time.Minute, anything)
 	for i := range l {
 		l[i].Receipt = uint64(i+1) << 2
@@ -74,7 +74,7 @@ func TestStatesOfAllVersionsAreRead(t *testing.T) {
 		if again.Open() != 11 || again.Missed != 7 || again.Dead != 9 || again.MaxAttempts != 2 || !again.Ordered {
 			t.Errorf("version %d gives %+v", level, again)
 		}
-		if reason := again.Reason(again.Dying()[0]); (reason == "no such address") != (level == 2) || again.Backoff != s.Backoff {
+		if reason := again.Reason(again.DrainDying()[0]); (reason == "no such address") != (level == 2) || again.Backoff != s.Backoff {
 			t.Errorf("version %d gives the reason %q and the back-off %v", level, reason, again.Backoff)
 		}
 	}
@@ -82,32 +82,32 @@ func TestStatesOfAllVersionsAreRead(t *testing.T) {
 
 // Released versions could store more records than the window holds. Such a queue loads, and ingests nothing
 // until it has free slots.
-func TestAQueueBeyondItsWindowIsRead(t *testing.T) {
+func TestStateLargerThanWindowLoads(t *testing.T) {
 	s := New(Settings{}, start)
-	read := make([]Taken, 16_023)
+	read := make([]FetchedRecord, 16_023)
 	for i := range read {
 		read[i].Place = keytable.Place{Range: 1, Offset: ident.Offset(2 * i)}
 	}
-	s.Take(1, Reading{Records: read, From: start.Encode(), Next: start})
+	s.Ingest(1, FetchResult{Records: read, From: start.Encode(), Next: start})
 	again, err := Load(s.Store(nil, 1, day, 2), 1, day)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again.Open() != len(read) || again.Room() != 0 {
-		t.Errorf("%d records are open, and there is room for %d", again.Open(), again.Room())
+	if again.Open() != len(read) || again.FreeSlots() != 0 {
+		t.Errorf("%d records are open, and there is room for %d", again.Open(), again.FreeSlots())
 	}
 }
 
 // After two takeovers in quick succession, the second coordinator still has the ack history.
-func TestVerdictsOutliveTwoTakeovers(t *testing.T) {
+func TestAckHistorySurvivesTwoTakeovers(t *testing.T) {
 	s := New(Settings{}, start)
-	read := make([]Taken, 1000)
+	read := make([]FetchedRecord, 1000)
 	for i := range read {
 		read[i].Place = keytable.Place{Range: 1, Offset: ident.Offset(i)}
 	}
 	next := start
 	next.Entries = []lineage.Entry{{KeyRange: keyspace.Full(), Place: lineage.Place{Range: 1, Offset: 1000}}}
-	s.Take(1, Reading{Records: read, From: start.Encode(), Next: next})
+	s.Ingest(1, FetchResult{Records: read, From: start.Encode(), Next: next})
 	leases := s.Claim(1, len(read), time.Minute, anything)
 	for i := range leases {
 		leases[i].Receipt = uint64(i+1) << 2
@@ -122,7 +122,7 @@ func TestVerdictsOutliveTwoTakeovers(t *testing.T) {
 	}
 	for _, l := range leases {
 		l.Since = 0
-		if got := s.Ack(1, l); got != Accepted {
+		if got := s.Ack(1, l); got != AckApplied {
 			t.Fatalf("an ack of %v that was made has the answer %d", l.Place, got)
 		}
 	}
@@ -132,7 +132,7 @@ func FuzzLoad(f *testing.F) {
 	for _, level := range []int{1, 2} {
 		f.Add(example().Store(nil, 1, day, level))
 	}
-	cut, _ := cutExample(f, 1)
+	cut, _ := shardedExample(f, 1)
 	f.Add(cut)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := Load(b, 1, day)

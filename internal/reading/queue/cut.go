@@ -33,7 +33,7 @@ type Part struct {
 }
 
 // IsSharded reports whether the queue has several parts.
-func (p Part) IsCut() bool { return p.Of > 0 }
+func (p Part) IsSharded() bool { return p.Of > 0 }
 
 // Valid reports whether p is the zero value or has Number and Of within their limits.
 func (p Part) Valid() bool {
@@ -57,7 +57,7 @@ type Layout struct {
 	Part
 	// LayoutID distinguishes the parts of this queue from stale parts left behind by a deleted or restored
 	// queue.
-	CutID uint64
+	LayoutID uint64
 	// ByKey is true if the records that were open or scheduled at the time of sharding were distributed by key.
 	// Otherwise they all stayed in the first part.
 	ByKey bool
@@ -73,21 +73,21 @@ type Layout struct {
 
 // Revise records, in the first part, a change that must be propagated to the other parts.
 func (l *Layout) Revise() {
-	if l.IsCut() {
+	if l.IsSharded() {
 		l.Revision++
 		l.Pending = true
 	}
 }
 
 // MarkPropagated records that all parts have stored their state and applied revision.
-func (l *Layout) Followed(revision uint64) {
+func (l *Layout) MarkPropagated(revision uint64) {
 	l.Seeds, l.Pending = nil, l.Pending && revision != l.Revision
 }
 
 // ScheduleTag returns the tag that this part writes into the records that it schedules. All parts share one
 // schedule, and the tag identifies a record's owner. It is 0 for an unsharded queue.
-func (l *Layout) Mark() uint32 {
-	if !l.IsCut() {
+func (l *Layout) ScheduleTag() uint32 {
+	if !l.IsSharded() {
 		return 0
 	}
 	return uint32(l.Number) + 1
@@ -95,9 +95,9 @@ func (l *Layout) Mark() uint32 {
 
 // OwnsScheduled reports whether this part delivers the scheduled record with the given schedule tag and key
 // hash.
-func (l *Layout) Fires(mark uint32, key uint64) bool {
+func (l *Layout) OwnsScheduled(mark uint32, key uint64) bool {
 	switch {
-	case !l.IsCut():
+	case !l.IsSharded():
 		return true
 	case mark > 0:
 		return (mark-1)%uint32(l.Of) == uint32(l.Number) // a restored queue may have been sharded into fewer parts
@@ -117,7 +117,7 @@ func (l *Layout) inherits(key uint64) bool {
 // sharded during the lease.
 func (s *State) slot(r *record) Slot {
 	switch {
-	case s.IsCut():
+	case s.IsSharded():
 		return s.firstSlot()
 	case s.Ordered && s.NameSlots:
 		return SlotOf(r.key)
@@ -127,19 +127,19 @@ func (s *State) slot(r *record) Slot {
 
 // CanShard reports whether the queue is unsharded and every outstanding receipt would still be routed to its
 // record after sharding.
-func (s *State) CanCut() bool {
+func (s *State) CanShard() bool {
 	for _, r := range s.timed {
 		if s.Ordered && r.phase == leased && !r.slotNamed {
 			return false
 		}
 	}
-	return !s.IsCut()
+	return !s.IsSharded()
 }
 
 // Shard splits the queue into the given number of parts and appends the first part's state to b, in the format
 // of HandOver. The other parts' states are embedded in it as seeds, so a single write shards the queue
 // atomically. s must not be used afterwards.
-func (s *State) Cut(b []byte, now time.Duration, day ident.Timestamp, seal [8]byte, id uint64, parts int) ([]byte, error) {
+func (s *State) Shard(b []byte, now time.Duration, day ident.Timestamp, seal [8]byte, id uint64, parts int) ([]byte, error) {
 	whole := s.HandOver(nil, now, day, seal)
 	var first *State
 	for number := range parts {
@@ -147,7 +147,7 @@ func (s *State) Cut(b []byte, now time.Duration, day ident.Timestamp, seal [8]by
 		if err != nil {
 			return nil, err
 		}
-		part.narrow(Layout{Part: Part{number, parts}, CutID: id, ByKey: s.Ordered})
+		part.narrow(Layout{Part: Part{number, parts}, LayoutID: id, ByKey: s.Ordered})
 		if number == 0 {
 			first = part
 		} else {
@@ -161,7 +161,7 @@ func (s *State) Cut(b []byte, now time.Duration, day ident.Timestamp, seal [8]by
 // narrow turns a copy of the unsharded queue into the part described by l.
 func (s *State) narrow(l Layout) {
 	s.Layout, s.cursor = l, s.cursor.Share(l.keyRanges())
-	for r := s.last; r != nil; r = r.before {
+	for r := s.last; r != nil; r = r.prev {
 		if !l.inherits(r.key) {
 			s.Forget(r.place)
 		}
@@ -181,7 +181,7 @@ func (s *State) narrow(l Layout) {
 // belongs to this layout, otherwise the part's seed. It returns nil if there is neither.
 func (s *State) PartState(number int, stored []byte) []byte {
 	// Pass malformed input through so that Load reports it.
-	if l, _, ok := loadLayout(stored); !ok || l.IsCut() && l.CutID == s.CutID {
+	if l, _, ok := loadLayout(stored); !ok || l.IsSharded() && l.LayoutID == s.LayoutID {
 		return stored
 	}
 	if len(s.Seeds) > 0 {
@@ -192,7 +192,7 @@ func (s *State) PartState(number int, stored []byte) []byte {
 
 // ApplySettings copies the settings of the first part, unless they are older than this part's. A change of
 // Ordered is deferred until no record is open, and no records are ingested in the meantime; see Reorder.
-func (s *State) Follow(first *State) {
+func (s *State) ApplySettings(first *State) {
 	if first.Revision >= s.Revision {
 		s.Revision, s.MaxAttempts, s.Backoff = first.Revision, first.MaxAttempts, first.Backoff
 		s.reordering = first.Ordered != s.Ordered
@@ -214,7 +214,7 @@ func (s *State) Reorder() bool {
 
 // DeadSettled records that n dead letters were redriven or discarded.
 func (s *State) DeadSettled(n uint64) {
-	if !s.IsCut() {
+	if !s.IsSharded() {
 		n = min(n, s.Dead)
 	}
 	s.Dead -= n

@@ -11,8 +11,8 @@ import (
 )
 
 // shardedExample returns the example queue sharded into three parts.
-func cutExample(t testing.TB, id uint64) (stored []byte, first *State) {
-	stored, err := example().Cut(nil, 1, day, [8]byte{7}, id, 3)
+func shardedExample(t testing.TB, id uint64) (stored []byte, first *State) {
+	stored, err := example().Shard(nil, 1, day, [8]byte{7}, id, 3)
 	if err == nil {
 		first, err = Load(stored, 1, day)
 	}
@@ -22,9 +22,9 @@ func cutExample(t testing.TB, id uint64) (stored []byte, first *State) {
 	return stored, first
 }
 
-func TestTheStateOfACutQueueStaysAsItIs(t *testing.T) {
+func TestShardedStateEncodingIsStable(t *testing.T) {
 	const file = "testdata/version3.hex"
-	stored, first := cutExample(t, 99)
+	stored, first := shardedExample(t, 99)
 	got := []byte(hex.EncodeToString(stored) + "\n")
 	if *update {
 		if err := os.WriteFile(file, got, 0o600); err != nil {
@@ -34,12 +34,12 @@ func TestTheStateOfACutQueueStaysAsItIs(t *testing.T) {
 	if want, err := os.ReadFile(file); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("it is stored as\n%s, want\n%s, %v", got, want, err)
 	}
-	if first.Of != 3 || first.CutID != 99 || !first.ByKey || !first.Pending || len(first.Seeds) != 2 || first.Leased() != 1 {
+	if first.Of != 3 || first.LayoutID != 99 || !first.ByKey || !first.Pending || len(first.Seeds) != 2 || first.Leased() != 1 {
 		t.Errorf("it is read as %+v", first)
 	}
 }
 
-func TestPartsTileTheKeyspaceAsReceiptsSay(t *testing.T) {
+func TestPartsCoverKeyspaceAndMatchSlots(t *testing.T) {
 	for of := 2; of <= MaxParts; of++ {
 		next, sum := ident.Position(0), uint64(0)
 		for number := range of {
@@ -58,46 +58,46 @@ func TestPartsTileTheKeyspaceAsReceiptsSay(t *testing.T) {
 
 // A backup copies the other parts after the first, so it can contain parts that do not belong to the first
 // part's layout.
-func TestWhatAnotherCutLeftBehindIsIgnored(t *testing.T) {
-	_, before := cutExample(t, 1)
-	_, first := cutExample(t, 2)
+func TestPartOfOtherLayoutIsIgnored(t *testing.T) {
+	_, before := shardedExample(t, 1)
+	_, first := shardedExample(t, 2)
 	own := first.Seeds[0]
 	for _, stored := range [][]byte{nil, before.Seeds[0]} {
 		if !bytes.Equal(first.PartState(1, stored), own) {
 			t.Error("a part does not begin with its seed")
 		}
 	}
-	first.Followed(first.Revision)
+	first.MarkPropagated(first.Revision)
 	if first.PartState(1, before.Seeds[0]) != nil || !bytes.Equal(first.PartState(1, own), own) {
 		t.Error("a part goes on with another state than its own")
 	}
 }
 
-func TestACutWaitsForReceiptsThatNameNoSlot(t *testing.T) {
+func TestShardingWaitsForReceiptsWithoutSlot(t *testing.T) {
 	s := example()
-	if s.NameSlots = true; s.CanCut() {
+	if s.NameSlots = true; s.CanShard() {
 		t.Error("a receipt from before the upgrade would not find its record")
 	}
-	if leases := s.Claim(time.Hour, 10, time.Minute, anything); len(leases) == 0 || !s.CanCut() {
+	if leases := s.Claim(time.Hour, 10, time.Minute, anything); len(leases) == 0 || !s.CanShard() {
 		t.Error("its lease has ended, and the queue cannot be cut")
 	}
 }
 
-func TestAPartChangesItsOrderWhenItIsEmpty(t *testing.T) {
+func TestPartChangesOrderWhenEmpty(t *testing.T) {
 	s := example()
-	s.Follow(New(Settings{MaxAttempts: 9}, start))
-	if !s.Ordered || s.Room() > 0 || s.MaxAttempts != 9 {
-		t.Errorf("with open records: %+v, room for %d", s.Settings, s.Room())
+	s.ApplySettings(New(Settings{MaxAttempts: 9}, start))
+	if !s.Ordered || s.FreeSlots() > 0 || s.MaxAttempts != 9 {
+		t.Errorf("with open records: %+v, room for %d", s.Settings, s.FreeSlots())
 	}
 	for s.last != nil {
 		s.Forget(s.last.place)
 	}
-	if !s.Reorder() || s.Ordered || s.Room() == 0 {
-		t.Errorf("without any: %+v, room for %d", s.Settings, s.Room())
+	if !s.Reorder() || s.Ordered || s.FreeSlots() == 0 {
+		t.Errorf("without any: %+v, room for %d", s.Settings, s.FreeSlots())
 	}
 }
 
-func TestOnlyALastingLoadOfManyKeysCutsAQueue(t *testing.T) {
+func TestShardingRequiresSustainedLoadOnManyKeys(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		rates      []int

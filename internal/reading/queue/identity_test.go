@@ -10,7 +10,7 @@ import (
 )
 
 // Applications store record IDs in their databases, so the encoding must never change.
-func TestTheIDOfARecordStaysTheSame(t *testing.T) {
+func TestRecordIDIsStable(t *testing.T) {
 	topic, p := ident.TopicID{1, 2, 3}, keytable.Place{Range: 7, Offset: 300}
 	id := RecordID(topic, p, 1_700_000_000_000_000)
 	if want := "iB6wCrTU0oZvtl4s"; id != want {
@@ -28,7 +28,7 @@ func TestTheIDOfARecordStaysTheSame(t *testing.T) {
 	}
 }
 
-func TestAReasonIsShortAndValid(t *testing.T) {
+func TestReasonIsTruncatedToValidUTF8(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{"no such address", "no such address"},
 		{"caf\xe9", "caf?"},
@@ -37,12 +37,12 @@ func TestAReasonIsShortAndValid(t *testing.T) {
 		{strings.Repeat("a", MaxReason+1), strings.Repeat("a", MaxReason-3) + "…"},
 		{strings.Repeat("語", MaxReason), strings.Repeat("語", (MaxReason-3)/3) + "…"},
 	} {
-		got := ReasonOf(c.text)
+		got := SanitizeReason(c.text)
 		if got != c.want || len(got) > MaxReason || !utf8.ValidString(got) {
 			t.Errorf("%.20q… gives %q", c.text, got)
 		}
 	}
-	if got := ReasonOf(strings.Repeat("\xff", 5000)); len(got) > MaxReason || !utf8.ValidString(got) {
+	if got := SanitizeReason(strings.Repeat("\xff", 5000)); len(got) > MaxReason || !utf8.ValidString(got) {
 		t.Errorf("%q", got)
 	}
 }

@@ -17,25 +17,25 @@ import (
 // alone.
 
 // maxLaggingKeys limits the number of lagging keys, because each one adds entries to the cursor.
-const mostLagging = 500
+const maxLaggingKeys = 500
 
 // keyChain is the linked list of one key's open records: its tail and its length.
-type line struct {
+type keyChain struct {
 	last *record
 	n    int
 }
 
 // keyLimit returns the maximum number of open records per key. The limit shrinks as the window fills.
-func (s *State) longest() int { return max(min(s.Room()/10, s.MaxLine), 1) }
+func (s *State) keyLimit() int { return max(min(s.FreeSlots()/10, s.MaxPerKey), 1) }
 
 // deferRecord reports whether t must be left in the log for a later read. If t is the first deferred record of
 // its key, deferRecord adds its location to at.
-func (s *State) leaves(t *Taken, at map[uint64]lineage.Place) bool {
+func (s *State) deferRecord(t *FetchedRecord, at map[uint64]lineage.Place) bool {
 	if _, lags := at[t.Key]; lags {
 		return true
 	}
-	full := len(s.lagging)+len(at) >= mostLagging && !s.lagging[ident.Position(t.Key)]
-	if s.MaxLine == 0 || !s.Ordered || full || s.lines[t.Key].n < s.longest() {
+	full := len(s.lagging)+len(at) >= maxLaggingKeys && !s.lagging[ident.Position(t.Key)]
+	if s.MaxPerKey == 0 || !s.Ordered || full || s.keyChains[t.Key].n < s.keyLimit() {
 		return false
 	}
 	at[t.Key] = lineage.Place{Range: t.Place.Range, Epoch: t.Epoch, Offset: t.Place.Offset, Hidden: t.Hidden}
@@ -43,7 +43,7 @@ func (s *State) leaves(t *Taken, at map[uint64]lineage.Place) bool {
 }
 
 // markLagging marks the keys in at as lagging and moves their cursor entries back to the given locations.
-func (s *State) lag(at map[uint64]lineage.Place) {
+func (s *State) markLagging(at map[uint64]lineage.Place) {
 	if len(at) == 0 {
 		return
 	}
@@ -53,7 +53,7 @@ func (s *State) lag(at map[uint64]lineage.Place) {
 		if next < p {
 			stay.Entries = append(stay.Entries, lineage.Entry{KeyRange: keyspace.KeyRange{First: next, Last: p - 1}})
 		}
-		stay.Entries = append(stay.Entries, lineage.Entry{KeyRange: only(p), Place: at[key]})
+		stay.Entries = append(stay.Entries, lineage.Entry{KeyRange: singlePosition(p), Place: at[key]})
 		next = p + 1
 		s.lagging[p] = true
 	}
@@ -66,27 +66,27 @@ func (s *State) lag(at map[uint64]lineage.Place) {
 // updateDeferredCount updates s.deferred after a read. share is true if the read covered only some of the keys,
 // and left is the number of records that it deferred. The count is exact unless a range has been split or
 // merged.
-func (s *State) countLeft(read *Reading, share bool, left int) {
+func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
 	taken := uint64(len(read.Records) - left)
 	switch {
 	case len(s.lagging) == 0:
-		s.left, s.unsure = 0, false
-	case share && s.fed:
-		s.left -= min(s.left, s.behind(read.Records))
+		s.deferred, s.deferredInexact = 0, false
+	case share && s.readingLagging:
+		s.deferred -= min(s.deferred, s.countCaughtUp(read.Records))
 	case share:
-		before, all := passed(s.from, read.Start)
-		behind, too := passed(read.Start, read.Next)
+		before, all := recordsBetween(s.othersFrom, read.Start)
+		behind, too := recordsBetween(read.Start, read.Next)
 		known := taken + read.Lost // already counted elsewhere
-		s.left += max(before+behind, known) - known
-		s.unsure = s.unsure || !all || !too
+		s.deferred += max(before+behind, known) - known
+		s.deferredInexact = s.deferredInexact || !all || !too
 	default:
-		s.left, s.unsure = uint64(left), false
+		s.deferred, s.deferredInexact = uint64(left), false
 	}
 }
 
 // countCaughtUp returns how many of the ingested records lie before the cursor of the non-lagging keys. Only
 // those were counted as deferred; a refill can read past that cursor.
-func (s *State) behind(read []Taken) (n uint64) {
+func (s *State) countCaughtUp(read []FetchedRecord) (n uint64) {
 	others, newest := map[ident.RangeID]ident.Offset{}, ident.RangeID(0)
 	for i := range s.cursor.Entries {
 		e := &s.cursor.Entries[i]
@@ -113,11 +113,11 @@ func (s *State) behind(read []Taken) (n uint64) {
 // is capped at the number of deferred records: the other records in it were either ingested earlier or will be
 // counted by the read of the non-lagging keys.
 func (s *State) Lost(n uint64, known bool) uint64 {
-	if s.fed && !known && !s.unsure {
-		n = min(n, s.left)
-		s.left -= n
+	if s.readingLagging && !known && !s.deferredInexact {
+		n = min(n, s.deferred)
+		s.deferred -= n
 	}
-	if s.IsCut() && !known && n > 0 { // every part sees the whole gap
+	if s.IsSharded() && !known && n > 0 { // every part sees the whole gap
 		n = max(s.share(n), 1)
 	}
 	return n
@@ -125,7 +125,7 @@ func (s *State) Lost(n uint64, known bool) uint64 {
 
 // recordsBetween returns the number of user records between two cursors. all is false if the count is
 // incomplete because a range ended between them.
-func passed(from, to lineage.Cursor) (n uint64, all bool) {
+func recordsBetween(from, to lineage.Cursor) (n uint64, all bool) {
 	least := func(c lineage.Cursor) map[ident.RangeID]uint64 {
 		users := map[ident.RangeID]uint64{}
 		for i := range c.Entries {
@@ -150,22 +150,22 @@ func passed(from, to lineage.Cursor) (n uint64, all bool) {
 // part of a sharded queue cannot distinguish deferred records from those of other parts, so it returns its
 // whole cursor and 0.
 func (s *State) Ahead() (lineage.Cursor, uint64) {
-	if len(s.lagging) == 0 || s.IsCut() {
+	if len(s.lagging) == 0 || s.IsSharded() {
 		return s.cursor, 0
 	}
-	return s.cursor.Share(s.others()), s.left
+	return s.cursor.Share(s.nonLaggingRanges()), s.deferred
 }
 
 // singlePosition returns the key range that contains only p.
-func only(p ident.Position) keyspace.KeyRange { return keyspace.KeyRange{First: p, Last: p} }
+func singlePosition(p ident.Position) keyspace.KeyRange { return keyspace.KeyRange{First: p, Last: p} }
 
 // HasLaggingKeys reports whether any key has records that were left in the log for later.
 func (s *State) HasLaggingKeys() bool { return len(s.lagging) > 0 }
 
 // NeedsRefill reports whether any lagging key is down to half of its limit of open records.
-func (s *State) Hungry() bool {
+func (s *State) NeedsRefill() bool {
 	for p := range s.lagging {
-		if s.lines[uint64(p)].n <= s.longest()/2 {
+		if s.keyChains[uint64(p)].n <= s.keyLimit()/2 {
 			return true
 		}
 	}
@@ -175,28 +175,28 @@ func (s *State) Hungry() bool {
 // OthersDue reports whether the non-lagging keys should be read next: the last read was a refill, and they have
 // fewer than n open records. Without this check they would starve for as long as a lagging key has records.
 func (s *State) OthersDue(n int) bool {
-	if !s.fed {
+	if !s.readingLagging {
 		return false
 	}
 	for p := range s.lagging {
-		n += s.lines[uint64(p)].n
+		n += s.keyChains[uint64(p)].n
 	}
 	return s.Open() < n
 }
 
 // refillRanges returns the positions of the lagging keys that need a refill.
-func (s *State) hungry() (keyRanges []keyspace.KeyRange) {
-	few := s.longest() / 2
+func (s *State) refillRanges() (keyRanges []keyspace.KeyRange) {
+	few := s.keyLimit() / 2
 	for _, p := range slices.Sorted(maps.Keys(s.lagging)) {
-		if s.lines[uint64(p)].n <= few {
-			keyRanges = append(keyRanges, only(p))
+		if s.keyChains[uint64(p)].n <= few {
+			keyRanges = append(keyRanges, singlePosition(p))
 		}
 	}
 	return keyRanges
 }
 
 // nonLaggingRanges returns the key ranges that remain when the lagging keys are removed from the keyspace.
-func (s *State) others() (keyRanges []keyspace.KeyRange) {
+func (s *State) nonLaggingRanges() (keyRanges []keyspace.KeyRange) {
 	left := keyspace.Full()
 	for _, p := range slices.Sorted(maps.Keys(s.lagging)) {
 		if left.First < p {
@@ -215,19 +215,19 @@ func (s *State) others() (keyRanges []keyspace.KeyRange) {
 // because that read may have to skip a long backlog. ok is false if there is nothing to read now.
 func (s *State) ReadFrom(others bool) (at lineage.Cursor, lagging, ok bool) {
 	if len(s.lagging) == 0 {
-		s.fed = false
+		s.readingLagging = false
 		return s.cursor, false, true
 	}
-	hungry := s.hungry()
-	if s.fed = len(hungry) > 0 && !(others && s.fed); s.fed { // alternate if both need a read
+	hungry := s.refillRanges()
+	if s.readingLagging = len(hungry) > 0 && !(others && s.readingLagging); s.readingLagging { // alternate if both need a read
 		return s.cursor.Share(hungry), true, true
 	}
-	s.from = s.cursor.Share(s.others())
-	return s.from, false, others
+	s.othersFrom = s.cursor.Share(s.nonLaggingRanges())
+	return s.othersFrom, false, others
 }
 
 // clearLagging unmarks the keys covered by read, a refill that has reached the end of the topic.
-func (s *State) caughtUp(read lineage.Cursor) {
+func (s *State) clearLagging(read lineage.Cursor) {
 	for _, b := range read.KeyRanges() {
 		maps.DeleteFunc(s.lagging, func(p ident.Position, _ bool) bool { return b.Contains(p) })
 	}

@@ -30,7 +30,7 @@ func (s *State) Claim(now time.Duration, n int, lease time.Duration, fits func(k
 	out := make([]Lease, 0, n)
 	for len(out) < n && fits(s.ready[0].place) {
 		r := s.ready.pop()
-		s.touch(r)
+		s.pinThrough(r)
 		r.attempts++
 		r.slotNamed = s.NameSlots
 		r.phase, r.until = leased, now+lease
@@ -45,9 +45,9 @@ func (s *State) Claim(now time.Duration, n int, lease time.Duration, fits func(k
 func (s *State) Undo(leases []Lease) {
 	for _, l := range leases {
 		if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt {
-			s.end(r)
+			s.stopTimer(r)
 			r.attempts--
-			s.offer(r)
+			s.makeAvailable(r)
 		}
 	}
 }
@@ -55,15 +55,15 @@ func (s *State) Undo(leases []Lease) {
 // Postpone cancels a lease like Undo, but delays the record's next delivery.
 func (s *State) Postpone(now time.Duration, l Lease, delay time.Duration) {
 	if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt {
-		s.end(r)
+		s.stopTimer(r)
 		r.attempts--
 		r.until = now + delay
-		s.offer(r)
+		s.makeAvailable(r)
 	}
 }
 
 // activeLease returns l's record if the lease is still valid, and nil otherwise.
-func (s *State) held(now time.Duration, l Lease) *record {
+func (s *State) activeLease(now time.Duration, l Lease) *record {
 	s.Expire(now)
 	if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt && l.Since > 0 {
 		return r
@@ -73,13 +73,13 @@ func (s *State) held(now time.Duration, l Lease) *record {
 
 // Ack marks a leased record as processed and removes it from the queue. As with Nack and Reject, a retry gets
 // the original result for as long as the ack history remembers it.
-func (s *State) Ack(now time.Duration, l Lease) Answer {
-	r, answer := s.judge(now, l, acked)
+func (s *State) Ack(now time.Duration, l Lease) AckResult {
+	r, answer := s.endLease(now, l, acked)
 	switch {
 	case r == nil:
 	case s.Ordered:
 		s.unlink(r)
-		s.settled = append(s.settled, r)
+		s.ackedUnwritten = append(s.ackedUnwritten, r)
 	default:
 		s.remove(r)
 	}
@@ -88,26 +88,26 @@ func (s *State) Ack(now time.Duration, l Lease) Answer {
 
 // Nack returns a leased record to the queue for redelivery after delay or the backoff, whichever is longer. If
 // this was the last attempt, the record is marked for dead-lettering with the given reason.
-func (s *State) Nack(now time.Duration, l Lease, delay time.Duration, reason string) Answer {
-	r, answer := s.judge(now, l, nacked)
+func (s *State) Nack(now time.Duration, l Lease, delay time.Duration, reason string) AckResult {
+	r, answer := s.endLease(now, l, nacked)
 	if r != nil {
-		s.back(r, now, delay, reason)
+		s.requeue(r, now, delay, reason)
 	}
 	return answer
 }
 
 // Reject marks a leased record for dead-lettering with the given reason, even if it has attempts left.
-func (s *State) Reject(now time.Duration, l Lease, reason string) Answer {
-	r, answer := s.judge(now, l, rejected)
+func (s *State) Reject(now time.Duration, l Lease, reason string) AckResult {
+	r, answer := s.endLease(now, l, rejected)
 	if r != nil {
-		s.giveUp(r, reason)
+		s.markDead(r, reason)
 	}
 	return answer
 }
 
 // Extend resets the lease to expire at now+lease. It returns false if the lease has already ended.
 func (s *State) Extend(now time.Duration, l Lease, lease time.Duration) bool {
-	r := s.held(now, l)
+	r := s.activeLease(now, l)
 	if r == nil {
 		return false
 	}
@@ -117,7 +117,7 @@ func (s *State) Extend(now time.Duration, l Lease, lease time.Duration) bool {
 }
 
 // stopTimer ends r's lease or delay and removes r from the deadline heap.
-func (s *State) end(r *record) {
+func (s *State) stopTimer(r *record) {
 	if r.phase == leased {
 		s.leased--
 	}
@@ -127,23 +127,23 @@ func (s *State) end(r *record) {
 
 // requeue makes r available again after a failed attempt, or marks it for dead-lettering if it has no attempts
 // left.
-func (s *State) back(r *record, now, delay time.Duration, reason string) {
+func (s *State) requeue(r *record, now, delay time.Duration, reason string) {
 	if s.MaxAttempts > 0 && r.attempts >= s.MaxAttempts {
-		s.giveUp(r, reason)
+		s.markDead(r, reason)
 		return
 	}
 	if delay = max(delay, s.backoff(r.attempts)); delay > 0 {
 		r.until = now + delay
 	}
-	s.offer(r)
+	s.makeAvailable(r)
 }
 
 // backoff returns the redelivery delay after the given attempt.
 func (s *State) backoff(attempt uint32) time.Duration {
-	return min(s.Backoff<<min(attempt-1, 20), LongestBackoff)
+	return min(s.Backoff<<min(attempt-1, 20), MaxBackoff)
 }
 
-func (s *State) giveUp(r *record, reason string) {
+func (s *State) markDead(r *record, reason string) {
 	r.phase = dying
 	if reason != "" {
 		s.reasons[r.place] = reason
@@ -156,17 +156,17 @@ func (s *State) Expire(now time.Duration) {
 	for len(s.timed) > 0 && s.timed[0].until <= now {
 		r := s.timed[0]
 		was := r.phase
-		s.end(r)
+		s.stopTimer(r)
 		if was == delayed {
-			s.offer(r)
+			s.makeAvailable(r)
 			continue
 		}
-		s.back(r, now, 0, LeaseEnded)
+		s.requeue(r, now, 0, LeaseEnded)
 	}
 }
 
 // NextDeadline returns the earliest time at which a lease or a delay expires, if there is any.
-func (s *State) Next() (at time.Duration, any bool) {
+func (s *State) NextDeadline() (at time.Duration, any bool) {
 	if len(s.timed) == 0 {
 		return 0, false
 	}

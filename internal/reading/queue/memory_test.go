@@ -17,13 +17,13 @@ func BenchmarkLeasedRecords(b *testing.B) {
 		runtime.GC()
 		runtime.ReadMemStats(&before)
 		s := New(Settings{MaxAttempts: DefaultAttempts}, lineage.Cursor{})
-		for at := ident.Offset(0); s.Room() > 0; {
-			read := make([]Taken, min(s.Room(), 2000))
+		for at := ident.Offset(0); s.FreeSlots() > 0; {
+			read := make([]FetchedRecord, min(s.FreeSlots(), 2000))
 			for i := range read {
 				read[i].Place = keytable.Place{Range: 1, Offset: at}
 				at++
 			}
-			s.Take(1, Reading{Records: read})
+			s.Ingest(1, FetchResult{Records: read})
 		}
 		if n := len(s.Claim(1, Window, time.Minute, anything)); n != Window {
 			b.Fatalf("%d claimed", n)

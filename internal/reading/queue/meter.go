@@ -6,15 +6,15 @@ import (
 )
 
 // maxSkewPercent is the share of the traffic in a single part at which sharding is no longer worth its cost.
-const lopsided = 90
+const maxSkewPercent = 90
 
 // Meter measures a queue's delivery rate and key distribution to decide when to shard it. The zero value is
 // ready to use.
 type Meter struct {
 	// records is the number of deliveries since lastCheck. busyFor is how long the queue had been busy at that
 	// time.
-	records         int
-	looked, busyFor time.Duration
+	records            int
+	lastCheck, busyFor time.Duration
 	// sample counts deliveries by slot. It is nil unless the queue is busy.
 	sample *[slots]uint32
 }
@@ -31,8 +31,8 @@ func (m *Meter) Sample(key uint64) { m.sample[SlotOf(key)]++ }
 // Busy reports whether the queue has delivered at least rate records per second, in every interval between
 // calls, for the duration long. It must be called periodically.
 func (m *Meter) Busy(now time.Duration, rate int, long time.Duration) bool {
-	passed, records := now-m.looked, m.records
-	m.looked, m.records = now, 0
+	passed, records := now-m.lastCheck, m.records
+	m.lastCheck, m.records = now, 0
 	switch {
 	case records == 0 || float64(records) < float64(rate)*passed.Seconds():
 		m.busyFor, m.sample = 0, nil
@@ -54,5 +54,5 @@ func (m *Meter) Spreads(parts int) bool {
 		each[Slot(slot).Part(parts)] += uint64(n)
 		all += uint64(n)
 	}
-	return 100*slices.Max(each[:]) < lopsided*all
+	return 100*slices.Max(each[:]) < maxSkewPercent*all
 }

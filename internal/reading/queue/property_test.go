@@ -57,7 +57,7 @@ func (n *naive) back(r *plain, now, delay time.Duration, reason string) {
 		r.dying, r.reason = true, reason
 		return
 	}
-	for wait, i := n.Backoff, uint32(1); i <= r.attempts; wait, i = min(2*wait, LongestBackoff), i+1 {
+	for wait, i := n.Backoff, uint32(1); i <= r.attempts; wait, i = min(2*wait, MaxBackoff), i+1 {
 		if i == r.attempts {
 			delay = max(delay, wait)
 		}
@@ -107,7 +107,7 @@ var start = lineage.Cursor{Topic: ident.TopicID{1}, Entries: []lineage.Entry{{Ke
 
 // The queue behaves like the reference model for any sequence of operations, including takeovers. A takeover
 // ends all leases unless the state was handed over.
-func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
+func TestQueueMatchesReferenceModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		settings := Settings{MaxAttempts: uint32(rapid.IntRange(0, 3).Draw(t, "attempts")), Ordered: rapid.Bool().Draw(t, "ordered")}
 		settings.Backoff = rapid.SampledFrom([]time.Duration{0, 0, time.Millisecond, time.Minute}).Draw(t, "backoff")
@@ -115,9 +115,9 @@ func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
 		now, offset := time.Duration(1), ident.Offset(0)
 		var leases []Lease         // every lease ever granted
 		handed := time.Duration(0) // time of the last handover
-		var schedule []Taken
+		var schedule []FetchedRecord
 		buried := uint64(0)
-		var log, unread []Taken // unread holds the records dropped by ReleaseReadAhead
+		var log, unread []FetchedRecord // unread holds the records dropped by ReleaseReadAhead
 		open := func() (sum int) {
 			for _, r := range n.records {
 				if !r.acked {
@@ -133,18 +133,18 @@ func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
 			return rapid.SampledFrom(leases).Draw(t, "lease")
 		}
 		// told checks the result of an ack, nack or reject, which may be a first attempt, a retry or too late.
-		told := func(t *rapid.T, v verdict, l Lease, got Answer, held *plain) {
+		told := func(t *rapid.T, v ackKind, l Lease, got AckResult, held *plain) {
 			if held != nil {
-				if n.said[mark(l, v)] = true; got != Accepted {
+				if n.said[ackKey(l, v)] = true; got != AckApplied {
 					t.Fatalf("verdict %d has the answer %d", v, got)
 				}
 				return
 			}
-			said, r := n.said[mark(l, v)], n.find(l.Place)
+			said, r := n.said[ackKey(l, v)], n.find(l.Place)
 			seen := r == nil || r.dying || r.wait > now // states that an earlier attempt could have produced
 			switch {
-			case l.Since >= handed && l.Since > 0 && (got == Accepted) == said && got != Unknown:
-			case (l.Since == 0 || l.Since < handed) && (got == Unknown || got == Accepted && said || got == Refused && (!said || v == nacked && !seen)):
+			case l.Since >= handed && l.Since > 0 && (got == AckApplied) == said && got != AckUnknown:
+			case (l.Since == 0 || l.Since < handed) && (got == AckUnknown || got == AckApplied && said || got == AckIgnored && (!said || v == nacked && !seen)):
 			default:
 				t.Fatalf("verdict %d on %v, said before %v, has the answer %d", v, l, said, got)
 			}
@@ -155,7 +155,7 @@ func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
 				unread = nil
 				for range rapid.IntRange(0, 5).Draw(t, "records") {
 					offset += ident.Offset(rapid.IntRange(1, 3).Draw(t, "step"))
-					r := Taken{
+					r := FetchedRecord{
 						Place: keytable.Place{Range: 1, Offset: offset}, Key: rapid.Uint64Range(1, 3).Draw(t, "key"),
 						Delay: time.Duration(rapid.SampledFrom([]int{0, 0, 10}).Draw(t, "delay")) * time.Microsecond,
 					}
@@ -170,10 +170,10 @@ func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
 				next := start
 				next.Entries = slices.Clone(next.Entries)
 				next.Entries[0].Place.Offset = offset + 1
-				s.Take(now, Reading{Records: read, From: s.Cursor().Encode(), Next: next})
+				s.Ingest(now, FetchResult{Records: read, From: s.Cursor().Encode(), Next: next})
 			},
 			"give back": func(t *rapid.T) {
-				if err := s.GiveBack(now); err != nil {
+				if err := s.ReleaseReadAhead(now); err != nil {
 					t.Fatal(err)
 				}
 				if len(unread) > 0 {
@@ -227,7 +227,7 @@ func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
 			},
 			"store": func(t *rapid.T) {
 				s.Store(nil, now, 1, 1)
-				s.Stored()
+				s.MarkDurable()
 				n.stored()
 			},
 			"extend": func(t *rapid.T) {
@@ -251,29 +251,29 @@ func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
 			"bury": func(t *rapid.T) {
 				n.lapse(now)
 				s.Expire(now)
-				for _, p := range s.Dying() {
+				for _, p := range s.DrainDying() {
 					if r := n.find(p); r == nil || !r.dying || r.reason != s.Reason(p) {
 						t.Fatalf("%v is given up for %q", p, s.Reason(p))
 					}
 					n.settle(n.find(p))
-					s.Buried(p)
+					s.MarkDeadLettered(p)
 					buried++
 				}
 			},
 			"park": func(t *rapid.T) {
-				for _, p := range s.Parking() {
+				for _, p := range s.DrainParking() {
 					r := n.find(p)
 					if r == nil || !r.parking || r.due != s.ParksUntil(p) {
 						t.Fatalf("%v is to be parked", p)
 					}
 					n.settle(r)
-					schedule = append(schedule, Taken{Place: p, Key: r.key, Due: r.due})
-					s.Parked(p)
+					schedule = append(schedule, FetchedRecord{Place: p, Key: r.key, Due: r.due})
+					s.MarkParked(p)
 				}
 			},
 			"fire": func(t *rapid.T) {
 				due := rapid.IntRange(0, len(schedule)).Draw(t, "due")
-				s.Fire(now, schedule[:due])
+				s.IngestDue(now, schedule[:due])
 				for _, r := range schedule[:due] {
 					n.records = append(n.records, &plain{place: r.Place, key: r.Key, due: r.Due})
 					if s.Due(r.Place) != r.Due {
@@ -324,7 +324,7 @@ func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
 				b := s.HandOver(nil, now, day, [8]byte{7})
 				n.stored()
 				now += later
-				seal, clock, ok := Terms(b, day+ident.Timestamp(later.Microseconds()))
+				seal, clock, ok := HandoverInfo(b, day+ident.Timestamp(later.Microseconds()))
 				if !ok || clock != now || seal != [8]byte{7} {
 					t.Fatalf("the terms are %v, %v, %v", seal, clock, ok)
 				}
@@ -338,8 +338,8 @@ func TestAQueueIsWhatItsExplanationSays(t *testing.T) {
 				if s.Open() != open() || s.Scheduled != uint64(len(schedule)) || s.Dead != buried {
 					t.Fatalf("%d records are open, want %d", s.Open(), len(n.records))
 				}
-				for r := s.first; r != nil && r.after != nil; r = r.after {
-					if cmp.Compare(r.turn, r.after.turn) >= 0 {
+				for r := s.first; r != nil && r.next != nil; r = r.next {
+					if cmp.Compare(r.seq, r.next.seq) >= 0 {
 						t.Fatal("the records are out of their order")
 					}
 				}

@@ -51,7 +51,7 @@ const Window = 10_000
 
 // maxLoadedRecords is the maximum number of records that Load accepts. It exceeds Window because released
 // versions have stored more than that.
-const mostLoaded = 1 << 20
+const maxLoadedRecords = 1 << 20
 
 // DefaultAttempts is the default for Settings.MaxAttempts.
 const DefaultAttempts = 5
@@ -68,7 +68,7 @@ type Settings struct {
 }
 
 // MaxBackoff is the upper limit of the exponential backoff.
-const LongestBackoff = time.Hour
+const MaxBackoff = time.Hour
 
 // LeaseEnded is the dead-letter reason of a record whose last lease expired.
 const LeaseEnded = "the lease ended, and the record was not settled"
@@ -90,7 +90,7 @@ type record struct {
 	place keytable.Place
 	key   uint64 // key hash; set only in an ordered queue
 	// seq numbers the records in the order in which they were ingested.
-	turn  uint64
+	seq   uint64
 	until time.Duration // expiry of the lease or delay, or 0
 	// due is the scheduled time of a record that is moving to the schedule or came from it.
 	due      ident.Timestamp
@@ -98,10 +98,10 @@ type record struct {
 	phase    phase
 	// slotNamed is true if the receipt of the current lease is known to contain the record's slot.
 	slotNamed bool
-	at        int32 // index in State.ready or State.timed
+	heapIndex int32 // index in State.ready or State.timed
 	// prev and next link all open records in ingestion order. prevInKey and nextInKey link those with the same
 	// key.
-	before, after, ahead, behind *record
+	prev, next, prevInKey, nextInKey *record
 }
 
 // State is the state machine of a queue or of one of its parts. It is not safe for concurrent use.
@@ -118,35 +118,35 @@ type State struct {
 	records map[keytable.Place]*record
 	// first and last are the ends of the list of open records, in ingestion order.
 	first, last *record
-	turn        uint64
-	ready       byTurn
-	timed       byTime
+	lastSeq     uint64
+	ready       seqHeap
+	timed       deadlineHeap
 	// keyChains maps each key hash to its open records. Only ordered queues use it.
-	lines map[uint64]line
+	keyChains map[uint64]keyChain
 	// MaxPerKey limits the open records of one key; 0 means no limit. lagging holds the positions of the keys
 	// that reached the limit, and readingLagging is true if the last read was a refill of such keys.
-	MaxLine int
-	lagging map[ident.Position]bool
-	fed     bool
+	MaxPerKey      int
+	lagging        map[ident.Position]bool
+	readingLagging bool
 	// deferred estimates the records of lagging keys that the rest of the cursor has passed but that are not
 	// ingested.
-	left uint64
+	deferred uint64
 	// deferredInexact is true if deferred may be too low because a range ended. othersFrom is the cursor at
 	// which the last read of the non-lagging keys started.
-	unsure bool
-	from   lineage.Cursor
+	deferredInexact bool
+	othersFrom      lineage.Cursor
 	// dying and parking hold the locations that DrainDying and DrainParking will return next.
 	dying, parking []keytable.Place
 	// reasons holds the dead-letter reasons of dying records, where known.
 	reasons map[keytable.Place]string
 	// checkpoints marks the reads that ReleaseReadAhead can still undo, oldest first.
-	ahead []reading
+	checkpoints []readCheckpoint
 
-	leased   int
-	verdicts verdicts
+	leased int
+	acks   ackHistory
 	// ackedUnwritten holds the records of an ordered queue that were acked since the state was last encoded,
 	// and ackedWriting those in the write in flight. Both block their keys until the ack is durable.
-	settled, settling []*record
+	ackedUnwritten, ackedWriting []*record
 	// Missed counts records that retention removed before they were settled. Scheduled counts records that are
 	// in the schedule and not open. Dead counts dead letters.
 	Missed, Scheduled, Dead uint64
@@ -155,7 +155,7 @@ type State struct {
 // New returns an empty queue that starts reading at the given cursor.
 func New(s Settings, at lineage.Cursor) *State {
 	return &State{
-		Settings: s, cursor: at, records: map[keytable.Place]*record{}, lines: map[uint64]line{}, reasons: map[keytable.Place]string{},
+		Settings: s, cursor: at, records: map[keytable.Place]*record{}, keyChains: map[uint64]keyChain{}, reasons: map[keytable.Place]string{},
 		lagging: map[ident.Position]bool{},
 	}
 }
@@ -164,7 +164,7 @@ func New(s Settings, at lineage.Cursor) *State {
 func (s *State) Cursor() lineage.Cursor { return s.cursor }
 
 // FreeSlots returns how many more records may be ingested.
-func (s *State) Room() int {
+func (s *State) FreeSlots() int {
 	if s.reordering {
 		return 0
 	}
@@ -184,7 +184,7 @@ func (s *State) Open() int { return len(s.records) }
 func (s *State) Delayed() uint64 { return uint64(len(s.timed)-s.leased) + s.Scheduled }
 
 // FetchedRecord is the metadata of a record that was read from the log or the schedule.
-type Taken struct {
+type FetchedRecord struct {
 	Place keytable.Place
 	// Key is the hash of the record's key. It is arbitrary for a record without a key.
 	Key uint64
@@ -198,8 +198,8 @@ type Taken struct {
 }
 
 // FetchResult is the result of one read from the topic.
-type Reading struct {
-	Records []Taken
+type FetchResult struct {
+	Records []FetchedRecord
 	// Start is the cursor before the first record, and From is its encoded form. Next is the cursor after the
 	// last record.
 	Start lineage.Cursor
@@ -213,23 +213,23 @@ type Reading struct {
 }
 
 // Claimable reports whether t would be ready immediately if it were ingested now.
-func (s *State) Claimable(t *Taken) bool {
-	return t.Delay == 0 && t.Due == 0 && (!s.Ordered || s.lines[t.Key].n == 0)
+func (s *State) Claimable(t *FetchedRecord) bool {
+	return t.Delay == 0 && t.Due == 0 && (!s.Ordered || s.keyChains[t.Key].n == 0)
 }
 
 // Ingest adds the records of a read that started at the cursor returned by ReadFrom, and advances the cursor.
-func (s *State) Take(now time.Duration, read Reading) {
+func (s *State) Ingest(now time.Duration, read FetchResult) {
 	share := len(s.lagging) > 0
 	switch {
-	case share && s.fed && read.AtEnd:
-		s.caughtUp(read.Next)
+	case share && s.readingLagging && read.AtEnd:
+		s.clearLagging(read.Next)
 	case !share && len(read.Records) > 0:
-		s.readAhead(read.From)
+		s.checkpointRead(read.From)
 	}
 	lag, left := map[uint64]lineage.Place{}, 0
 	for i := range read.Records {
 		t := &read.Records[i]
-		if s.leaves(t, lag) {
+		if s.deferRecord(t, lag) {
 			left++
 			continue
 		}
@@ -244,15 +244,15 @@ func (s *State) Take(now time.Duration, read Reading) {
 		next = s.cursor.With(next)
 	}
 	s.cursor = next
-	if s.lag(lag); len(s.lagging) > 0 {
+	if s.markLagging(lag); len(s.lagging) > 0 {
 		s.Pin()
 	}
-	s.countLeft(&read, share, left)
+	s.updateDeferredCount(&read, share, left)
 }
 
 // DrainParking returns the records that have been marked for the schedule since the last call. Each stays open
 // until the caller has copied it there and calls MarkParked.
-func (s *State) Parking() []keytable.Place { return s.give(&s.parking) }
+func (s *State) DrainParking() []keytable.Place { return s.drainOpen(&s.parking) }
 
 // ParksUntil returns the due time of a record that is waiting to be copied to the schedule, and 0 for any other
 // record.
@@ -264,7 +264,7 @@ func (s *State) ParksUntil(p keytable.Place) ident.Timestamp {
 }
 
 // MarkParked removes a record from the window after it has been copied to the schedule.
-func (s *State) Parked(p keytable.Place) {
+func (s *State) MarkParked(p keytable.Place) {
 	if r := s.records[p]; r != nil && r.phase == parking {
 		s.remove(r)
 		s.Scheduled++
@@ -273,10 +273,10 @@ func (s *State) Parked(p keytable.Place) {
 
 // IngestDue adds scheduled records that have become due. They also remain in the schedule until they are
 // settled.
-func (s *State) Fire(now time.Duration, due []Taken) {
+func (s *State) IngestDue(now time.Duration, due []FetchedRecord) {
 	for i := range due {
 		if s.records[due[i].Place] == nil {
-			s.ahead = nil // rewinding the cursor would not bring this record back
+			s.checkpoints = nil // rewinding the cursor would not bring this record back
 			s.add(&record{place: due[i].Place, key: due[i].Key, due: due[i].Due}, now, 0)
 			s.Scheduled -= min(s.Scheduled, 1)
 		}
@@ -293,39 +293,39 @@ func (s *State) Due(p keytable.Place) ident.Timestamp {
 
 // add appends r to the open records and queues it according to its phase.
 func (s *State) add(r *record, now, delay time.Duration) {
-	s.turn++
-	r.turn, r.before = s.turn, s.last
+	s.lastSeq++
+	r.seq, r.prev = s.lastSeq, s.last
 	if s.last != nil {
-		s.last.after = r
+		s.last.next = r
 	} else {
 		s.first = r
 	}
 	s.last, s.records[r.place] = r, r
 	if s.Ordered && r.phase != parking { // a scheduled record does not block its key
-		l := s.lines[r.key]
-		if r.ahead = l.last; r.ahead != nil {
-			r.ahead.behind = r
+		l := s.keyChains[r.key]
+		if r.prevInKey = l.last; r.prevInKey != nil {
+			r.prevInKey.nextInKey = r
 		}
-		s.lines[r.key] = line{r, l.n + 1}
+		s.keyChains[r.key] = keyChain{r, l.n + 1}
 	}
 	if delay > 0 {
 		r.until = now + delay
 	}
 	switch {
 	case r.phase == parking:
-		s.touch(r)
+		s.pinThrough(r)
 		s.parking = append(s.parking, r.place)
 	case r.phase == dying:
 		s.dying = append(s.dying, r.place)
-	case r.ahead != nil:
+	case r.prevInKey != nil:
 		r.phase = blocked
 	default:
-		s.offer(r)
+		s.makeAvailable(r)
 	}
 }
 
 // makeAvailable moves r to the ready heap, or to the deadline heap if it has a delay.
-func (s *State) offer(r *record) {
+func (s *State) makeAvailable(r *record) {
 	if r.until > 0 {
 		r.phase = delayed
 		s.timed.push(r)
@@ -337,10 +337,10 @@ func (s *State) offer(r *record) {
 
 // DrainDying returns the records that have been marked for dead-lettering since the last call. Each stays open
 // until the caller has stored its dead letter and calls MarkDeadLettered, so that a crash cannot lose it (Q2).
-func (s *State) Dying() []keytable.Place { return s.give(&s.dying) }
+func (s *State) DrainDying() []keytable.Place { return s.drainOpen(&s.dying) }
 
 // drainOpen empties list and returns those of its records that are still open.
-func (s *State) give(list *[]keytable.Place) []keytable.Place {
+func (s *State) drainOpen(list *[]keytable.Place) []keytable.Place {
 	open := slices.DeleteFunc(*list, func(p keytable.Place) bool { return s.records[p] == nil })
 	*list = nil
 	return open
@@ -351,8 +351,8 @@ func (s *State) Has(p keytable.Place) bool { return s.records[p] != nil }
 
 // LogLocations returns the locations of the open records that have no copy in the schedule and so depend on the
 // log.
-func (s *State) Logged() (places []keytable.Place) {
-	for r := s.first; r != nil; r = r.after {
+func (s *State) LogLocations() (places []keytable.Place) {
+	for r := s.first; r != nil; r = r.next {
 		if r.due == 0 || r.phase == parking {
 			places = append(places, r.place)
 		}
@@ -382,7 +382,7 @@ func (s *State) Reason(p keytable.Place) string { return s.reasons[p] }
 
 // MarkDeadLettered removes a dying record whose dead letter has been stored. It reports whether the record was
 // still open.
-func (s *State) Buried(p keytable.Place) bool {
+func (s *State) MarkDeadLettered(p keytable.Place) bool {
 	r := s.records[p]
 	if r == nil || r.phase != dying {
 		return false
@@ -402,7 +402,7 @@ func (s *State) Forget(p keytable.Place) {
 	case ready:
 		s.ready.remove(r)
 	case leased, delayed:
-		s.end(r)
+		s.stopTimer(r)
 	}
 	s.remove(r)
 }
@@ -411,43 +411,43 @@ func (s *State) Forget(p keytable.Place) {
 func (s *State) remove(r *record) {
 	s.unlink(r)
 	if s.Ordered && r.phase != parking {
-		s.leaveLine(r)
+		s.unlinkFromKey(r)
 	}
 }
 
 // unlink is like remove but leaves r in its key's chain, where it keeps blocking its successor.
 func (s *State) unlink(r *record) {
-	s.touch(r)
+	s.pinThrough(r)
 	delete(s.records, r.place)
 	delete(s.reasons, r.place)
-	if r.before != nil {
-		r.before.after = r.after
+	if r.prev != nil {
+		r.prev.next = r.next
 	} else {
-		s.first = r.after
+		s.first = r.next
 	}
-	if r.after != nil {
-		r.after.before = r.before
+	if r.next != nil {
+		r.next.prev = r.prev
 	} else {
-		s.last = r.before
+		s.last = r.prev
 	}
 }
 
 // unlinkFromKey removes r from its key's chain. If r was the head, its successor becomes available.
-func (s *State) leaveLine(r *record) {
-	l := s.lines[r.key]
+func (s *State) unlinkFromKey(r *record) {
+	l := s.keyChains[r.key]
 	if l.n--; l.n <= 0 {
-		delete(s.lines, r.key)
+		delete(s.keyChains, r.key)
 	} else {
-		if r.behind != nil {
-			r.behind.ahead = r.ahead
+		if r.nextInKey != nil {
+			r.nextInKey.prevInKey = r.prevInKey
 		} else {
-			l.last = r.ahead
+			l.last = r.prevInKey
 		}
-		s.lines[r.key] = l
+		s.keyChains[r.key] = l
 	}
-	if r.ahead != nil {
-		r.ahead.behind = r.behind
-	} else if r.behind != nil {
-		s.offer(r.behind)
+	if r.prevInKey != nil {
+		r.prevInKey.nextInKey = r.nextInKey
+	} else if r.nextInKey != nil {
+		s.makeAvailable(r.nextInKey)
 	}
 }

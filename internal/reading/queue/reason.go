@@ -9,7 +9,7 @@ import (
 const MaxReason = 1024
 
 // SanitizeReason converts text to valid UTF-8, truncating it with an ellipsis if it exceeds MaxReason.
-func ReasonOf(text string) string {
+func SanitizeReason(text string) string {
 	const more = "…"
 	if len(text) > MaxReason {
 		end := MaxReason - len(more)

@@ -7,45 +7,45 @@ import (
 )
 
 // ackKind is the way in which a consumer ended a lease: ack, nack or reject.
-type verdict uint8
+type ackKind uint8
 
 const (
-	acked verdict = iota + 1
+	acked ackKind = iota + 1
 	nacked
 	rejected
 )
 
 // AckResult is the outcome of an ack, nack or reject.
-type Answer uint8
+type AckResult uint8
 
 const (
 	// AckIgnored means that the request had no effect because the lease had already ended.
-	Refused Answer = iota
+	AckIgnored AckResult = iota
 	// AckApplied means that the request took effect, either now or in an earlier attempt.
-	Accepted
+	AckApplied
 	// AckUnknown means that the lease has ended, and it is not known whether an earlier attempt of the request
 	// ended it.
-	Unknown
+	AckUnknown
 )
 
 // Limits of the ack history.
 const (
 	// The history has two generations. A new one starts when the current one has maxGenerationSize entries, or
 	// has at least minGenerationSize and is older than generationInterval.
-	mostVerdicts = 1 << 15
-	fewVerdicts  = 64
-	verdictsFor  = 15 * time.Second
+	maxGenerationSize  = 1 << 15
+	minGenerationSize  = 64
+	generationInterval = 15 * time.Second
 	// maxStoredAcks limits the entries that are persisted for the next coordinator.
-	mostStored = 2048
+	maxStoredAcks = 2048
 )
 
 // ackHistory remembers recent acks, nacks and rejects. A consumer that retries after a lost response gets the
 // original result, even from the next coordinator.
-type verdicts struct {
+type ackHistory struct {
 	// young and old are the two generations of ack keys. old is dropped when a new generation starts.
 	young, old map[uint64]struct{}
 	// youngSince is when the young generation started. The history has every ack since completeSince.
-	began, complete time.Duration
+	youngSince, completeSince time.Duration
 	// newest lists the most recent ack keys in order. The last fresh of them have never been stored, and the
 	// stored before those have been stored once.
 	newest        []uint64
@@ -53,19 +53,19 @@ type verdicts struct {
 }
 
 // ackKey packs a lease's receipt hash and an ack kind into a history key.
-func mark(l Lease, v verdict) uint64 { return l.Receipt&^3 | uint64(v) }
+func ackKey(l Lease, v ackKind) uint64 { return l.Receipt&^3 | uint64(v) }
 
 // remember adds an ack to the history, first starting a new generation if one is due.
-func (vs *verdicts) note(now time.Duration, l Lease, v verdict) {
-	if n := len(vs.young); n >= mostVerdicts || n >= fewVerdicts && now-vs.began >= verdictsFor {
-		vs.complete, vs.began = vs.began, now
+func (vs *ackHistory) remember(now time.Duration, l Lease, v ackKind) {
+	if n := len(vs.young); n >= maxGenerationSize || n >= minGenerationSize && now-vs.youngSince >= generationInterval {
+		vs.completeSince, vs.youngSince = vs.youngSince, now
 		vs.old, vs.young = vs.young, nil
 	}
-	vs.add(mark(l, v))
+	vs.add(ackKey(l, v))
 	vs.fresh++
 }
 
-func (vs *verdicts) add(marks ...uint64) {
+func (vs *ackHistory) add(marks ...uint64) {
 	if vs.young == nil {
 		vs.young = make(map[uint64]struct{}, len(marks))
 	}
@@ -76,8 +76,8 @@ func (vs *verdicts) add(marks ...uint64) {
 }
 
 // contains reports whether the history shows that l was ended by an ack of kind v.
-func (vs *verdicts) was(l Lease, v verdict) bool {
-	m := mark(l, v)
+func (vs *ackHistory) contains(l Lease, v ackKind) bool {
+	m := ackKey(l, v)
 	_, young := vs.young[m]
 	_, old := vs.old[m]
 	return young || old
@@ -85,52 +85,52 @@ func (vs *verdicts) was(l Lease, v verdict) bool {
 
 // store returns the ack keys to include in the next write. It repeats the keys of the previous write, because
 // the responses that followed that write may be lost if the broker crashes.
-func (vs *verdicts) store() []uint64 {
-	n := min(max(vs.fresh+vs.stored, fewVerdicts), mostStored, len(vs.newest))
+func (vs *ackHistory) store() []uint64 {
+	n := min(max(vs.fresh+vs.stored, minGenerationSize), maxStoredAcks, len(vs.newest))
 	vs.newest = vs.newest[len(vs.newest)-n:]
 	vs.stored, vs.fresh = vs.fresh, 0
 	return vs.newest
 }
 
 // shrink drops all entries except those in newest.
-func (vs *verdicts) shrink(now time.Duration) {
+func (vs *ackHistory) shrink(now time.Duration) {
 	if len(vs.young)+len(vs.old) > len(vs.newest) {
 		kept := vs.newest
-		*vs = verdicts{began: now, complete: now, fresh: vs.fresh, stored: vs.stored}
+		*vs = ackHistory{youngSince: now, completeSince: now, fresh: vs.fresh, stored: vs.stored}
 		vs.add(kept...)
 	}
 }
 
 // endLease applies an ack of kind v to l. If the lease is active, endLease ends it and returns its record.
 // Otherwise it returns nil and the result for a late or repeated request.
-func (s *State) judge(now time.Duration, l Lease, v verdict) (*record, Answer) {
-	if r := s.held(now, l); r != nil {
-		s.verdicts.note(now, l, v)
-		s.end(r)
-		return r, Accepted
+func (s *State) endLease(now time.Duration, l Lease, v ackKind) (*record, AckResult) {
+	if r := s.activeLease(now, l); r != nil {
+		s.acks.remember(now, l, v)
+		s.stopTimer(r)
+		return r, AckApplied
 	}
 	switch {
-	case v == acked && s.Due(l.Place) > 0 && s.verdicts.was(l, v):
+	case v == acked && s.Due(l.Place) > 0 && s.acks.contains(l, v):
 		// This coordinator found the acked record still in the schedule, but the previous coordinator's delete
 		// may yet be applied.
-		return nil, Unknown
+		return nil, AckUnknown
 	case v == acked && s.records[l.Place] != nil:
-		return nil, Refused
-	case s.verdicts.was(l, v):
-		return nil, Accepted
-	case s.visible(l, v) && (l.Since == 0 || l.Since < s.verdicts.complete):
-		return nil, Unknown
+		return nil, AckIgnored
+	case s.acks.contains(l, v):
+		return nil, AckApplied
+	case s.consistentWith(l, v) && (l.Since == 0 || l.Since < s.acks.completeSince):
+		return nil, AckUnknown
 	}
-	return nil, Refused
+	return nil, AckIgnored
 }
 
 // consistentWith reports whether the record's current state could be the result of ending l with an ack of kind
 // v.
-func (s *State) visible(l Lease, v verdict) bool {
+func (s *State) consistentWith(l Lease, v ackKind) bool {
 	r := s.records[l.Place]
 	switch {
 	case r == nil:
-		return s.passed(l.Place)
+		return s.cursorPassed(l.Place)
 	case r.phase == dying:
 		return v != acked
 	}
@@ -139,8 +139,8 @@ func (s *State) visible(l Lease, v verdict) bool {
 
 // cursorPassed reports whether the cursor appears to be past p. It relies on child ranges having higher IDs
 // than their parents. A part of a sharded queue may have inherited records of any range.
-func (s *State) passed(p keytable.Place) bool {
-	later, here, behind := s.IsCut(), false, false
+func (s *State) cursorPassed(p keytable.Place) bool {
+	later, here, behind := s.IsSharded(), false, false
 	for i := range s.cursor.Entries {
 		at := &s.cursor.Entries[i].Place
 		later = later || p.Range < at.Range

@@ -10,17 +10,17 @@ import (
 
 // maxStoredReasonBytes limits the total size of the dead-letter reasons in a stored state. A reason that does
 // not fit is lost if the broker crashes before writing the dead letter.
-const storedReasons = 64 << 10
+const maxStoredReasonBytes = 64 << 10
 
 // deferredInexactBit encodes State.deferredInexact in the stored count of deferred records.
-const unsureLeft = 1 << 63
+const deferredInexactBit = 1 << 63
 
 // appendV2 appends the fields added in format version 2.
-func (s *State) appendMore(b []byte, marks []uint64) []byte {
+func (s *State) appendV2(b []byte, marks []uint64) []byte {
 	b = binary.AppendUvarint(b, uint64(s.Backoff/time.Millisecond))
-	left := s.left &^ unsureLeft
-	if s.unsure {
-		left |= unsureLeft
+	left := s.deferred &^ deferredInexactBit
+	if s.deferredInexact {
+		left |= deferredInexactBit
 	}
 	b = binary.AppendUvarint(b, left)
 	reasons, of := s.reasonsToStore()
@@ -45,13 +45,13 @@ func (s *State) reasonsToStore() (reasons []string, of []int) {
 		return nil, nil
 	}
 	bytes := 0
-	for r := s.first; r != nil; r = r.after {
+	for r := s.first; r != nil; r = r.next {
 		if r.phase != dying {
 			continue
 		}
 		reason := s.reasons[r.place]
 		i := slices.Index(reasons, reason) + 1
-		if i == 0 && reason != "" && bytes+len(reason) <= storedReasons {
+		if i == 0 && reason != "" && bytes+len(reason) <= maxStoredReasonBytes {
 			reasons = append(reasons, reason)
 			i, bytes = len(reasons), bytes+len(reason)
 		}
@@ -61,15 +61,15 @@ func (s *State) reasonsToStore() (reasons []string, of []int) {
 }
 
 // loadV2 decodes the fields written by appendV2.
-func (s *State) loadMore(in *varint.Scanner, now time.Duration) {
-	s.Backoff = time.Duration(min(in.Uvarint(), uint64(LongestBackoff/time.Millisecond))) * time.Millisecond
+func (s *State) loadV2(in *varint.Scanner, now time.Duration) {
+	s.Backoff = time.Duration(min(in.Uvarint(), uint64(MaxBackoff/time.Millisecond))) * time.Millisecond
 	left := in.Uvarint()
-	s.left, s.unsure = left&^unsureLeft, left&unsureLeft != 0
-	reasons := make([]string, min(in.Uvarint(), storedReasons))
+	s.deferred, s.deferredInexact = left&^deferredInexactBit, left&deferredInexactBit != 0
+	reasons := make([]string, min(in.Uvarint(), maxStoredReasonBytes))
 	for i := range reasons {
 		reasons[i] = string(in.Take(in.Uvarint()))
 	}
-	for r := s.first; r != nil && len(reasons) > 0; r = r.after {
+	for r := s.first; r != nil && len(reasons) > 0; r = r.next {
 		if r.phase != dying {
 			continue
 		}
@@ -81,12 +81,12 @@ func (s *State) loadMore(in *varint.Scanner, now time.Duration) {
 		}
 	}
 	n := in.Uvarint()
-	if n > mostStored {
+	if n > maxStoredAcks {
 		in.Bad = true
 		return
 	}
 	for marks := in.Take(8 * n); len(marks) > 0; marks = marks[8:] {
-		s.verdicts.add(binary.LittleEndian.Uint64(marks))
+		s.acks.add(binary.LittleEndian.Uint64(marks))
 	}
-	s.verdicts.began, s.verdicts.stored = now, int(n) // store them again for the next coordinator
+	s.acks.youngSince, s.acks.stored = now, int(n) // store them again for the next coordinator
 }

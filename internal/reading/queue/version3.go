@@ -16,7 +16,7 @@ const (
 // appendTo appends the version 3 header that precedes the state of a part. It appends nothing for an unsharded
 // queue.
 func (l *Layout) appendTo(b []byte) []byte {
-	if !l.IsCut() {
+	if !l.IsSharded() {
 		return b
 	}
 	flags := byte(0)
@@ -30,7 +30,7 @@ func (l *Layout) appendTo(b []byte) []byte {
 		flags |= isDeleting
 	}
 	b = append(b, version3, flags, byte(l.Number), byte(l.Of), byte(len(l.Seeds)))
-	b = binary.AppendUvarint(binary.AppendUvarint(b, l.CutID), l.Revision)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, l.LayoutID), l.Revision)
 	for _, seed := range l.Seeds {
 		b = append(binary.AppendUvarint(b, uint64(len(seed))), seed...)
 	}
@@ -45,7 +45,7 @@ func loadLayout(b []byte) (l Layout, state []byte, ok bool) {
 	}
 	in := varint.Scanner{Rest: b[1:]}
 	head := in.Take(4)
-	if l.CutID, l.Revision = in.Uvarint(), in.Uvarint(); in.Bad {
+	if l.LayoutID, l.Revision = in.Uvarint(), in.Uvarint(); in.Bad {
 		return l, nil, false
 	}
 	flags, seeds := head[0], int(head[3])
@@ -55,7 +55,7 @@ func loadLayout(b []byte) (l Layout, state []byte, ok bool) {
 		l.Seeds = append(l.Seeds, in.Take(in.Uvarint()))
 	}
 	known := flags&^(isByKey|isPending|isDeleting) == 0
-	return l, in.Rest, !in.Bad && known && l.IsCut() && l.Valid() && (seeds == 0 || seeds == l.Of-1)
+	return l, in.Rest, !in.Bad && known && l.IsSharded() && l.Valid() && (seeds == 0 || seeds == l.Of-1)
 }
 
 // LayoutOf returns the layout of a stored state, or the zero Layout if the state is unsharded or malformed.

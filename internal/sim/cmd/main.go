@@ -60,7 +60,7 @@ func (j *job) run() bool {
 		sum.Add(counts)
 		if err != nil {
 			failed++
-			j.tell(err)
+			j.printFailure(err)
 		}
 	}
 	took := time.Since(began)
@@ -69,7 +69,7 @@ func (j *job) run() bool {
 	return failed == 0
 }
 
-func (j *job) tell(err error) {
+func (j *job) printFailure(err error) {
 	var v *sim.Violation
 	if errors.As(err, &v) {
 		for _, line := range v.Trace {

@@ -60,7 +60,7 @@ func New() *History {
 }
 
 // AdvanceClock advances a range's log clock to at and expires the values that are due (I20).
-func (h *History) Pass(t *catalog.Topic, id ident.RangeID, at ident.Timestamp) {
+func (h *History) AdvanceClock(t *catalog.Topic, id ident.RangeID, at ident.Timestamp) {
 	cr, ok := t.Range(id)
 	if !ok {
 		return

@@ -39,7 +39,7 @@ func (op *Op) String() string {
 
 // observation is a key's state as returned to a client, with the time of the response. States are numbered: 2n
 // is the state after the key's nth record, and 2n+1 the state after that record has expired.
-type moment struct {
+type observation struct {
 	ended quorum.Instant
 	state int
 }
@@ -47,9 +47,9 @@ type moment struct {
 // CheckLinearizable verifies that ops are linearizable for each key, using the log as the order of writes. In
 // particular, no operation may return a state older than one that was returned before it started. expired is
 // the number of operations that observed an expired value. It sorts ops by end time.
-func (h *History) Judge(ops []*Op) (expired int, err error) {
+func (h *History) CheckLinearizable(ops []*Op) (expired int, err error) {
 	slices.SortStableFunc(ops, func(a, b *Op) int { return cmp.Compare(a.Ended, b.Ended) })
-	told := map[string][]moment{} // ascending in both time and state
+	told := map[string][]observation{} // ascending in both time and state
 	for _, op := range ops {
 		known, least := told[op.Key], 0
 		if n := sort.Search(len(known), func(i int) bool { return known[i].ended >= op.Began }); n > 0 {
@@ -65,7 +65,7 @@ func (h *History) Judge(ops []*Op) (expired int, err error) {
 		if n := len(known); n > 0 {
 			state = max(state, known[n-1].state)
 		}
-		told[op.Key] = append(known, moment{op.Ended, state})
+		told[op.Key] = append(known, observation{op.Ended, state})
 	}
 	return expired, nil
 }

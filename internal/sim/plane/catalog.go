@@ -34,7 +34,7 @@ func (c *Catalog) Index(v catalog.Vnode) uint64 { return c.applied[v].index }
 
 // Apply applies a committed entry. fresh is false if the entry is a duplicate or not a command. If skipCompare
 // is set, grants and rolls bypass their compare-and-set check.
-func (c *Catalog) Apply(v catalog.Vnode, e *consensus.Entry, agree bool) (res catalog.Result, fresh bool, err error) {
+func (c *Catalog) Apply(v catalog.Vnode, e *consensus.Entry, skipCompare bool) (res catalog.Result, fresh bool, err error) {
 	a := &c.applied[v]
 	a.index = e.Index
 	if e.Kind != consensus.Command || a.tokens[e.Token] {
@@ -45,8 +45,8 @@ func (c *Catalog) Apply(v catalog.Vnode, e *consensus.Entry, agree bool) (res ca
 	if err != nil {
 		panic(err)
 	}
-	if agree {
-		cmd = c.agree(cmd)
+	if skipCompare {
+		cmd = c.bypassCompare(cmd)
 	}
 	res, err = c.Catalog.Apply(v, cmd)
 	return res, true, err
@@ -66,7 +66,7 @@ func (a *applied) remember(t consensus.Token) {
 
 // bypassCompare overwrites the expected state in a Grant or Roll with the current state, so that its comparison
 // always succeeds.
-func (c *Catalog) agree(cmd catalog.Command) catalog.Command {
+func (c *Catalog) bypassCompare(cmd catalog.Command) catalog.Command {
 	switch cmd := cmd.(type) {
 	case catalog.Grant:
 		if r := c.open(cmd.Topic, cmd.Range); r != nil {

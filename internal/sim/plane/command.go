@@ -30,8 +30,8 @@ type Outcome struct {
 }
 
 const (
-	patience = 3 * time.Second
-	tryAgain = 150 * time.Millisecond
+	proposalTimeout = 3 * time.Second
+	retryInterval   = 150 * time.Millisecond
 )
 
 // Propose sends cmd to the leader of its vnode, with retries. It calls done when the command is rejected up
@@ -44,7 +44,7 @@ func (c *Member) Propose(cmd catalog.Command, done func(Outcome)) {
 		done(Outcome{Err: err, Known: true})
 		return
 	}
-	t := &command{c: c, cmd: cmd, vnode: c.Catalog.Route(cmd), data: data, done: done, until: c.m.Clock().Add(patience)}
+	t := &command{c: c, cmd: cmd, vnode: c.Catalog.Route(cmd), data: data, done: done, until: c.m.Clock().Add(proposalTimeout)}
 	if !w.Calm && w.Chance(6) {
 		t.until = c.m.Clock().Add(w.Between(0, 200*time.Millisecond)) // time out early, so that the outcome is often unknown
 	}
@@ -66,12 +66,12 @@ func (c *Member) waiting() []*command {
 	return list
 }
 
-func (t *command) again() {
+func (t *command) retryOrExpire() {
 	now := t.c.m.Clock()
 	switch {
 	case now >= t.until:
 		t.finish(Outcome{})
-	case now >= t.tried.Add(tryAgain):
+	case now >= t.tried.Add(retryInterval):
 		t.try()
 	}
 }
@@ -84,7 +84,7 @@ func (t *command) try() {
 	case c.Leading(t.vnode):
 		_ = c.host.Propose(id, t.token, t.data) // retried by Tick
 	case !leader.IsZero():
-		c.m.Carry(c.cfg.Peer(leader).m, func() { _ = c.cfg.Peer(leader).host.Propose(id, t.token, t.data) })
+		c.m.SendOnce(c.cfg.Peer(leader).m, func() { _ = c.cfg.Peer(leader).host.Propose(id, t.token, t.data) })
 	}
 }
 
@@ -108,12 +108,12 @@ type barrier struct {
 
 // Sync waits for a linearizable read of the vnode that owns name. If told is called with true, the local
 // catalog reflects every change to name that was committed before the call.
-func (c *Member) Look(name catalog.Name, told func(ok bool)) {
-	looked := c.cfg.Witness.Looks(c, name)
+func (c *Member) Sync(name catalog.Name, told func(ok bool)) {
+	looked := c.cfg.Witness.BeginRead(c, name)
 	v := c.Catalog.Of(name).Vnode()
-	c.LookAt(v, func(ok bool) {
+	c.SyncVnode(v, func(ok bool) {
 		if ok && v != c.Catalog.Of(name).Vnode() && !c.cfg.Broken.Child {
-			c.Look(name, told)
+			c.Sync(name, told)
 			return
 		}
 		if ok {
@@ -124,14 +124,14 @@ func (c *Member) Look(name catalog.Name, told func(ok bool)) {
 }
 
 // SyncVnode is like Sync, but for a given vnode. It does not follow splits.
-func (c *Member) LookAt(v catalog.Vnode, done func(ok bool)) {
+func (c *Member) SyncVnode(v catalog.Vnode, done func(ok bool)) {
 	if c.cfg.Broken.Barrier {
 		done(true)
 		return
 	}
 	c.readID++
 	if c.host.ReadIndex(control.GroupOf(v), c.readID) != nil {
-		c.m.Soon(30*time.Millisecond, func() { done(false) })
+		c.m.InputAfter(30*time.Millisecond, func() { done(false) })
 		return
 	}
 	c.reads[c.readID] = &barrier{vnode: v, done: done}

@@ -21,7 +21,7 @@ type stored struct {
 }
 
 // Bootstrap initializes the disk for an initial member of the root group.
-func (d *Disk) Found(state consensus.State) { *d = Disk{catalog.Root: {State: state}} }
+func (d *Disk) Bootstrap(state consensus.State) { *d = Disk{catalog.Root: {State: state}} }
 
 // load restores the groups stored on disk.
 func (c *Member) load() {
@@ -47,12 +47,12 @@ func (c *Member) persist(r *consensus.Ready) {
 		}
 	}
 	d := c.cfg.Disk
-	c.m.Disk.Submit(func() quorum.Done {
+	c.m.Disk.Submit(func() quorum.WriteOutcome {
 		for _, p := range persist {
 			d[control.VnodeOf(p.Group)].persist(p)
 		}
 		return quorum.Durable
-	}, func(done quorum.Done) {
+	}, func(done quorum.WriteOutcome) {
 		if done == quorum.Durable {
 			c.m.World.Must(c.host.Stored(number))
 		}
@@ -99,13 +99,13 @@ func (c *Member) compact(v catalog.Vnode) {
 	data := c.Catalog.Encode(v)
 	c.storing = true
 	d := &c.cfg.Disk[v]
-	c.m.Disk.Submit(func() quorum.Done {
+	c.m.Disk.Submit(func() quorum.WriteOutcome {
 		if meta.Index > d.Meta.Index && meta.Index <= d.Meta.Index+uint64(len(d.Entries)) {
 			d.Entries = slices.Clone(d.Entries[meta.Index-d.Meta.Index:])
 			d.Meta, d.data = meta, data
 		}
 		return quorum.Durable
-	}, func(done quorum.Done) {
+	}, func(done quorum.WriteOutcome) {
 		c.storing = false
 		if done == quorum.Durable {
 			_ = c.host.Compact(id, meta.Index-min(meta.Index-1, uint64(c.m.World.Rand.IntN(c.cfg.Entries/2))))

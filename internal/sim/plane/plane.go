@@ -29,7 +29,7 @@ type Witness interface {
 	Applies(*Member, catalog.Vnode, *consensus.Entry)
 	// BeginRead is called when a linearizable read of a name starts. The returned function is called when the
 	// read succeeds.
-	Looks(*Member, catalog.Name) (looked func())
+	BeginRead(*Member, catalog.Name) (looked func())
 }
 
 // Config configures a Member.
@@ -114,7 +114,9 @@ func (c *Member) Change(v catalog.Vnode, change consensus.Change) bool {
 }
 
 // Prefer tries to transfer leadership of vnode v to another voter.
-func (c *Member) Prefer(v catalog.Vnode, to ident.StoreID) { _ = c.host.Prefer(control.GroupOf(v), to) }
+func (c *Member) Prefer(v catalog.Vnode, to ident.StoreID) {
+	_ = c.host.TransferIfCaughtUp(control.GroupOf(v), to)
+}
 
 // token returns a random command token.
 func (c *Member) token() (t consensus.Token) {
@@ -128,7 +130,7 @@ func (c *Member) token() (t consensus.Token) {
 func (c *Member) Tick() {
 	c.host.Tick()
 	for _, t := range c.waiting() {
-		t.again()
+		t.retryOrExpire()
 	}
 	for _, id := range c.host.Groups() {
 		if entries, _, err := c.host.LogSize(id); err == nil && entries > c.cfg.Entries && c.m.World.Chance(20) {
@@ -166,15 +168,15 @@ func (c *Member) Process() {
 			}
 		}
 		for _, o := range r.Outcomes {
-			if t := c.commands[o.Token]; t != nil && o.Result == consensus.Refused {
+			if t := c.commands[o.Token]; t != nil && o.Result == consensus.Rejected {
 				t.refused()
 			}
 		}
 		for _, a := range r.Reads {
 			c.answer(a)
 		}
-		for _, x := range r.Strangers {
-			c.stranger(x)
+		for _, x := range r.UnknownPeers {
+			c.joinGroup(x)
 		}
 		for _, id := range r.SnapshotsWanted {
 			if v := control.VnodeOf(id); c.Catalog.Index(v) > 0 {
@@ -228,7 +230,7 @@ func (c *Member) fork(child *catalog.State, entry uint64) {
 }
 
 // joinGroup joins a group whose leader has added this store as a new peer.
-func (c *Member) stranger(x consensus.Stranger) {
+func (c *Member) joinGroup(x consensus.UnknownPeer) {
 	w, v := c.m.World, control.VnodeOf(x.Group)
 	switch self := c.groups[v].self; {
 	case self >= x.Self:

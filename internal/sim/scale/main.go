@@ -220,7 +220,7 @@ func (c *cluster) plans() error {
 		for _, t := range c.state.Topics() {
 			for _, r := range t.Ranges {
 				if r.Open != nil && r.Owner.Store == gone.Store {
-					if _, ok := reconcile.Heir(c.nodes, live, r); ok {
+					if _, ok := reconcile.TransferTarget(c.nodes, live, r); ok {
 						led++
 					}
 				}

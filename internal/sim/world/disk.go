@@ -18,7 +18,7 @@ type Disk struct {
 	Full, Failing bool
 	// SkipRecoverySync simulates a bug: writes that survived a crash in the page cache are not synced at
 	// startup, so the next crash loses them.
-	Careless bool
+	SkipRecoverySync bool
 
 	m       *Machine
 	store   storage
@@ -31,22 +31,22 @@ type Disk struct {
 	order   uint64
 	// unsyncedFrom holds, per segment, the offset from which data is only in the page cache. It is empty unless
 	// SkipRecoverySync is set.
-	soft map[ident.SegmentID]ident.Offset
+	unsyncedFrom map[ident.SegmentID]ident.Offset
 }
 
 // op is a queued write. do applies it, and told delivers the result to the process that submitted it.
 type op struct {
-	do   func() quorum.Done
-	told func(quorum.Done)
+	do   func() quorum.WriteOutcome
+	told func(quorum.WriteOutcome)
 }
 
 func newDisk(m *Machine) *Disk {
-	return &Disk{m: m, store: newStorage(), refused: map[ident.SegmentID]uint64{}, soft: map[ident.SegmentID]ident.Offset{}}
+	return &Disk{m: m, store: newStorage(), refused: map[ident.SegmentID]uint64{}, unsyncedFrom: map[ident.SegmentID]ident.Offset{}}
 }
 
 // Submit queues a write. do applies it during a group commit, and told receives the result unless the process
 // has crashed.
-func (d *Disk) Submit(do func() quorum.Done, told func(quorum.Done)) {
+func (d *Disk) Submit(do func() quorum.WriteOutcome, told func(quorum.WriteOutcome)) {
 	d.order++
 	d.waiting = append(d.waiting, op{do, told})
 	if d.round == 0 {
@@ -72,7 +72,7 @@ func (d *Disk) finish() {
 	round := d.waiting[:d.round]
 	d.waiting = d.waiting[d.round:]
 	d.round = 0
-	done := make([]quorum.Done, len(round))
+	done := make([]quorum.WriteOutcome, len(round))
 	for i := range round {
 		if d.Failing {
 			done[i] = quorum.Failed
@@ -102,16 +102,16 @@ func (d *Disk) finish() {
 }
 
 // crash applies a random prefix of the pending writes and discards the rest.
-func (d *Disk) lose() {
-	for id, end := range d.soft {
+func (d *Disk) crash() {
+	for id, end := range d.unsyncedFrom {
 		if g := d.store.segments[id]; g != nil {
 			g.shorten(end) // not synced since the previous crash
 		}
 	}
-	clear(d.soft)
-	if d.Careless {
+	clear(d.unsyncedFrom)
+	if d.SkipRecoverySync {
 		for _, id := range slices.Sorted(maps.Keys(d.store.segments)) {
-			d.soft[id] = d.store.segments[id].Tail.End
+			d.unsyncedFrom[id] = d.store.segments[id].Tail.End
 		}
 	}
 	for _, o := range d.waiting[:d.m.World.Rand.IntN(len(d.waiting)+1)] {
@@ -119,7 +119,7 @@ func (d *Disk) lose() {
 			o.do()
 		}
 	}
-	maps.DeleteFunc(d.soft, func(id ident.SegmentID, end ident.Offset) bool {
+	maps.DeleteFunc(d.unsyncedFrom, func(id ident.SegmentID, end ident.Offset) bool {
 		g := d.store.segments[id]
 		return g == nil || g.Tail.End == end
 	})

@@ -7,20 +7,20 @@ import (
 )
 
 // event is a scheduled callback. Events with the same time run in the order in which they were scheduled.
-type occasion struct {
+type event struct {
 	at     quorum.Instant
 	number uint64
 	do     func()
 }
 
 // events is a min-heap of scheduled events.
-type events []occasion
+type events []event
 
 func (e events) less(i, j int) bool {
 	return e[i].at < e[j].at || e[i].at == e[j].at && e[i].number < e[j].number
 }
 
-func (e *events) push(o occasion) {
+func (e *events) push(o event) {
 	*e = append(*e, o)
 	h := *e
 	for i := len(h) - 1; i > 0; {
@@ -33,11 +33,11 @@ func (e *events) push(o occasion) {
 	}
 }
 
-func (e *events) pop() occasion {
+func (e *events) pop() event {
 	h := *e
 	first := h[0]
 	last := len(h) - 1
-	h[0], h[last] = h[last], occasion{}
+	h[0], h[last] = h[last], event{}
 	h = h[:last]
 	*e = h
 	for i := 0; ; {
@@ -58,7 +58,7 @@ func (e *events) pop() occasion {
 
 // After schedules do to run after d of simulated time.
 func (w *World) After(d time.Duration, do func()) {
-	w.queue.push(occasion{w.Now.Add(d), w.Unique(), do})
+	w.queue.push(event{w.Now.Add(d), w.Unique(), do})
 }
 
 // Unique returns a number that is unique within the run.

@@ -49,18 +49,18 @@ func (m *Machine) Clock() quorum.Instant {
 }
 
 // WallClock returns the process's wall clock time.
-func (m *Machine) Day() ident.Timestamp {
+func (m *Machine) WallClock() ident.Timestamp {
 	return 1e15 + ident.Timestamp(m.World.Now/1000) + m.Wall
 }
 
 // Periodic runs do about once per interval until the current process exits. Ticks are skipped while the process
 // is paused.
-func (m *Machine) Again(every time.Duration, do func()) {
+func (m *Machine) Periodic(every time.Duration, do func()) {
 	m.Later(m.World.Between(every*9/10, every*11/10), func() {
 		if !m.Paused {
 			m.Input(do)
 		}
-		m.Again(every, do)
+		m.Periodic(every, do)
 	})
 }
 
@@ -75,7 +75,7 @@ func (m *Machine) Later(d time.Duration, do func()) {
 }
 
 // InputAfter passes do to Input after d, unless the current process has exited by then.
-func (m *Machine) Soon(d time.Duration, do func()) { m.Later(d, func() { m.Input(do) }) }
+func (m *Machine) InputAfter(d time.Duration, do func()) { m.Later(d, func() { m.Input(do) }) }
 
 // Input runs do in the process, followed by the resulting work. The input is dropped if the process is down,
 // and queued up to a limit if it is paused.
@@ -101,7 +101,7 @@ func (m *Machine) Crash(why string) {
 	w.Counts.Crashes++
 	w.Logf("n%d: crashes %s", m.Number, why)
 	m.Up = false
-	m.Disk.lose()
+	m.Disk.crash()
 	away := w.Between(time.Millisecond, 150*time.Millisecond)
 	if w.Chance(3) {
 		away = w.Between(0, 5*time.Second)

@@ -14,13 +14,13 @@ func (m *Machine) Send(to *Machine, deliver func()) {
 		}
 	}
 	for range copies {
-		m.Carry(to, deliver)
+		m.SendOnce(to, deliver)
 	}
 }
 
 // SendOnce delivers a message after a random delay, without duplication. The message is lost only if the link
 // is blocked or the receiver cannot accept input.
-func (m *Machine) Carry(to *Machine, deliver func()) {
+func (m *Machine) SendOnce(to *Machine, deliver func()) {
 	w := m.World
 	w.After(w.latency(), func() {
 		if !w.block[m.Number][to.Number] {
@@ -33,9 +33,9 @@ func (m *Machine) Carry(to *Machine, deliver func()) {
 // on m, unless m's process has restarted in between.
 func (m *Machine) Call(to *Machine, ask func(answer func(then func()))) {
 	life := m.Life
-	m.Carry(to, func() {
+	m.SendOnce(to, func() {
 		ask(func(then func()) {
-			to.Carry(m, func() {
+			to.SendOnce(m, func() {
 				if m.Life == life {
 					then()
 				}
@@ -58,7 +58,7 @@ func (w *World) latency() time.Duration {
 }
 
 // SendRequest delivers a client's request to a machine at most once.
-func (w *World) Ask(to *Machine, deliver func()) {
+func (w *World) SendRequest(to *Machine, deliver func()) {
 	if !w.Calm && w.Chance(60) {
 		return
 	}
@@ -66,7 +66,7 @@ func (w *World) Ask(to *Machine, deliver func()) {
 }
 
 // SendResponse delivers a response to a client at most once.
-func (w *World) Tell(deliver func()) {
+func (w *World) SendResponse(deliver func()) {
 	if !w.Calm && w.Chance(40) {
 		return
 	}
@@ -91,7 +91,7 @@ func (w *World) Partition() {
 
 // PartitionLinks blocks random individual links, so that two machines may both reach a third but not each
 // other.
-func (w *World) Snip() {
+func (w *World) PartitionLinks() {
 	w.Heal()
 	w.Counts.Cuts++
 	one := w.Chance(3)

@@ -48,7 +48,7 @@ func startOf(g *quorum.Segment) quorum.Tail {
 }
 
 // tailAfter returns the tail that results from appending batch b to t.
-func behind(t quorum.Tail, h *batch.Header, b []byte) quorum.Tail {
+func tailAfter(t quorum.Tail, h *batch.Header, b []byte) quorum.Tail {
 	return quorum.Tail{
 		End: h.End(), Users: t.Users + h.UserRecords(), Bytes: t.Bytes + uint64(len(b)),
 		Chain: batch.NextChain(b), LastTime: h.AppendTime,
@@ -56,12 +56,12 @@ func behind(t quorum.Tail, h *batch.Header, b []byte) quorum.Tail {
 }
 
 // Write queues w for a range and calls told with the result.
-func (d *Disk) Write(rng ident.RangeID, w *quorum.Write, told func(quorum.Done)) {
+func (d *Disk) Write(rng ident.RangeID, w *quorum.Write, told func(quorum.WriteOutcome)) {
 	order := d.order + 1
-	d.Submit(func() quorum.Done { return d.write(rng, w, order) }, told)
+	d.Submit(func() quorum.WriteOutcome { return d.write(rng, w, order) }, told)
 }
 
-func (d *Disk) write(rng ident.RangeID, w *quorum.Write, order uint64) quorum.Done {
+func (d *Disk) write(rng ident.RangeID, w *quorum.Write, order uint64) quorum.WriteOutcome {
 	st := &d.store
 	g := st.segments[w.Segment.ID]
 	switch w.Kind {
@@ -70,7 +70,7 @@ func (d *Disk) write(rng ident.RangeID, w *quorum.Write, order uint64) quorum.Do
 	case quorum.WriteCreate:
 		if d.Full {
 			d.m.World.Counts.NoRoom++
-			return quorum.NoRoom
+			return quorum.DiskFull
 		}
 		if g != nil {
 			d.m.World.Fail("n%d: %v is created twice", d.m.Number, w.Segment.ID)
@@ -80,7 +80,7 @@ func (d *Disk) write(rng ident.RangeID, w *quorum.Write, order uint64) quorum.Do
 		st.promises[rng] = max(st.promises[rng], w.Promise)
 	case quorum.WriteAppend:
 		return d.append(g, w, order)
-	case quorum.WriteCut:
+	case quorum.WriteTruncate:
 		return d.cut(g, w)
 	case quorum.WriteSeal:
 		if g == nil {
@@ -99,19 +99,19 @@ func (st *storage) close(g *Copy) {
 	st.open[g.Range] = slices.DeleteFunc(st.open[g.Range], func(id ident.SegmentID) bool { return id == g.seg.ID })
 }
 
-func (d *Disk) append(g *Copy, w *quorum.Write, order uint64) quorum.Done {
+func (d *Disk) append(g *Copy, w *quorum.Write, order uint64) quorum.WriteOutcome {
 	id := w.Segment.ID
 	if d.Full && order > d.refused[id] {
 		d.refused[id] = d.order
 	}
 	if g == nil || order <= d.refused[id] {
 		d.m.World.Counts.NoRoom++
-		return quorum.NoRoom
+		return quorum.DiskFull
 	}
 	h, err := batch.ParseHeader(w.Batch)
 	d.m.World.Must(err)
 	if d.refused[id] > 0 && h.Base > g.Tail.End {
-		return quorum.NoRoom // submitted before the process learned of the first rejection
+		return quorum.DiskFull // submitted before the process learned of the first rejection
 	}
 	if g.sealed {
 		d.m.World.Fail("I4: n%d: sealed %v grows", d.m.Number, id)
@@ -120,11 +120,11 @@ func (d *Disk) append(g *Copy, w *quorum.Write, order uint64) quorum.Done {
 		d.m.World.Fail("I3: n%d: %v ends at %d with %x and is given a batch at %d with %x", d.m.Number, id, g.Tail.End, g.Tail.Chain, h.Base, h.Chain)
 	}
 	g.Batches = append(g.Batches, Batch{h.Base, h.End(), w.Batch})
-	g.Tail = behind(g.Tail, &h, w.Batch)
+	g.Tail = tailAfter(g.Tail, &h, w.Batch)
 	return quorum.Durable
 }
 
-func (d *Disk) cut(g *Copy, w *quorum.Write) quorum.Done {
+func (d *Disk) cut(g *Copy, w *quorum.Write) quorum.WriteOutcome {
 	if g == nil {
 		return quorum.Durable
 	}
@@ -143,7 +143,7 @@ func (g *Copy) shorten(end ident.Offset) {
 	g.Tail = startOf(&g.seg)
 	for ; n < len(g.Batches) && g.Batches[n].End <= end; n++ {
 		h, _ := batch.ParseHeader(g.Batches[n].Bytes)
-		g.Tail = behind(g.Tail, &h, g.Batches[n].Bytes)
+		g.Tail = tailAfter(g.Tail, &h, g.Batches[n].Bytes)
 	}
 	g.Batches = slices.Clip(g.Batches[:n])
 }
@@ -169,7 +169,7 @@ func (d *Disk) Open(rng ident.RangeID) []ident.SegmentID { return d.store.open[r
 // may have lost data after acknowledging it.
 func (d *Disk) Has(id ident.SegmentID, end ident.Offset) bool {
 	g := d.store.segments[id]
-	soft, cached := d.soft[id]
+	soft, cached := d.unsyncedFrom[id]
 	return g != nil && (g.Tail.End >= end && (!cached || soft >= end) || g.Damaged)
 }
 
@@ -194,7 +194,7 @@ func (d *Disk) Of(rng ident.RangeID) quorum.Disk {
 		default:
 			seg := g.seg
 			seg.Writer, seg.Replicas = catalog.Owner{}, nil
-			out.Copies = append(out.Copies, quorum.Copy{Segment: seg, Tail: g.Tail, Damaged: g.Damaged})
+			out.Replicas = append(out.Replicas, quorum.StoredReplica{Segment: seg, Tail: g.Tail, Damaged: g.Damaged})
 		}
 	}
 	return out
