@@ -1,7 +1,8 @@
 // Package guard authenticates clients and enforces their permissions. It keeps a snapshot of the identities in
 // the catalog, and gives each authenticated client a Broker that permits only what package access allows.
 //
-// Servers serve requests through that Broker, so a request handler cannot forget the authorization check.
+// The native and HTTP servers serve requests through that Broker, so a handler cannot forget the authorization
+// check. The Redis server checks permissions itself (decision 036).
 // Broker spells out each method instead of embedding the real broker, so code that uses a new method does not
 // compile until its authorization has been written.
 package guard
