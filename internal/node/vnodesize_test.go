@@ -11,27 +11,30 @@ import (
 	"github.com/quirelog/quire/internal/stream"
 )
 
-// sealSegments gives a topic n more sealed segments.
-func sealSegments(t *testing.T, b *node.Broker, topic string, n int) {
+// sealSegments gives a topic at least n sealed segments, and returns the number of records that this took.
+// A reassignment that overlaps the previous one opens no segment of its own.
+func sealSegments(t *testing.T, b *node.Broker, topic string, n int) (records int) {
 	t.Helper()
-	for range n {
+	for ; len(describe(t, b, topic).Segments) <= n; records++ {
 		produceAll(t, b, topic, []string{"v"})
 		if err := b.RestripeTopic(t.Context(), topic); err != nil {
 			t.Fatal(err)
 		}
 	}
+	return records
 }
 
 func TestVnodeSplitsForItsSegments(t *testing.T) {
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.VnodeSnapshotBytes = 16 << 10 })
 	names := someTopics(t, b, 4)
+	records := map[string]int{}
 	for _, name := range names {
-		sealSegments(t, b, name, 20)
+		records[name] = 1 + sealSegments(t, b, name, 20)
 	}
 	eventually(t, "a second vnode", func() bool { return len(vnodesOf(t, b)) > 1 })
 	for _, name := range names {
-		if got, _ := readAll(t, b, name, stream.Start{}, 0); len(got) != 21 {
-			t.Errorf("%s has %d records after the split, want 21", name, len(got))
+		if got, _ := readAll(t, b, name, stream.Start{}, 0); len(got) != records[name] {
+			t.Errorf("%s has %d records after the split, want %d", name, len(got), records[name])
 		}
 	}
 }

@@ -112,9 +112,11 @@ func TestForeignNodeIsRejected(t *testing.T) {
 	c.nodes[2].Kill()
 	other := &cluster{t: t, dir: t.TempDir()}
 	m := other.prepare("n3")
+	other.start(m) // at an address of its own: at the dead node's, an empty node would rejoin c
+	other.create("t", m)
+	m.Kill()
 	m.peer, m.listen = c.nodes[2].peer, c.nodes[2].listen
 	other.start(m)
-	other.create("t", m)
 	c.status("two of three nodes", func(s *client.ClusterStatus) bool {
 		return len(s.Nodes) == 3 && s.Nodes[0].Alive && s.Nodes[1].Alive && !s.Nodes[2].Alive
 	})
