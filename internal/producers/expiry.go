@@ -64,7 +64,7 @@ func expiryOf(id batch.ProducerID, last ident.Timestamp, drawn time.Duration) id
 // expiryOf returns when a producer expires if it is not used again.
 func (s *State) expiryOf(id batch.ProducerID, p *producer) ident.Timestamp {
 	if p.isUpload() {
-		return p.last + ident.Timestamp(s.Policy.Window.Microseconds())
+		return p.last + ident.Timestamp(s.uploadLifetime(id).Microseconds())
 	}
 	return expiry(id, p.last)
 }

@@ -20,12 +20,28 @@ const (
 	UploadSession = math.MaxUint64 - 1
 	// MaxUploads is how many uploads a range is sure to keep within the duplicate window.
 	MaxUploads = 100_000
+	// anonymousLifetime replaces the duplicate window for an upload without a key. It only has to outlast
+	// the retries of a broker that forwards a batch.
+	anonymousLifetime = time.Minute
 	// minTrimInterval is the least number of new uploads between two passes over all producers.
 	minTrimInterval = 1024
 )
 
 // UploadID returns the producer ID of the upload with an idempotency key.
 func UploadID(key string) batch.ProducerID { return RandomID(digest([]byte("upload\x00" + key))) }
+
+// AnonymousUploadID returns the producer ID of an upload without an idempotency key. Its sequences let
+// a broker retry a batch whose outcome is unknown after a leader change. The bit that marks other IDs as
+// random is clear, which tells the two kinds of upload apart.
+func AnonymousUploadID(random [16]byte) batch.ProducerID { return NamedID(random) }
+
+// uploadLifetime returns how long after its last use an upload expires.
+func (s *State) uploadLifetime(id batch.ProducerID) time.Duration {
+	if IsRandomID(id) {
+		return s.Policy.Window
+	}
+	return anonymousLifetime
+}
 
 // LineID returns the message ID that a line of an upload gets below Level.
 func LineID(key string, line uint64) string { return key + "/" + strconv.FormatUint(line, 10) }
@@ -62,7 +78,7 @@ func (s *State) trimUploads(now ident.Timestamp) {
 	if s.uploads == 0 {
 		return
 	}
-	until := windowStart(now, s.Policy.Window)
+	evictUntil := ident.Timestamp(math.MinInt64)
 	if s.uploads > MaxUploads {
 		times := make([]ident.Timestamp, 0, s.uploads)
 		for _, p := range s.producers {
@@ -71,12 +87,12 @@ func (s *State) trimUploads(now ident.Timestamp) {
 			}
 		}
 		slices.Sort(times)
-		if beyond := times[len(times)-MaxUploads] - 1; beyond > until && beyond >= times[0] {
-			until, s.messages.uploadsDroppedUntil = beyond, beyond
+		if beyond := times[len(times)-MaxUploads] - 1; beyond >= times[0] {
+			evictUntil, s.messages.uploadsDroppedUntil = beyond, max(beyond, s.messages.uploadsDroppedUntil)
 		}
 	}
 	for id, p := range s.producers {
-		if p.isUpload() && p.last <= until {
+		if p.isUpload() && (p.last <= evictUntil || now >= s.expiryOf(id, p)) {
 			s.remove(id)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -24,6 +25,9 @@ import (
 const (
 	// uploadBuffer is the size of an upload's read buffer.
 	uploadBuffer = 256 << 10
+	// uploadLinger is how long the body of a failed upload may still arrive. A client that reads the response only
+	// after it has sent everything would otherwise see a broken pipe instead of the error.
+	uploadLinger = time.Second
 	// uploadBytes is the approximate memory of an upload: the batch that is filling, and the copies of the one in flight.
 	uploadBytes = 4*uploadBatchBytes + 2*uploadBuffer
 	// maxLine limits the length of a line, as the command line does. It fits the largest value with escapes and
@@ -77,12 +81,15 @@ func (q *request) appendLines(topic *catalog.Topic) error {
 	err = u.run()
 	_ = u.queue.flush(true)
 	err = cmp.Or(<-sent, err) // prefer the send error: its batch precedes the line at which parsing stopped
-	stop()
+	if interrupted := !stop(); (interrupted || err != nil) && q.ProtoMajor == 1 {
+		q.w.Header().Set("Connection", "close") // a read deadline that expires cancels all later requests on the connection
+	}
 	if u.release != nil {
 		u.release()
 	}
 	q.reportDeduplication(err == nil && u.appended > 0 && !u.sender.Appended, u.sender.ShortWindow)
 	if err != nil {
+		u.interruptRead()
 		return u.toHTTPError(err)
 	}
 	_ = q.w.control.SetReadDeadline(time.Time{})
@@ -106,14 +113,22 @@ func (q *request) newUpload(topic *catalog.Topic) (*upload, error) {
 	}
 	u := &upload{q: q, maxValue: int(topic.Settings.MaxValueBytes), firstSequence: 1}
 	u.sender = topics.Upload{Request: topics.ProduceRequest{Topic: q.topic}, Produce: q.broker.Produce, Cuts: leader.Cuts(topic)}
+	if topic.Settings.DuplicateWindow == 0 {
+		key = ""
+	}
 	switch u.producer, err = q.producer(); {
 	case err != nil:
 		return nil, err
 	case u.producer != nil:
 		u.firstSequence, u.sender.Request.Fence = u.producer.First, true
-	case key == "" || topic.Settings.DuplicateWindow == 0:
 	case q.broker.RequireFeatureLevel(producers.Level, "") != nil:
 		u.lineKey = key
+	case key == "" && 0 <= q.ContentLength && q.ContentLength <= uploadBuffer:
+		// Like a single append, a small upload without a key leaves no state in its ranges.
+	case key == "":
+		var random [16]byte
+		_, _ = rand.Read(random[:]) // it never fails
+		u.producer = newProducer(producers.AnonymousUploadID(random), producers.UploadSession, 1)
 	default:
 		u.producer, u.sender.Request.UploadKey = newProducer(producers.UploadID(key), producers.UploadSession, 1), key
 		u.sender.Window = topic.Settings.DuplicateWindow
@@ -140,7 +155,7 @@ func (u *upload) toHTTPError(err error) error {
 		coded = invalid("%w", err)
 	}
 	own := &httpError{}
-	if !errors.As(err, &own) && errors.Is(err, errPermissionsChanged) {
+	if !errors.As(err, &own) && coded == errPermissionsChanged {
 		own.hint = "send the upload again; it gets 401 or 403 if the identity may no longer write"
 	}
 	return &httpError{
@@ -208,8 +223,8 @@ func (u *upload) Read(p []byte) (int, error) {
 	return u.q.Body.Read(p)
 }
 
-// interruptRead makes a blocked Read return.
-func (u *upload) interruptRead() { _ = u.q.w.control.SetReadDeadline(time.Now()) }
+// interruptRead makes a blocked Read return after uploadLinger.
+func (u *upload) interruptRead() { _ = u.q.w.control.SetReadDeadline(time.Now().Add(uploadLinger)) }
 
 // canceled returns an error if the client has disconnected or its permissions have changed.
 func (u *upload) canceled() error {

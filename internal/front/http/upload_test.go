@@ -1,6 +1,7 @@
 package httpfront
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"net/http"
@@ -169,4 +170,16 @@ func TestProducerEpochFencesWholeTopic(t *testing.T) {
 				"Producer-Id", "billing", "Producer-Epoch", "0", "Producer-Seq", fmt.Sprint(i))
 		}
 	}
+}
+
+// A broker that forwards a batch retries it if the leader's connection breaks, provided that it has sequences.
+func TestStreamedUploadWithoutKeySurvivesRetriedBatches(t *testing.T) {
+	s := open(t, hook(func(b Broker, req topics.ProduceRequest, done func(leader.Result, error)) {
+		first := req
+		first.Batch = bytes.Clone(req.Batch)
+		b.Produce(first, func(leader.Result, error) { go b.Produce(req, done) })
+	}))
+	s.create("t", catalog.Log, map[string]string{"duplicate-window": "0"})
+	s.must("POST", "/v1/topics/t/records", numberedLines(20_000), "Content-Type", linesType)
+	s.wantEachLineOnce("t", 20_000)
 }
