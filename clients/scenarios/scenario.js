@@ -11,8 +11,27 @@ const stepTimeout = 25_000;
 
 const pollInterval = 50;
 
-/** Runs one scenario with its own topics, proxies and client. It throws an error that names the first failed step. */
+/**
+ * InconclusiveError means that all steps passed but a fault was never injected. On a slow machine, a short client timeout
+ * can expire before the request reaches the proxy.
+ */
+class InconclusiveError extends Error {}
+
+const maxAttempts = 3;
+
+/** Runs a scenario, and repeats it on a new topic if it was inconclusive. A step that fails is never repeated. */
 export async function runScenario(scenario, name, broker, driver) {
+	for (let attempt = 1; ; attempt++) {
+		try {
+			return await runOnce(scenario, `${name}-${attempt}`, broker, driver);
+		} catch (error) {
+			if (!(error instanceof InconclusiveError) || attempt === maxAttempts) throw error;
+		}
+	}
+}
+
+/** Runs one scenario with its own topics, proxies and client. It throws an error that names the first failed step. */
+async function runOnce(scenario, name, broker, driver) {
 	const proxies = await Promise.all(Array.from({ length: scenario.addresses ?? 1 }, () => FaultProxy.create(broker.address)));
 	const run = new Run(name, broker, driver, proxies);
 	const setup = [
@@ -27,7 +46,7 @@ export async function runScenario(scenario, name, broker, driver) {
 		}
 		const unused = proxies.flatMap((proxy) => proxy.unusedFaults());
 		if (unused.length > 0) {
-			throw new Error(`these faults never took effect: ${unused.join(', ')}`);
+			throw new InconclusiveError(`these faults never took effect: ${unused.join(', ')}`);
 		}
 	} finally {
 		for (const proxy of proxies) proxy.heal();
