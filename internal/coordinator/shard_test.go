@@ -194,7 +194,15 @@ func TestDelayedRecordsAreDeliveredOnceAcrossSharding(t *testing.T) {
 				d.cut()
 			}
 		}
-		eventually(t, "all in the schedule", func() bool { return len(d.all()) == 0 && d.describe().Delayed == uint64(len(want)) })
+		// The count of delayed records is only an estimate after sharding, so look at the schedule itself.
+		eventually(t, "all in the schedule", func() bool {
+			schedule, err := d.Ledger(t.Context(), "_quire.delayed")
+			if err != nil || len(d.all()) > 0 {
+				return false
+			}
+			page, err := schedule.Scan(t.Context(), nil, nil, 100)
+			return err == nil && len(page.Items) == len(want)
+		})
 		d.close()
 		d = openTrio(t, fs, 2*time.Hour)
 		var got []string

@@ -78,11 +78,13 @@ func TestDueRecordsAndFetchShareWindow(t *testing.T) {
 	eventually(t, "the window is full", func() bool { return d.describe().Delayed < 1000 })
 	d.produce("t", "a1", "a2", "a3")
 	close(slow.on)
-	for last := ""; last != "a3"; {
-		if got := d.await(1000); len(got) > 0 {
-			last = string(got[len(got)-1].Value)
-		} else {
+	for delivered := false; !delivered; { // due records may follow a3 in its claim
+		got := d.await(1000)
+		if len(got) == 0 {
 			t.Fatal("the new records are not handed out")
+		}
+		for _, r := range got {
+			delivered = delivered || string(r.Value) == "a3"
 		}
 	}
 	if n := d.describe().InFlight; n > rq.Window {
