@@ -106,6 +106,8 @@ type Server struct {
 	keyLocks [256]*semaphore.Weighted
 	// unusedConns is the set of connections that have not sent a request yet.
 	unusedConns sync.Map
+	// shuttingDown is set before the unused connections are closed.
+	shuttingDown atomic.Bool
 }
 
 // New returns a server. It fails with status.UsageError if a host name or origin is malformed.
@@ -155,6 +157,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	// Many clients open a spare connection. On shutdown, net/http would wait 5 seconds for a request on it.
 	s.http.RegisterOnShutdown(func() {
+		s.shuttingDown.Store(true)
 		s.unusedConns.Range(func(c, _ any) bool {
 			_ = c.(net.Conn).Close() // no request is in flight on it
 			return true
@@ -169,6 +172,9 @@ func (s *Server) trackConn(c net.Conn, now http.ConnState) {
 	case http.StateNew:
 		s.open.Add(1)
 		s.unusedConns.Store(c, nil)
+		if s.shuttingDown.Load() { // accepted just before the listener closed, and too late for the sweep
+			_ = c.Close()
+		}
 		return
 	case http.StateClosed, http.StateHijacked:
 		s.open.Add(-1)
