@@ -22,6 +22,18 @@ func (q *queue) delete(ctx context.Context) error {
 
 // remove closes the session of a group or queue, if there is one, and erases its stored data.
 func (c *Coordinator) remove(ctx context.Context, key []byte, parts int) error {
+	c.closeDeleted(key)
+	err := c.erase(ctx, key, parts)
+	if err == nil && kind(key[0]) == groupKind {
+		// A member's heartbeat may have loaded the group again before its state was erased. That session would
+		// keep serving the deleted group until its next write.
+		c.closeDeleted(key)
+	}
+	return err
+}
+
+// closeDeleted closes the session of a group or queue that is being deleted, if there is one.
+func (c *Coordinator) closeDeleted(key []byte) {
 	c.mu.Lock()
 	d := c.sessions[sessionID{key: string(key)}]
 	c.mu.Unlock()
@@ -31,7 +43,6 @@ func (c *Coordinator) remove(ctx context.Context, key []byte, parts int) error {
 		h.closeSession(errDeleted)
 		h.mu.Unlock()
 	}
-	return c.erase(ctx, key, parts)
 }
 
 // erase deletes the stored data of a group or queue: its dead letters, its scheduled records and the states of
