@@ -200,6 +200,7 @@ func (p played) Read(b []byte) (int, error)  { return p.said.Read(b) }
 func (p played) Write(b []byte) (int, error) { return len(b), nil }
 func (p played) Close() error                { return nil }
 func (p played) SetDeadline(time.Time) error { return nil }
+func (p played) RemoteAddr() net.Addr        { return &net.TCPAddr{} }
 
 // recordSize is an upper bound on the size of a TLS record.
 const recordSize = 17 << 10
